@@ -69,6 +69,8 @@ pub const VERSIONS_MAX: usize = 10;
 pub const VOLUMES_MAX: usize = 64;
 /// Sets of data that moves left behind, for one instance. With more of them, a person must discard some first.
 pub const LEFT_MAX: usize = 16;
+/// Removed instances whose data is remembered. Beyond that the oldest is forgotten; its data stays where it is.
+pub const RETIRED_MAX: usize = 256;
 /// Earlier ids of the cluster, under which its snapshots may be written.
 pub const FORMER_IDS_MAX: usize = 32;
 /// Health checks of one workload; more are refused.

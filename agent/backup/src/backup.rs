@@ -9,7 +9,7 @@ use crate::{
     repository::Repository,
     restic::Restic,
     retention,
-    write::{Check, finish, write},
+    write::{Check, Source, Summary, finish, write},
 };
 use std::{
     fs, thread,
@@ -35,20 +35,41 @@ const LAST_OPENS_WITHIN: Duration = Duration::from_secs(20);
 pub fn backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
     let restic = Restic::new(settings)?;
     let directory = Directory::find(settings)?;
-    if !has_content(&restic, &directory)? {
+    check_mounted(settings, &directory)?;
+    // The hook may write the first file.
+    let may_get_dump = settings.before.is_some() && directory.record().is_some();
+    if !may_get_dump && !has_content(&restic, &directory)? {
         return Ok(None);
     }
     let (restic, _work) = prepare(&restic, &directory)?;
-    let taken = hook::run("before", settings.before.as_ref(), settings)
-        .and_then(|()| write(&restic, &directory, &Snapshot::tags(settings)));
-    let after = hook::run("after", settings.after.as_ref(), settings);
-    let (snapshot, all) = finish(&restic, &directory, &taken?, Check::Now)?;
+    let source = if settings.before.is_some() { Source::Dump(jiff::Timestamp::now()) } else { Source::InUse };
+    let taken = hook::before(settings, &directory).and_then(|()| write_regular(&restic, &directory, source));
+    let after = hook::after(settings, &directory);
+    let Some(summary) = taken? else { return after.map(|()| None) };
+    let (snapshot, all) = finish(&restic, &directory, &summary, Check::Now)?;
     directory.claim(Record::of(settings))?;
     if let Some(record) = directory.record().filter(|record| record.began_empty) {
         directory.write_record(&Record { began_empty: false, ..record })?;
     }
     retention::remove_old(&restic, &all)?;
     after.map(|()| Some(snapshot))
+}
+
+/// `None` if there is nothing to save.
+fn write_regular(
+    restic: &Restic<'_>,
+    directory: &Directory,
+    source: Source,
+) -> Result<Option<Summary>, DataError> {
+    if !has_content(restic, directory)? {
+        return Ok(None);
+    }
+    let attempt = || write(restic, directory, &Snapshot::tags(restic.settings), source);
+    match attempt() {
+        // The data of removed snapshots may fill the store.
+        Err(DataError::DiskFull { .. }) if retention::make_room(restic).is_ok() => attempt().map(Some),
+        other => other.map(Some),
+    }
 }
 
 /// Writes a snapshot after the instance ended, and records whether the store has all data now. The hooks don't run,
@@ -59,10 +80,10 @@ pub fn backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
 /// # Errors
 /// There is no new snapshot.
 pub fn last_backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
-    if settings.stays_mark.as_ref().is_some_and(|mark| mark.exists()) {
-        output::print("the instance stays on this host, so its data needs no snapshot");
+    let Some(settings) = &at_stop(settings) else {
+        output::print("the newest data stays where it is, so no snapshot is needed");
         return Ok(None);
-    }
+    };
     let directory = Directory::find(settings)?;
     let written = write_last(settings, &directory);
     let found = directory.record();
@@ -79,6 +100,33 @@ pub fn last_backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
     written
 }
 
+/// The settings as they are when the instance stops. The store may have changed since its start. `None`: it needs no
+/// snapshot.
+fn at_stop(settings: &Settings) -> Option<Settings> {
+    let Some(text) = settings.stop_file.as_ref().and_then(|file| fs::read(file).ok()) else {
+        return Some(settings.clone());
+    };
+    if text.is_empty() {
+        return None;
+    }
+    let newer = serde_json::from_slice(&text).unwrap_or_else(|_| settings.clone());
+    Some(Settings { path: settings.path.clone(), generation: settings.generation, ..newer })
+}
+
+/// Runs the `after` hook of a backup that was interrupted, such as by a restart of the agent.
+///
+/// # Errors
+/// The directory can't be used.
+pub fn finish_interrupted(settings: &Settings) -> Result<(), DataError> {
+    settings.check()?;
+    let directory = Directory::find(settings)?;
+    if hook::is_interrupted(&directory) {
+        let _work = directory.lock()?;
+        hook::finish_interrupted(settings, &directory);
+    }
+    Ok(())
+}
+
 fn write_last(settings: &Settings, directory: &Directory) -> Result<Option<Snapshot>, DataError> {
     let mut restic = Restic::new(settings)?;
     restic.opens_within = LAST_OPENS_WITHIN;
@@ -86,27 +134,34 @@ fn write_last(settings: &Settings, directory: &Directory) -> Result<Option<Snaps
         return Ok(None);
     }
     let (restic, _work) = prepare(&restic, directory)?;
-    let summary = write(&restic, directory, &Snapshot::tags(settings))?;
+    let summary = write(&restic, directory, &Snapshot::tags(settings), Source::Ended)?;
     finish(&restic, directory, &summary, Check::Later).map(|(snapshot, _)| Some(snapshot))
 }
 
-/// Whether there is anything to save. An error if the data may be on a disk that isn't mounted: its snapshot would replace
-/// the good ones.
+/// An error if the data may be on a disk that isn't mounted: its snapshot would replace the good ones.
+fn check_mounted(settings: &Settings, directory: &Directory) -> Result<(), DataError> {
+    if directory.record().is_some() {
+        return Ok(());
+    }
+    let path = directory.path.clone();
+    match mounts::missing(&path).or_else(|| mounts::remembered_missing(settings, directory)) {
+        Some(mount_point) => {
+            Err(DataError::NotMounted { workload: settings.workload.clone(), path, mount_point })
+        }
+        None => Ok(()),
+    }
+}
+
+/// Whether there is anything to save. An error if the directory has lost its data.
 fn has_content(restic: &Restic<'_>, directory: &Directory) -> Result<bool, DataError> {
     let (settings, path) = (restic.settings, directory.path.clone());
-    let record = directory.record();
-    if record.is_none()
-        && let Some(mount_point) =
-            mounts::missing(&path).or_else(|| mounts::remembered_missing(settings, directory))
-    {
-        return Err(DataError::NotMounted { workload: settings.workload.clone(), path, mount_point });
-    }
+    check_mounted(settings, directory)?;
     if directory.has_content()? {
         return Ok(true);
     }
     // The record is part of the directory, so this is no empty mount point.
     let is_new = || Ok(!restic.snapshots()?.iter().any(|snapshot| snapshot.belongs_to(settings)));
-    match record.filter(|record| record.is_of(settings)) {
+    match directory.record().filter(|record| record.is_of(settings)) {
         Some(record) if record.began_empty || is_new()? => {
             output::print(&format!("{} is still empty", path.display()));
             Ok(false)
@@ -128,7 +183,7 @@ pub fn save_left(settings: &Settings) -> Result<Snapshot, DataError> {
         generation: settings.generation,
     })?;
     let (restic, _work) = prepare(&Restic::new(settings)?, &directory)?;
-    let summary = write(&restic, &source, &Snapshot::tags_of_left(settings))?;
+    let summary = write(&restic, &source, &Snapshot::tags_of_left(settings), Source::Ended)?;
     let (snapshot, _) = finish(&restic, &source, &summary, Check::Now)?;
     if let Some(record) = source.record() {
         source.write_record(&Record { saved: Some(snapshot.clone()), failed: None, ..record })?;
@@ -150,8 +205,9 @@ fn clip(text: &str) -> String {
 /// can't succeed.
 fn prepare<'a>(restic: &Restic<'a>, directory: &Directory) -> Result<(Restic<'a>, Work), DataError> {
     let work = directory.lock()?;
+    hook::finish_interrupted(restic.settings, directory);
     let restic = restic.hold(directory, &work)?;
-    match restic.open() {
+    match restic.open_to_write() {
         Err(DataError::NoRepository { .. }) => create_repository(&restic)?,
         other => other?,
     }

@@ -1,8 +1,8 @@
 //! The hidden subcommand `holdfast data`.
 
 use crate::{
-    DataError, Restored, Settings, Snapshot, backup, keep, last_backup, list, output, restore_if_needed,
-    restore_once, save_left, snapshot::for_people, state,
+    DataError, Restored, Settings, Snapshot, backup, finish_interrupted, keep, last_backup, list, output,
+    restore_if_needed, restore_once, save_left, snapshot::for_people, state,
 };
 use serde::Deserialize;
 use std::{env, process::ExitCode};
@@ -24,7 +24,8 @@ struct Request {
     json: bool,
 }
 
-/// Runs `restore-if-needed`, `keep`, `backup`, `last-backup`, `list`, `restore`, `save-left` or `state`. Errors go to stderr.
+/// Runs `restore-if-needed`, `keep`, `backup`, `finish`, `last-backup`, `list`, `restore`, `save-left` or `state`.
+/// Errors go to stderr.
 #[must_use]
 pub fn main(command: &str) -> ExitCode {
     match run(command) {
@@ -48,6 +49,7 @@ fn run(command: &str) -> Result<(), DataError> {
                 output::print(&format!("{} has the newest data", settings.path));
             }
         }
+        "finish" => finish_interrupted(settings)?,
         "keep" => keep(settings)?,
         "restore" => drop(restore_once(settings, request.snapshot.as_deref())?),
         "last-backup" => {
@@ -69,7 +71,8 @@ fn run(command: &str) -> Result<(), DataError> {
             if request.json { print_json(&all)? } else { print_table(&all) }
         }
         _ => {
-            let known = "restore-if-needed, keep, backup, last-backup, list, restore, save-left and state";
+            let known =
+                "restore-if-needed, keep, backup, finish, last-backup, list, restore, save-left and state";
             return Err(DataError::Settings(format!("{command:?} isn't one of the commands {known}")));
         }
     }

@@ -80,14 +80,18 @@ impl Directory {
         Ok(true)
     }
 
-    /// Removes all but the last `KEPT` copies whose data is in the store.
+    /// Removes the copies that people gave up, and all but the last `KEPT` of those whose data is in the store.
     pub fn remove_old_copies(&self, settings: &Settings) {
         let is_saved = |(_, record): &(PathBuf, Record)| {
             record.saved.is_some() && !settings.left.contains(&record.generation)
         };
-        let copies: Vec<_> = self.copies().into_iter().filter(is_saved).collect();
+        let is_discarded = |(_, record): &(PathBuf, Record)| {
+            settings.owns(record.cluster) && settings.discarded.contains(&record.generation)
+        };
+        let (discarded, mut copies): (Vec<_>, Vec<_>) = self.copies().into_iter().partition(is_discarded);
+        copies.retain(is_saved);
         let old = copies.len().saturating_sub(KEPT);
-        for (copy, _) in copies.iter().take(old) {
+        for (copy, _) in discarded.iter().chain(&copies[..old]) {
             match fs::remove_dir_all(copy) {
                 Ok(()) => output::print(&format!("removed the older copy {}", copy.display())),
                 Err(error) => {

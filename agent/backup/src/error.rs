@@ -114,6 +114,11 @@ pub enum DataError {
     )]
     Gone { workload: String, path: PathBuf, repository: String },
 
+    #[error(
+        "{repository} doesn't have the newest snapshot {snapshot}: check that the store is mounted, or if its snapshots are \
+         gone for good, begin anew with `{command}`"
+    )]
+    Incomplete { repository: String, snapshot: String, command: String },
     #[error("the {name} hook of the backup {cause}")]
     Hook { name: &'static str, cause: String },
 

@@ -1,17 +1,56 @@
 //! Commands that run before and after a snapshot, as the workload's user.
 
-use crate::{DataError, Settings};
+use crate::{DataError, Settings, directory::Directory, output};
 use cluster_core::{ledger::Hook, time::span};
-use holdfast_common::user;
+use holdfast_common::{files::sync_parent, user};
 use std::{
-    io, thread,
+    fs, io,
+    path::PathBuf,
+    thread,
     time::{Duration, Instant},
 };
 
 const POLL: Duration = Duration::from_millis(20);
 
+/// Exists from the beginning of `before` until the end of `after`.
+fn mark(directory: &Directory) -> PathBuf {
+    directory.own_path(true, "hooks")
+}
+
+pub(crate) fn before(settings: &Settings, directory: &Directory) -> Result<(), DataError> {
+    if settings.after.is_some() {
+        let mark = mark(directory);
+        fs::write(&mark, []).map_err(DataError::io("write", &mark))?;
+        sync_parent(&mark).map_err(|error| DataError::io("write", &mark)(io::Error::other(error)))?;
+    }
+    run("before", settings.before.as_ref(), settings)
+}
+
+pub(crate) fn after(settings: &Settings, directory: &Directory) -> Result<(), DataError> {
+    let result = run("after", settings.after.as_ref(), settings);
+    let _none = fs::remove_file(mark(directory));
+    result
+}
+
+pub(crate) fn is_interrupted(directory: &Directory) -> bool {
+    mark(directory).exists()
+}
+
+/// Runs the `after` hook that a killed backup owes. Otherwise a service stays paused, or its last snapshot contains an
+/// older dump that the next start prefers to the newest files. Needs the directory's lock.
+pub(crate) fn finish_interrupted(settings: &Settings, directory: &Directory) {
+    if !is_interrupted(directory) {
+        return;
+    }
+    output::print("an earlier backup was interrupted, so its after hook runs now");
+    // It may need the service, which may have ended.
+    if let Err(error) = after(settings, directory) {
+        output::print(&error.to_string());
+    }
+}
+
 /// Its output is that of this process.
-pub(crate) fn run(name: &'static str, hook: Option<&Hook>, settings: &Settings) -> Result<(), DataError> {
+fn run(name: &'static str, hook: Option<&Hook>, settings: &Settings) -> Result<(), DataError> {
     let Some(hook) = hook else { return Ok(()) };
     let failed = |cause: String| DataError::Hook { name, cause };
     let [program, arguments @ ..] = hook.command.as_slice() else {

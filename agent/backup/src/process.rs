@@ -166,6 +166,8 @@ impl Restic<'_> {
             .env("RESTIC_REPOSITORY", self.repository.location())
             .env("RESTIC_PASSWORD", &self.password)
             .env("RESTIC_PROGRESS_FPS", "1")
+            // restic reads `--time` in its time zone.
+            .env("TZ", "UTC")
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         if let Some(dir) = job.dir {

@@ -112,7 +112,8 @@ impl fmt::Display for Repository {
 }
 
 /// Removes `USER:PASSWORD@` from each URL in the text.
-pub(crate) fn without_credentials(text: &str) -> String {
+#[must_use]
+pub fn without_credentials(text: &str) -> String {
     let mut parts = text.split("://");
     let mut clean = parts.next().unwrap_or_default().to_owned();
     for part in parts {

@@ -108,6 +108,23 @@ impl<'a> Restic<'a> {
         self.read_snapshots().map(drop)
     }
 
+    /// As [`Self::open`], before a snapshot is written. A store without the newest snapshot that the cluster knows is
+    /// another one, such as an empty mount point. No other node would find the new snapshot there.
+    pub fn open_to_write(&self) -> Result<(), DataError> {
+        let found = self.read_snapshots();
+        let times = match &found {
+            Ok(all) => all.iter().filter(|s| s.belongs_to(self.settings)).map(|s| s.time).collect(),
+            Err(DataError::NoRepository { .. }) => Vec::new(),
+            Err(_) => return found.map(drop),
+        };
+        let Some(newest) = self.settings.missing_snapshot(times.into_iter()) else { return found.map(drop) };
+        Err(DataError::Incomplete {
+            repository: self.repository.to_string(),
+            snapshot: format!("{} of {}", newest.short_id(), snapshot::for_people(newest.taken_at)),
+            command: self.settings.how_to_start_over(),
+        })
+    }
+
     /// Tells a missing repository from one that lost a file.
     fn check_directory(&self) -> Result<(), DataError> {
         self.repository.check_mounted(self.opens_within)?;

@@ -4,7 +4,7 @@ use crate::{
     DataError, Origin, Settings, Snapshot,
     directory::Directory,
     download::Download,
-    mounts, output,
+    links, mounts, output,
     record::Record,
     restic::Restic,
     restore_if_needed,
@@ -83,7 +83,10 @@ pub(crate) fn begin_empty(
 /// # Errors
 /// As for [`crate::restore_if_needed`], and there is no such snapshot.
 pub fn restore(settings: &Settings, snapshot: Option<&str>) -> Result<Restored, DataError> {
-    let restic = Restic::new(settings)?;
+    let restic = match snapshot.and_then(|id| former_store_with(settings, id)) {
+        Some(former) => former,
+        None => Restic::new(settings)?,
+    };
     let directory = Directory::find(settings)?;
     if directory.record().is_none()
         && let Some(mount_point) = mounts::missing(&directory.path)
@@ -102,6 +105,16 @@ pub fn restore(settings: &Settings, snapshot: Option<&str>) -> Result<Restored, 
     };
     let none = || DataError::NoSnapshot { repository, wanted: format!("of instance {}", settings.index) };
     restore_first(&restic, settings, &directory, wanted.into_iter())?.ok_or_else(none)
+}
+
+/// The store that has this snapshot, if that is one from before a change of `to`.
+fn former_store_with<'a>(settings: &'a Settings, id: &str) -> Option<Restic<'a>> {
+    let has_it =
+        |restic: &Restic<'_>| restic.snapshots().is_ok_and(|all| snapshot::find(all, id, "").is_ok());
+    if settings.former_stores.is_empty() || Restic::new(settings).is_ok_and(|present| has_it(&present)) {
+        return None;
+    }
+    settings.former_stores.iter().filter_map(|store| Restic::at(settings, store).ok()).find(has_it)
 }
 
 /// As [`restore`], but only once for each placement: a restart must not undo what the service has written since.
@@ -206,6 +219,7 @@ pub(crate) fn restore_snapshot(
     for directory in inner.iter().map(|(mount, _)| mount).chain([directory]) {
         directory.remove_old_copies(settings);
     }
+    links::print_outside(&directory.path);
     let kept_text = kept.as_ref().map(|kept| format!("; the replaced data is kept as {}", kept.display()));
     output::print(&format!("restored {}{}", directory.path.display(), kept_text.unwrap_or_default()));
     Ok(kept)

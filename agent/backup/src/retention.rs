@@ -32,13 +32,23 @@ pub(crate) fn remove_old(restic: &Restic<'_>, all: &[Snapshot]) -> Result<(), Da
     if hours.first() == hours.get(1) {
         return Ok(());
     }
-    let limits = [format!("--max-unused={UNUSED}"), format!("--max-repack-size={REPACKED}")];
-    let args = ["prune".to_owned()].into_iter().chain(limits).map(Into::into).collect();
-    match restic.run(Job { action: "removing old data of", args, low_priority: true, ..Job::default() }) {
+    match prune(restic, REPACKED) {
         // The next hour will do.
         Err(DataError::Locked { .. }) => Ok(()),
-        other => other.map(drop),
+        other => other,
     }
+}
+
+/// Removes the data that no snapshot needs from a full store, as far as that needs no space.
+pub(crate) fn make_room(restic: &Restic<'_>) -> Result<(), DataError> {
+    output::print(&format!("{} is full: removing what no snapshot needs", restic.repository));
+    prune(restic, "0")
+}
+
+fn prune(restic: &Restic<'_>, repacked: &str) -> Result<(), DataError> {
+    let limits = [format!("--max-unused={UNUSED}"), format!("--max-repack-size={repacked}")];
+    let args = ["prune".to_owned()].into_iter().chain(limits).map(Into::into).collect();
+    restic.run(Job { action: "removing old data of", args, low_priority: true, ..Job::default() }).map(drop)
 }
 
 /// The ids of the snapshots that aren't needed any more.
@@ -64,7 +74,7 @@ fn old<'a>(settings: &Settings, all: &'a [Snapshot]) -> Vec<&'a str> {
         kept.extend(newest.into_iter().take(count(number)).map(|snapshot| snapshot.id.as_str()));
     }
     let is_old = |snapshot: &&Snapshot| match snapshot.left_behind(settings) {
-        Some(generation) => !settings.left.contains(&generation),
+        Some(generation) => settings.discarded.contains(&generation),
         None => snapshot.belongs_to(settings) && !kept.contains(snapshot.id.as_str()),
     };
     all.iter().filter(is_old).map(|snapshot| snapshot.id.as_str()).collect()
@@ -118,14 +128,16 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_of_data_left_behind_stay_while_they_are_listed() {
+    fn snapshots_of_data_left_behind_stay_until_they_are_discarded() {
         let all = parse(&[
             ("new", "2026-03-09T13:00:00Z", "index=0"),
             ("left5", "2026-03-09T12:00:00Z", "left=5,left-index=0"),
             ("left6", "2026-03-09T12:00:00Z", "left=6,left-index=0"),
             ("of1", "2026-03-09T12:00:00Z", "left=5,left-index=1"),
         ]);
-        let settings = Settings { keep: 1, left: vec![Generation(6)], ..Settings::default() };
+        let settings = Settings { keep: 1, ..Settings::default() };
+        assert!(old(&settings, &all).is_empty(), "a restored ledger may not know them");
+        let settings = Settings { discarded: vec![Generation(5)], ..settings };
         assert_eq!(old(&settings, &all), ["left5"]);
     }
 }

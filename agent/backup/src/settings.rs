@@ -64,18 +64,25 @@ pub struct Settings {
     /// Other ids under which this cluster wrote snapshots: before a recovery, or taken over from another cluster.
     #[serde(default)]
     pub former_clusters: Vec<ClusterId>,
+    /// Stores that `to` named before, in which the cluster knows snapshots.
+    #[serde(default)]
+    pub former_stores: Vec<String>,
     /// The host names of nodes that are lost. Their locks in the repository are removed at once.
     #[serde(default)]
     pub lost_hosts: Vec<String>,
     /// Generations whose data a move left behind. It is kept, on this node and in the store.
     #[serde(default)]
     pub left: Vec<Generation>,
+    /// Generations of such data that people gave up. No other snapshots of data that was left behind are removed.
+    #[serde(default)]
+    pub discarded: Vec<Generation>,
     /// The instance failed before this snapshot. The snapshot is kept, but a restore without an id passes it over.
     #[serde(default)]
     pub after_crash: bool,
-    /// If this file exists when `last-backup` runs, the instance stays on this host and needs no snapshot.
+    /// The agent writes this file before it stops the instance, and `last-backup` reads it. If it is empty, the instance
+    /// stays on this host and needs no snapshot. Otherwise it has newer settings, as JSON.
     #[serde(default)]
-    pub stays_mark: Option<PathBuf>,
+    pub stop_file: Option<PathBuf>,
     /// A directory of the agent, for what must be known while a data directory isn't mounted.
     #[serde(default)]
     pub state_dir: Option<PathBuf>,
@@ -92,6 +99,8 @@ pub struct Known {
     pub here: Option<Generation>,
     /// The newest snapshot of this instance. The store must have it.
     pub newest: Option<KnownSnapshot>,
+    /// The last attempt to write one has failed.
+    pub last_failed: bool,
     /// The last sign of the instance that wrote the newest data.
     pub last_sign: Option<WallTime>,
     /// The longest span of writes that may be lost without a person's consent.
@@ -118,6 +127,8 @@ impl KnownSnapshot {
 
 /// The name of the file with the ledger, in the directory of its backups.
 pub const LEDGER_FILE: &str = "ledger";
+/// The repository of the ledger's backups has this before the cluster's name.
+const LEDGER_PREFIX: &str = "ledger.";
 
 impl Settings {
     /// For the backups of a cluster's ledger. `path` is a directory that has nothing but [`LEDGER_FILE`]. Their
@@ -131,14 +142,34 @@ impl Settings {
         node: String,
     ) -> Self {
         Self {
-            workload: format!("ledger.{cluster_name}"),
+            workload: format!("{LEDGER_PREFIX}{cluster_name}"),
             cluster,
             node,
             path,
             repository: backup.to.clone(),
             password: backup.password.clone(),
             keep: backup.keep,
+            keep_hourly: backup.keep_longer.hourly,
+            keep_daily: backup.keep_longer.daily,
+            keep_weekly: backup.keep_longer.weekly,
             ..Self::default()
+        }
+    }
+
+    /// The newest snapshot that the cluster knows in this store, unless one of these times is as late.
+    pub fn missing_snapshot(&self, mut found: impl Iterator<Item = WallTime>) -> Option<&KnownSnapshot> {
+        let newest = self.known.as_ref()?.newest.as_ref().filter(|newest| newest.store == self.repository)?;
+        (!found.any(|time| time >= newest.taken_at)).then_some(newest)
+    }
+
+    /// What a person does to write snapshots to a store that has lost the earlier ones.
+    pub(crate) fn how_to_start_over(&self) -> String {
+        match self.index {
+            _ if self.workload.starts_with(LEDGER_PREFIX) => {
+                "holdfast raft snapshot schedule --off".to_owned()
+            }
+            0 => format!("holdfast backup now {} --start-over", self.workload),
+            index => format!("holdfast backup now {} --index {index} --start-over", self.workload),
         }
     }
 

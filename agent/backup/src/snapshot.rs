@@ -173,7 +173,7 @@ pub(crate) fn mark_restored(
 
 /// The snapshot with this id, which may be shortened.
 pub(crate) fn find(all: Vec<Snapshot>, id: &str, repository: &str) -> Result<Snapshot, DataError> {
-    let is_it = |snapshot: &Snapshot| !id.is_empty() && snapshot.id.starts_with(id);
+    let is_it = |snapshot: &Snapshot| !id.is_empty() && snapshot.was_written_as(id);
     let none = || DataError::NoSnapshot { repository: repository.to_owned(), wanted: id.to_owned() };
     all.into_iter().find(is_it).ok_or_else(none)
 }

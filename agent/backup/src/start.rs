@@ -11,6 +11,7 @@ use crate::{
     snapshot::for_people,
 };
 use cluster_core::time::span;
+use holdfast_common::clock;
 
 /// Gives the instance the newest data before it starts.
 ///
@@ -157,7 +158,8 @@ impl Start<'_> {
     fn check_loss(&self, snapshot: &Snapshot, damaged: Option<&DataError>) -> Result<(), DataError> {
         let newest = self.known.newest.as_ref().map(|newest| newest.taken_at);
         let until = match self.known.here {
-            Some(_) => self.known.last_sign,
+            // Without a last sign, it ran until now and restarts in place.
+            Some(_) => self.known.last_sign.or_else(|| Some(clock::wall())),
             None => self.known.last_sign.max(newest),
         };
         let lost_ms = until.map(|until| until.since_ms(snapshot.time));

@@ -10,6 +10,7 @@ use crate::{
     snapshot::{SPARSE, VERIFIED},
     sparse,
 };
+use jiff::Timestamp;
 use serde::Deserialize;
 use std::{path::Path, time::Duration};
 
@@ -77,25 +78,51 @@ impl FileError {
     }
 }
 
+/// What a snapshot is written of.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Source {
+    /// The files of a service that runs.
+    InUse,
+    /// The same with a dump that began at this time. It has the data of then, however long it took.
+    Dump(Timestamp),
+    /// The files of a service that has ended. All are read, since writes to a mapped file may not change its times.
+    Ended,
+}
+
 /// Repeats a snapshot with unexplained errors. What it has stored needn't be stored again.
-pub(crate) fn write(restic: &Restic<'_>, directory: &Directory, tags: &str) -> Result<Summary, DataError> {
+pub(crate) fn write(
+    restic: &Restic<'_>,
+    directory: &Directory,
+    tags: &str,
+    source: Source,
+) -> Result<Summary, DataError> {
     for _ in 1..ATTEMPTS {
-        match try_write(restic, directory, tags) {
+        match try_write(restic, directory, tags, source) {
             Err(DataError::Unreadable { cause, path }) if cause == UNEXPLAINED => {
                 output::print(&format!("{path} can't be read, perhaps because it is changing: trying again"));
             }
             other => return other,
         }
     }
-    try_write(restic, directory, tags)
+    try_write(restic, directory, tags, source)
 }
 
-fn try_write(restic: &Restic<'_>, directory: &Directory, tags: &str) -> Result<Summary, DataError> {
+fn try_write(
+    restic: &Restic<'_>,
+    directory: &Directory,
+    tags: &str,
+    source: Source,
+) -> Result<Summary, DataError> {
     let action = "writing a snapshot to";
     let name = directory.path.file_name().unwrap_or_default();
     let mut args = vec!["backup".into(), "--json".into()];
     args.push(format!("--host={}", restic.settings.node).into());
     args.push(format!("--tag={tags}").into());
+    match source {
+        Source::InUse => {}
+        Source::Dump(time) => args.push(format!("--time={}", time.strftime("%Y-%m-%d %H:%M:%S%.3f")).into()),
+        Source::Ended => args.push("--force".into()),
+    }
     args.extend(directory.exclusions().into_iter().map(Into::into));
     // Relative to its parent, the snapshot has the directory with its owner and mode, and nothing above it.
     args.push(Path::new(".").join(name).into());

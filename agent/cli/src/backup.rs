@@ -6,7 +6,7 @@ use super::{
     error::CliError,
     session::Session,
     table::{Cell, Table},
-    text::{RenderContext, Tone, absolute_and_ago, or_dash},
+    text::{NOTHING, RenderContext, Tone, absolute_and_ago, or_dash},
 };
 use crate::client::CliClient;
 use clap::Subcommand;
@@ -35,6 +35,9 @@ pub enum BackupCommand {
         /// The index of the instance
         #[arg(long, default_value_t = 0)]
         index: u32,
+        /// The store has lost the earlier snapshots for good: write to it nevertheless
+        #[arg(long)]
+        start_over: bool,
         /// Don't wait for it
         #[arg(long)]
         no_wait: bool,
@@ -73,8 +76,8 @@ pub async fn run(session: &Session, command: BackupCommand) -> Result<u8, CliErr
             let answer = client.list_backups(ListBackupsRequest { name: workload, index }).await?;
             session.answer_list("backups", &answer.backups, |backups| table(backups, session.view))?;
         }
-        BackupCommand::Now { workload, index, no_wait } => {
-            let request = BackupWorkloadRequest { name: workload, index };
+        BackupCommand::Now { workload, index, start_over, no_wait } => {
+            let request = BackupWorkloadRequest { name: workload, index, start_over };
             let ordered = client.backup_workload(request).await?.workload.unwrap_or_default();
             if no_wait {
                 let text = |w: &Workload| format!("A snapshot of {} is being written.\n", or_dash(&w.name));
@@ -84,7 +87,8 @@ pub async fn run(session: &Session, command: BackupCommand) -> Result<u8, CliErr
             let written = wait(&client, ordered, index).await?;
             session.answer(&written, |backup| {
                 let (id, name, bytes) = (&backup.id, or_dash(&backup.workload), size(backup.size_bytes));
-                format!("Snapshot {id} of {name} is written and verified: {bytes}.\n")
+                let verified = if backup.verified { " and verified" } else { "" };
+                format!("Snapshot {id} of {name} is written{verified}: {bytes}.\n")
             })?;
         }
         BackupCommand::Restore(args) => return backup_restore::restore(session, &client, args).await,
@@ -115,10 +119,10 @@ async fn wait(client: &CliClient, mut workload: Workload, index: u32) -> Result<
             return match instance {
                 Instance { backup_error: Some(why), .. } => Err(failed(&or_dash(why))),
                 Instance { backup: Some(backup), .. } => Ok(backup.clone()),
-                _ => Err(failed("the order was lost; try again")),
+                _ => Err(failed("its data directory is still empty")),
             };
         }
-        if instance.node.is_none() {
+        if instance.node.is_none() && instance.newest_data.is_none() {
             return Err(failed("the instance doesn't run any more"));
         }
         tokio::time::sleep(POLL).await;
@@ -142,7 +146,12 @@ pub fn backup_rows(backups: &[Backup], view: RenderContext) -> String {
         table.row([
             or_dash(&backup.id).into(),
             absolute_and_ago(backup.taken_at.as_ref(), view).into(),
-            size(backup.size_bytes).into(),
+            // A backup that was interrupted after its snapshot hasn't noted the size.
+            if backup.size_bytes == 0 && !backup.verified {
+                NOTHING.into()
+            } else {
+                size(backup.size_bytes).into()
+            },
             Cell::toned(verified.0.to_owned(), verified.1),
             or_dash(&backup.node).into(),
         ]);

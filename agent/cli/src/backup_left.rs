@@ -20,10 +20,7 @@ pub async fn list(
     let chosen = workload.instances.iter().filter(|i| index.is_none_or(|index| index == i.index));
     let left: Vec<LeftData> = chosen.flat_map(|instance| instance.left.clone()).collect();
     session.answer_list("left", &left, |left| match left {
-        [] => format!(
-            "{} went on with its newest data each time: nothing is missing.\n",
-            or_dash(&workload.name)
-        ),
+        [] => format!("{} has no data that was left behind.\n", or_dash(&workload.name)),
         left => table(left, session.view),
     })?;
     Ok(0)

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 const SETTLES_WITHIN: Duration = Duration::from_secs(6);
 /// How the agents begin their description of a move whose next node isn't able to run the instance.
 const CANT_MOVE: &str = "can't move to ";
+/// How the reason begins if a snapshot has failed.
+pub const UNSAVED: &str = "its data can't be saved";
 
 /// Follows one workload.
 #[derive(Debug, Default)]
@@ -65,7 +67,7 @@ impl Departure {
 
 /// Why the data of an instance can't be saved.
 fn unsaved(instance: &Instance) -> Option<String> {
-    instance.backup_error.as_ref().map(|why| format!("its data can't be saved: {}", or_dash(why)))
+    instance.backup_error.as_ref().map(|why| format!("{UNSAVED}: {}", or_dash(why)))
 }
 
 /// Why the next node can't run the instance.

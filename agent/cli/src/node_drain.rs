@@ -6,10 +6,12 @@ use super::{
     node::{all, get, workload_names},
     session::Session,
     text::{or_dash, span},
+    unsaved, workload,
 };
 use crate::client::{CliClient, ClientError};
 use holdfast_proto::v1::{
-    DrainNodeRequest, GetNodeRequest, GetWorkloadRequest, Instance, Node, NodeState, Role, Scheduling,
+    DrainNodeRequest, GetNodeRequest, GetWorkloadRequest, Instance, InstanceState, Node, NodeState, Role,
+    Scheduling, Workload, WorkloadKind,
 };
 use std::{
     collections::BTreeMap,
@@ -57,6 +59,7 @@ pub async fn drain(
     if let Some(warning) = drain_warning(client, &name).await? {
         eprintln!("holdfast: {warning}");
     }
+    let with_data = running_with_data(&workload::all(client).await?, &get(client, &name).await?.name);
     let answer = client.drain_node(DrainNodeRequest { node: name.clone(), accept_loss }).await?;
     let mut node = answer.node.unwrap_or_default();
     if no_wait {
@@ -98,6 +101,12 @@ pub async fn drain(
         if asked_at.elapsed() >= ASK_WHY && node.unreachable.is_none() {
             remaining.ask(client, &node).await;
             asked_at = Instant::now();
+            if node.workloads.is_empty()
+                && let Ok(workloads) = workload::all(client).await
+                && let Some(what) = unsaved::keeps_draining(&workloads, &node.name)
+            {
+                return Err(CliError::Failed(what));
+            }
             if remaining.all_stay(&node) {
                 return Err(CliError::Failed(remaining.advice(&name)));
             }
@@ -114,7 +123,65 @@ pub async fn drain(
             Err(e) => return Err(e.into()),
         }
     }
+    for workload in with_data {
+        wait_until_it_runs(client, &workload, &node.name).await?;
+    }
     session.answer(&node, |n| format!("{} is drained: nothing runs on it.\n", or_dash(&n.name)))
+}
+
+/// The services that run on the node and have data there.
+fn running_with_data(workloads: &[Workload], node: &str) -> Vec<String> {
+    let is_there = |i: &Instance| {
+        i.state() == InstanceState::Running
+            && i.newest_data.as_ref().is_some_and(|newest| newest.node == node)
+    };
+    let moves = |w: &&Workload| matches!(w.kind(), WorkloadKind::Singleton | WorkloadKind::Replicas);
+    workloads
+        .iter()
+        .filter(moves)
+        .filter(|w| w.instances.iter().any(is_there))
+        .map(|w| w.name.clone())
+        .collect()
+}
+
+/// Waits until the next node has restored the data. Until then the drained node may have the only good copy.
+async fn wait_until_it_runs(client: &CliClient, name: &str, node: &str) -> Result<(), CliError> {
+    let began = Instant::now();
+    loop {
+        let workload = client.follow_workload(name).await?;
+        let why = match arrival(&workload, node) {
+            Some(Ok(())) => return Ok(()),
+            Some(Err(why)) => why,
+            None if began.elapsed() > LIMIT => {
+                format!("it still starts after {}", span(LIMIT.as_secs() * 1_000))
+            }
+            None => {
+                tokio::time::sleep(POLL).await;
+                continue;
+            }
+        };
+        let (name, node) = (or_dash(name), or_dash(node));
+        return Err(CliError::Failed(format!(
+            "{name} doesn't run on another node: {why}. Keep {node} on, since it has the data; see holdfast workload show \
+             {name}"
+        )));
+    }
+}
+
+/// Whether the instances that left `node` run elsewhere, or why not. `None` while one starts.
+fn arrival(workload: &Workload, node: &str) -> Option<Result<(), String>> {
+    let elsewhere = workload.instances.iter().filter(|i| i.state() != InstanceState::Running);
+    for instance in elsewhere.filter(|_| !workload.stopped) {
+        // It has run there, or has no node at all: the command has warned about that.
+        let has_run = instance.newest_data.as_ref().is_some_and(|newest| newest.node != node);
+        if has_run || workload.placement.iter().any(|unplaced| unplaced.index == instance.index) {
+            continue;
+        }
+        let why = or_dash(instance.detail.as_deref().unwrap_or_default());
+        return (instance.state() == InstanceState::Failed).then_some(Err(why));
+    }
+    let is_back = workload.instances.iter().any(|instance| instance.node.as_deref() == Some(node));
+    Some(if is_back { Err("it didn't start there, and is back".to_owned()) } else { Ok(()) })
 }
 
 /// The workloads that are still on a drained node.
@@ -163,6 +230,20 @@ impl Remaining {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn data_must_arrive() {
+        let on = |node: &str, state: InstanceState| {
+            let detail = Some("its restore failed".to_owned());
+            let instance =
+                Instance { node: Some(node.into()), state: state.into(), detail, ..Instance::default() };
+            arrival(&Workload { instances: vec![instance], ..Workload::default() }, "n1")
+        };
+        assert_eq!(on("n2", InstanceState::Starting), None);
+        assert_eq!(on("n2", InstanceState::Running), Some(Ok(())));
+        assert_eq!(on("n2", InstanceState::Failed), Some(Err("its restore failed".to_owned())));
+        assert!(on("n1", InstanceState::Running).is_some_and(|arrived| arrived.is_err()));
+    }
 
     #[test]
     fn the_command_ends_when_everything_that_is_left_stays() {

@@ -1,4 +1,4 @@
-//! Which workloads would lose data with a node that is removed.
+//! Which workloads would lose data with a node that is removed or drained.
 
 use super::text::{absolute, or_dash};
 use holdfast_proto::v1::{Instance, Workload};
@@ -30,6 +30,20 @@ pub fn warning(node: &str, lost: &[(String, String)]) -> String {
         "only {node} has the newest data of these workloads. Without it these writes are lost: {}.",
         each.join("; ")
     )
+}
+
+/// Why a node on which nothing runs isn't drained: it can't save the data of a stopped workload.
+pub fn keeps_draining(workloads: &[Workload], node: &str) -> Option<String> {
+    let failed = |i: &Instance| {
+        i.backup_error.clone().filter(|_| i.newest_data.as_ref().is_some_and(|d| d.node == node))
+    };
+    let mut stopped = workloads.iter().filter(|workload| workload.stopped);
+    let (name, why) = stopped.find_map(|w| Some((or_dash(&w.name), w.instances.iter().find_map(failed)?)))?;
+    let (node, why) = (or_dash(node), or_dash(&why));
+    Some(format!(
+        "{node} is still draining: the newest data of {name} is only there, and can't be saved: {why}. The drain ends once \
+         `holdfast backup now {name}` works, or with `holdfast node drain {node} --accept-loss`"
+    ))
 }
 
 /// What to do if nobody can be asked.
@@ -80,5 +94,16 @@ mod tests {
              holdfast workload start wiki --accept-loss"
         );
         assert!(on_node(&workloads, "n3").is_empty());
+
+        let [mut shop, ..] = workloads;
+        shop.instances[0].backup_error = Some("the store is full".into());
+        assert_eq!(keeps_draining(&[shop.clone()], "n1"), None, "it starts there again");
+        let stopped = [Workload { stopped: true, ..shop }];
+        assert!(
+            keeps_draining(&stopped, "n1")
+                .unwrap()
+                .contains("shop is only there, and can't be saved: the store")
+        );
+        assert_eq!(keeps_draining(&stopped, "n2"), None);
     }
 }

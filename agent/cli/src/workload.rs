@@ -123,7 +123,15 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
             session.answer(&answer.workload.unwrap_or_default(), text)?;
         }
         WorkloadCommand::Delete { workload } => {
+            let known = client.get_workload(GetWorkloadRequest { name: workload.clone() }).await;
             client.delete_workload(DeleteWorkloadRequest { name: workload.clone() }).await?;
+            let instances = known.ok().and_then(|known| known.workload).unwrap_or_default().instances;
+            if instances.iter().any(|instance| !instance.left.is_empty()) {
+                eprintln!(
+                    "holdfast: data that {} left behind is kept, and is listed again if it is applied again",
+                    or_dash(&workload)
+                );
+            }
             session.done(&format!("{} is deleted; its instances stop.", or_dash(&workload)))?;
         }
         WorkloadCommand::Apply { .. } => {
@@ -135,6 +143,9 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
 
 fn started(workload: &Workload) -> String {
     let name = or_dash(&workload.name);
+    if let Some(waits) = workload.instances.iter().find_map(|i| i.newest_data.as_ref()?.waits.as_deref()) {
+        return format!("{name} doesn't start yet: {}\n", or_dash(waits));
+    }
     match workload.desired.saturating_sub(workload.running) {
         0 if workload.next_run_at.is_some() => format!("{name} runs at its next time.\n"),
         0 => format!("{name} runs.\n"),

@@ -1,7 +1,7 @@
 //! `holdfast workload migrate`: orders the move, and waits until the instances run on other nodes.
 
 use super::{
-    departure::Departure,
+    departure::{Departure, UNSAVED},
     error::CliError,
     session::Session,
     text::{or_dash, span},
@@ -39,7 +39,10 @@ pub async fn migrate(session: &Session, client: &CliClient, args: MigrateArgs) -
         MigrateWorkloadRequest { name: workload, index, to: to.clone().unwrap_or_default(), accept_loss };
     let ordered = client.migrate_workload(request).await?.workload.unwrap_or_default();
     let there = to.as_ref().map_or("another node".to_owned(), |to| or_dash(to));
-    session.answer(&ordered, |w| format!("{} is moving to {there}.\n", or_dash(&w.name)))?;
+    let chosen = |i: &&Instance| index.is_none_or(|index| index == i.index);
+    let is_there = to.is_some() && ordered.instances.iter().filter(chosen).all(|i| i.node == to);
+    let does = if is_there { "stays on" } else { "is moving to" };
+    session.answer(&ordered, |w| format!("{} {does} {there}.\n", or_dash(&w.name)))?;
     if no_wait {
         return Ok(0);
     }
@@ -145,10 +148,8 @@ impl Moving {
             match &instance.node {
                 Some(node) if node != from && runs => places.push(or_dash(node)),
                 Some(node) if node == from && runs && is_new => {
-                    let why = instance
-                        .backup_error
-                        .as_ref()
-                        .map(|why| format!("its data can't be saved: {}", or_dash(why)));
+                    let why =
+                        instance.backup_error.as_ref().map(|why| format!("{UNSAVED}: {}", or_dash(why)));
                     return State::Failed(match why {
                         Some(why) => self.stays(&why),
                         None => format!(
@@ -169,11 +170,18 @@ impl Moving {
     fn stays(&self, why: &str) -> String {
         let mut nodes: Vec<String> = self.from.iter().map(|(_, node, _)| or_dash(node)).collect();
         nodes.dedup();
+        let (name, first, nodes) = (&self.name, nodes.first().cloned().unwrap_or_default(), nodes.join(", "));
+        let stays = format!(
+            "{name} stays on {nodes}: {why}. It moves once that works, unless you take that back: holdfast workload \
+             migrate {name} --to {first}"
+        );
+        // No consent helps if the next node can't read the snapshots.
+        if !why.starts_with(UNSAVED) {
+            return stays;
+        }
         format!(
-            "{0} stays on {1}: {why}. It moves once that works. To move it without what was written after the newest \
-             snapshot: holdfast workload migrate {0} --accept-loss",
-            self.name,
-            nodes.join(", ")
+            "{stays}. To move it without what was written after the newest snapshot: holdfast workload migrate {name} \
+             --accept-loss"
         )
     }
 }
@@ -225,7 +233,8 @@ mod tests {
         let State::Failed(why) = moving.state(&back) else { panic!("it didn't move") };
         assert_eq!(
             why,
-            "shop stays on n1: its data can't be saved: the store is full. It moves once that works. To move it without \
+            "shop stays on n1: its data can't be saved: the store is full. It moves once that works, unless you \
+             take that back: holdfast workload migrate shop --to n1. To move it without \
              what was written after the newest snapshot: holdfast workload migrate shop --accept-loss"
         );
     }

@@ -342,6 +342,21 @@ fn limits(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
         let to =
             data.backup.as_ref().map(|backup| format!(", every {} to {}", span(backup.every_ms), backup.to));
         lines.push(("Data", format!("{}{}", or_dash(&data.path), to.unwrap_or_default())));
+        let waits = match spec
+            .recovery
+            .as_ref()
+            .map(|recovery| (recovery.move_after_confirmed, recovery.move_after_ms))
+        {
+            Some((true, _)) => "until it is known to be off".to_owned(),
+            Some((false, Some(ms))) => span(ms),
+            _ => cluster_core::time::span_of(cluster_core::ledger::MOVE_AFTER),
+        };
+        let usual = data.backup.as_ref().map_or(0, |backup| backup.every_ms.saturating_mul(2));
+        let may_lose = span(data.may_lose_ms.unwrap_or(usual));
+        lines.push((
+            "Lost host",
+            format!("is waited for {waits}; then up to {may_lose} of writes may be lost"),
+        ));
     }
 }
 

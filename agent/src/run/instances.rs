@@ -32,6 +32,7 @@ use cluster_core::{
     time::{Instant, WallTime},
 };
 use holdfast_backup::Settings;
+use holdfast_common::files;
 use holdfast_guard::spec::GuardEvent;
 use holdfast_logs::Rules;
 use starts::Deferred;
@@ -48,6 +49,9 @@ pub const REPORTS_QUEUED: usize = 4_096;
 
 /// The longest time in which `apply_desired` looks only at what has changed.
 const APPLY_ALL_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a stop waits for the file with the settings of its last snapshot.
+const STOP_FILE_WITHIN: Duration = Duration::from_secs(2);
 
 type Key = (String, u32);
 
@@ -369,7 +373,7 @@ impl Instances {
             let is_here = |slot: &ledger::Slot| {
                 slot.placement.as_ref().is_some_and(|placement| placement.node == me)
                     || slot.preparation.as_ref().is_some_and(|order| order.node == me)
-                    || unsaved_data::is_here(slot, me)
+                    || unsaved_data::is_here(slot, self.identity.here())
             };
             let concerns = |name: &str| {
                 let workload = ledger.workloads.get(name);
@@ -542,28 +546,30 @@ impl Instances {
                         tracing::error!(%instance, %error, "can't stop an instance");
                     }
                 };
-                if self.keeps_its_data(key, instance) {
-                    let mark = drivers::stays_mark(self.supervisor.dir(), instance);
-                    tokio::task::spawn_blocking(move || {
-                        if let Err(error) = std::fs::write(&mark, []) {
-                            tracing::warn!(%instance, %error, "a needless last snapshot is written");
-                        }
-                        stop();
-                    });
-                } else {
+                let Some(text) = self.last_snapshot_settings(key, instance) else { return stop() };
+                let file = drivers::stop_file(self.supervisor.dir(), instance);
+                tokio::spawn(async move {
+                    let write = tokio::task::spawn_blocking(move || files::replace(&file, &[&text]));
+                    // A disk that hangs must not keep the instance running.
+                    if !matches!(tokio::time::timeout(STOP_FILE_WITHIN, write).await, Ok(Ok(Ok(())))) {
+                        tracing::warn!(%instance, "the last snapshot has the settings of the instance's start");
+                    }
                     stop();
-                }
+                });
             }
             Effect::Forget { instance } => self.forget(instance),
             Effect::Report(report) => self.handle_report(now, key, report),
         }
     }
 
-    /// Whether the successor of this instance goes on here with the same data directory.
-    fn keeps_its_data(&self, key: &Key, instance: InstanceId) -> bool {
-        let wanted = self.wanted.get(key).filter(|wanted| wanted.stays);
-        let path = wanted.and_then(|wanted| Some(&wanted.data.as_ref()?.path));
-        path.is_some() && path == self.data_paths.get(&instance)
+    /// The content of `Settings::stop_file`, if the instance has data. It is empty if the successor goes on with the same
+    /// directory.
+    fn last_snapshot_settings(&self, key: &Key, instance: InstanceId) -> Option<Vec<u8>> {
+        let wanted = self.wanted.get(key)?;
+        let data = wanted.data.as_ref()?;
+        // At earlier feature levels the path may have changed in place, and an earlier agent may have started it.
+        let keeps_path = self.data_paths.get(&instance).map_or(self.follows_data, |path| *path == data.path);
+        if wanted.stays && keeps_path { Some(Vec::new()) } else { serde_json::to_vec(data).ok() }
     }
 
     fn forget(&mut self, instance: InstanceId) {
@@ -572,10 +578,10 @@ impl Instances {
         self.outside.remove(&instance);
         self.unconfined.remove(&instance);
         let supervisor = self.supervisor.clone();
-        let mark = drivers::stays_mark(supervisor.dir(), instance);
+        let stop_file = drivers::stop_file(supervisor.dir(), instance);
         // Not awaited, but bounded: one small removal for each instance that ended.
         tokio::spawn(async move {
-            let _none = tokio::fs::remove_file(mark).await;
+            let _none = tokio::fs::remove_file(stop_file).await;
             if let Err(error) = supervisor.forget(instance).await {
                 tracing::debug!(%instance, %error, "can't remove the files of an ended instance");
             }

@@ -8,7 +8,7 @@ use cluster_core::{
     ledger::{BackupSpec, Body, Ledger, LedgerBackup, Snapshot},
     time::WallTime,
 };
-use holdfast_backup::{LEDGER_FILE, Settings};
+use holdfast_backup::{Known, KnownSnapshot, LEDGER_FILE, Settings};
 use holdfast_common::{clock, files};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -87,11 +87,21 @@ async fn store(context: &Arc<Context>, spec: &BackupSpec) -> Result<Option<Snaps
     let (path, node) = (directory.to_string_lossy().into_owned(), context.identity.name.clone());
     // Backups with a higher generation count as newer, whatever the clocks of the leaders say.
     let generation = Generation(id);
-    let settings = Settings {
-        generation,
-        former_clusters: context.replica.read(data::former_clusters),
-        ..Settings::of_ledger(&name, cluster, spec, path, node)
-    };
+    let settings = context.replica.read(|ledger| {
+        let newest = ledger.backup.as_ref().and_then(|backup| backup.status.newest.clone());
+        let newest = newest.map(|Snapshot { id, taken_at, .. }| KnownSnapshot {
+            id,
+            taken_at,
+            store: spec.to.clone(),
+        });
+        Settings {
+            generation,
+            former_clusters: data::former_clusters(ledger),
+            lost_hosts: data::lost_hosts(ledger, context.identity.node),
+            known: Some(Known { newest, ..Known::default() }),
+            ..Settings::of_ledger(&name, cluster, spec, path, node)
+        }
+    });
     let stored =
         backups::save(&context.exe, "backup", &settings, &backup_variables(spec.password.as_ref())).await;
     // It has the secrets of the ledger, and isn't needed any more.

@@ -48,9 +48,12 @@ impl View<'_> {
     pub(super) fn left_data(&self) -> impl Iterator<Item = (v1::Health, String)> {
         let slots = self.ledger.workloads.marked(cluster_core::ledger::Mark::Data);
         let left = slots.flat_map(|(name, workload)| {
-            workload.slots.values().flat_map(move |slot| slot.left.iter().map(move |left| (name, left)))
+            workload
+                .slots
+                .iter()
+                .flat_map(move |(index, slot)| slot.left.iter().map(move |left| (name, *index, left)))
         });
-        left.map(|(name, left)| (health(left), describe(name, left)))
+        left.map(|(name, index, left)| (health(left), describe(name, index, left)))
     }
 }
 
@@ -59,7 +62,8 @@ const fn health(left: &LeftData) -> v1::Health {
     if left.snapshot.is_some() { v1::Health::Healthy } else { v1::Health::Degraded }
 }
 
-fn describe(name: &str, left: &LeftData) -> String {
+fn describe(name: &str, index: u32, left: &LeftData) -> String {
+    let at = if index == 0 { String::new() } else { format!(" --index {index}") };
     let (what, id) = (left.describe(), left.id());
     let saved = match (&left.snapshot, &left.error) {
         (Some(_), _) => String::new(),
@@ -67,7 +71,7 @@ fn describe(name: &str, left: &LeftData) -> String {
         (None, None) => format!(" {} saves them as soon as its agent runs.", left.node_name),
     };
     format!(
-        "{name} went on with older data: {what}.{saved} `holdfast backup restore {name} --snapshot {id}` brings them \
+        "{name} went on with older data: {what}.{saved} `holdfast backup restore {name}{at} --snapshot {id}` brings them \
          back, in the place of what was written since; `holdfast backup discard {name} {id}` gives them up."
     )
 }

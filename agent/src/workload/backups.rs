@@ -3,7 +3,7 @@
 
 use super::child;
 use cluster_core::{ids::InstanceId, ledger::Snapshot, time::WallTime};
-use holdfast_backup::{DataState, Settings};
+use holdfast_backup::{DataState, KnownSnapshot, Settings, without_credentials};
 use holdfast_common::{clock, user::DEFAULT_PATH};
 use serde::de::DeserializeOwned;
 use std::{
@@ -14,7 +14,7 @@ use std::{
 };
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 use tokio_util::task::AbortOnDropHandle;
 
@@ -24,7 +24,7 @@ const FIRST_AFTER: Duration = Duration::from_secs(30);
 const VERY_FIRST_AFTER: Duration = Duration::from_secs(10);
 /// The pause after a first snapshot that failed, such as that of a service that isn't ready yet.
 const VERY_FIRST_AGAIN: Duration = Duration::from_secs(30);
-/// How long reading the record of a data directory may take.
+/// How long reading the record of a data directory may take, and a look at a store that has just failed.
 const STATE_WITHIN: Duration = Duration::from_secs(10);
 /// The longest pause after a failed snapshot.
 const RETRY_MAX: Duration = Duration::from_secs(300);
@@ -53,8 +53,12 @@ pub struct DataNews {
 pub enum DataEvent {
     /// A new snapshot, or why there is none, and when it was ordered, if it was.
     BackedUp(Result<Option<Snapshot>, String>, Option<WallTime>),
+    /// The newest snapshot that is in the store already.
+    Found(Snapshot),
     /// The instance has started from the snapshot of this time.
     StartedFrom(WallTime),
+    /// It has never written anything.
+    StartedEmpty,
 }
 
 pub struct Backups {
@@ -112,8 +116,10 @@ impl Data {
     fn without_news(&self) -> Self {
         let settings = Settings {
             former_clusters: Vec::new(),
+            former_stores: Vec::new(),
             lost_hosts: Vec::new(),
             left: Vec::new(),
+            discarded: Vec::new(),
             known: None,
             ..self.settings.clone()
         };
@@ -142,14 +148,21 @@ impl Follower {
         let Self { exe, data, .. } = self;
         let state = state(exe, &data.settings).await.unwrap_or_default();
         let is_own = state.generation == Some(data.settings.generation) && data.reports_start;
-        let from = match &state.from {
-            Some(from) => Some(from.taken_at),
-            None => state.began_empty.then(WallTime::default),
+        let event = match &state.from {
+            Some(from) => Some(DataEvent::StartedFrom(from.taken_at)),
+            None => state.began_empty.then_some(DataEvent::StartedEmpty),
         };
-        match from.filter(|_| is_own) {
-            Some(from) => self.report(DataEvent::StartedFrom(from)).await,
+        match event.filter(|_| is_own) {
+            Some(event) => self.report(event).await,
             None => true,
         }
+    }
+
+    /// The snapshot of a backup that failed only afterwards, such as in its `after` hook.
+    async fn find_unreported(&self, settings: &Settings) -> Option<Snapshot> {
+        let known = settings.known.as_ref()?.newest.as_ref().map(|newest| newest.taken_at);
+        let all = timeout(STATE_WITHIN, list(&self.exe, settings, &self.data.variables)).await.ok()?.ok()?;
+        all.into_iter().next().filter(|newest| newest.verified && Some(newest.taken_at) > known)
     }
 
     /// Runs until the instance is stopped.
@@ -160,18 +173,27 @@ impl Follower {
         let Self { exe, data, .. } = &self;
         let first = Instant::now() + FIRST_AFTER.min(data.every);
         let settings = self.settings.borrow().clone();
-        let newest = list(exe, &settings, &data.variables).await.map(|all| all.into_iter().next());
+        if let Err(why) = finish_interrupted(exe, &settings).await {
+            tracing::warn!(instance = %self.instance, why, "an interrupted backup can't be finished");
+        }
+        let newest = list(exe, &settings, &data.variables).await.map(|all| {
+            // An older snapshot must not replace the known one. The next backup says what is wrong with the store.
+            let is_complete = settings.missing_snapshot(all.iter().map(|found| found.taken_at)).is_none();
+            all.into_iter().next().filter(|_| is_complete)
+        });
+        let has_failed = settings.known.as_ref().is_some_and(|known| known.last_failed);
         let mut has_one = !matches!(newest, Ok(None));
         let mut due = match &newest {
             Ok(None) => Instant::now() + VERY_FIRST_AFTER.min(data.every),
-            Ok(Some(newest)) if !data.restored => {
+            Ok(Some(newest)) if !data.restored && !has_failed => {
                 let age = Duration::from_millis(clock::wall().since_ms(newest.taken_at));
                 first.max(Instant::now() + data.every.saturating_sub(age))
             }
             _ => first,
         };
+        let failed = |why| DataEvent::BackedUp(Err(why), None);
         if let Some(result) = newest.transpose()
-            && !self.report(DataEvent::BackedUp(result.map(Some), None)).await
+            && !self.report(result.map_or_else(failed, DataEvent::Found)).await
         {
             return;
         }
@@ -184,13 +206,21 @@ impl Follower {
             }
             let order = *orders.borrow_and_update();
             let settings = self.settings.borrow().clone();
+            let began = Instant::now();
             let result = save(exe, "backup", &settings, &data.variables).await;
             has_one |= result.is_ok();
             let retry = if has_one { RETRY_MAX } else { VERY_FIRST_AGAIN };
-            let pause = if result.is_ok() { data.every } else { data.every.min(retry) };
-            due = Instant::now() + pause;
+            due = match result {
+                // Snapshots are `every` apart, unless they take more than half of that.
+                Ok(_) => (began + data.every).max(Instant::now() + data.every / 2),
+                Err(_) => Instant::now() + data.every.min(retry),
+            };
+            let has_failed = result.is_err();
             if !self.report(DataEvent::BackedUp(result, order)).await {
                 return;
+            }
+            if has_failed && let Some(written) = self.find_unreported(&settings).await {
+                self.report(DataEvent::Found(written)).await;
             }
             // The ledger confirms that the order was carried out. Until then it isn't carried out again.
             while order.is_some() && *orders.borrow() == order {
@@ -218,15 +248,22 @@ pub async fn save(
     Ok(written.map(of_ledger))
 }
 
+/// Runs the `after` hook of a backup that was killed, if there was one.
+async fn finish_interrupted(exe: &Path, settings: &Settings) -> Result<(), String> {
+    if settings.after.is_none() {
+        return Ok(());
+    }
+    let request = serde_json::to_value(settings).map_err(|error| error.to_string())?;
+    child::output(data_command(exe, "finish", &request, &[])).await.map(drop)
+}
+
 /// What the data directory itself says. Needs no store.
 ///
 /// # Errors
 /// A sentence: why the directory can't be read.
 pub async fn state(exe: &Path, settings: &Settings) -> Result<DataState, String> {
     let state = run(exe, "state", settings, &[]);
-    tokio::time::timeout(STATE_WITHIN, state)
-        .await
-        .map_err(|_| "the data directory doesn't answer".to_owned())?
+    timeout(STATE_WITHIN, state).await.map_err(|_| "the data directory doesn't answer".to_owned())?
 }
 
 /// The snapshots of an instance, the newest first.
@@ -236,6 +273,15 @@ pub async fn state(exe: &Path, settings: &Settings) -> Result<DataState, String>
 pub async fn list(exe: &Path, settings: &Settings, variables: &[String]) -> Result<Vec<Snapshot>, String> {
     let all: Vec<holdfast_backup::Snapshot> = run(exe, "list", settings, variables).await?;
     Ok(all.into_iter().map(of_ledger).collect())
+}
+
+/// A sentence: the store, as this node sees it, doesn't have the newest snapshot.
+#[must_use]
+pub fn lacks(settings: &Settings, newest: &KnownSnapshot) -> String {
+    let (store, id) = (without_credentials(&settings.repository), &newest.id);
+    format!(
+        "{store} has no snapshot {id} here, which is the newest one: check that the same store is mounted"
+    )
 }
 
 /// Restores the snapshot with this id, or the newest one, into the directory that the settings name.

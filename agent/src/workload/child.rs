@@ -4,6 +4,9 @@ use cluster_core::limits::{SENTENCE_BYTES, clip};
 use holdfast_process::Kill;
 use std::process::Command;
 
+/// How many lines of errors are logged, beside the last one.
+const LOGGED_LINES: usize = 5;
+
 /// Runs the command to its end, and returns its output. It is killed when this future is dropped. restic, which it may
 /// have started, then removes its locks and ends by itself.
 ///
@@ -18,6 +21,11 @@ pub async fn output(mut command: Command) -> Result<String, String> {
         return Ok(said);
     }
     let errors = text(&output.stderr);
+    // The lines before the last one may be those of a hook, which say why it failed.
+    let earlier: Vec<&str> = errors.lines().rev().skip(1).take(LOGGED_LINES).collect();
+    for line in earlier.into_iter().rev() {
+        tracing::warn!(line = clip(line, SENTENCE_BYTES), "a command that failed printed this");
+    }
     let last = if errors.is_empty() { &said } else { &errors }.lines().last();
     let why = last.map(|line| line.strip_prefix("error: ").unwrap_or(line));
     Err(why.map_or_else(|| output.status.to_string(), |why| clip(why, SENTENCE_BYTES)))

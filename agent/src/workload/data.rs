@@ -5,7 +5,7 @@ use cluster_core::{
     ledger::{Ledger, NodeState, Slot, Workload, WorkloadSpec},
 };
 use holdfast_backup::{Known, KnownSnapshot, Settings};
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 /// The node that works on the data.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +28,6 @@ pub fn settings(
     let data = spec.data.as_ref()?;
     let backup = &data.backup;
     let slot = workload.slots.get(&index);
-    let lost = ledger.nodes.iter().filter(|(id, node)| **id != here.node && node.state == NodeState::Dead);
     Some(Settings {
         workload: spec.name.clone(),
         index,
@@ -47,10 +46,12 @@ pub fn settings(
         user: spec.exec.user.clone(),
         env: spec.exec.env.clone(),
         former_clusters: former_clusters(ledger),
-        lost_hosts: lost.map(|(_, node)| node.profile.name.clone()).collect(),
+        former_stores: slot.map(|slot| former_stores(slot, &backup.to)).unwrap_or_default(),
+        lost_hosts: lost_hosts(ledger, here.node),
         left: slot.map(|slot| slot.left.iter().map(|left| left.generation).collect()).unwrap_or_default(),
+        discarded: slot.map(|slot| slot.discarded.clone()).unwrap_or_default(),
         after_crash: false,
-        stays_mark: None,
+        stop_file: None,
         state_dir: Some(here.data_dir.join("data")),
         known: slot
             .filter(|_| ledger.has_level(3))
@@ -68,6 +69,21 @@ pub fn former_clusters(ledger: &Ledger) -> Vec<cluster_core::ids::ClusterId> {
     ids
 }
 
+fn former_stores(slot: &Slot, present: &str) -> Vec<String> {
+    let stores =
+        slot.backup.iter().map(|backup| &backup.store).chain(slot.left.iter().map(|left| &left.store));
+    let former: BTreeSet<_> =
+        stores.filter(|store| !store.is_empty() && *store != present).cloned().collect();
+    former.into_iter().collect()
+}
+
+/// The names of the dead nodes, whose locks in a store may be removed.
+#[must_use]
+pub fn lost_hosts(ledger: &Ledger, me: NodeId) -> Vec<String> {
+    let lost = ledger.nodes.iter().filter(|(id, node)| **id != me && node.state == NodeState::Dead);
+    lost.map(|(_, node)| node.profile.name.clone()).collect()
+}
+
 fn known(ledger: &Ledger, slot: &Slot, may_lose_ms: u64, path: &str, here: Here<'_>) -> Known {
     let newest = slot.backup.as_ref().and_then(|backup| {
         let snapshot = backup.newest.as_ref()?;
@@ -83,8 +99,9 @@ fn known(ledger: &Ledger, slot: &Slot, may_lose_ms: u64, path: &str, here: Here<
     Known {
         here: is_here.map(|data| data.generation),
         newest,
+        last_failed: slot.backup.as_ref().is_some_and(|backup| backup.error.is_some()),
         last_sign,
         may_lose_ms,
-        accept_loss: slot.loss_accepted.is_some_and(|accepted| accepted.by_person),
+        accept_loss: slot.loss_accepted.is_some_and(|accepted| accepted.any_data),
     }
 }

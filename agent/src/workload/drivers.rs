@@ -58,10 +58,9 @@ pub fn complete(
         Driver::Systemd { unit } => systemd(guard, unit, host, units::may_adopt(spec))?,
     }
     if let Some(data) = data {
-        let mark = stays_mark(&host.guards, guard.instance);
         let data = holdfast_backup::Settings {
             generation: guard.generation,
-            stays_mark: Some(mark),
+            stop_file: Some(stop_file(&host.guards, guard.instance)),
             ..data.clone()
         };
         let (command, snapshot) = match restore {
@@ -227,8 +226,8 @@ pub fn backup_variables(password: Option<&cluster_core::ledger::Secret>) -> Vec<
     names.filter(|name| holdfast_backup::is_store_variable(name)).chain(password).collect()
 }
 
-/// The file that tells a guard's last snapshot that it isn't needed.
+/// The file that tells a guard whether and where to write the last snapshot. See `Settings::stop_file`.
 #[must_use]
-pub fn stays_mark(guards: &Path, instance: InstanceId) -> PathBuf {
-    guards.join(format!("{instance}.stays"))
+pub fn stop_file(guards: &Path, instance: InstanceId) -> PathBuf {
+    guards.join(format!("{instance}.stop"))
 }

@@ -78,15 +78,8 @@ async fn prepare(
     }
     let Some(settings) = settings else { return Ok(()) };
     let found = backups::list(&exe, &settings, &drivers::store_variables(&spec)).await?;
-    let newest =
-        settings.known.and_then(|known| known.newest).filter(|newest| newest.store == settings.repository);
-    match newest.filter(|newest| {
-        !found.iter().any(|found| found.id == newest.id || found.taken_at >= newest.taken_at)
-    }) {
-        Some(newest) => Err(format!(
-            "{} has no snapshot {} here, which is the newest one: check that the same store is mounted",
-            settings.repository, newest.id
-        )),
+    match settings.missing_snapshot(found.iter().map(|found| found.taken_at)) {
+        Some(newest) => Err(backups::lacks(&settings, newest)),
         None => Ok(()),
     }
 }

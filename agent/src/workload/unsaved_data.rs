@@ -7,8 +7,9 @@ use super::{
     drivers,
 };
 use cluster_core::{
-    ids::Generation,
-    ledger::{Body, DataPlace, InstanceState, Ledger, Mark, Slot, Workload},
+    ids::{Generation, NodeId},
+    ledger::{Body, DataPlace, InstanceState, Ledger, LeftData, Mark, Slot, Workload},
+    time::WallTime,
 };
 use holdfast_backup::Settings;
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
@@ -27,15 +28,30 @@ type Key = (String, u32, Generation);
 pub struct UnsavedData {
     exe: PathBuf,
     reports: mpsc::Sender<Body>,
-    running: BTreeMap<Key, AbortOnDropHandle<()>>,
+    running: BTreeMap<Key, (Job, AbortOnDropHandle<()>)>,
 }
 
 /// How one set of data is saved.
+#[derive(Clone)]
 struct Job {
     command: &'static str,
     settings: Settings,
     variables: Vec<String>,
     after: Duration,
+    /// When a person ordered another attempt.
+    order: Option<WallTime>,
+}
+
+impl Job {
+    /// Whether `newer` may succeed where this job fails, or is ordered.
+    fn is_replaced_by(&self, newer: &Self) -> bool {
+        let store = |Self { settings, .. }: &Self| {
+            let knows_snapshot = settings.missing_snapshot(core::iter::empty()).is_some();
+            let Settings { repository, password, former_clusters, .. } = settings.clone();
+            (repository, password, former_clusters, knows_snapshot)
+        };
+        store(self) != store(newer) || (newer.order.is_some() && newer.order != self.order)
+    }
 }
 
 impl UnsavedData {
@@ -56,22 +72,27 @@ impl UnsavedData {
                 }
             }
         }
-        self.running.retain(|key, _| wanted.contains_key(key));
+        self.running.retain(|key, (job, _)| wanted.get(key).is_some_and(|newer| !job.is_replaced_by(newer)));
         for (key, job) in wanted {
             if self.running.contains_key(&key) {
                 continue;
             }
-            let work = save(self.exe.clone(), self.reports.clone(), here.node, key.clone(), job);
-            self.running.insert(key, AbortOnDropHandle::new(tokio::spawn(work)));
+            let work = save(self.exe.clone(), self.reports.clone(), here.node, key.clone(), job.clone());
+            self.running.insert(key, (job, AbortOnDropHandle::new(tokio::spawn(work))));
         }
     }
 }
 
 /// Whether this node has data of the slot that isn't saved.
 #[must_use]
-pub fn is_here(slot: &Slot, node: cluster_core::ids::NodeId) -> bool {
-    slot.data.as_ref().is_some_and(|newest| newest.node == node && !newest.saved)
-        || slot.left.iter().any(|left| left.node == node && left.snapshot.is_none())
+pub fn is_here(slot: &Slot, here: Here<'_>) -> bool {
+    slot.data.as_ref().is_some_and(|newest| newest.node == here.node && !newest.saved)
+        || slot.left.iter().any(|left| is_unsaved_here(left, here))
+}
+
+/// A host that was removed, or whose cluster was restored, has its name again but another id.
+fn is_unsaved_here(left: &LeftData, here: Here<'_>) -> bool {
+    (left.node == here.node || left.node_name == here.name) && left.snapshot.is_none()
 }
 
 fn jobs(
@@ -83,7 +104,7 @@ fn jobs(
 ) -> Vec<(Generation, Job)> {
     let settings = |generation, path: &str| {
         let settings = data::settings(ledger, workload, &workload.spec, index, generation, here)?;
-        Some(Settings { path: path.to_owned(), known: None, ..settings })
+        Some(Settings { path: path.to_owned(), ..settings })
     };
     let variables = drivers::store_variables(&workload.spec);
     let mut jobs = Vec::new();
@@ -93,13 +114,20 @@ fn jobs(
     if let Some((newest, settings)) = newest.and_then(|n| Some((n, settings(n.generation, &n.path)?))) {
         let waits = matches!(ledger.data_place(workload, slot), DataPlace::AfterSave(_));
         let settings = Settings { after_crash: slot.last == InstanceState::Failed, ..settings };
-        let after = if waits { Duration::ZERO } else { NEWEST_AFTER };
-        let job = Job { command: "last-backup", settings, variables: variables.clone(), after };
+        let order = slot.backup.as_ref().and_then(|backup| backup.ordered_at);
+        let after = if waits || order.is_some() { Duration::ZERO } else { NEWEST_AFTER };
+        let job = Job { command: "last-backup", settings, variables: variables.clone(), after, order };
         jobs.push((newest.generation, job));
     }
-    let left = slot.left.iter().filter(|left| left.node == here.node && left.snapshot.is_none());
+    let left = slot.left.iter().filter(|left| is_unsaved_here(left, here));
     for (left, settings) in left.filter_map(|left| Some((left, settings(left.generation, &left.path)?))) {
-        let job = Job { command: "save-left", settings, variables: variables.clone(), after: Duration::ZERO };
+        let job = Job {
+            command: "save-left",
+            settings,
+            variables: variables.clone(),
+            after: Duration::ZERO,
+            order: None,
+        };
         jobs.push((left.generation, job));
     }
     jobs
@@ -109,7 +137,7 @@ fn jobs(
 async fn save(
     exe: PathBuf,
     reports: mpsc::Sender<Body>,
-    node: cluster_core::ids::NodeId,
+    node: NodeId,
     (workload, index, generation): Key,
     job: Job,
 ) {

@@ -1,8 +1,11 @@
 //! The commands in log-3.bin. They bring feature level 3 into force and use what it changes.
 
 use cluster_core::{
-    ids::{BootId, ClusterId, Incarnation, NodeId, RequestId, SessionId},
-    ledger::{Body, Command, Kind, NodeProfile, Settings, WorkloadSpec},
+    ids::{BootId, ClusterId, Generation, Incarnation, InstanceId, LeaseEpoch, NodeId, RequestId, SessionId},
+    ledger::{
+        BackupSpec, Body, Command, DataSpec, KeepLonger, Kind, LossScope, MoveAfter, NodeProfile, Report,
+        Settings, Snapshot, WorkloadSpec,
+    },
     time::WallTime,
 };
 
@@ -31,7 +34,7 @@ pub fn commands() -> Vec<Command> {
         Body::WorkloadsApplied { specs: vec![spec], if_version: None }
     };
     let name = || "web".to_owned();
-    vec![
+    let mut commands = vec![
         command(2, 1, 0, founded),
         command(2, 2, 10, up),
         command(2, 3, 20, apply("1")),
@@ -45,5 +48,72 @@ pub fn commands() -> Vec<Command> {
         command(3, 6, 60, Body::WorkloadStarted { name: "none".to_owned() }),
         command(3, 6, 70, Body::WorkloadStarted { name: name() }),
         command(3, 0, 80, Body::WorkloadStarted { name: name() }),
+    ];
+    commands.extend((100..).step_by(1_000).zip(with_data()).map(|(at_ms, body)| command(3, 0, at_ms, body)));
+    commands
+}
+
+/// An instance loses its directory and starts from a snapshot. What is missing is recorded, discarded, and outlasts the
+/// workload.
+fn with_data() -> Vec<Body> {
+    let (db, node) = (|| "db".to_owned(), NodeId(1));
+    let backup = BackupSpec {
+        every_ms: HOUR_MS,
+        keep: 2,
+        to: "/mnt/backup".to_owned(),
+        password: None,
+        before: None,
+        after: None,
+        keep_longer: KeepLonger { hourly: 24, daily: 7, weekly: 5 },
+    };
+    let mut spec = WorkloadSpec::new("db", Kind::Singleton, &["/bin/true"]);
+    spec.data = Some(DataSpec { path: "/srv/db".to_owned(), backup, may_lose_ms: Some(HOUR_MS) });
+    spec.recovery.move_after = MoveAfter::Lost(60_000);
+    let apply = || Body::WorkloadsApplied { specs: vec![spec.clone()], if_version: None };
+    let placed =
+        || Body::Placed { workload: db(), index: 0, version: 12, node, epoch: LeaseEpoch(2), restore: false };
+    let report = |generation, report| Body::InstanceReported {
+        node,
+        workload: db(),
+        index: 0,
+        generation: Generation(generation),
+        instance: InstanceId::default(),
+        report,
+    };
+    let taken_at = WallTime(1_700_000_000_000);
+    let newest = Box::new(Snapshot {
+        id: "ab12".to_owned(),
+        taken_at,
+        bytes: 9,
+        verified: true,
+        node: "n1".to_owned(),
+    });
+    let started = || Report::Running { pid: 7, started_at: taken_at, unconfined: false };
+    let (generation, reason) = (Generation(1), "it is restarted".to_owned());
+    vec![
+        apply(),
+        placed(),
+        report(1, started()),
+        report(1, Report::SnapshotFound { newest }),
+        Body::Evicted { workload: db(), index: 0, generation, reason, stays: true },
+        report(1, Report::Ended { exit: None }),
+        placed(),
+        report(2, started()),
+        report(2, Report::StartedFrom { taken_at }),
+        Body::DataSaved {
+            workload: db(),
+            index: 0,
+            node,
+            generation,
+            snapshot: None,
+            error: Some("gone".to_owned()),
+        },
+        Body::DataDiscarded { workload: db(), index: 0, generation },
+        Body::LossAccepted(LossScope::Node(node)),
+        Body::SnapshotsGone { workload: db(), index: 0 },
+        Body::StoreTakenOver { cluster: ClusterId(8) },
+        Body::NodeStops { node },
+        Body::WorkloadDeleted { name: db() },
+        report(2, Report::Ended { exit: None }),
     ]
 }

@@ -78,7 +78,7 @@ fn a_log_of_level_3_gives_the_same_ledger_after_each_entry() {
 fn write_log_3() {
     let (mut file, mut ledger) = (vec![0; 4], Ledger::new());
     for (index, command) in (1..).zip(level_3::commands()) {
-        ledger.apply(LogId { term: 1, index }, &command).unwrap();
+        println!("{index}: {:?}", ledger.apply(LogId { term: 1, index }, &command).unwrap());
         let bytes = codec::encode_command(&command);
         file.extend(u32::try_from(bytes.len()).unwrap().to_le_bytes());
         file.extend(bytes);

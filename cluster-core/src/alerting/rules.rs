@@ -62,7 +62,7 @@ pub const NODE_SUSPECT_AFTER: Duration = Duration::from_secs(30);
 pub const FENCE_LATE_AFTER: Duration = Duration::from_secs(30);
 
 /// How long a host with the newest data of an instance must be away until a person is asked whether to go on without it.
-pub const DECISION_AFTER: Duration = Duration::from_secs(20);
+pub const DECISION_AFTER: Duration = Duration::from_secs(5);
 
 /// A drained node that dies, and on which nothing ran, causes an alert after this long.
 pub const DRAINED_FOR: Duration = Duration::from_mins(15);

@@ -163,6 +163,7 @@ impl Ledger {
             Body::DataDiscarded { workload, index, generation } => {
                 self.data_discarded(entry, workload, *index, *generation)
             }
+            Body::SnapshotsGone { workload, index } => self.snapshots_gone(entry, workload, *index),
             Body::StoreTakenOver { cluster } => self.store_taken_over(entry, *cluster),
             Body::NodeStops { node } => self.node_stops(entry, *node),
             Body::InstanceReported { node, workload, index, generation, instance, report } => {
@@ -216,6 +217,9 @@ impl Ledger {
 
     fn leader_elected(&mut self, entry: &Entry<'_>, node: NodeId) -> Outcome {
         self.leader = Some(node);
+        if self.has_level(3) && self.nodes.values().any(|node| node.death.is_some()) {
+            self.elected_during_loss = entry.now;
+        }
         let name = self.node_name(node);
         let summary = format!("{name} leads in term {}", entry.at.term);
         self.event(entry, EventType::LeaderElected, &name, summary, &[("term", entry.at.term.to_string())]);

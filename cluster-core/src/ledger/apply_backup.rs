@@ -5,7 +5,7 @@ use super::{
     apply::{Entry, Outcome, reject},
     apply_instance::ReportedInstance,
     command::{Rejection, Reply},
-    state::Ledger,
+    state::{Ledger, Node},
     state_backup::{BackupStatus, Restoring, Snapshot},
     state_workload::Slot,
 };
@@ -17,8 +17,16 @@ use crate::{
 impl Ledger {
     /// Orders a snapshot now.
     pub(super) fn backup_ordered(&mut self, entry: &Entry<'_>, name: &str, index: u32) -> Outcome {
+        let ended = self.slot(name, index).filter(|slot| slot.placement.is_none());
+        let unsaved = ended.and_then(|slot| slot.data.as_ref()).filter(|newest| !newest.saved);
+        if let Some(away) = unsaved.filter(|newest| !self.nodes.get(&newest.node).is_some_and(Node::is_there))
+        {
+            let message = format!("the newest data of {name} is on {}, which is away", away.node_name);
+            return Err(reject("NOT_WANTED", message));
+        }
+        let is_unsaved = unsaved.is_some();
         let slot = self.slot_with_data(name, index)?;
-        if slot.placement.as_ref().is_none_or(|placement| placement.evicted.is_some()) {
+        if !is_unsaved && slot.placement.as_ref().is_none_or(|placement| placement.evicted.is_some()) {
             let message = format!(
                 "instance {index} of {name} doesn't run: its last snapshot was written when it was stopped"
             );
@@ -57,7 +65,7 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
-    fn slot_with_data(&mut self, name: &str, index: u32) -> Result<&mut Slot, Rejection> {
+    pub(super) fn slot_with_data(&mut self, name: &str, index: u32) -> Result<&mut Slot, Rejection> {
         let workload = self.workload_mut(name)?;
         if workload.spec.data.is_none() {
             return Err(reject("INVALID", format!("{name} has no data: its file has no section data")));

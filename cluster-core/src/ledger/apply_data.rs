@@ -1,18 +1,19 @@
 //! Follows where the newest data of each instance is, and what was left behind when an instance went on without it. In
-//! force from feature level 3 on. data_place.rs decides from it where an instance may start.
+//! force from feature level 3 on. data_place.rs decides from it where an instance may start, and
+//! apply_data_orders.rs has what people decide about it.
 
 use super::{
     apply::{Entry, Outcome, reject},
     apply_instance::ReportedInstance,
-    command::{Body, LossScope, Rejection, Reply},
+    command::{Body, Rejection, Reply},
     state::Ledger,
-    state_backup::{LeftData, LossAccepted, NewestData},
+    state_backup::{DataRole, LeftData, NewestData, Snapshot},
     state_failure::EventType,
-    state_spec::MoveAfter,
     state_workload::{Placement, Slot, Workload},
+    workloads::Mark,
 };
 use crate::{
-    ids::{ClusterId, Generation, NodeId},
+    ids::{ClusterId, NodeId},
     limits::{FORMER_IDS_MAX, LEFT_MAX, SENTENCE_BYTES, clip, clip_evidence},
     time::{WallTime, date_and_time, from_to},
 };
@@ -55,7 +56,9 @@ impl Slot {
                 newest.until.get_or_insert(until);
             }
             // It has run since before this was followed.
-            None if placement.started_at.is_some() || placement.restarts > 0 => {
+            None if placement.data_role == DataRole::Unknown
+                && (placement.started_at.is_some() || placement.restarts > 0) =>
+            {
                 self.data = Some(NewestData {
                     node: placement.node,
                     node_name: node_name.to_owned(),
@@ -91,25 +94,33 @@ impl Ledger {
         let placement = workload.slots.get(&reported.index).and_then(|slot| slot.placement.as_ref());
         let path = placement.and_then(|placement| workload.data_path(placement));
         let Some(slot) = workload.slots.get_mut(&reported.index) else { return };
-        let Some(path) = path else { return slot.loss_accepted = None };
+        // Its present version has no data.
+        let Some(path) = path else { return (slot.data, slot.loss_accepted) = (None, None) };
         let Some(placement) = &slot.placement else { return };
         let (node, generation) = (placement.node, placement.generation);
         if let Some(same) = slot.data.as_mut().filter(|newest| newest.generation >= generation) {
             (same.until, same.saved) = (None, false);
             return;
         }
-        let older = slot.data.as_ref().filter(|newest| !newest.saved).cloned();
+        let older = slot.data.clone().map(|older| NewestData { before: None, ..older });
         // It was asked to end before it ran, since the host of its data is back. What it wrote for a moment doesn't count.
         let is_called_back =
             placement.evicted.is_some() && slot.loss_accepted.is_some_and(|accepted| accepted.host_is_away);
-        if is_called_back && older.as_ref().is_some_and(|older| older.node != node) {
+        if is_called_back && older.as_ref().is_some_and(|older| !older.saved && older.node != node) {
             return;
         }
-        slot.loss_accepted = None;
-        let is_here = |older: &NewestData| older.node == node && older.path == path;
-        let before = older.as_ref().filter(|older| is_here(older));
-        let before = before.map(|older| (older.generation, older.until.unwrap_or(entry.now)));
-        let empty_since = older.as_ref().filter(|_| before.is_some()).and_then(|older| older.empty_since);
+        let snapshot = slot.backup.as_ref().and_then(|backup| backup.newest.as_ref());
+        let saved_at = snapshot.map(|snapshot| snapshot.taken_at);
+        let (before, left) = match older {
+            // A person has chosen another snapshot, and the last one keeps what it replaces.
+            Some(older) if older.saved && placement.restore.is_some() => (None, None),
+            Some(older) if older.saved => (saved_at.map(|_| NewestData { until: saved_at, ..older }), None),
+            Some(older) if older.node == node && older.path == path => (Some(older), None),
+            other => (None, other),
+        };
+        let empty_since =
+            before.as_ref().filter(|before| !before.saved).and_then(|before| before.empty_since);
+        let before = before.map(Box::new);
         slot.data = Some(NewestData {
             node,
             node_name,
@@ -120,11 +131,13 @@ impl Ledger {
             before,
             empty_since,
         });
-        let Some(older) = older.filter(|_| before.is_none()) else { return };
-        let snapshot = slot.backup.as_ref().and_then(|backup| backup.newest.as_ref());
-        let from = snapshot.map(|snapshot| snapshot.taken_at);
-        let until = older.until.unwrap_or(entry.now);
-        self.add_left_data(entry, reported, &older, from, until);
+        if slot.loss_accepted.take().is_some_and(|accepted| accepted.any_data) {
+            // The store may not have it. The node reports what is there.
+            slot.backup.iter_mut().for_each(|backup| backup.newest = None);
+        }
+        if let Some(left) = left {
+            self.add_left_data(entry, reported, &left, saved_at);
+        }
     }
 
     /// The node says from which snapshot the instance has started.
@@ -137,22 +150,28 @@ impl Ledger {
         let Some(slot) = self.slot_mut(reported.workload, reported.index) else { return };
         let from = Some(taken_at).filter(|at| *at != WallTime(0));
         // What was missing is back.
-        let is_it = |left: &LeftData| left.snapshot.as_ref().is_some_and(|s| Some(s.taken_at) == from);
-        slot.left.retain(|left| !is_it(left));
+        slot.left.retain(|left| left.snapshot.as_ref().is_none_or(|saved| Some(saved.taken_at) != from));
         let started_at = slot.placement.as_ref().and_then(|placement| placement.started_at);
         let Some(newest) = &mut slot.data else { return };
         newest.empty_since = if from.is_none() { started_at.or(Some(entry.now)) } else { None };
-        let (by, this) = (newest.generation, newest.clone());
-        if let Some(left) = slot.left.iter_mut().find(|left| left.by == by) {
+        if let Some(left) = slot.left.iter_mut().find(|left| left.by == newest.generation) {
             left.from = from;
             return;
         }
-        // Its own directory had other data than it should have, such as after the replacement of a disk.
-        if let Some((generation, until)) = newest.before.take()
-            && from.is_none_or(|from| from < until)
+        // It has older data than it should have: a disk was replaced, or the newest snapshot is damaged.
+        if let Some(before) = newest.before.take()
+            && from < Some(before.until.unwrap_or(entry.now))
         {
-            let before = NewestData { generation, ..this };
-            self.add_left_data(entry, reported, &before, from, until);
+            self.add_left_data(entry, reported, &before, from);
+        }
+    }
+
+    /// The node says that the instance has started without data, and that none is missing.
+    pub(super) fn apply_started_empty(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>) {
+        let Some(slot) = self.slot_mut(reported.workload, reported.index) else { return };
+        let started_at = slot.placement.as_ref().and_then(|placement| placement.started_at);
+        if let Some(newest) = &mut slot.data {
+            (newest.before, newest.empty_since) = (None, started_at.or(Some(entry.now)));
         }
     }
 
@@ -162,14 +181,24 @@ impl Ledger {
         reported: ReportedInstance<'_>,
         older: &NewestData,
         from: Option<WallTime>,
-        until: WallTime,
     ) {
         let name = reported.workload;
-        let NewestData { node, node_name, path, generation, .. } = older.clone();
+        let NewestData { node, node_name, path, generation, until, .. } = older.clone();
+        let until = until.unwrap_or(entry.now);
         let Some(slot) = self.slot_mut(name, reported.index) else { return };
         let Some(by) = slot.data.as_ref().map(|newest| newest.generation) else { return };
-        let left =
-            LeftData { generation, node, node_name, path, from, until, by, snapshot: None, error: None };
+        let left = LeftData {
+            generation,
+            node,
+            node_name,
+            path,
+            from,
+            until,
+            by,
+            snapshot: None,
+            store: String::new(),
+            error: None,
+        };
         let text = left.describe();
         if slot.left.len() >= LEFT_MAX {
             slot.left.remove(0);
@@ -190,6 +219,14 @@ impl Ledger {
         );
     }
 
+    /// The node has found this snapshot in the store. That doesn't show that it can write another one.
+    pub(super) fn apply_snapshot_found(&mut self, reported: ReportedInstance<'_>, newest: &Snapshot) {
+        let store = self.store_of(reported.workload);
+        let Some(slot) = self.slot_mut(reported.workload, reported.index) else { return };
+        let backup = slot.backup.get_or_insert_default();
+        (backup.newest, backup.store) = (Some(newest.clone()), store);
+    }
+
     /// A node has saved data that no instance uses: the newest, so that the instance can start anywhere, or what was left
     /// behind. With neither a snapshot nor an error, nothing has ever been written.
     pub(super) fn data_saved(&mut self, entry: &Entry<'_>, body: &Body) -> Outcome {
@@ -203,7 +240,7 @@ impl Ledger {
         if let Some(left) = slot.left.iter_mut().find(|left| left.generation == *generation) {
             left.error = error;
             let Some(snapshot) = snapshot else { return Ok(Reply::Done) };
-            left.snapshot = Some((**snapshot).clone());
+            (left.snapshot, left.store) = (Some((**snapshot).clone()), store);
             let summary = format!("what {name} went on without is saved as the snapshot {}", snapshot.id);
             self.event(entry, EventType::DataLeft, name, summary, &[]);
             return Ok(Reply::Done);
@@ -220,6 +257,7 @@ impl Ledger {
         if let Some(snapshot) = snapshot {
             (backup.newest, backup.store) = (Some((**snapshot).clone()), store);
         }
+        self.finish_drain(*node);
         Ok(Reply::Done)
     }
 
@@ -227,84 +265,6 @@ impl Ledger {
     pub(super) fn store_of(&self, name: &str) -> String {
         let data = self.workloads.get(name).and_then(|workload| workload.spec.data.as_ref());
         data.map(|data| data.backup.to.clone()).unwrap_or_default()
-    }
-
-    pub(super) fn data_discarded(
-        &mut self,
-        entry: &Entry<'_>,
-        name: &str,
-        index: u32,
-        generation: Generation,
-    ) -> Outcome {
-        let workload = self.workload_mut(name)?;
-        let slot = workload.slots.get_mut(&index);
-        let left = slot.map(|slot| &mut slot.left);
-        let found = left.and_then(|left| {
-            let at = left.iter().position(|left| left.generation == generation)?;
-            Some(left.remove(at))
-        });
-        let none = || reject("NOT_FOUND", format!("{name} {index} has no such data that was left behind"));
-        let found = found.ok_or_else(none)?;
-        let summary = format!("data of {name} that was left on {} is discarded", found.node_name);
-        self.operator_event(entry, name, summary);
-        Ok(Reply::Done)
-    }
-
-    /// From now on, these instances may start from older data than the newest.
-    pub(super) fn loss_accepted(&mut self, entry: &Entry<'_>, scope: &LossScope) -> Outcome {
-        let (names, index, on): (Vec<String>, _, _) = match scope {
-            LossScope::Workload(name, index) => {
-                self.workload_mut(name)?;
-                (vec![name.clone()], *index, None)
-            }
-            LossScope::Node(node) => {
-                self.listed(*node)?;
-                (self.workloads.keys().cloned().collect(), None, Some(*node))
-            }
-        };
-        let mut accepted = Vec::new();
-        for name in names {
-            let spec = &self.workloads[&name].spec;
-            if spec.data.is_none() && spec.recovery.move_after == MoveAfter::Usual {
-                continue;
-            }
-            let indexes: Vec<u32> = self.workloads[&name].slots.keys().copied().collect();
-            for at in indexes.into_iter().filter(|at| index.is_none_or(|index| index == *at)) {
-                let slot = &self.workloads[&name].slots[&at];
-                let host = slot.data.as_ref().filter(|newest| !newest.saved).map(|newest| newest.node);
-                let host = slot.placement.as_ref().map(|placement| placement.node).or(host);
-                let host = host.or(slot.lost.as_ref().map(|lost| lost.node));
-                let Some(host) = host.filter(|host| on.is_none_or(|on| on == *host)) else { continue };
-                let is_there = self.nodes.get(&host).is_some_and(super::state::Node::is_there);
-                let by_person = !entry.actor.starts_with("node:");
-                let how = LossAccepted { host_is_away: !is_there, by_person };
-                if let Some(slot) = self.slot_mut(&name, at) {
-                    slot.loss_accepted = Some(how);
-                }
-                accepted.push(name.clone());
-            }
-            self.retry_unrecoverable(&name);
-        }
-        accepted.dedup();
-        if !accepted.is_empty() {
-            let names = accepted.join(", ");
-            let summary = format!("{names} may start elsewhere, from the newest snapshot if there is data");
-            if entry.actor.starts_with("node:") {
-                self.event(entry, EventType::SafeToStart, &accepted[0], summary, &[]);
-            } else {
-                self.operator_event(entry, &accepted[0], summary);
-            }
-        }
-        Ok(Reply::Done)
-    }
-
-    pub(super) fn store_taken_over(&mut self, entry: &Entry<'_>, cluster: ClusterId) -> Outcome {
-        if self.cluster.as_ref().is_some_and(|own| own.id == cluster) || self.former_ids.contains(&cluster) {
-            return Err(reject("UNCHANGED", "the snapshots of this id belong to this cluster already"));
-        }
-        self.add_former_id(cluster);
-        self.operator_event(entry, "ledger", format!("the snapshots of cluster {cluster} are taken over"));
-        Ok(Reply::Done)
     }
 
     /// Remembers an id under which snapshots of this cluster's data were written.
@@ -328,15 +288,19 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
-    /// Checks that no newest data would go away with this node.
-    pub(super) fn check_saved(&self, id: NodeId, node: &str) -> Result<(), Rejection> {
-        let only_there = |slot: &&Slot| {
+    /// A workload whose newest data only this node has, unless its loss is accepted.
+    pub(super) fn unsaved_on(&self, id: NodeId) -> Option<&str> {
+        let only_there = |slot: &Slot| {
             let newest = slot.data.as_ref().filter(|newest| !newest.saved && newest.node == id);
             newest.is_some() && slot.loss_accepted.is_none()
         };
-        let unsaved =
-            self.workloads.iter().find(|(_, workload)| workload.slots.values().any(|s| only_there(&s)));
-        let Some((name, _)) = unsaved.filter(|_| self.has_level(3)) else { return Ok(()) };
+        let mut all = self.workloads.marked(Mark::Data);
+        all.find(|(_, workload)| workload.slots.values().any(only_there)).map(|(name, _)| name)
+    }
+
+    /// Checks that no newest data would go away with this node.
+    pub(super) fn check_saved(&self, id: NodeId, node: &str) -> Result<(), Rejection> {
+        let Some(name) = self.unsaved_on(id) else { return Ok(()) };
         let message = format!(
             "the newest data of {name} is only on {node}, as its last snapshot failed: try `holdfast backup now {name}`, \
              or give the data up with `holdfast leave --accept-loss`"

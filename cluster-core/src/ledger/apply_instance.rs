@@ -90,6 +90,8 @@ impl Ledger {
                 self.apply_backup_failed(entry, reported, reason, *order);
             }
             Report::StartedFrom { taken_at } => self.apply_started_from(entry, reported, *taken_at),
+            Report::SnapshotFound { newest } => self.apply_snapshot_found(reported, newest),
+            Report::StartedEmpty => self.apply_started_empty(entry, reported),
         }
         Ok(Reply::Done)
     }

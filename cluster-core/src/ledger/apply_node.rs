@@ -213,6 +213,7 @@ impl Ledger {
             let name = node.profile.name.clone();
             self.set_scheduling(id, Scheduling::Eligible);
             self.clear_losses(id);
+            self.end_consent_on(id);
             self.operator_event(entry, &name, format!("{name} is eligible again"));
             self.retry_all_unrecoverable();
         }
@@ -228,10 +229,10 @@ impl Ledger {
         }
     }
 
-    /// Marks a draining node as drained once nothing is placed on it any more.
+    /// Marks a draining node as drained once nothing is placed on it any more, and no data is only there.
     pub(super) fn finish_drain(&mut self, id: NodeId) {
         let draining = self.nodes.get(&id).is_some_and(|node| node.scheduling == Scheduling::Draining);
-        if draining && self.placements_on(id).next().is_none() {
+        if draining && self.placements_on(id).next().is_none() && self.unsaved_on(id).is_none() {
             // `held_back` stays: it tells whether the leader may lift the drain.
             self.nodes.get_mut(&id).into_iter().for_each(|node| node.scheduling = Scheduling::Drained);
         }

@@ -6,7 +6,7 @@ use super::{
     command::{Body, Rejection, Reply},
     data_place::DataPlace,
     state::{Ledger, NodeState, Role, Scheduling},
-    state_backup::Restoring,
+    state_backup::{DataRole, Restoring},
     state_spec::{Driver, Kind},
     state_workload::{InstanceState, Move, Placement, Slot},
 };
@@ -50,6 +50,7 @@ impl Ledger {
         self.check_slot(name, index, version)?;
         let has_data = self.check_data(name, index, node)?;
         self.check_node(node, epoch, has_data)?;
+        let data_role = self.data_role(name, index, has_data);
         if let Some(blocking) = self.blocking_epoch(name, index) {
             let message = format!("{name} may still run under epoch {blocking}, which isn't safe yet");
             return Err(reject("NOT_SAFE", message));
@@ -88,10 +89,11 @@ impl Ledger {
             ports,
             restore,
             stays: false,
+            data_role,
         });
         if let Some(drained) = self.nodes.get_mut(&node).filter(|node| node.scheduling == Scheduling::Drained)
         {
-            // Its data couldn't be saved, so the drain isn't finished.
+            // Its data can't leave the node, so the drain isn't finished.
             drained.scheduling = Scheduling::Draining;
         }
         self.begin_placement_step(entry, name, index);
@@ -150,6 +152,16 @@ impl Ledger {
         Err(reject("DATA_ELSEWHERE", message))
     }
 
+    fn data_role(&self, name: &str, index: u32, has_data: bool) -> DataRole {
+        let is_followed =
+            self.has_level(3) && self.workloads.get(name).is_some_and(|w| w.spec.data.is_some());
+        match self.slot(name, index).and_then(|slot| slot.data.as_ref()) {
+            Some(newest) if has_data && newest.saved => DataRole::Returned,
+            _ if is_followed => DataRole::Followed,
+            _ => DataRole::Unknown,
+        }
+    }
+
     /// `has_data`: the instance can only start here, also if the node should get no other work.
     fn check_node(&self, id: NodeId, epoch: LeaseEpoch, has_data: bool) -> Result<(), Rejection> {
         let node = self.listed(id)?;
@@ -186,6 +198,7 @@ impl Ledger {
         if let Some(to) = to {
             self.check_node(to, self.listed(to)?.epoch, false)?;
         }
+        let level_3 = self.has_level(3);
         let workload = self.workload_mut(name)?;
         if workload.stopped {
             return Err(reject("NOT_WANTED", format!("{name} is stopped: start it first")));
@@ -199,6 +212,10 @@ impl Ledger {
             let from = slot.placement.as_ref().filter(|p| chosen && p.evicted.is_none()).map(|p| p.node);
             if let Some(from) = from.filter(|from| Some(*from) != to) {
                 slot.moving = Some(Move { from, to });
+                moves = true;
+            } else if from.is_some() && level_3 && slot.moving.take().is_some() {
+                // It is to stay where it is, so an earlier move that still waits is taken back.
+                slot.end_consent();
                 moves = true;
             }
         }

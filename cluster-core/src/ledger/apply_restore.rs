@@ -211,6 +211,11 @@ impl Ledger {
             let mut workload = workload;
             let known = workload.slots.values_mut().filter(|slot| !slot.idle);
             known.for_each(|slot| slot.ordered_at = entry.now);
+            for slot in workload.slots.values_mut() {
+                // The host that had the data may have written more than any snapshot has.
+                let Some(newest) = slot.data.take() else { continue };
+                slot.home = self.node_by_name(&newest.node_name).map(|(id, _)| id);
+            }
             self.workloads.insert(name.clone(), workload);
             self.fit_slots(entry, &name);
             if let Some(stopped) = self.workloads.get_mut(&name).filter(|workload| workload.stopped) {

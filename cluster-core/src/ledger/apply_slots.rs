@@ -37,6 +37,7 @@ impl Ledger {
             }
         }
         self.remove_free_slots(entry, name);
+        self.adopt_retired_data(name);
     }
 
     /// Adapts the workloads that run once on each node, after a node has joined or left.
@@ -58,11 +59,15 @@ impl Ledger {
             if let Some(failure) = failure {
                 self.close_failure(entry, failure, "fewer replicas");
             }
-            self.workloads.get_mut(name).and_then(|w| w.slots.remove(&index));
+            if let Some(slot) = self.workloads.get_mut(name).and_then(|w| w.slots.remove(&index)) {
+                self.retire_data(name, index, slot);
+            }
         }
         let Some(workload) = self.workloads.get(name) else { return };
         if workload.deleted && workload.slots.values().all(|slot| slot.placement.is_none()) {
+            let slots = workload.slots.clone();
             self.workloads.remove(name);
+            slots.into_iter().for_each(|(index, slot)| self.retire_data(name, index, slot));
         }
         self.remove_safe_revocations();
     }
@@ -120,9 +125,9 @@ impl Workload {
                     let new = Slot { waits_for, ordered_at, pinned, home, idle, ..Slot::default() };
                     let old = core::mem::replace(slot, new);
                     if keeps_backup {
-                        let Slot { backup, data, left, restoring, .. } = old;
+                        let Slot { backup, data, left, discarded, restoring, .. } = old;
                         let new = core::mem::take(slot);
-                        *slot = Slot { backup, data, left, restoring, loss_accepted, ..new };
+                        *slot = Slot { backup, data, left, discarded, restoring, loss_accepted, ..new };
                     }
                 }
             }

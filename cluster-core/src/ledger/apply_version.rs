@@ -181,7 +181,7 @@ impl Workload {
             self.pauses.clear();
             self.versions.clear();
             (self.good_version, self.update) = (0, None);
-            self.start_instances(Some(entry.now), false);
+            self.start_instances(Some(entry.now), entry.level >= 3);
         } else {
             if self.versions.is_empty() {
                 // It was applied at feature level 1.

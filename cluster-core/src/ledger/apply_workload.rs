@@ -219,6 +219,7 @@ impl Ledger {
         let (ordered_at, keeps_backup) = (self.ordered_at(entry), self.has_level(3));
         let workload = self.workload_mut(name)?;
         if !workload.stopped {
+            workload.slots.values_mut().for_each(Slot::end_consent);
             if ordered_at.is_some() {
                 self.start_failed(entry, name);
             }

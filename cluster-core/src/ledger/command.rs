@@ -327,7 +327,7 @@ pub enum Body {
         index: u32,
         generation: Generation,
         reason: String,
-        /// Its successor starts on the same node, so it needs no last snapshot. Feature level 3.
+        /// The newest data stays where it is, so no last snapshot is written. Feature level 3.
         #[serde(default, skip_serializing_if = "core::ops::Not::not")]
         stays: bool,
     },
@@ -349,6 +349,11 @@ pub enum Body {
         workload: String,
         index: u32,
         generation: Generation,
+    },
+    /// The store has lost the snapshots of an instance for good, so new ones may be written to it. Feature level 3.
+    SnapshotsGone {
+        workload: String,
+        index: u32,
     },
     /// Snapshots that were written under this id belong to this cluster now. Feature level 3.
     StoreTakenOver {
@@ -525,6 +530,8 @@ pub enum LossScope {
     Workload(String, Option<u32>),
     /// Those that run on this node, or have their newest data there.
     Node(NodeId),
+    /// An instance that has waited for its lost host as long as its file says. The leader decides this.
+    HostLost(String, u32),
 }
 
 /// A change that the leader takes back.

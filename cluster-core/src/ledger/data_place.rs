@@ -24,15 +24,17 @@ pub enum DataPlace {
     Only(NodeId),
     /// No node until this one has saved the newest data: the instance is to leave it.
     AfterSave(NodeId),
-    /// This node has the newest data and is away since then. Meanwhile, the instance waits for it.
-    AfterLoss { node: NodeId, since: WallTime, wait: Wait },
+    /// This node has the newest data and is away. Meanwhile, the instance waits for it.
+    AfterLoss { node: NodeId, last_sign: WallTime, wait: Wait },
 }
 
 /// How long an instance waits for the host of its newest data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// Then it starts from the newest snapshot.
-    For(Duration),
+    /// Once `pause` has passed, it starts from the newest snapshot.
+    For { since: WallTime, pause: Duration },
+    /// The host isn't lost yet: only its agent is away, or it still shuts down.
+    NotLost,
     /// Until the host is known to be off.
     ConfirmedOff,
     /// This many milliseconds of changes would be lost, more than `data.may_lose` allows. A person must decide.
@@ -61,7 +63,7 @@ impl Node {
             && !self.stops
     }
 
-    fn takes_work(&self) -> bool {
+    pub(super) fn takes_work(&self) -> bool {
         self.is_there() && self.scheduling == Scheduling::Eligible && self.profile.role == Role::Member
     }
 }
@@ -87,10 +89,13 @@ impl Ledger {
             return DataPlace::Anywhere;
         }
         let Some(data) = &workload.spec.data else { return self.place_without_data(workload, slot) };
+        if let Some(drained) = self.way_back(slot) {
+            return DataPlace::Only(drained);
+        }
         let newest = slot.data.as_ref().filter(|newest| !newest.saved);
         // A person has chosen the snapshot.
         let Some(newest) = newest.filter(|_| slot.restoring.is_none()) else { return DataPlace::Anywhere };
-        let since = newest.until.unwrap_or(self.clock);
+        let last_sign = newest.until.unwrap_or(self.clock);
         let node = self.nodes.get(&newest.node);
         if let Some(node) = node.filter(|node| node.is_there()) {
             let gave_up = slot.avoid == Some(newest.node)
@@ -108,23 +113,31 @@ impl Ledger {
                 false => DataPlace::Only(newest.node),
             };
         }
-        if slot.loss_accepted.is_some() {
+        // The instance of a daemon starts on no other node in any case.
+        if slot.loss_accepted.is_some() || slot.pinned.is_some() {
             return DataPlace::Anywhere;
         }
         let snapshot = slot.backup.as_ref().and_then(|backup| backup.newest.as_ref());
         // Without a snapshot, it would begin anew.
         let begins_from = snapshot.map(|snapshot| snapshot.taken_at).or(newest.empty_since);
-        let lost_ms = begins_from.map(|from| since.since_ms(from));
-        let wait = match (lost_ms, workload.spec.recovery.move_after) {
-            (None, _) => Wait::NoSnapshot,
-            (Some(ms), _) if ms > data.may_lose_ms() => Wait::LosesTooMuch(ms),
+        let wait = match begins_from.map(|from| last_sign.since_ms(from)) {
+            None => Wait::NoSnapshot,
+            // Clocks differ, so no span is short enough for a limit of zero.
+            Some(ms) if ms > data.may_lose_ms() || data.may_lose_ms() == 0 => Wait::LosesTooMuch(ms),
             _ if slot.left.len() >= LEFT_MAX => Wait::TooMuchLeft,
-            (_, MoveAfter::ConfirmedOff) if node.is_some_and(|node| node.off.is_none()) => Wait::ConfirmedOff,
-            (_, MoveAfter::ConfirmedOff) => Wait::For(Duration::ZERO),
-            (_, MoveAfter::Usual) => Wait::For(MOVE_AFTER),
-            (_, MoveAfter::Lost(ms)) => Wait::For(Duration::from_millis(ms)),
+            _ => self.wait_for(node, workload.spec.recovery.move_after, last_sign),
         };
-        DataPlace::AfterLoss { node: newest.node, since, wait }
+        DataPlace::AfterLoss { node: newest.node, last_sign, wait }
+    }
+
+    /// The drained node that an instance has left, if the next node gave it up before it ever ran. The snapshots may be
+    /// damaged, and the drained node still has the data.
+    fn way_back(&self, slot: &Slot) -> Option<NodeId> {
+        let newest = slot.data.as_ref().filter(|newest| newest.saved && slot.restoring.is_none())?;
+        let node = self.nodes.get(&newest.node)?;
+        let failed_elsewhere =
+            slot.last == InstanceState::Failed && slot.avoid.is_some_and(|on| on != newest.node);
+        (failed_elsewhere && node.is_there() && node.scheduling.is_drained()).then_some(newest.node)
     }
 
     /// Without data, an instance waits for a lost host only if its file says so.
@@ -134,18 +147,33 @@ impl Ledger {
             return DataPlace::Anywhere;
         };
         let node = self.nodes.get(&lost.node);
-        if node.is_none_or(Node::is_there) || slot.loss_accepted.is_some() {
+        let is_off = after == MoveAfter::ConfirmedOff && node.is_some_and(|node| node.off.is_some());
+        if node.is_none_or(Node::is_there) || is_off || slot.loss_accepted.is_some() {
             return DataPlace::Anywhere;
         }
-        let wait = match after {
-            MoveAfter::Usual => Wait::For(Duration::ZERO),
-            MoveAfter::Lost(ms) => Wait::For(Duration::from_millis(ms)),
-            MoveAfter::ConfirmedOff if node.is_some_and(|node| node.off.is_some()) => {
-                return DataPlace::Anywhere;
+        let last_sign = lost.death.last_seen_at;
+        DataPlace::AfterLoss { node: lost.node, last_sign, wait: self.wait_for(node, after, last_sign) }
+    }
+
+    /// The wait for a node that isn't there. `None`: it was removed.
+    ///
+    /// Only time in which the node could have returned counts. After a failure of the power or of a switch, hosts return
+    /// one after the other. So the wait begins when a leader finds the node lost, and again with each new leader.
+    fn wait_for(&self, node: Option<&Node>, after: MoveAfter, last_sign: WallTime) -> Wait {
+        let pause = match after {
+            MoveAfter::ConfirmedOff if node.is_some_and(|node| node.off.is_none()) => {
+                return Wait::ConfirmedOff;
             }
-            MoveAfter::ConfirmedOff => Wait::ConfirmedOff,
+            MoveAfter::ConfirmedOff => Duration::ZERO,
+            MoveAfter::Usual => MOVE_AFTER,
+            MoveAfter::Lost(ms) => Duration::from_millis(ms),
         };
-        DataPlace::AfterLoss { node: lost.node, since: lost.death.last_seen_at, wait }
+        let since = match node.map(|node| (node.state, &node.death)) {
+            Some((_, Some(death))) => death.declared_at.max(self.elected_during_loss),
+            Some((NodeState::Alive, None)) => return Wait::NotLost,
+            _ => last_sign,
+        };
+        Wait::For { since, pause }
     }
 
     /// Whether the host of the newest data is back while an instance that hasn't started yet is placed elsewhere to go on

@@ -107,9 +107,13 @@ impl Body {
             | Self::LossAccepted(_)
             | Self::DataSaved { .. }
             | Self::DataDiscarded { .. }
+            | Self::SnapshotsGone { .. }
             | Self::StoreTakenOver { .. }
             | Self::NodeStops { .. }
-            | Self::InstanceReported { report: Report::StartedFrom { .. }, .. } => 3,
+            | Self::InstanceReported {
+                report: Report::StartedFrom { .. } | Report::StartedEmpty | Report::SnapshotFound { .. },
+                ..
+            } => 3,
             Self::WorkloadsApplied { specs, .. } if !specs.iter().all(WorkloadSpec::is_of_level_2) => 3,
             Self::LedgerRestoreBegun { origin, .. } if !origin.ids.is_empty() => 3,
             Self::LedgerBackupSet { backup: Some(backup) } if backup.keep_longer != KeepLonger::default() => {

@@ -75,6 +75,7 @@ impl Body {
             | Self::BackupOrdered { .. }
             | Self::LossAccepted(_)
             | Self::DataDiscarded { .. }
+            | Self::SnapshotsGone { .. }
             | Self::StoreTakenOver { .. }
             | Self::RestoreOrdered { .. }
             | Self::AlertingApplied { .. }

@@ -69,4 +69,10 @@ pub enum Report {
     StartedFrom {
         taken_at: WallTime,
     },
+    /// The instance has started with an empty directory, and has never written anything before. Feature level 3.
+    StartedEmpty,
+    /// The newest snapshot that the store had when the instance or its agent started. Feature level 3.
+    SnapshotFound {
+        newest: Box<Snapshot>,
+    },
 }

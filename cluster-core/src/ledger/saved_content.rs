@@ -81,7 +81,9 @@ impl Workload {
                 store: known.store,
                 ..BackupStatus::default()
             });
-            *slot = Slot { idle, last, completed_at, backup, left, ..Slot::default() };
+            // The restore looks for a node of that name.
+            let data = slot.data.take();
+            *slot = Slot { idle, last, completed_at, backup, data, left, ..Slot::default() };
         }
         if !self.stopped {
             // Nobody knows how long it ran after that.
@@ -164,7 +166,10 @@ impl SavedContent {
     pub fn reduce_to_level_2(&mut self) {
         for workload in self.workloads.values_mut() {
             workload.slots.retain(|_, slot| slot.idle);
-            workload.slots.values_mut().for_each(|slot| (slot.backup, slot.left) = (None, Vec::new()));
+            workload
+                .slots
+                .values_mut()
+                .for_each(|slot| (slot.backup, slot.data, slot.left) = (None, None, Vec::new()));
         }
     }
 

@@ -7,7 +7,7 @@ use super::{
     state_access::Access,
     state_alert::{Alert, ChannelState, Message, Silence},
     state_alerting::{AlertingConfig, LinkKey},
-    state_backup::LedgerBackup,
+    state_backup::{LedgerBackup, RetiredData},
     state_failure::{Event, Failure, FailureTotals, Method, Subject},
     state_restore::LedgerRestore,
     workloads::Workloads,
@@ -107,6 +107,12 @@ pub struct Ledger {
     /// restored ledger, and those that an operator took over. Newest last. From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub former_ids: VecDeque<ClusterId>,
+    /// Data of removed instances, in case they are applied again. Newest last. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub retired: VecDeque<RetiredData>,
+    /// The last election of a leader while a node was lost. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub elected_during_loss: WallTime,
 }
 
 /// One use of `raft recover`, for nodes that come back with the cluster id from before it.

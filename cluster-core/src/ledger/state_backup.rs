@@ -69,9 +69,9 @@ pub struct NewestData {
     pub until: Option<WallTime>,
     /// Whether the newest snapshot has all of it, so that the instance can start anywhere.
     pub saved: bool,
-    /// The data that was there when this placement started, until its node says what it started from.
+    /// The data that this placement should go on with, until its node says what it started from.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub before: Option<(Generation, WallTime)>,
+    pub before: Option<Box<NewestData>>,
     /// When it began with an empty directory. `None` if the data is older, or if that isn't known.
     #[serde(default, skip_serializing_if = "is_default")]
     pub empty_since: Option<WallTime>,
@@ -94,6 +94,9 @@ pub struct LeftData {
     pub by: Generation,
     /// The snapshot that has it. `None` until its node has written one.
     pub snapshot: Option<Snapshot>,
+    /// The store of that snapshot, as `BackupSpec::to` names it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub store: String,
     /// Why the last attempt to save it failed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub error: Option<String>,
@@ -104,6 +107,30 @@ pub struct LeftData {
 pub struct LossAccepted {
     /// The host of the newest data is away. If it returns before the start, the instance goes back to it.
     pub host_is_away: bool,
-    /// A person has decided it, and not the leader by the limits in the workload's file.
-    pub by_person: bool,
+    /// A person accepts any snapshot, or none, since the newest one can't be had either. Otherwise the instance needs
+    /// the newest snapshot.
+    pub any_data: bool,
+}
+
+/// What was known about data that is in no snapshot, or was left behind, when its instance was removed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetiredData {
+    pub workload: String,
+    pub index: u32,
+    /// `None` if a snapshot has all of it.
+    pub data: Option<NewestData>,
+    pub backup: Option<BackupStatus>,
+    pub left: Vec<LeftData>,
+}
+
+/// What a placement means for the data of its slot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DataRole {
+    /// It has no data, or is from before feature level 3. So it may have written data of which the slot doesn't know.
+    #[default]
+    Unknown,
+    /// Once it runs, the slot knows that its node has the newest data.
+    Followed,
+    /// The same, and it is back on a drained node, since the next node couldn't start it. The drain doesn't end it again.
+    Returned,
 }

@@ -2,7 +2,7 @@
 
 use super::{
     state::{DeathRecord, is_default},
-    state_backup::{BackupStatus, LeftData, LossAccepted, NewestData, Restoring},
+    state_backup::{BackupStatus, DataRole, LeftData, LossAccepted, NewestData, Restoring},
     state_check::CheckResult,
     state_diagnosis::LastWords,
     state_spec::WorkloadSpec,
@@ -173,6 +173,9 @@ pub struct Slot {
     /// Data that it went on without, oldest first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub left: Vec<LeftData>,
+    /// The generations of such data that people gave up lately. Only their snapshots and directories are removed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub discarded: Vec<Generation>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub loss_accepted: Option<LossAccepted>,
 }
@@ -240,9 +243,11 @@ pub struct Placement {
     /// What happens to its data before it starts, if that isn't decided by its age.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restore: Option<Restoring>,
-    /// It was asked to end, and its successor starts on the same node with the same data. So it needs no last snapshot.
+    /// It was asked to end, and its successor starts where the newest data is. So it needs no last snapshot.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stays: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub data_role: DataRole,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

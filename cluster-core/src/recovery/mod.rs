@@ -52,11 +52,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A proposal that the ledger doesn't show after this time is repeated. The ledger refuses the second of two.
 pub const PROPOSE_AGAIN: Duration = Duration::from_secs(1);
-/// Before an instance leaves its node, a snapshot is written while it still runs, unless the last one is from this time.
+/// Before an instance leaves its node, a snapshot is written while it still runs, unless one has just ended.
 /// So a store that doesn't work is found before the instance stops, and its last snapshot is quick.
-pub const SNAPSHOT_IS_RECENT: Duration = Duration::from_secs(20);
+pub const SNAPSHOT_IS_RECENT: Duration = Duration::from_secs(1);
 /// The pause after a snapshot that failed, until the next one before a move.
 pub const SNAPSHOT_AGAIN: Duration = Duration::from_secs(30);
+/// How much longer an instance waits for a lost host that is heard again, but hasn't got a new lease yet.
+const RETURNS_WITHIN: Duration = Duration::from_secs(30);
 /// Placements wait for a node with many starts under way, as long as one of these ends within this time.
 pub const STARTS_STUCK_AFTER: Duration = Duration::from_secs(3);
 
@@ -430,14 +432,18 @@ impl Round<'_, '_> {
                         }
                     }
                     Need::AwaitHost { node, since, pause } => {
-                        if !braked && self.has_lasted(Wait::Host(node, since), since, pause) {
-                            let scope = LossScope::Workload(name.to_owned(), Some(index));
+                        // A host that is heard again is about to return.
+                        let is_heard = self.view.live.heard.get(&node) == Some(&Heard::Alive);
+                        let pause = if is_heard && !pause.is_zero() { pause + RETURNS_WITHIN } else { pause };
+                        if self.has_lasted(Wait::Host(node, since), since, pause) && !braked {
+                            let scope = LossScope::HostLost(name.to_owned(), index);
                             self.propose(Key::AcceptLoss(name.to_owned(), index), Body::LossAccepted(scope));
                         }
                     }
                     Need::CallBack { generation, reason } => {
                         let workload = name.to_owned();
-                        let body = Body::Evicted { workload, index, generation, reason, stays: false };
+                        // A snapshot of its older data would count as the newest one.
+                        let body = Body::Evicted { workload, index, generation, reason, stays: true };
                         self.propose(Key::Evict(name.to_owned(), index, generation), body);
                     }
                     Need::Evict { generation, reason } => {
@@ -491,7 +497,7 @@ impl Round<'_, '_> {
     fn may_leave(&mut self, workload: &Workload, index: u32, generation: Generation) -> bool {
         let (tried_at, again, is_safe) = match slot_needs::before_move(self.view.ledger, workload, index) {
             BeforeMove::Nothing => return true,
-            BeforeMove::Wait => return false,
+            BeforeMove::Wait | BeforeMove::Returned => return false,
             BeforeMove::Recent(at) => (at, SNAPSHOT_IS_RECENT, true),
             BeforeMove::Failed(at) => (at, SNAPSHOT_AGAIN, false),
         };

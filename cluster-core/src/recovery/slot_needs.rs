@@ -9,8 +9,9 @@ use super::{choices::Choices, placement, places};
 use crate::{
     ids::{FailureId, Generation, NodeId},
     ledger::{
-        DataPlace, DataSpec, Driver, Failure, FailureState, InstanceState, Kind, Ledger, Lost, Mark, Node,
-        NodeState, Placement, Readiness, Restore, Role, Scheduling, Slot, Subject, Wait, Workload,
+        DataPlace, DataRole, DataSpec, Driver, Failure, FailureState, InstanceState, Kind, Ledger, Lost,
+        Mark, Node, NodeState, Placement, Readiness, Restore, Role, Scheduling, Slot, Subject, Wait,
+        Workload,
     },
     time::WallTime,
 };
@@ -278,6 +279,8 @@ pub enum BeforeMove {
     Recent(WallTime),
     /// The last attempt to write one failed at this time. The instance stays until one succeeds.
     Failed(WallTime),
+    /// It has left this node before, and didn't start on the next one. It stays until a person moves it.
+    Returned,
 }
 
 #[must_use]
@@ -289,6 +292,10 @@ pub fn before_move(ledger: &Ledger, workload: &Workload, index: u32) -> BeforeMo
     let is_free = slot.loss_accepted.is_some() || placement.state != InstanceState::Running;
     if is_free || !keeps_data(ledger, workload) {
         return BeforeMove::Nothing;
+    }
+    let is_drained = ledger.nodes.get(&placement.node).is_some_and(|node| node.scheduling.is_drained());
+    if placement.data_role == DataRole::Returned && is_drained && slot.moving.is_none() {
+        return BeforeMove::Returned;
     }
     let Some(backup) = &slot.backup else { return BeforeMove::Recent(WallTime::default()) };
     let tried_at = backup.tried_at.unwrap_or_default();
@@ -435,7 +442,7 @@ fn unplaced(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot) -> Ne
 fn unless_data_is_away(ledger: &Ledger, workload: &Workload, slot: &Slot, need: Need) -> Need {
     match ledger.data_place(workload, slot) {
         DataPlace::Anywhere | DataPlace::Only(_) => need,
-        DataPlace::AfterLoss { node, since, wait: Wait::For(pause) } => {
+        DataPlace::AfterLoss { node, wait: Wait::For { since, pause }, .. } => {
             Need::AwaitHost { node, since, pause }
         }
         DataPlace::AfterSave(_) | DataPlace::AfterLoss { .. } => Need::Nothing,

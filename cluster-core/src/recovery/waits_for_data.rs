@@ -16,8 +16,8 @@ pub fn why_it_waits(ledger: &Ledger, workload: &Workload, slot: &Slot) -> Option
             let node = ledger.node_name(node);
             Some(format!("{node} saves its newest data, so that it can start elsewhere"))
         }
-        DataPlace::AfterLoss { node, since, wait } => {
-            Some(waits_for_host(ledger, workload, slot, node, since, wait))
+        DataPlace::AfterLoss { node, last_sign, wait } => {
+            Some(waits_for_host(ledger, workload, slot, node, last_sign, wait))
         }
     }
 }
@@ -27,7 +27,7 @@ fn waits_for_host(
     workload: &Workload,
     slot: &Slot,
     node: NodeId,
-    since: WallTime,
+    last_sign: WallTime,
     wait: Wait,
 ) -> String {
     let newest = slot.data.as_ref().filter(|newest| newest.node == node);
@@ -42,10 +42,11 @@ fn waits_for_host(
     let snapshot = slot.backup.as_ref().and_then(|backup| backup.newest.as_ref());
     let empty_since = slot.data.as_ref().and_then(|newest| newest.empty_since);
     let from = snapshot.map(|snapshot| snapshot.taken_at).or(empty_since);
-    let missing = from.map_or_else(String::new, |from| from_to(from, since));
+    let missing = from.map_or_else(String::new, |from| from_to(from, last_sign));
     let accept = format!("`holdfast workload start {name} --accept-loss`");
     match wait {
-        Wait::For(pause) => {
+        Wait::NotLost => format!("{waits}, until its agent is back"),
+        Wait::For { since, pause } => {
             let at =
                 date_and_time(WallTime(since.0.saturating_add(pause.as_millis().try_into().unwrap_or(0))));
             let without =
@@ -70,12 +71,19 @@ fn waits_for_host(
     }
 }
 
-/// Why a running instance doesn't leave its node, although it should: its data can't be saved.
+/// Why a running instance doesn't leave its node, although it should.
 #[must_use]
 pub fn why_it_cant_leave(ledger: &Ledger, workload: &Workload, index: u32) -> Option<String> {
-    if !matches!(before_move(ledger, workload, index), BeforeMove::Failed(_)) {
-        return None;
+    match before_move(ledger, workload, index) {
+        BeforeMove::Failed(_) => {
+            let error = workload.slots.get(&index)?.backup.as_ref()?.error.as_ref()?;
+            Some(format!("it stays where its data is, since that can't be saved: {error}"))
+        }
+        BeforeMove::Returned => Some(format!(
+            "can't move to another node: it didn't start there, as `holdfast failure list` shows; `holdfast workload \
+             migrate {}` tries again",
+            workload.spec.name
+        )),
+        BeforeMove::Nothing | BeforeMove::Wait | BeforeMove::Recent(_) => None,
     }
-    let error = workload.slots.get(&index)?.backup.as_ref()?.error.as_ref()?;
-    Some(format!("it stays where its data is, since that can't be saved: {error}"))
 }

@@ -2787,6 +2787,9 @@ pub struct BackupWorkloadRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub index: u32,
+    /// The store has lost the earlier snapshots for good. Otherwise a store without the newest one is refused.
+    #[prost(bool, tag = "3")]
+    pub start_over: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupWorkloadResponse {

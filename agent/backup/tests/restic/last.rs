@@ -14,6 +14,7 @@ use holdfast_backup::{
 use std::{
     fs,
     net::TcpListener,
+    os::fd::AsRawFd as _,
     time::{Duration, Instant},
 };
 
@@ -54,7 +55,8 @@ pub fn the_last_snapshot_is_recorded() {
         "{printed}"
     );
 
-    settings.stays_mark = Some(site.data("a"));
+    settings.stop_file = Some(site.dir.path().join("stop"));
+    fs::write(site.dir.path().join("stop"), []).unwrap();
     assert_eq!(last_backup(&settings).unwrap(), None);
     // By hand, the newest snapshot is the one from before the failure.
     site.write("a", "file", "2");
@@ -80,8 +82,56 @@ pub fn data_left_behind_is_saved_and_kept() {
     backup(&keep).unwrap();
     restore(&keep, Some(&left.id)).unwrap();
     assert_eq!(site.read("a", "file"), "left");
-    backup(&site.settings("a", 3)).unwrap();
+    backup(&Settings { discarded: vec![Generation(1)], ..site.settings("a", 3) }).unwrap();
     assert!(restore(&keep, Some(&left.id)).is_err());
+}
+
+/// `to` was changed while the instance ran.
+pub fn the_last_snapshot_goes_to_the_present_store() {
+    let site = Site::new();
+    site.write("a", "file", "text");
+    let (file, other) = (site.dir.path().join("stop"), site.dir.path().join("other"));
+    fs::create_dir(&other).unwrap();
+    let at_start = Settings { stop_file: Some(file.clone()), ..site.settings("a", 1) };
+    let at_stop = Settings { repository: other.to_str().unwrap().into(), ..site.settings("a", 1) };
+    fs::write(file, serde_json::to_vec(&at_stop).unwrap()).unwrap();
+    last_backup(&at_start).unwrap();
+    assert_eq!((list(&at_start).unwrap().len(), list(&at_stop).unwrap().len()), (0, 1));
+}
+
+/// A start may prefer a dump to the service's own files. So none must be left of a backup that the stop has killed.
+pub fn an_interrupted_backup_is_finished_first() {
+    let site = Site::new();
+    site.write("a", "file", "newest");
+    let hook = |script: &str| {
+        let command = ["sh", "-c", script, site.data("a").to_str().unwrap()].map(Into::into).into();
+        Some(Hook { command, timeout_ms: 60_000 })
+    };
+    let (before, after) = (hook(r#"echo old >"$0/dump"; kill -9 $PPID"#), hook(r#"rm "$0/dump""#));
+    let settings = Settings { before, after, ..site.settings("a", 1) };
+    for next in ["finish", "last-backup"] {
+        assert!(!command("backup", &settings).output().unwrap().status.success());
+        assert_eq!(site.read("a", "dump"), "old\n");
+        assert!(command(next, &settings).output().unwrap().status.success());
+        assert!(!site.data("a").join("dump").exists() && site.beside("a").is_empty(), "{next}");
+    }
+    restore_if_needed(&site.settings("b", 2)).unwrap();
+    assert_eq!((site.read("b", "file").as_str(), site.data("b").join("dump").exists()), ("newest", false));
+}
+
+/// What is written during a long dump isn't in it.
+pub fn a_snapshot_is_as_old_as_its_dump() {
+    let site = Site::new();
+    site.write("a", "file", "text");
+    let script = r#"date +%s%3N >"$0/began"; sleep 1"#;
+    let hook = ["sh", "-c", script, site.data("a").to_str().unwrap()].map(Into::into).into();
+    let settings =
+        Settings { before: Some(Hook { command: hook, timeout_ms: 60_000 }), ..site.settings("a", 1) };
+    let output = command("backup", &settings).env("TZ", "Asia/Shanghai").output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    let began: u64 = site.read("a", "began").trim().parse().unwrap();
+    let time = list(&settings).unwrap()[0].time.0;
+    assert!((began - 60_000..=began).contains(&time), "{time} for a dump at {began}");
 }
 
 /// The store accepts connections and never answers.
@@ -136,4 +186,39 @@ pub fn a_store_that_cant_be_written() {
     assert!(text.contains("no space left while") && text.contains("free some space"), "{text}");
     assert!(text.contains("read-only file system: mount it writable"), "{text}");
     assert!(text.matches("\ngood").count() == 2 && started.elapsed() < Duration::from_secs(120), "{text}");
+}
+
+/// A write to a mapped page that is dirty already changes no time of the file. restic would take it for unchanged.
+pub fn the_last_snapshot_has_writes_to_mapped_files() {
+    let site = Site::new();
+    site.write("a", "file", "0");
+    let file = fs::File::options().read(true).write(true).open(site.data("a").join("file")).unwrap();
+    let settings = site.settings("a", 1);
+    // SAFETY: the file has this byte, and nothing else uses the mapping.
+    unsafe {
+        let byte =
+            libc::mmap(std::ptr::null_mut(), 1, libc::PROT_WRITE, libc::MAP_SHARED, file.as_raw_fd(), 0);
+        assert_ne!(byte, libc::MAP_FAILED);
+        byte.cast::<u8>().write_volatile(b'1');
+        backup(&settings).unwrap();
+        byte.cast::<u8>().write_volatile(b'2');
+        libc::munmap(byte, 1);
+    }
+    last_backup(&settings).unwrap();
+    restore_if_needed(&site.settings("b", 2)).unwrap();
+    assert_eq!(site.read("b", "file"), "2");
+}
+
+/// The directory has nothing but the dump, and `to` has changed since.
+pub fn a_dump_is_saved_and_found_in_a_former_store() {
+    let site = Site::new();
+    let command =
+        ["sh", "-c", r#"echo rows >"$0/dump""#, site.data("a").to_str().unwrap()].map(Into::into).into();
+    let settings = Settings { before: Some(Hook { command, timeout_ms: 60_000 }), ..site.settings("a", 1) };
+    restore_if_needed(&settings).unwrap();
+    let snapshot = backup(&settings).unwrap().unwrap();
+    let (repository, former_stores) = (site.dir.path().to_str().unwrap().into(), vec![settings.repository]);
+    restore(&Settings { repository, former_stores, ..site.settings("b", 2) }, Some(snapshot.short_id()))
+        .unwrap();
+    assert_eq!(site.read("b", "dump"), "rows\n");
 }

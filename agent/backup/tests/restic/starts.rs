@@ -5,7 +5,7 @@ use crate::{
     files::with_mounts,
     site::{Site, is_empty, is_root, text},
 };
-use cluster_core::ids::Generation;
+use cluster_core::{ids::Generation, time::WallTime};
 use holdfast_backup::{
     Known, KnownSnapshot, Origin, Restored, Settings, Snapshot, backup, last_backup, restore_if_needed, state,
 };
@@ -158,4 +158,22 @@ pub fn an_older_snapshot_needs_consent() {
     settings.known.as_mut().unwrap().may_lose_ms = 10 * MINUTE_MS;
     assert!(matches!(restore_if_needed(&settings).unwrap(), Restored::Snapshot { .. }));
     assert_eq!(site.read("b", "file"), "good");
+}
+
+/// The store isn't mounted, and its mount point is empty or has what was written there by mistake.
+pub fn nothing_is_written_to_a_store_without_the_newest_snapshot() {
+    let site = Site::new();
+    let (plain, repository) = (site.settings("a", 1), site.dir.path().join("backup/web"));
+    site.write("a", "file", "1");
+    let newest = backup(&plain).unwrap().unwrap();
+    let mut later = newest.clone();
+    later.time = WallTime(newest.time.0 + 1);
+    let knows = |snapshot| with(plain.clone(), Known { newest: known(snapshot, &plain), ..here(1) });
+    let refused = last_backup(&knows(&later)).unwrap_err().to_string();
+    assert!(refused.contains("`holdfast backup now web --start-over`"), "{refused}");
+    fs::remove_dir_all(&repository).unwrap();
+    assert!(backup(&knows(&newest)).is_err() && !repository.exists());
+    // Another store begins without it.
+    let repository = site.dir.path().to_str().unwrap().into();
+    backup(&Settings { repository, ..knows(&newest) }).unwrap();
 }

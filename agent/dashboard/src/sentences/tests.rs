@@ -294,7 +294,7 @@ fn each_pattern_fits_its_own_sentences_best() {
 }
 
 /// The sources of what pages show.
-const SOURCES: [&str; 85] = [
+const SOURCES: [&str; 86] = [
     "cluster-core/src/alerting/outbox.rs",
     "cluster-core/src/alerting/text.rs",
     "cluster-core/src/alerting/text_data.rs",
@@ -311,6 +311,7 @@ const SOURCES: [&str; 85] = [
     "cluster-core/src/ledger/apply_backup.rs",
     "cluster-core/src/ledger/apply_confirm.rs",
     "cluster-core/src/ledger/apply_data.rs",
+    "cluster-core/src/ledger/apply_data_orders.rs",
     "cluster-core/src/ledger/apply_failure.rs",
     "cluster-core/src/ledger/apply_health.rs",
     "cluster-core/src/ledger/apply_instance.rs",

@@ -58,6 +58,11 @@ impl Instances {
                 Report::BackupFailed { reason, order }
             }
             DataEvent::StartedFrom(taken_at) => Report::StartedFrom { taken_at },
+            DataEvent::Found(newest) if self.follows_data => {
+                Report::SnapshotFound { newest: Box::new(newest) }
+            }
+            DataEvent::Found(newest) => Report::BackedUp { newest: Box::new(newest), order: None },
+            DataEvent::StartedEmpty => Report::StartedEmpty,
         };
         self.report_of(instance, report);
     }

@@ -12,9 +12,11 @@ use crate::{
 };
 use cluster_core::{
     ids::Generation,
-    ledger::{Ledger, LeftData},
+    ledger::{Ledger, LeftData, Snapshot},
 };
+use holdfast_backup::Settings;
 use holdfast_proto::v1::{self, workload_service_client::WorkloadServiceClient};
+use std::path::Path;
 use tokio::time;
 use tonic::{Code, Status, transport::Channel};
 
@@ -47,11 +49,24 @@ pub async fn list(
         let text = format!("{} can't read the snapshots of {name}: {why}", api.shared.identity.name);
         errors::status(Code::Unavailable, "BACKUPS_UNREADABLE", text)
     };
-    let read = time::timeout(call.remaining(), backups::list(&api.shared.exe, &settings, &variables)).await;
+    let read = time::timeout(call.remaining(), read_store(&api.shared.exe, settings, &variables)).await;
     let all = read
         .map_err(|_| unreadable("the store takes too long to answer"))?
         .map_err(|why| unreadable(&why))?;
     Ok(v1::ListBackupsResponse { backups: all.iter().map(|found| backup(&name, index, found)).collect() })
+}
+
+/// The snapshots in the workload's store. If it has none, those in the store that has the newest one.
+async fn read_store(exe: &Path, settings: Settings, variables: &[String]) -> Result<Vec<Snapshot>, String> {
+    let all = backups::list(exe, &settings, variables).await?;
+    let newest = settings.known.as_ref().and_then(|known| known.newest.clone());
+    match newest.filter(|newest| all.is_empty() && !newest.store.is_empty()) {
+        None => Ok(all),
+        Some(newest) if newest.store == settings.repository => Err(backups::lacks(&settings, &newest)),
+        Some(newest) => {
+            backups::list(exe, &Settings { repository: newest.store, ..settings }, variables).await
+        }
+    }
 }
 
 /// The data that was left behind with this id, which may be shortened.
@@ -80,9 +95,8 @@ pub async fn find(api: &Api, call: &Call, name: &str, index: u32, id: &str) -> R
     if let Ok(kept) = kept {
         return kept.snapshot.map(|snapshot| snapshot.id).ok_or_else(|| {
             let (node, why) = (&kept.node_name, kept.error.map(|why| format!(": {why}")).unwrap_or_default());
-            let text = format!(
-                "this data isn't saved yet{why}; it is on {node}, which saves it once its agent runs"
-            );
+            let text =
+                format!("this data isn't saved yet{why}; it is on {node}, whose agent saves it when it can");
             errors::status(Code::FailedPrecondition, "NOT_SAVED", text)
         });
     }

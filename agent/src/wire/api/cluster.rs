@@ -223,7 +223,7 @@ impl Cluster {
         if !is_accepted {
             return Ok(());
         }
-        self.0.write_before(call, || Ok(Body::LossAccepted(LossScope::Node(self.find(node)?)))).await
+        self.0.write_beside(call, || Ok(Body::LossAccepted(LossScope::Node(self.find(node)?)))).await
     }
 
     async fn write_command(

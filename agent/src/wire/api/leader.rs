@@ -254,8 +254,8 @@ impl Api {
         self.write_entry(call, call.request, body).await
     }
 
-    /// Writes what a change needs first, under an id of its own.
-    pub async fn write_before(
+    /// Writes a second entry that a change needs, under an id of its own.
+    pub async fn write_beside(
         &self,
         call: &Call,
         prepare: impl Fn() -> Result<Body, Status> + Send + Sync,

@@ -128,7 +128,6 @@ impl WorkloadService for Workloads {
     ) -> Result<Response<v1::MigrateWorkloadResponse>, Status> {
         let handle = async |call: Call, message: v1::MigrateWorkloadRequest| {
             let v1::MigrateWorkloadRequest { name, index, to, accept_loss } = message;
-            self.accept_loss(&call, &name, index, accept_loss).await?;
             let moved = || {
                 let to = match to.as_str() {
                     "" => None,
@@ -143,6 +142,8 @@ impl WorkloadService for Workloads {
                 Ok(Body::WorkloadMoved { name: name.clone(), index, to })
             };
             self.0.write(&call, moved).await?;
+            // Only now, so that a move that is refused leaves no consent behind.
+            self.accept_loss(&call, &name, index, accept_loss).await?;
             Ok(v1::MigrateWorkloadResponse { workload: Some(self.show(&name)?) })
         };
         let forward = |channel, request| async move { at(channel).migrate_workload(request).await };
@@ -167,7 +168,12 @@ impl WorkloadService for Workloads {
         request: Request<v1::BackupWorkloadRequest>,
     ) -> Result<Response<v1::BackupWorkloadResponse>, Status> {
         let handle = async |call: Call, message: v1::BackupWorkloadRequest| {
-            let v1::BackupWorkloadRequest { name, index } = message;
+            let v1::BackupWorkloadRequest { name, index, start_over } = message;
+            if start_over {
+                let gone = Body::SnapshotsGone { workload: name.clone(), index };
+                let prepare = || self.0.shared.read(|ledger| known(ledger, &name).map(|_| gone.clone()));
+                self.0.write_beside(&call, prepare).await?;
+            }
             self.write_command(&call, &name, Body::BackupOrdered { name: name.clone(), index }).await?;
             Ok(v1::BackupWorkloadResponse { workload: Some(self.show(&name)?) })
         };
@@ -305,7 +311,7 @@ impl Workloads {
         let scope = LossScope::Workload(name.to_owned(), index);
         let prepare =
             || self.0.shared.read(|ledger| known(ledger, name).map(|_| Body::LossAccepted(scope.clone())));
-        self.0.write_before(call, prepare).await
+        self.0.write_beside(call, prepare).await
     }
 
     async fn write_command(&self, call: &Call, name: &str, body: Body) -> Result<(), Status> {

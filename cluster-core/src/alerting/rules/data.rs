@@ -25,7 +25,7 @@ impl Evaluation<'_> {
                 }
                 let Some(newest) = &slot.data else { continue };
                 let key = format!("DataWaits/{name}/{index}/{}", newest.generation);
-                // A cable that is out for some seconds needs no decision.
+                // A cable that is out for a moment needs no decision.
                 let age = newest.until.map(|until| self.age_ms(until));
                 if !self.holds_for(&format!("{key}/late"), DECISION_AFTER, age) {
                     continue;

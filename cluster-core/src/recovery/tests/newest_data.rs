@@ -8,44 +8,49 @@ use super::{
     data::with_data,
 };
 use crate::{
-    ledger::{DataPlace, LossScope, MoveAfter, NodeState, Report, Slot, Wait, WorkloadSpec},
+    ledger::{
+        AgentState, DataPlace, LossScope, MoveAfter, NodeState, Placement, Report, Scheduling, Slot, Wait,
+        WorkloadSpec,
+    },
     time::WallTime,
 };
 
-const MINUTE: u64 = 60_000;
+pub(super) const MINUTE: u64 = 60_000;
 
-fn slot(play: &Play) -> &Slot {
+pub(super) fn slot(play: &Play) -> &Slot {
     play.ledger.slot("db", 0).unwrap()
 }
 
-fn back_up(play: &mut Play, id: &str) {
-    let placement = slot(play).placement.clone().unwrap();
-    let newest = Box::new(play.snapshot(id));
+pub(super) fn report(play: &mut Play, report: Report) {
+    let Placement { node, generation, instance, .. } = slot(play).placement.clone().unwrap();
     play.commit(Body::InstanceReported {
-        node: placement.node,
+        node,
         workload: "db".to_owned(),
         index: 0,
-        generation: placement.generation,
-        instance: placement.instance,
-        report: Report::BackedUp { newest, order: None },
+        generation,
+        instance,
+        report,
     });
 }
 
+fn back_up(play: &mut Play, id: &str) {
+    let newest = Box::new(play.snapshot(id));
+    report(play, Report::BackedUp { newest, order: None });
+}
+
 /// Three nodes, and a database with a snapshot that is a second old. Returns the name of its host.
-fn database(spec: WorkloadSpec) -> (Play, String) {
+pub(super) fn database(spec: WorkloadSpec) -> (Play, String) {
     let mut play = Play::new(&[""; 3]);
     play.apply(vec![spec]);
     play.run(300);
     back_up(&mut play, "first");
     play.run(1_000);
     let host = play.where_is("db", 0);
-    // The leader is another node.
-    assert!(play.ledger.nodes.len() == 3);
     (play, host)
 }
 
 /// Each writes a snapshot every minute.
-fn moves_after(ms: u64) -> WorkloadSpec {
+pub(super) fn moves_after(ms: u64) -> WorkloadSpec {
     let mut spec = with_data();
     spec.recovery.move_after = MoveAfter::Lost(ms);
     spec
@@ -131,15 +136,7 @@ fn without_any_snapshot_it_waits() {
     let mut play = Play::new(&[""; 3]);
     play.apply(vec![moves_after(0)]);
     play.run(300);
-    let placement = slot(&play).placement.clone().unwrap();
-    play.commit(Body::InstanceReported {
-        node: placement.node,
-        workload: "db".to_owned(),
-        index: 0,
-        generation: placement.generation,
-        instance: placement.instance,
-        report: Report::StartedFrom { taken_at: WallTime(0) },
-    });
+    report(&mut play, Report::StartedEmpty);
     play.run(MINUTE);
     let host = play.where_is("db", 0);
     play.lose(&[&host]);
@@ -176,7 +173,7 @@ fn a_host_that_is_only_off_isnt_lost_sooner() {
 }
 
 /// The node that was ordered to get ready for the instance is ready.
-fn get_ready(play: &mut Play) -> NodeId {
+pub(super) fn get_ready(play: &mut Play) -> NodeId {
     let order = slot(play).preparation.clone().expect("a node gets ready");
     let (workload, index, version, node) = ("db".to_owned(), 0, order.version, order.node);
     play.commit(Body::Prepared { workload, index, version, node, error: None });
@@ -214,6 +211,10 @@ fn an_instance_whose_last_snapshot_fails_goes_on_where_it_was() {
     play.run(100);
     play.store_fails = true;
     play.run(5_000);
+    // A store that can still be read gives no reason to stop the instance again.
+    let newest = Box::new(slot(&play).backup.clone().unwrap().newest.unwrap());
+    report(&mut play, Report::SnapshotFound { newest });
+    play.run(MINUTE);
     assert_eq!((play.where_is("db", 0), play.count("evicted")), (host, 1), "{:#?}", play.trace);
     assert!(slot(&play).left.is_empty());
 }
@@ -256,15 +257,7 @@ fn a_host_that_shuts_down_without_a_last_snapshot_is_waited_for() {
     play.commit(Body::NodeDraining { node });
     play.run(6_000);
     play.commit(Body::NodeStops { node });
-    let placement = slot(&play).placement.clone().unwrap();
-    play.commit(Body::InstanceReported {
-        node,
-        workload: "db".to_owned(),
-        index: 0,
-        generation: placement.generation,
-        instance: placement.instance,
-        report: Report::Ended { exit: None },
-    });
+    report(&mut play, Report::Ended { exit: None });
     play.run(10_000);
     assert_eq!(play.where_is("db", 0), "nowhere");
     play.lose(&[&host]);
@@ -278,15 +271,7 @@ fn a_host_that_shuts_down_without_a_last_snapshot_is_waited_for() {
 #[test]
 fn an_instance_that_was_given_up_takes_its_data_along() {
     let (mut play, host) = database(with_data());
-    let placement = slot(&play).placement.clone().unwrap();
-    play.commit(Body::InstanceReported {
-        node: placement.node,
-        workload: "db".to_owned(),
-        index: 0,
-        generation: placement.generation,
-        instance: placement.instance,
-        report: Report::GaveUp { exit: crate::ledger::Exit::Code(1), detail: "it crashed".to_owned() },
-    });
+    report(&mut play, Report::GaveUp { exit: crate::ledger::Exit::Code(1), detail: "it crashed".to_owned() });
     play.run(1_000);
     assert!(![host.as_str(), "nowhere"].contains(&play.where_is("db", 0).as_str()));
     assert!(slot(&play).left.is_empty(), "{:?}", slot(&play).left);
@@ -317,16 +302,8 @@ fn a_start_from_a_snapshot_on_the_same_host_is_a_loss_too() {
     play.run(10_000);
     play.return_of(&host);
     play.run(1_000);
-    let placement = slot(&play).placement.clone().unwrap();
     let taken_at = slot(&play).backup.as_ref().unwrap().newest.as_ref().unwrap().taken_at;
-    play.commit(Body::InstanceReported {
-        node: placement.node,
-        workload: "db".to_owned(),
-        index: 0,
-        generation: placement.generation,
-        instance: placement.instance,
-        report: Report::StartedFrom { taken_at },
-    });
+    report(&mut play, Report::StartedFrom { taken_at });
     let [left] = &slot(&play).left[..] else { panic!("{:?}", slot(&play)) };
     assert_eq!((left.from, left.node_name.as_str()), (Some(taken_at), host.as_str()));
     // Its node saves it, and a person restores it.
@@ -342,16 +319,206 @@ fn a_start_from_a_snapshot_on_the_same_host_is_a_loss_too() {
         error: None,
     });
     assert_eq!(slot(&play).left[0].snapshot.as_ref(), Some(&snapshot));
-    let placement = slot(&play).placement.clone().unwrap();
-    play.commit(Body::InstanceReported {
-        node: placement.node,
-        workload: workload(),
-        index: 0,
-        generation: placement.generation,
-        instance: placement.instance,
-        report: Report::StartedFrom { taken_at: snapshot.taken_at },
-    });
+    report(&mut play, Report::StartedFrom { taken_at: snapshot.taken_at });
     assert!(slot(&play).left.is_empty());
     let discard = Body::DataDiscarded { workload: workload(), index: 0, generation };
     assert!(matches!(play.commit(discard), crate::ledger::Reply::Rejected(_)));
+}
+
+/// The switch was off for an hour, and the host of the data is the last one to return.
+#[test]
+fn only_time_in_which_the_host_could_return_counts() {
+    let (mut play, host) = database(with_data());
+    play.run(60 * MINUTE);
+    play.silence(&host);
+    play.declare_last_seen(60 * MINUTE, &host);
+    play.run(4 * MINUTE);
+    assert_eq!(play.where_is("db", 0), "nowhere");
+    // The power fails everywhere.
+    play.new_leader();
+    play.run(4 * MINUTE);
+    assert_eq!(play.where_is("db", 0), "nowhere");
+    play.run(2 * MINUTE);
+    assert!(![host.as_str(), "nowhere"].contains(&play.where_is("db", 0).as_str()));
+}
+
+/// Stops the database while its store fails. Returns the name of the only host that has its data then.
+fn stopped_without_snapshot() -> (Play, String) {
+    let (mut play, host) = database(with_data());
+    play.store_fails = true;
+    play.commit(Body::WorkloadStopped { name: "db".to_owned() });
+    play.run(10 * MINUTE);
+    (play, host)
+}
+
+#[test]
+fn a_host_whose_agent_is_away_isnt_lost() {
+    let (mut play, host) = stopped_without_snapshot();
+    play.agent_is(&host, AgentState::Gone);
+    play.commit(Body::WorkloadStarted { name: "db".to_owned() });
+    play.run(6 * MINUTE);
+    assert_eq!((play.where_is("db", 0).as_str(), slot(&play).loss_accepted), ("nowhere", None));
+    play.return_after_cut(&host);
+    play.run(1_000);
+    assert_eq!(play.where_is("db", 0), host);
+}
+
+#[test]
+fn a_limit_of_zero_always_waits() {
+    let mut spec = moves_after(0);
+    spec.data.as_mut().unwrap().may_lose_ms = Some(0);
+    let (mut play, host) = database(spec);
+    play.silence(&host);
+    play.declare_last_seen(5_000, &host);
+    play.run(MINUTE);
+    assert_eq!(play.where_is("db", 0), "nowhere");
+}
+
+#[test]
+fn a_workload_that_is_deleted_and_applied_again_keeps_its_newest_data() {
+    for is_lost in [false, true] {
+        let (mut play, host) = stopped_without_snapshot();
+        if is_lost {
+            play.lose(&[&host]);
+        }
+        play.commit(Body::WorkloadDeleted { name: "db".to_owned() });
+        assert!(!play.ledger.workloads.contains_key("db"));
+        play.apply(vec![with_data()]);
+        play.run(MINUTE);
+        if is_lost {
+            assert_eq!(play.where_is("db", 0), "nowhere");
+            play.return_of(&host);
+            play.run(1_000);
+        }
+        assert_eq!((play.where_is("db", 0), play.ledger.retired.len()), (host, 0));
+    }
+}
+
+#[test]
+fn data_that_was_left_behind_outlasts_its_workload() {
+    let (mut play, host) = database(moves_after(0));
+    play.lose(&[&host]);
+    play.run(10_000);
+    let left = slot(&play).left.clone();
+    assert_eq!(left.len(), 1);
+    play.commit(Body::WorkloadDeleted { name: "db".to_owned() });
+    play.run(10_000);
+    play.apply(vec![moves_after(0)]);
+    assert_eq!((&slot(&play).left, slot(&play).discarded.len()), (&left, 0));
+    play.commit(Body::DataDiscarded { workload: "db".to_owned(), index: 0, generation: left[0].generation });
+    assert_eq!((slot(&play).left.len(), &slot(&play).discarded), (0, &vec![left[0].generation]));
+}
+
+/// The last snapshot before a move is damaged, so the next node takes the one before.
+#[test]
+fn a_start_from_another_snapshot_than_the_last_one_is_a_loss() {
+    for is_damaged in [false, true] {
+        let (mut play, host) = database(with_data());
+        let newest = |play: &Play| slot(play).backup.as_ref().unwrap().newest.as_ref().unwrap().taken_at;
+        let first = newest(&play);
+        play.commit(Body::NodeDraining { node: play.id(&host) });
+        play.run(1_000);
+        get_ready(&mut play);
+        play.run(10_000);
+        let last = newest(&play);
+        assert!(last > first && play.where_is("db", 0) != host);
+        report(&mut play, Report::StartedFrom { taken_at: if is_damaged { first } else { last } });
+        let left: Vec<_> =
+            slot(&play).left.iter().map(|left| (&left.node_name, left.from, left.until)).collect();
+        assert_eq!(left, if is_damaged { vec![(&host, Some(first), last)] } else { Vec::new() });
+    }
+}
+
+#[test]
+fn an_instance_that_never_wrote_anything_loses_nothing() {
+    let (mut play, host) = database(with_data());
+    play.lose(&[&host]);
+    play.return_of(&host);
+    play.run(10_000);
+    report(&mut play, Report::StartedEmpty);
+    assert!(slot(&play).left.is_empty());
+}
+
+#[test]
+fn a_node_with_data_that_no_snapshot_has_isnt_drained() {
+    let (mut play, host) = stopped_without_snapshot();
+    let node = play.id(&host);
+    play.commit(Body::NodeDraining { node });
+    assert_eq!(play.ledger.nodes[&node].scheduling, Scheduling::Draining);
+    let (generation, snapshot) = (slot(&play).data.as_ref().unwrap().generation, play.snapshot("last"));
+    let snapshot = Some(Box::new(snapshot));
+    play.commit(Body::DataSaved {
+        workload: "db".to_owned(),
+        index: 0,
+        node,
+        generation,
+        snapshot,
+        error: None,
+    });
+    assert_eq!(play.ledger.nodes[&node].scheduling, Scheduling::Drained);
+}
+
+fn give_up(play: &mut Play) {
+    report(
+        play,
+        Report::GaveUp { exit: crate::ledger::Exit::Code(1), detail: "its restore failed".to_owned() },
+    );
+}
+
+#[test]
+fn an_instance_that_the_next_node_cant_start_returns_to_its_drained_node() {
+    let (mut play, host) = database(with_data());
+    play.commit(Body::NodeDraining { node: play.id(&host) });
+    play.run(1_000);
+    let next = get_ready(&mut play);
+    play.deaf.insert(next);
+    play.run(3_000);
+    assert_eq!(play.node_of("db", 0), Some(next));
+    give_up(&mut play);
+    play.run(1_000);
+    play.deaf.clear();
+    if slot(&play).preparation.is_some() {
+        get_ready(&mut play);
+    }
+    play.run(5 * MINUTE);
+    assert_eq!((play.where_is("db", 0), play.count("evicted")), (host, 1), "{:#?}", play.trace);
+    let why = waits_for_data::why_it_cant_leave(&play.ledger, &play.ledger.workloads["db"], 0);
+    assert!(why.unwrap().contains("`holdfast workload migrate db` tries again"));
+}
+
+#[test]
+fn starts_that_fail_leave_no_data() {
+    let mut play = Play::new(&[""; 3]);
+    play.deaf = play.ledger.nodes.keys().copied().collect();
+    play.apply(vec![with_data()]);
+    play.run(300);
+    let (exit, detail) = (crate::ledger::Exit::Code(1), "the store belongs to another cluster".to_owned());
+    report(
+        &mut play,
+        Report::Restarting {
+            exit,
+            restart_in_ms: 1_000,
+            restarts: 1,
+            detail,
+            lease_ended: false,
+            ended_at: Default::default(),
+        },
+    );
+    give_up(&mut play);
+    assert_eq!(slot(&play).data, None);
+}
+
+#[test]
+fn a_move_that_waits_can_be_taken_back() {
+    let (mut play, host) = database(with_data());
+    let moved = |to| Body::WorkloadMoved { name: "db".to_owned(), index: None, to };
+    play.store_fails = true;
+    play.commit(moved(None));
+    play.run(1_000);
+    get_ready(&mut play);
+    play.run(MINUTE);
+    assert_eq!(play.commit(moved(Some(play.id(&host)))), crate::ledger::Reply::Done);
+    play.store_fails = false;
+    play.run(5 * MINUTE);
+    assert_eq!((play.where_is("db", 0), play.count("evicted")), (host, 0));
 }
