@@ -9,7 +9,7 @@ use crate::{
     repository::Repository,
     restic::Restic,
     retention,
-    write::{Check, Source, Summary, finish, write},
+    write::{Source, Summary, finish, write, write_at_once},
 };
 use std::{
     fs, thread,
@@ -46,7 +46,7 @@ pub fn backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
     let taken = hook::before(settings, &directory).and_then(|()| write_regular(&restic, &directory, source));
     let after = hook::after(settings, &directory);
     let Some(summary) = taken? else { return after.map(|()| None) };
-    let (snapshot, all) = finish(&restic, &directory, &summary, Check::Now)?;
+    let (snapshot, all) = finish(&restic, &directory, &summary)?;
     directory.claim(Record::of(settings))?;
     if let Some(record) = directory.record().filter(|record| record.began_empty) {
         directory.write_record(&Record { began_empty: false, ..record })?;
@@ -134,8 +134,7 @@ fn write_last(settings: &Settings, directory: &Directory) -> Result<Option<Snaps
         return Ok(None);
     }
     let (restic, _work) = prepare(&restic, directory)?;
-    let summary = write(&restic, directory, &Snapshot::tags(settings), Source::Ended)?;
-    finish(&restic, directory, &summary, Check::Later).map(|(snapshot, _)| Some(snapshot))
+    write_at_once(&restic, directory).map(Some)
 }
 
 /// An error if the data may be on a disk that isn't mounted: its snapshot would replace the good ones.
@@ -183,8 +182,9 @@ pub fn save_left(settings: &Settings) -> Result<Snapshot, DataError> {
         generation: settings.generation,
     })?;
     let (restic, _work) = prepare(&Restic::new(settings)?, &directory)?;
-    let summary = write(&restic, &source, &Snapshot::tags_of_left(settings), Source::Ended)?;
-    let (snapshot, _) = finish(&restic, &source, &summary, Check::Now)?;
+    let summary =
+        write(&restic, &source, &Snapshot::tags_of_left(settings), Source::Ended(jiff::Timestamp::now()))?;
+    let (snapshot, _) = finish(&restic, &source, &summary)?;
     if let Some(record) = source.record() {
         source.write_record(&Record { saved: Some(snapshot.clone()), failed: None, ..record })?;
     }

@@ -93,16 +93,18 @@ pub(crate) fn is_futile(line: &str) -> bool {
         && (line.contains(READ_ONLY) || FULL.iter().any(|word| line.contains(word)))
 }
 
-/// `status` is `None` if restic was stopped.
+/// `status` is `None` if restic was stopped. `hide` removes secrets from the cause. A secret may be one of restic's words.
 pub(crate) fn classify(
     action: &'static str,
     repository: &Repository,
     status: Option<ExitStatus>,
     errors: &[String],
+    hide: impl Fn(&str) -> String,
 ) -> DataError {
     let all = errors.join("\n").to_lowercase();
     let has = |words: &[&str]| words.iter().any(|word| all.contains(word));
-    let cause = cause(errors).unwrap_or_else(|| status.map(|status| status.to_string()).unwrap_or_default());
+    let hidden: Vec<String> = errors.iter().map(|line| hide(line)).collect();
+    let cause = cause(&hidden).unwrap_or_else(|| status.map(|status| status.to_string()).unwrap_or_default());
     let name = repository.to_string();
     let code = status.and_then(|status| status.code());
     if code == Some(WRONG_PASSWORD) || all.contains("wrong password or no key found") {
@@ -150,7 +152,10 @@ mod tests {
     fn message(code: i32, line: &str) -> String {
         let repository = Repository::Store("s3:http://store/web".into());
         let status = Some(ExitStatus::from_raw(code << 8));
-        classify("writing to", &repository, status, &plain_lines(&[line.to_owned()])).to_string()
+        classify("writing to", &repository, status, &plain_lines(&[line.to_owned()]), |line| {
+            line.replace("wrong", "***")
+        })
+        .to_string()
     }
 
     #[test]
@@ -163,6 +168,12 @@ mod tests {
         let item =
             r#"{"message_type":"error","error":{"message":"disk quota exceeded"},"during":"x","item":"/f"}"#;
         assert!(message(1, item).contains("/f: disk quota exceeded"), "{}", message(1, item));
+    }
+
+    #[test]
+    fn a_secret_is_hidden_although_it_is_a_word_of_restic() {
+        assert!(message(1, "Fatal: wrong password or no key found").starts_with("the password of"));
+        assert!(message(1, "Fatal: unknown key wrong").ends_with("unknown key ***"));
     }
 
     #[test]

@@ -109,6 +109,21 @@ impl Directory {
         Ok(false)
     }
 
+    /// The size of all files, in bytes. What can't be read has none.
+    pub fn size(&self) -> u64 {
+        let (mut dirs, mut size) = (vec![self.path.clone()], 0);
+        while let Some(dir) = dirs.pop() {
+            for path in self.entries(&dir).into_iter().flatten().map(|name| dir.join(name)) {
+                match fs::symlink_metadata(&path) {
+                    Ok(about) if about.is_dir() => dirs.push(path),
+                    Ok(about) if about.is_file() => size += about.len(),
+                    _ => {}
+                }
+            }
+        }
+        size
+    }
+
     /// The names of a directory's entries that are data.
     fn entries(&self, dir: &Path) -> io::Result<Vec<std::ffi::OsString>> {
         let names = fs::read_dir(dir)?.map(|entry| entry.map(|entry| entry.file_name()));

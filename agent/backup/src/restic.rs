@@ -194,8 +194,7 @@ impl<'a> Restic<'a> {
         errors: &[String],
     ) -> DataError {
         let errors = classify::plain_lines(errors);
-        let clean: Vec<String> = errors.iter().map(|line| self.hide_secrets(line)).collect();
-        classify::classify(action, &self.repository, status.into(), &clean)
+        classify::classify(action, &self.repository, status.into(), &errors, |line| self.hide_secrets(line))
     }
 
     pub fn hide_secrets(&self, line: &str) -> String {

@@ -76,6 +76,13 @@ impl Snapshot {
         format!("left={generation},left-index={index},cluster={cluster}")
     }
 
+    /// The snapshot that was just written with these tags, without asking the store.
+    pub(crate) fn written(id: String, time: jiff::Timestamp, settings: &Settings, tags: &str) -> Self {
+        let tags = Some(tags.split(',').map(str::to_owned).collect());
+        let (hostname, paths) = (settings.node.clone(), vec![settings.path.clone()]);
+        Listed { id, time: time.to_string(), hostname, tags, paths, original: None }.read()
+    }
+
     /// The id that people use.
     #[must_use]
     pub fn short_id(&self) -> &str {

@@ -85,8 +85,9 @@ pub(crate) enum Source {
     InUse,
     /// The same with a dump that began at this time. It has the data of then, however long it took.
     Dump(Timestamp),
-    /// The files of a service that has ended. All are read, since writes to a mapped file may not change its times.
-    Ended,
+    /// The files of a service that had ended by this time. All are read, since writes to a mapped file may not change
+    /// its times.
+    Ended(Timestamp),
 }
 
 /// Repeats a snapshot with unexplained errors. What it has stored needn't be stored again.
@@ -118,10 +119,11 @@ fn try_write(
     let mut args = vec!["backup".into(), "--json".into()];
     args.push(format!("--host={}", restic.settings.node).into());
     args.push(format!("--tag={tags}").into());
-    match source {
-        Source::InUse => {}
-        Source::Dump(time) => args.push(format!("--time={}", time.strftime("%Y-%m-%d %H:%M:%S%.3f")).into()),
-        Source::Ended => args.push("--force".into()),
+    if let Source::Dump(time) | Source::Ended(time) = source {
+        args.push(format!("--time={}", time.strftime("%Y-%m-%d %H:%M:%S%.3f")).into());
+    }
+    if matches!(source, Source::Ended(_)) {
+        args.push("--force".into());
     }
     args.extend(directory.exclusions().into_iter().map(Into::into));
     // Relative to its parent, the snapshot has the directory with its owner and mode, and nothing above it.
@@ -178,12 +180,26 @@ fn try_write(
     Err(DataError::Unreadable { cause: error.cause(), path: error.item })
 }
 
-/// Whether the repository is checked after a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Check {
-    Now,
-    /// After the next snapshot. The service waits for this one, and a restore checks what it reads.
-    Later,
+/// Writes a snapshot of a service that has ended, with one call of restic, since the service waits for it. Its files
+/// don't change, so all tags are known before. The repository is checked after the next snapshot, and a restore checks what
+/// it reads.
+pub(crate) fn write_at_once(restic: &Restic<'_>, directory: &Directory) -> Result<Snapshot, DataError> {
+    let (now, size) = (Timestamp::now(), directory.size());
+    let tags = format!("{},{}", Snapshot::tags(restic.settings), content_tags(size, directory));
+    let summary = write(restic, directory, &tags, Source::Ended(now))?;
+    let snapshot = Snapshot::written(summary.snapshot_id, now, restic.settings, &tags);
+    print_written(&snapshot, directory, size);
+    Ok(snapshot)
+}
+
+/// The tags that a restore needs.
+fn content_tags(size: u64, directory: &Directory) -> String {
+    if sparse::is_in(&directory.path) { format!("size={size},{SPARSE}") } else { format!("size={size}") }
+}
+
+fn print_written(snapshot: &Snapshot, directory: &Directory, size: u64) {
+    let (id, path) = (snapshot.short_id(), directory.path.display());
+    output::print(&format!("snapshot {id} of {path} has {}", output::size(size)));
 }
 
 /// Checks the repository, and tags the snapshot with what restic doesn't store. Also returns all snapshots, the newest
@@ -192,12 +208,9 @@ pub(crate) fn finish(
     restic: &Restic<'_>,
     directory: &Directory,
     summary: &Summary,
-    check: Check,
 ) -> Result<(Snapshot, Vec<Snapshot>), DataError> {
-    if check == Check::Now {
-        verify(restic)?;
-    }
-    match mark(restic, summary, sparse::is_in(&directory.path), check) {
+    verify(restic)?;
+    match mark(restic, summary, directory) {
         // restic changes tags only while no other backup runs.
         Err(error @ DataError::Locked { .. }) => {
             output::print(&format!("the snapshot is complete, but can't be marked with its size: {error}"));
@@ -210,8 +223,7 @@ pub(crate) fn finish(
         repository: restic.repository.to_string(),
         wanted: summary.snapshot_id.clone(),
     })?;
-    let size = output::size(summary.total_bytes_processed);
-    output::print(&format!("snapshot {} of {} has {size}", snapshot.short_id(), directory.path.display()));
+    print_written(&snapshot, directory, summary.total_bytes_processed);
     Ok((snapshot, all))
 }
 
@@ -232,16 +244,8 @@ fn verify(restic: &Restic<'_>) -> Result<(), DataError> {
 }
 
 /// Adds what is known only now. restic gives the snapshot another id then.
-fn mark(restic: &Restic<'_>, summary: &Summary, is_sparse: bool, check: Check) -> Result<(), DataError> {
-    let mut tags = format!("size={}", summary.total_bytes_processed);
-    if check == Check::Now {
-        tags.push(',');
-        tags.push_str(VERIFIED);
-    }
-    if is_sparse {
-        tags.push(',');
-        tags.push_str(SPARSE);
-    }
+fn mark(restic: &Restic<'_>, summary: &Summary, directory: &Directory) -> Result<(), DataError> {
+    let tags = format!("{VERIFIED},{}", content_tags(summary.total_bytes_processed, directory));
     restic.wait_for_lock(TAGGED_WITHIN, || {
         let args = vec!["tag".into(), format!("--add={tags}").into(), summary.snapshot_id.clone().into()];
         restic.run(Job { action: "tagging a snapshot in", args, ..Job::default() }).map(drop)

@@ -118,7 +118,7 @@ pub fn only_own_snapshots_are_removed() {
 }
 
 pub fn two_nodes_at_once() {
-    let site = Site::new();
+    let site = Site::without_repository();
     let back_up = |node: &str, index| {
         let mut settings = site.settings(node, 1);
         settings.index = index;

@@ -35,7 +35,9 @@ pub fn the_last_snapshot_is_recorded() {
     let saved = last_backup(&settings).unwrap().unwrap();
     // The repository is checked after the next one.
     assert!(saved.after_crash && !saved.verified, "{saved:?}");
-    assert_eq!(list(&settings).unwrap().len(), 2);
+    let all = list(&settings).unwrap();
+    assert_eq!((all.len(), all[0].short_id(), all[0].time), (2, saved.short_id(), saved.time));
+    assert_eq!((all[0].size, saved.size), (Some(1), Some(1)));
     let mut there = state(&settings).unwrap();
     there.saved.as_mut().unwrap().time = saved.time;
     assert_eq!(there.saved.unwrap().id, saved.id);

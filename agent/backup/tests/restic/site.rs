@@ -13,8 +13,22 @@ pub struct Site {
     pub dir: TempDir,
 }
 
+/// An empty repository with the usual password. Its key takes no time to open, while one that restic makes takes half a
+/// second in each call.
+const EMPTY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/restic/empty");
+
 impl Site {
     pub fn new() -> Self {
+        let site = Self::without_repository();
+        let repository = site.dir.path().join("backup/web");
+        assert!(Command::new("cp").arg("-r").arg(EMPTY).arg(&repository).status().unwrap().success());
+        for name in ["data", "index", "locks", "snapshots"] {
+            fs::create_dir(repository.join(name)).unwrap();
+        }
+        site
+    }
+
+    pub fn without_repository() -> Self {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("backup")).unwrap();
         Self { dir }
