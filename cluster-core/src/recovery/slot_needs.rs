@@ -357,7 +357,14 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
         let reason = format!("{host} is back with its newest data");
         return Need::CallBack { generation: placement.generation, reason };
     }
-    let evict = |reason| Need::Evict { generation: placement.generation, reason };
+    let evict = |reason| {
+        // While its data keeps it here, its failure must still be able to end.
+        let stays = slot.failure.is_some()
+            && matches!(before_move(ledger, workload, index), BeforeMove::Failed(_) | BeforeMove::Returned);
+        let recovers =
+            stays.then(|| runs_again(ledger, workload, slot)).filter(|need| *need != Need::Nothing);
+        recovers.unwrap_or(Need::Evict { generation: placement.generation, reason })
+    };
     let Some(node) = ledger.nodes.get(&placement.node) else { return Need::Nothing };
     if node.profile.role == Role::Witness {
         evict(format!("{} is a witness", node.profile.name))

@@ -1,12 +1,13 @@
 //! The built-in rules about data that only a person can decide about: what an instance went on without, and instances
 //! that don't start without it.
 
-use super::{DECISION_AFTER, Evaluation};
+use super::{DECISION_AFTER, Evaluation, WORKLOAD_DOWN_AFTER};
 use crate::{
     alerting::text_data,
     ledger::{DataPlace, Ledger, Mark, Slot, Workload},
     recovery::waits_for_data::why_it_waits,
 };
+use core::time::Duration;
 
 impl Evaluation<'_> {
     pub(super) fn data(&mut self) {
@@ -20,14 +21,16 @@ impl Evaluation<'_> {
                         self.drafts.push((key, text_data::left(ledger, name, *index, left)));
                     }
                 }
-                if !workload.wants(*index) || slot.idle || !needs_person(ledger, workload, slot) {
+                if !workload.wants(*index) || slot.idle {
                     continue;
                 }
-                let Some(newest) = &slot.data else { continue };
+                let Some((newest, after)) = slot.data.as_ref().zip(reported_after(ledger, workload, slot))
+                else {
+                    continue;
+                };
                 let key = format!("DataWaits/{name}/{index}/{}", newest.generation);
-                // A cable that is out for a moment needs no decision.
                 let age = newest.until.map(|until| self.age_ms(until));
-                if !self.holds_for(&format!("{key}/late"), DECISION_AFTER, age) {
+                if !self.holds_for(&format!("{key}/late"), after, age) {
                     continue;
                 }
                 self.holding.insert(key.clone());
@@ -39,7 +42,13 @@ impl Evaluation<'_> {
     }
 }
 
-/// Whether the instance doesn't start until its host returns or a person accepts the loss of its newest data.
-fn needs_person(ledger: &Ledger, workload: &Workload, slot: &Slot) -> bool {
-    matches!(ledger.data_place(workload, slot), DataPlace::AfterLoss { wait, .. } if wait.needs_person())
+/// After what time people are told that the instance waits for its host. `None` if it doesn't wait, or if the alert about
+/// the host says so.
+fn reported_after(ledger: &Ledger, workload: &Workload, slot: &Slot) -> Option<Duration> {
+    let DataPlace::AfterLoss { wait, .. } = ledger.data_place(workload, slot) else { return None };
+    if wait.needs_person() {
+        return Some(DECISION_AFTER);
+    }
+    // It ended before its host went away, as at a shutdown without a last snapshot.
+    slot.lost.is_none().then_some(WORKLOAD_DOWN_AFTER)
 }

@@ -87,6 +87,8 @@ impl<'a> Evaluation<'a> {
             return;
         }
         let ledger = self.view.ledger;
+        // The alert about its host covers that, or the one about its data.
+        let waits = text::waits_for_host(ledger, failure);
         let age = self.age_ms(failure.declared_at);
         let late = self.holds_for(&down, WORKLOAD_DOWN_AFTER, Some(age));
         let pending = slot.placement.as_ref().filter(|placement| placement.state == InstanceState::Pending);
@@ -98,8 +100,7 @@ impl<'a> Evaluation<'a> {
         let cause = failure.caused_by.and_then(|id| ledger.failures.get(&id));
         let back = cause.and_then(|cause| cause.recovered_at).map(|at| self.age_ms(at));
         let alone_for = back.map_or(age, |back| back.min(age));
-        let is_excused =
-            is_unplaceable || is_explained(ledger, failure) || text::waits_for_host(ledger, failure);
+        let is_excused = is_unplaceable || is_explained(ledger, failure) || waits;
         let is_alone = self.is_down_by_itself(&down, alone_for, is_excused) || starts_late;
         // Otherwise the alert about the change that was taken back says it all.
         let by_change = ledger.workloads.get(workload).is_some_and(|workload| {
@@ -107,7 +108,7 @@ impl<'a> Evaluation<'a> {
                 workload.rolled_back.as_ref().is_some_and(|change| failure.declared_at <= change.at);
             taken_back || (workload.update.is_some() && workload.good_version != 0)
         });
-        if gave_up(slot, failure) && (late || !by_change) {
+        if gave_up(slot, failure) && !waits && (late || !by_change) {
             if !self.has_cause(&crash_loop, failure) {
                 return;
             }

@@ -2,27 +2,15 @@
 
 use super::super::*;
 use crate::{
-    ledger::{LossScope, MoveAfter, Report, WorkloadSpec},
+    ledger::{LossScope, Report, WorkloadSpec},
     recovery::{
         harness::{Play, replicas},
-        tests::data::with_data,
+        tests::{
+            data::with_data,
+            newest_data::{MINUTE, back_up, moves_after, report},
+        },
     },
 };
-
-const MINUTE: u64 = 60_000;
-
-fn back_up(play: &mut Play) {
-    let placement = play.ledger.slot("db", 0).and_then(|slot| slot.placement.clone()).expect("it runs");
-    let newest = Box::new(play.snapshot("first"));
-    play.commit(Body::InstanceReported {
-        node: placement.node,
-        workload: "db".to_owned(),
-        index: 0,
-        generation: placement.generation,
-        instance: placement.instance,
-        report: Report::BackedUp { newest, order: None },
-    });
-}
 
 /// Three nodes, and a database with a snapshot. Returns the name of its host.
 fn database(spec: WorkloadSpec) -> (Play, String) {
@@ -30,16 +18,10 @@ fn database(spec: WorkloadSpec) -> (Play, String) {
     play.channels(&["hook"]);
     play.apply(vec![spec, replicas("web", 1)]);
     play.run(300);
-    back_up(&mut play);
+    back_up(&mut play, "first");
     play.run(1_000);
     let host = play.where_is("db", 0);
     (play, host)
-}
-
-fn moves_after(ms: u64) -> WorkloadSpec {
-    let mut spec = with_data();
-    spec.recovery.move_after = MoveAfter::Lost(ms);
-    spec
 }
 
 #[test]
@@ -119,4 +101,20 @@ fn a_removed_host_leaves_the_alert_about_its_data() {
         "{:#?}",
         play.trace
     );
+}
+
+/// A host that shuts down is drained, so no alert is raised about it.
+#[test]
+fn an_instance_that_waits_for_a_host_that_has_shut_down_is_reported() {
+    let (mut play, host) = database(with_data());
+    let node = play.id(&host);
+    play.store_fails = true;
+    play.commit(Body::NodeDraining { node });
+    play.run(6_000);
+    play.commit(Body::NodeStops { node });
+    report(&mut play, Report::Ended { exit: None });
+    play.lose(&[&host]);
+    play.run(MINUTE);
+    let summary = format!("alert DataWaits: db doesn't run: it waits for {host}, which has its newest data");
+    assert_eq!((play.count(&summary), play.count("alert CrashLoop")), (1, 0), "{:#?}", play.trace);
 }

@@ -3,7 +3,8 @@
 use super::{
     super::harness::Play,
     data::with_data,
-    newest_data::{MINUTE, database, get_ready, report, slot},
+    data_moves::get_ready,
+    newest_data::{MINUTE, database, report, slot},
 };
 use crate::ledger::{Body, Exit, LossScope, Reply, Report};
 

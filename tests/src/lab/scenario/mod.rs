@@ -39,6 +39,7 @@ mod shop;
 mod sick;
 mod simulate;
 mod starved;
+mod stores;
 mod teller;
 mod tls;
 mod unproven;
@@ -244,6 +245,15 @@ pub const ALL: &[Scenario] = &[
         namespaces: true,
         peer: Some("restic"),
         run: data::run,
+    },
+    Scenario {
+        name: "stores",
+        about: "the agent's credentials reach restic; another cluster's store, and an emptied one, need a person's decision",
+        short: 1,
+        usual: 1,
+        namespaces: false,
+        peer: Some("restic"),
+        run: stores::run,
     },
     Scenario {
         name: "rungs",
