@@ -9,7 +9,7 @@ use super::{input::Input, propose::Proposer, replica::Replica};
 use crate::shared::Raft as _;
 use cluster_core::{
     ids::{NodeId, RequestId, SessionId},
-    ledger::{Body, Ledger, NodeState, Placement, Scheduling},
+    ledger::{Body, Ledger, NodeState, Scheduling},
 };
 use holdfast_common::{StorageError, files};
 use holdfast_process::Kill;
@@ -77,19 +77,20 @@ pub struct HostStop {
 impl HostStop {
     /// Sends `Input::Stopped` at the end. The guards limit the duration to the longest `stop_timeout` and some seconds.
     pub async fn run(self) {
+        // What ends from now on can't start here again. So it moves without a snapshot before its stop, and waits for
+        // this host if the last one fails.
+        if self.replica.read(|ledger| ledger.next_level()) >= 3 {
+            let stops = propose(&self.proposer, &self.name, Body::NodeStops { node: self.me });
+            if !matches!(timeout(DRAIN_WRITTEN_WITHIN, stops).await, Ok(Ok(()))) {
+                tracing::warn!("the cluster doesn't know that this host stops");
+            }
+        }
         if self.placed() > 0 {
             let drained = drain(&self.proposer, &self.replica, (self.me, &self.name), &self.data_dir);
             match timeout(DRAIN_WRITTEN_WITHIN, drained).await {
                 Ok(Ok(())) => self.await_moves().await,
                 Ok(Err(why)) => tracing::warn!(why, "nothing can be moved; what runs here is stopped"),
                 Err(_) => tracing::warn!("no leader answers; what runs here is stopped"),
-            }
-        }
-        // What ends from now on can't start here again. Its data may be here, so it waits until the host is back.
-        if self.replica.read(|ledger| ledger.next_level()) >= 3 {
-            let stops = propose(&self.proposer, &self.name, Body::NodeStops { node: self.me });
-            if !matches!(timeout(DRAIN_WRITTEN_WITHIN, stops).await, Ok(Ok(()))) {
-                tracing::warn!("the cluster doesn't know that this host stops");
             }
         }
         let (done, ended) = oneshot::channel();
@@ -108,18 +109,10 @@ impl HostStop {
 
     /// Returns once nothing is placed on this node or no further moves are expected.
     async fn await_moves(&self) {
-        // A snapshot is written before an instance with data is asked to end.
-        let is_saved_first = |ledger: &Ledger, name: &str, index: u32| {
-            let backup = ledger.slot(name, index).and_then(|slot| slot.backup.as_ref());
-            backup.is_some_and(|backup| backup.ordered_at.is_some())
-        };
         let placements = |ledger: &Ledger| -> Vec<_> {
-            let ends = |name: &str, index, placement: &Placement| {
-                placement.evicted.is_some() || is_saved_first(ledger, name, index)
-            };
             ledger
                 .placements_on(self.me)
-                .map(|(name, index, placement)| (name.to_owned(), index, ends(name, index, placement)))
+                .map(|(name, index, placement)| (name.to_owned(), index, placement.evicted.is_some()))
                 .collect()
         };
         let (mut before, mut changed_at) = (self.replica.read(placements), Instant::now());

@@ -8,6 +8,7 @@ mod care;
 mod causes;
 mod reports;
 mod starts;
+mod stops;
 
 use super::{ended::Ended, investigator::Suspect};
 use crate::{
@@ -16,7 +17,7 @@ use crate::{
     workload::{
         abilities::Abilities,
         backups::Backups,
-        data, drivers,
+        data,
         exported::Scrapes,
         health_checks::{HealthChecks, Process},
         last_words,
@@ -28,11 +29,10 @@ use crate::{
 use cluster_core::{
     ids::{BootId, Generation, InstanceId, LeaseEpoch},
     instance::{Cause, Effect, Event, Outcome, Placement, Policy, Slot},
-    ledger::{self, Body, Driver, LastWords, Ledger, Restoring, WorkloadSpec},
+    ledger::{self, Body, LastWords, Ledger, Restoring, WorkloadSpec},
     time::{Instant, WallTime},
 };
 use holdfast_backup::Settings;
-use holdfast_common::files;
 use holdfast_guard::spec::GuardEvent;
 use holdfast_logs::Rules;
 use starts::Deferred;
@@ -49,9 +49,6 @@ pub const REPORTS_QUEUED: usize = 4_096;
 
 /// The longest time in which `apply_desired` looks only at what has changed.
 const APPLY_ALL_EVERY: Duration = Duration::from_secs(1);
-
-/// How long a stop waits for the file with the settings of its last snapshot.
-const STOP_FILE_WITHIN: Duration = Duration::from_secs(2);
 
 type Key = (String, u32);
 
@@ -528,64 +525,10 @@ impl Instances {
     fn apply_effect(&mut self, now: Instant, key: &Key, effect: Effect) {
         match effect {
             Effect::Start { instance, placement } => self.start(now, key, instance, placement),
-            Effect::Stop { instance } => {
-                if self.cancel_deferred(now, instance) {
-                    return;
-                }
-                self.running.remove(&instance);
-                // The client process of an engine needs a little longer than the service.
-                let wanted = self.wanted.get(key).filter(|wanted| wanted.spec.driver == Driver::Exec);
-                let timeout = wanted.map(|wanted| wanted.spec.recovery.stop_timeout_ms);
-                let supervisor = self.supervisor.clone();
-                let stop = move || {
-                    let stopped = match timeout {
-                        Some(ms) => supervisor.stop(instance, Duration::from_millis(ms)),
-                        None => supervisor.stop_with_default_timeout(instance),
-                    };
-                    if let Err(error) = stopped {
-                        tracing::error!(%instance, %error, "can't stop an instance");
-                    }
-                };
-                let Some(text) = self.last_snapshot_settings(key, instance) else { return stop() };
-                let file = drivers::stop_file(self.supervisor.dir(), instance);
-                tokio::spawn(async move {
-                    let write = tokio::task::spawn_blocking(move || files::replace(&file, &[&text]));
-                    // A disk that hangs must not keep the instance running.
-                    if !matches!(tokio::time::timeout(STOP_FILE_WITHIN, write).await, Ok(Ok(Ok(())))) {
-                        tracing::warn!(%instance, "the last snapshot has the settings of the instance's start");
-                    }
-                    stop();
-                });
-            }
+            Effect::Stop { instance } => self.stop_instance(now, key, instance),
             Effect::Forget { instance } => self.forget(instance),
             Effect::Report(report) => self.handle_report(now, key, report),
         }
-    }
-
-    /// The content of `Settings::stop_file`, if the instance has data. It is empty if the successor goes on with the same
-    /// directory.
-    fn last_snapshot_settings(&self, key: &Key, instance: InstanceId) -> Option<Vec<u8>> {
-        let wanted = self.wanted.get(key)?;
-        let data = wanted.data.as_ref()?;
-        // At earlier feature levels the path may have changed in place, and an earlier agent may have started it.
-        let keeps_path = self.data_paths.get(&instance).map_or(self.follows_data, |path| *path == data.path);
-        if wanted.stays && keeps_path { Some(Vec::new()) } else { serde_json::to_vec(data).ok() }
-    }
-
-    fn forget(&mut self, instance: InstanceId) {
-        self.data_paths.remove(&instance);
-        self.of_instance.remove(&instance);
-        self.outside.remove(&instance);
-        self.unconfined.remove(&instance);
-        let supervisor = self.supervisor.clone();
-        let stop_file = drivers::stop_file(supervisor.dir(), instance);
-        // Not awaited, but bounded: one small removal for each instance that ended.
-        tokio::spawn(async move {
-            let _none = tokio::fs::remove_file(stop_file).await;
-            if let Err(error) = supervisor.forget(instance).await {
-                tracing::debug!(%instance, %error, "can't remove the files of an ended instance");
-            }
-        });
     }
 }
 

@@ -216,7 +216,8 @@ pub fn next_node(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> 
     let Some((slot, placement)) = slot.and_then(|slot| Some((slot, slot.placement.as_ref()?))) else {
         return Ready::Yes;
     };
-    if !workload.spec.needs_preparation() {
+    let only_lists = !matches!(workload.spec.driver, Driver::Docker(_));
+    if !workload.spec.needs_preparation() || (only_lists && host_stops(ledger, placement)) {
         return Ready::Yes;
     }
     let stays = |node| node == placement.node && workload.spec_of(placement).driver == workload.spec.driver;
@@ -235,19 +236,23 @@ pub fn next_node(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> 
     let drains =
         ledger.nodes.get(&placement.node).is_some_and(|node| node.scheduling != Scheduling::Eligible);
     // Data that the next node can't read stays where it is.
-    let must_be_ready = keeps_data(ledger, workload) && slot.loss_accepted.is_none();
+    let must_be_ready =
+        keeps_data(ledger, workload) && slot.loss_accepted.is_none() && !host_stops(ledger, placement);
     match order.state {
         Readiness::Ready => Ready::Yes,
         // Reading the list of snapshots takes a minute at most.
-        Readiness::Waits if must_be_ready && !matches!(workload.spec.driver, Driver::Docker(_)) => {
-            order_after(LISTED_WITHIN)
-        }
+        Readiness::Waits if must_be_ready && only_lists => order_after(LISTED_WITHIN),
         Readiness::Waits if must_be_ready => order_after(PREPARED_WITHIN),
         Readiness::Waits => Ready::YesAfter { since, pause: PREPARED_WITHIN },
         // The present node goes away, whether or not the next one is ready.
         Readiness::Failed(_) if drains && !must_be_ready => Ready::Yes,
         Readiness::Failed(_) => order_after(PREPARE_AGAIN),
     }
+}
+
+/// Whether the host of the instance shuts down. The instance can't stay then, whatever becomes of its snapshots.
+fn host_stops(ledger: &Ledger, placement: &Placement) -> bool {
+    ledger.nodes.get(&placement.node).is_some_and(|node| node.stops)
 }
 
 fn keeps_data(ledger: &Ledger, workload: &Workload) -> bool {
@@ -290,7 +295,7 @@ pub fn before_move(ledger: &Ledger, workload: &Workload, index: u32) -> BeforeMo
         return BeforeMove::Nothing;
     };
     let is_free = slot.loss_accepted.is_some() || placement.state != InstanceState::Running;
-    if is_free || !keeps_data(ledger, workload) {
+    if is_free || host_stops(ledger, placement) || !keeps_data(ledger, workload) {
         return BeforeMove::Nothing;
     }
     let is_drained = ledger.nodes.get(&placement.node).is_some_and(|node| node.scheduling.is_drained());

@@ -2,12 +2,13 @@
 
 use super::super::*;
 use crate::{
-    ledger::{LossScope, Report, WorkloadSpec},
+    ledger::{LossScope, WorkloadSpec},
     recovery::{
         harness::{Play, replicas},
         tests::{
             data::with_data,
-            newest_data::{MINUTE, back_up, moves_after, report},
+            data_moves::shut_down,
+            newest_data::{MINUTE, back_up, moves_after},
         },
     },
 };
@@ -107,12 +108,8 @@ fn a_removed_host_leaves_the_alert_about_its_data() {
 #[test]
 fn an_instance_that_waits_for_a_host_that_has_shut_down_is_reported() {
     let (mut play, host) = database(with_data());
-    let node = play.id(&host);
     play.store_fails = true;
-    play.commit(Body::NodeDraining { node });
-    play.run(6_000);
-    play.commit(Body::NodeStops { node });
-    report(&mut play, Report::Ended { exit: None });
+    shut_down(&mut play, &host);
     play.lose(&[&host]);
     play.run(MINUTE);
     let summary = format!("alert DataWaits: db doesn't run: it waits for {host}, which has its newest data");

@@ -84,15 +84,30 @@ fn a_restore_of_a_stopped_workload_waits_for_its_start() {
     assert_eq!(restore, Some(crate::ledger::Restoring::Snapshot("first".to_owned())));
 }
 
+/// As the agent announces it.
+pub(crate) fn shut_down(play: &mut Play, host: &str) {
+    let node = play.id(host);
+    play.commit(Body::NodeStops { node });
+    play.commit(Body::NodeDraining { node });
+    play.run(1_000);
+}
+
+/// A dump before it might take longer than the host waits.
+#[test]
+fn a_host_that_shuts_down_writes_only_the_last_snapshot() {
+    let (mut play, host) = database(with_data());
+    play.run(MINUTE);
+    shut_down(&mut play, &host);
+    assert!(![host.as_str(), "nowhere"].contains(&play.where_is("db", 0).as_str()), "{:#?}", play.trace);
+    assert!(slot(&play).left.is_empty());
+}
+
 #[test]
 fn a_host_that_shuts_down_without_a_last_snapshot_is_waited_for() {
     let (mut play, host) = database(with_data());
     let node = play.id(&host);
     play.store_fails = true;
-    play.commit(Body::NodeDraining { node });
-    play.run(6_000);
-    play.commit(Body::NodeStops { node });
-    report(&mut play, Report::Ended { exit: None });
+    shut_down(&mut play, &host);
     play.run(10_000);
     assert_eq!(play.where_is("db", 0), "nowhere");
     play.lose(&[&host]);

@@ -5,7 +5,7 @@ mod consent;
 mod cost;
 mod daemons;
 pub(crate) mod data;
-mod data_moves;
+pub(crate) mod data_moves;
 mod deadlines;
 pub(crate) mod newest_data;
 mod orders;
