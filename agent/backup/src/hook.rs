@@ -5,7 +5,9 @@ use cluster_core::{ledger::Hook, time::span};
 use holdfast_common::{files::sync_parent, user};
 use std::{
     fs, io,
+    os::unix::process::CommandExt as _,
     path::PathBuf,
+    process::{Child, Command, Stdio},
     thread,
     time::{Duration, Instant},
 };
@@ -49,6 +51,24 @@ pub(crate) fn finish_interrupted(settings: &Settings, directory: &Directory) {
     }
 }
 
+/// Kills all processes of a hook if this process is killed. They would go on beside the next hook otherwise.
+struct Watch(Child);
+
+impl Watch {
+    fn of(hook: &Child) -> io::Result<Self> {
+        let mut watch = Command::new("/bin/sh");
+        // The input ends with this process.
+        watch.args(["-c", r#"read -r _; kill -KILL "-$0""#, &hook.id().to_string()]).process_group(0);
+        watch.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().map(Self)
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        let _ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
 /// Its output is that of this process.
 fn run(name: &'static str, hook: Option<&Hook>, settings: &Settings) -> Result<(), DataError> {
     let Some(hook) = hook else { return Ok(()) };
@@ -63,6 +83,7 @@ fn run(name: &'static str, hook: Option<&Hook>, settings: &Settings) -> Result<(
         .env("HOLDFAST_NODE", &settings.node)
         .env("HOLDFAST_GENERATION", settings.generation.to_string());
     let mut child = command.spawn().map_err(|error| failed(format!("can't run {program:?}: {error}")))?;
+    let _watch = Watch::of(&child);
     let until = Instant::now() + Duration::from_millis(hook.timeout_ms);
     loop {
         match child.try_wait().map_err(|error: io::Error| failed(error.to_string()))? {

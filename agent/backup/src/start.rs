@@ -3,7 +3,7 @@
 use crate::{
     DataError, Known, Origin, Restored, Settings, Snapshot,
     directory::Directory,
-    mounts, output,
+    finish_interrupted, mounts, output,
     record::Record,
     repository::without_credentials,
     restic::Restic,
@@ -23,7 +23,8 @@ use holdfast_common::clock;
 /// # Errors
 /// The newest data can't be had, and what would be lost exceeds the limit. The data directory is as it was.
 pub fn restore_if_needed(settings: &Settings) -> Result<Restored, DataError> {
-    settings.check()?;
+    // The service must not find half of a dump.
+    finish_interrupted(settings)?;
     let Some(known) = &settings.known else { return restore_by_records(settings) };
     let restored = Start { settings, known, directory: Directory::find(settings)? }.run()?;
     if let Err(error) = mounts::remember(settings, &Directory::find(settings)?) {

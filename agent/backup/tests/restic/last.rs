@@ -109,14 +109,21 @@ pub fn an_interrupted_backup_is_finished_first() {
         let command = ["sh", "-c", script, site.data("a").to_str().unwrap()].map(Into::into).into();
         Some(Hook { command, timeout_ms: 60_000 })
     };
-    let (before, after) = (hook(r#"echo old >"$0/dump"; kill -9 $PPID"#), hook(r#"rm "$0/dump""#));
+    let (before, after) = (
+        hook(
+            r#"echo old >"$0/dump"; (sleep 1; echo late >"$0/late") >/dev/null 2>&1 & sleep 0.3; kill -9 $PPID"#,
+        ),
+        hook(r#"rm "$0/dump""#),
+    );
     let settings = Settings { before, after, ..site.settings("a", 1) };
-    for next in ["finish", "last-backup"] {
+    for next in ["finish", "restore-if-needed", "last-backup"] {
         assert!(!command("backup", &settings).output().unwrap().status.success());
         assert_eq!(site.read("a", "dump"), "old\n");
         assert!(command(next, &settings).output().unwrap().status.success());
         assert!(!site.data("a").join("dump").exists() && site.beside("a").is_empty(), "{next}");
     }
+    std::thread::sleep(Duration::from_secs(1));
+    assert!(!site.data("a").join("late").exists(), "a process of the hook went on");
     restore_if_needed(&site.settings("b", 2)).unwrap();
     assert_eq!((site.read("b", "file").as_str(), site.data("b").join("dump").exists()), ("newest", false));
 }

@@ -10,6 +10,7 @@ mod files;
 mod generations;
 mod last;
 mod locks;
+mod postgres;
 mod s3;
 mod site;
 mod starts;
@@ -56,6 +57,7 @@ const TESTS: &[(&str, fn())] = &[
     ("a_damaged_snapshot_is_passed_over", failures::a_damaged_snapshot_is_passed_over),
     ("an_unreadable_file_is_an_error", failures::an_unreadable_file_is_an_error),
     ("a_full_disk_is_noticed_first", failures::a_full_disk_is_noticed_first),
+    ("only_a_restored_copy_replaces_the_database", postgres::only_a_restored_copy_replaces_the_database),
     ("hooks_surround_the_snapshot", failures::hooks_surround_the_snapshot),
 ];
 
