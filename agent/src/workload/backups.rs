@@ -21,8 +21,8 @@ use tokio_util::task::AbortOnDropHandle;
 /// A service gets this long to start before the first snapshot.
 const FIRST_AFTER: Duration = Duration::from_secs(30);
 /// The same if the instance has no snapshot at all: until then, only its host has the data.
-const VERY_FIRST_AFTER: Duration = Duration::from_secs(10);
-/// The pause after a first snapshot that failed, such as that of a service that isn't ready yet.
+const VERY_FIRST_AFTER: Duration = Duration::from_secs(2);
+/// The longest pause until another attempt at that first snapshot. The pauses double up to it.
 const VERY_FIRST_AGAIN: Duration = Duration::from_secs(30);
 /// How long reading the record of a data directory may take, and a look at a store that has just failed.
 const STATE_WITHIN: Duration = Duration::from_secs(10);
@@ -181,11 +181,13 @@ impl Follower {
             let is_complete = settings.missing_snapshot(all.iter().map(|found| found.taken_at)).is_none();
             all.into_iter().next().filter(|_| is_complete)
         });
-        let has_failed = settings.known.as_ref().is_some_and(|known| known.last_failed);
+        let mut early_pause = VERY_FIRST_AFTER;
+        let mut failure_is_known =
+            newest.is_err() || settings.known.as_ref().is_some_and(|known| known.last_failed);
         let mut has_one = !matches!(newest, Ok(None));
         let mut due = match &newest {
             Ok(None) => Instant::now() + VERY_FIRST_AFTER.min(data.every),
-            Ok(Some(newest)) if !data.restored && !has_failed => {
+            Ok(Some(newest)) if !data.restored && !failure_is_known => {
                 let age = Duration::from_millis(clock::wall().since_ms(newest.taken_at));
                 first.max(Instant::now() + data.every.saturating_sub(age))
             }
@@ -208,14 +210,27 @@ impl Follower {
             let settings = self.settings.borrow().clone();
             let began = Instant::now();
             let result = save(exe, "backup", &settings, &data.variables).await;
-            has_one |= result.is_ok();
-            let retry = if has_one { RETRY_MAX } else { VERY_FIRST_AGAIN };
+            has_one |= matches!(result, Ok(Some(_)));
             due = match result {
+                _ if !has_one => {
+                    early_pause = (early_pause * 2).min(VERY_FIRST_AGAIN);
+                    Instant::now() + early_pause.min(data.every)
+                }
+                // So early, the service may still have been setting up its files.
+                Ok(_) if order.is_none() && began < first => {
+                    first.max(began + data.every.min(FIRST_AFTER) / 2)
+                }
                 // Snapshots are `every` apart, unless they take more than half of that.
                 Ok(_) => (began + data.every).max(Instant::now() + data.every / 2),
-                Err(_) => Instant::now() + data.every.min(retry),
+                Err(_) => Instant::now() + data.every.min(RETRY_MAX),
             };
             let has_failed = result.is_err();
+            // The service may not be ready for its hooks yet, or may not have written anything.
+            let is_news = if has_failed { began >= first } else { failure_is_known };
+            if !has_one && order.is_none() && !is_news {
+                continue;
+            }
+            failure_is_known = has_failed;
             if !self.report(DataEvent::BackedUp(result, order)).await {
                 return;
             }
