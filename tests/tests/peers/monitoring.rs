@@ -89,7 +89,11 @@ fn watch(lab: &mut Lab) -> Result<(), Failed> {
     wait_for_states(&watched, &names[0], &[0, 0, 0])?;
     tool(&["promtool", "check", "metrics"], Some(&load::get(agents[0].parse()?, "/metrics")?))?;
 
-    let lost = (lab.leader(0)? + 1) % names.len();
+    // The workload with data would wait for its host.
+    let (leader, status) = (lab.leader(0)?, lab.status(0)?);
+    let with_data = status.running("files").and_then(|instance| instance.node.as_ref());
+    let lost = (0..names.len()).find(|host| *host != leader && Some(&names[*host]) != with_data);
+    let lost = lost.ok_or("no host is left to lose")?;
     let name = &names[lost];
     let alerts = format!("ALERTS{{alertname=\"HoldfastNodeDead\", alertstate=\"firing\", node=\"{name}\"}}");
     lab.power_off(lost)?;
