@@ -38,7 +38,7 @@ pub(crate) fn is_interrupted(directory: &Directory) -> bool {
     mark(directory).exists()
 }
 
-/// Runs the `after` hook that a killed backup owes. Otherwise a service stays paused, or its last snapshot contains an
+/// Runs the `after` hook if a killed backup didn't. Otherwise a service stays paused, or its last snapshot contains an
 /// older dump that the next start prefers to the newest files. Needs the directory's lock.
 pub(crate) fn finish_interrupted(settings: &Settings, directory: &Directory) {
     if !is_interrupted(directory) {

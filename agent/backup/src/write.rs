@@ -83,7 +83,7 @@ impl FileError {
 pub(crate) enum Source {
     /// The files of a service that runs.
     InUse,
-    /// The same with a dump that began at this time. It has the data of then, however long it took.
+    /// The same with a dump that began at this time. Later writes may be missing in the dump.
     Dump(Timestamp),
     /// The files of a service that had ended by this time. All are read, since writes to a mapped file may not change
     /// its times.

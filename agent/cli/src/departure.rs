@@ -66,7 +66,7 @@ impl Departure {
 }
 
 /// Why the data of an instance can't be saved.
-fn unsaved(instance: &Instance) -> Option<String> {
+pub fn unsaved(instance: &Instance) -> Option<String> {
     instance.backup_error.as_ref().map(|why| format!("{UNSAVED}: {}", or_dash(why)))
 }
 

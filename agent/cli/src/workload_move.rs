@@ -1,7 +1,7 @@
 //! `holdfast workload migrate`: orders the move, and waits until the instances run on other nodes.
 
 use super::{
-    departure::{Departure, UNSAVED},
+    departure::{Departure, UNSAVED, unsaved},
     error::CliError,
     session::Session,
     text::{or_dash, span},
@@ -148,9 +148,7 @@ impl Moving {
             match &instance.node {
                 Some(node) if node != from && runs => places.push(or_dash(node)),
                 Some(node) if node == from && runs && is_new => {
-                    let why =
-                        instance.backup_error.as_ref().map(|why| format!("{UNSAVED}: {}", or_dash(why)));
-                    return State::Failed(match why {
+                    return State::Failed(match unsaved(instance) {
                         Some(why) => self.stays(&why),
                         None => format!(
                             "{} runs on {} again, as no other node could run it",

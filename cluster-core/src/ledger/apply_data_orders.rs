@@ -87,19 +87,19 @@ impl Ledger {
             let consent = |(at, slot): (&u32, &Slot)| {
                 let is_away = |host| !self.nodes.get(&host).is_some_and(Node::is_there);
                 let host_is_away = slot.host().is_some_and(is_away);
-                let any_data = !by_leader && on.is_none() && self.waits_for_store(workload, slot);
+                let any_data = !by_leader && on.is_none() && self.fails_to_start(workload, slot);
                 // The host may have returned since the leader decided to go on without it.
                 let is_stale = by_leader && !host_is_away;
                 (!is_stale).then_some((*at, LossAccepted { host_is_away, any_data }))
             };
             let consents: Vec<_> = chosen.filter_map(consent).collect();
             for (at, consent) in consents {
-                self.slot_mut(&name, at).into_iter().for_each(|slot| slot.loss_accepted = Some(consent));
+                let Some(slot) = self.slot_mut(&name, at) else { continue };
+                slot.loss_accepted = Some(consent);
+                if let Some(host) = slot.host() {
+                    self.finish_drain(host);
+                }
                 accepted.push(name.clone());
-                self.slot(&name, at)
-                    .and_then(Slot::host)
-                    .into_iter()
-                    .for_each(|host| self.finish_drain(host));
             }
             self.retry_unrecoverable(&name);
         }
@@ -116,9 +116,9 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
-    /// Whether the instance fails to start, as it does if the store lacks its newest snapshot. A person who accepts a loss
-    /// while it runs, is stopped or waits for its host expects that snapshot, and no empty directory.
-    fn waits_for_store(&self, workload: &Workload, slot: &Slot) -> bool {
+    /// Whether the instance fails to start, for example because the store lacks its newest snapshot. Only then does an
+    /// accepted loss allow an older snapshot or an empty directory.
+    fn fails_to_start(&self, workload: &Workload, slot: &Slot) -> bool {
         match &slot.placement {
             Some(placement) => placement.state != InstanceState::Running && placement.evicted.is_none(),
             None => {
@@ -129,9 +129,9 @@ impl Ledger {
         }
     }
 
-    /// The drain of this node has ended, and with it the consent to a loss that it may have had.
+    /// Takes back the consent to a loss for the instances on a node that is undrained.
     pub(super) fn end_consent_on(&mut self, node: NodeId) {
-        let has_consent = |(name, workload): (&str, &Workload)| -> Vec<(String, u32)> {
+        let slots_with_consent = |(name, workload): (&str, &Workload)| -> Vec<(String, u32)> {
             let here = |slot: &Slot| slot.loss_accepted.is_some() && slot.host() == Some(node);
             workload
                 .slots
@@ -140,7 +140,7 @@ impl Ledger {
                 .map(|(at, _)| (name.to_owned(), *at))
                 .collect()
         };
-        let found: Vec<_> = self.workloads.marked(Mark::Data).flat_map(has_consent).collect();
+        let found: Vec<_> = self.workloads.marked(Mark::Data).flat_map(slots_with_consent).collect();
         for (name, index) in found {
             self.slot_mut(&name, index).into_iter().for_each(Slot::end_consent);
         }

@@ -89,7 +89,7 @@ impl Ledger {
             return DataPlace::Anywhere;
         }
         let Some(data) = &workload.spec.data else { return self.place_without_data(workload, slot) };
-        if let Some(drained) = self.way_back(slot) {
+        if let Some(drained) = self.find_node_to_return_to(slot) {
             return DataPlace::Only(drained);
         }
         let newest = slot.data.as_ref().filter(|newest| !newest.saved);
@@ -132,7 +132,7 @@ impl Ledger {
 
     /// The drained node that an instance has left, if the next node gave it up before it ever ran. The snapshots may be
     /// damaged, and the drained node still has the data.
-    fn way_back(&self, slot: &Slot) -> Option<NodeId> {
+    fn find_node_to_return_to(&self, slot: &Slot) -> Option<NodeId> {
         let newest = slot.data.as_ref().filter(|newest| newest.saved && slot.restoring.is_none())?;
         let node = self.nodes.get(&newest.node)?;
         let failed_elsewhere =

@@ -87,7 +87,7 @@ impl<'a> Evaluation<'a> {
             return;
         }
         let ledger = self.view.ledger;
-        // The alert about its host covers that, or the one about its data.
+        // NodeDead or DataWaits reports an instance that waits for its host.
         let waits = text::waits_for_host(ledger, failure);
         let age = self.age_ms(failure.declared_at);
         let late = self.holds_for(&down, WORKLOAD_DOWN_AFTER, Some(age));
