@@ -286,6 +286,19 @@ pub struct RecoveryPreview {
     pub members: Vec<RecoveryMember>,
     /// The workloads that must run only once.
     pub singletons: Vec<String>,
+    /// The lost voters are no majority, so what runs on the other nodes goes on.
+    pub lost_minority: bool,
+    pub lost_data: Vec<LostData>,
+}
+
+/// An instance whose newest data is on a lost node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostData {
+    pub workload: String,
+    pub index: u32,
+    pub node: String,
+    /// The time of its newest snapshot.
+    pub saved_at: Option<WallTime>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -296,6 +296,7 @@ mod tests {
             ..NodeProfile::default()
         };
         Node {
+            long_epoch: Default::default(),
             stops: false,
             profile,
             state: NodeState::Alive,

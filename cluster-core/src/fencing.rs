@@ -6,6 +6,7 @@
 
 use crate::{
     ids::{LeaseEpoch, NodeId},
+    lease::LONG_LEASE,
     ledger::{AgentState, Body, DeathRecord, Ledger, Mark, Node, NodeState},
     time::Instant,
 };
@@ -67,6 +68,8 @@ pub struct Fencer {
     attempts: BTreeMap<NodeId, Attempt>,
     /// Since when this leader sees nodes back that weren't switched off, although instances wait for that.
     back: BTreeMap<NodeId, Instant>,
+    /// Since when this leader sees that each host is to be switched off.
+    wanted_since: BTreeMap<NodeId, Instant>,
 }
 
 impl Fencer {
@@ -87,7 +90,8 @@ impl Fencer {
             }
         }
         self.admit_running_hosts(now, ledger, effects);
-        let wanted = wanted(ledger);
+        let mut wanted = wanted(ledger);
+        self.spare_returning_hosts(now, ledger, &mut wanted);
         self.attempts.retain(|node, attempt| attempt.next.is_none() || wanted.contains_key(node));
         for (node, epoch) in wanted {
             let under_way = self.attempts.values().filter(|attempt| attempt.next.is_none()).count();
@@ -104,6 +108,22 @@ impl Fencer {
             self.attempts.insert(node, Attempt { epoch, failures, next: None });
             effects.push(Effect::SwitchOff { node, epoch });
         }
+    }
+
+    /// A host with a database, a job, or an instance that waits until it is off gets a long lease to return. Otherwise a
+    /// short cut would cost these processes.
+    fn spare_returning_hosts(
+        &mut self,
+        now: Instant,
+        ledger: &Ledger,
+        wanted: &mut BTreeMap<NodeId, LeaseEpoch>,
+    ) {
+        self.wanted_since.retain(|id, _| wanted.contains_key(id));
+        wanted.retain(|id, _| {
+            let is_needed_now = ledger.must_be_fenced(*id) || ledger.unconfirmed_nodes().contains(id);
+            let is_early = now.since(*self.wanted_since.entry(*id).or_insert(now)) < LONG_LEASE;
+            is_needed_now || !is_early || !has_lasting_work(ledger, *id)
+        });
     }
 
     /// A paused machine that runs again, and renews a lease, needn't be switched off: after a lease time its guards have
@@ -167,12 +187,22 @@ pub fn wanted(ledger: &Ledger) -> BTreeMap<NodeId, LeaseEpoch> {
     let revocations = blocking.iter().filter_map(|epoch| ledger.revocations.get(epoch));
     let mut nodes: BTreeSet<NodeId> = revocations.clone().map(|revocation| revocation.node).collect();
     nodes.extend(revocations.flat_map(|revocation| revocation.unconfirmed.iter().copied()));
+    let unleased =
+        ledger.all_away().filter(|(_, away)| away.is_exclusive && away.placement.epoch == LeaseEpoch::NONE);
+    nodes.extend(
+        unleased.filter(|(_, away)| away.placement.evicted.is_none()).map(|(_, away)| away.placement.node),
+    );
     let wanted = |id: NodeId| {
         let node = ledger.nodes.get(&id)?;
         let death = node.death.as_ref()?;
         is_due(ledger, id, node, death).then_some((id, death.epoch))
     };
     nodes.into_iter().filter_map(wanted).collect()
+}
+
+/// Whether the node may run an exclusive instance that gets its slot back if the node returns.
+fn has_lasting_work(ledger: &Ledger, id: NodeId) -> bool {
+    ledger.away_on(id).any(|(_, away)| away.is_exclusive && away.placement.evicted.is_none())
 }
 
 fn is_due(ledger: &Ledger, id: NodeId, node: &Node, death: &DeathRecord) -> bool {

@@ -94,9 +94,38 @@ random_id!(
 
 counter!(
     /// The permission of one boot of one node to run workloads: the index of the log entry that issued it. Zero means
-    /// none.
+    /// none. The epoch of a long lease has one more bit set.
     LeaseEpoch
 );
+
+impl LeaseEpoch {
+    pub const NONE: Self = Self(0);
+    /// No log gets this long.
+    const LONG: u64 = 1 << 52;
+
+    /// The epoch of the long lease that the entry with this index issues.
+    #[must_use]
+    pub const fn long(index: u64) -> Self {
+        Self(index | Self::LONG)
+    }
+
+    #[must_use]
+    pub const fn is_long(self) -> bool {
+        self.0 & Self::LONG != 0
+    }
+
+    #[must_use]
+    pub const fn is_short(self) -> bool {
+        self.0 != 0 && !self.is_long()
+    }
+
+    /// The index of the entry that issued it.
+    #[must_use]
+    pub const fn index(self) -> u64 {
+        self.0 & !Self::LONG
+    }
+}
+
 counter!(
     /// The fencing token of a placement. It only grows, across the whole cluster.
     Generation

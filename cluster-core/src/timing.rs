@@ -1,6 +1,7 @@
 //! The timing profiles: how fast failures are detected, and how long leases last. The profile is chosen when the
 //! cluster is founded, and is then a setting of the ledger.
 
+use crate::lease::LONG_LEASE;
 use core::time::Duration;
 
 /// Times that must fit each other. Each profile is one set.
@@ -115,6 +116,18 @@ pub const WAN: Timing = Timing {
 };
 
 impl Timing {
+    /// The times for renewing the long lease. A host that is cut off has nearly all of it left.
+    #[must_use]
+    pub const fn for_long_lease(self) -> Self {
+        Self {
+            lease: LONG_LEASE,
+            renew_every: ms(2_000),
+            renew_hurry: ms(500),
+            renew_hurry_after: ms(3_000),
+            ..self
+        }
+    }
+
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         [LOCAL, LAN, WAN].into_iter().find(|t| t.name == name)

@@ -108,3 +108,19 @@ fn a_change_of_voters_that_nobody_finishes_is_found() {
 fn a_leader_that_declares_nodes_dead_unconfirmed_is_found() {
     assert_found("unconfirmed-deaths", "no decision without a quorum");
 }
+
+#[test]
+fn a_lease_of_too_few_voters_is_found() {
+    assert_found("one-voter-too-few", "at most once");
+}
+
+#[test]
+fn an_instance_that_is_forgotten_while_it_is_away_is_found() {
+    assert_found("wrong-lease", "at most once");
+    assert_found("forgets-deleted-replica", "at most once");
+}
+
+#[test]
+fn a_thaw_before_the_timer_is_armed_is_found() {
+    assert_found("thaw-before-timer", "at most once");
+}

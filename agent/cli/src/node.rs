@@ -133,7 +133,7 @@ fn removal_warning(node: &Node) -> Option<String> {
     }
     let vote = if node.voter {
         " It is a voter, and no other node can take its place yet: one more failure may leave the cluster without a \
-         majority, and then all workloads stop."
+         majority, and then all singletons stop."
     } else {
         ""
     };

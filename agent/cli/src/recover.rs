@@ -9,10 +9,11 @@ use super::{
 use clap::Args;
 use holdfast_common::recovery_files;
 use holdfast_proto::v1::{
-    GetRaftStatusRequest, PreviewRecoveryRequest, PreviewRecoveryResponse, RecoverClusterRequest,
-    RecoverClusterResponse,
+    GetRaftStatusRequest, LostData, PreviewRecoveryRequest, PreviewRecoveryResponse, RecoverClusterRequest,
+    RecoverClusterResponse, StartWorkloadRequest,
 };
 use std::{
+    collections::BTreeSet,
     io::{IsTerminal as _, stderr, stdin},
     path::PathBuf,
     time::{Duration, Instant},
@@ -27,7 +28,10 @@ pub struct RecoverArgs {
     /// Lost nodes that are switched off or destroyed
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     pub off: Vec<String>,
-    /// Ask nothing; only the nodes in --off count as switched off
+    /// Workloads that start without the writes since their newest snapshot
+    #[arg(long, value_name = "WORKLOAD,…", value_delimiter = ',')]
+    pub accept_loss: Vec<String>,
+    /// Ask nothing; only the nodes in --off count as switched off, and only the losses in --accept-loss as accepted
     #[arg(long, short)]
     pub yes: bool,
 }
@@ -49,13 +53,25 @@ pub async fn recover(session: &Session, args: RecoverArgs) -> Result<u8, CliErro
     if !session.json() {
         print(&preview(&found, session))?;
     }
-    let off = if args.yes { args.off } else { ask(&found, args.off).await? };
+    if let Some(unknown) =
+        args.accept_loss.iter().find(|name| !found.lost_data.iter().any(|data| data.workload == **name))
+    {
+        return Err(CliError::Usage(format!(
+            "--accept-loss: {} has no data on a lost node; nothing was changed",
+            clean(unknown)
+        )));
+    }
+    let (off, accepted) = if args.yes { (args.off, args.accept_loss) } else { ask(&found, args).await? };
     let done = client.recover_cluster(RecoverClusterRequest { off }).await?;
     if !session.json() {
         print("The agent starts itself anew.\n")?;
     }
     wait_for_leader(session).await?;
-    session.answer(&done, |done| result(done, &found))?;
+    let client = session.connect().await?;
+    for name in &accepted {
+        client.start_workload(StartWorkloadRequest { name: name.clone(), accept_loss: true }).await?;
+    }
+    session.answer(&done, |done| result(done, &found) + &waiting_data(&found, &accepted))?;
     Ok(0)
 }
 
@@ -94,14 +110,46 @@ fn preview(found: &PreviewRecoveryResponse, session: &Session) -> String {
     }
     let copy =
         if found.from_copy { " It has no vote, and continues from its copy of the ledger." } else { "" };
+    let changes = if found.lost_minority {
+        "No change is lost, and what runs on the nodes that answer goes on.".to_owned()
+    } else {
+        format!(
+            "The newest change that {here} knows was written {last}. Later ones are lost, if there are any."
+        )
+    };
+    let lost_data: String = found.lost_data.iter().map(|data| describe_loss(data, session)).collect();
     format!(
         "{answering} of {all} can be reached, and there has been no leader for {since}.\n\n{}\n\
-         {here} becomes the only voter.{copy} The lost nodes are left behind.\n\
-         The newest change that {here} knows was written {last}. Later ones are lost, if there are any.\n\
-         Replicas of lost nodes start elsewhere at once. Workloads that must run only once start when all lost nodes are \
-         known to be off.\n\n",
+     {here} becomes the only voter.{copy} The lost nodes are left behind.\n{changes}\n\
+     Replicas of lost nodes start elsewhere at once. Workloads that must run only once start when all lost nodes are \
+     known to be off.\n{lost_data}\n",
         table.render(0, session.view.color),
     )
+}
+
+fn describe_loss(data: &LostData, session: &Session) -> String {
+    let (name, node) = (or_dash(&data.workload), or_dash(&data.node));
+    let missing = match &data.saved_at {
+        Some(at) => format!("all writes since its snapshot of {}", ago(Some(at), session.view)),
+        None => "everything, as it has no snapshot".to_owned(),
+    };
+    format!("{name} {} has its newest data on {node}. Elsewhere it would miss {missing}.\n", data.index)
+}
+
+/// What to do about the workloads whose loss isn't accepted.
+fn waiting_data(found: &PreviewRecoveryResponse, accepted: &[String]) -> String {
+    let waiting = with_lost_data(found).into_iter().filter(|name| !accepted.contains(name));
+    let line = |name: String| {
+        format!(
+            "{0} waits for its data. To start it without: holdfast workload start {0} --accept-loss\n",
+            clean(&name)
+        )
+    };
+    waiting.map(line).collect()
+}
+
+fn with_lost_data(found: &PreviewRecoveryResponse) -> BTreeSet<String> {
+    found.lost_data.iter().map(|data| data.workload.clone()).collect()
 }
 
 fn result(done: &RecoverClusterResponse, found: &PreviewRecoveryResponse) -> String {
@@ -123,8 +171,13 @@ fn result(done: &RecoverClusterResponse, found: &PreviewRecoveryResponse) -> Str
     text
 }
 
-/// Asks which lost nodes are off, unless `off` says so, and for the name of the cluster. Returns the nodes that are off.
-async fn ask(found: &PreviewRecoveryResponse, off: Vec<String>) -> Result<Vec<String>, CliError> {
+/// Asks what the arguments don't say, and for the name of the cluster. Returns the nodes that are off, and the workloads
+/// whose loss is accepted.
+async fn ask(
+    found: &PreviewRecoveryResponse,
+    args: RecoverArgs,
+) -> Result<(Vec<String>, Vec<String>), CliError> {
+    let RecoverArgs { off, accept_loss: mut accepted, .. } = args;
     if !stdin().is_terminal() || !stderr().is_terminal() {
         let what = "a recovery leaves nodes behind, and nobody can be asked here; add --yes to begin it, and --off \
                     with the nodes that are switched off";
@@ -139,9 +192,21 @@ async fn ask(found: &PreviewRecoveryResponse, off: Vec<String>) -> Result<Vec<St
     } else {
         off
     };
+    for name in with_lost_data(found) {
+        let question = format!("Start {} without these writes? Type yes or no: ", clean(&name));
+        if !accepted.contains(&name)
+            && ["yes", "y"].contains(&question_answered(question).await?.to_lowercase().as_str())
+        {
+            accepted.push(name);
+        }
+    }
     let name = clean(&found.cluster).into_owned();
     let answer = question_answered(format!("Type the cluster's name ({name}) to recover it: ")).await?;
-    if answer == found.cluster { Ok(off) } else { Err(CliError::Failed("nothing was changed".into())) }
+    if answer == found.cluster {
+        Ok((off, accepted))
+    } else {
+        Err(CliError::Failed("nothing was changed".into()))
+    }
 }
 
 /// The nodes that the answer names. The agent refuses names that it doesn't know.

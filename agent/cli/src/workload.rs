@@ -125,7 +125,9 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
         WorkloadCommand::Delete { workload } => {
             let known = client.get_workload(GetWorkloadRequest { name: workload.clone() }).await;
             client.delete_workload(DeleteWorkloadRequest { name: workload.clone() }).await?;
-            let instances = known.ok().and_then(|known| known.workload).unwrap_or_default().instances;
+            let known = known.ok().and_then(|known| known.workload).unwrap_or_default();
+            super::workload_stop::warn_of_lost_nodes(&known);
+            let instances = known.instances;
             if instances.iter().any(|instance| !instance.left.is_empty()) {
                 eprintln!(
                     "holdfast: data that {} left behind is kept, and is listed again if it is applied again",

@@ -9,6 +9,7 @@ use crate::client::CliClient;
 use clap::Args;
 use holdfast_config::workload_message;
 use holdfast_proto::v1::{GetNodeRequest, StopWorkloadRequest, Workload};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// How often the command polls the workload.
@@ -69,7 +70,7 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
 }
 
 fn has_ended(workload: &Workload) -> bool {
-    workload.instances.iter().all(|instance| instance.node.is_none())
+    workload.instances.iter().all(|instance| instance.node.is_none()) && workload.away.is_empty()
 }
 
 /// Waits until all instances of a stopped workload have ended. Returns earlier if the workload is started again, or if
@@ -128,12 +129,28 @@ fn unsaved(workload: &Workload) -> Option<String> {
     ))
 }
 
+/// The nodes that were lost with instances of the workload that may run on.
+pub fn out_of_reach(workload: &Workload) -> Vec<String> {
+    let nodes: BTreeSet<&String> =
+        workload.away.iter().filter(|away| !away.reachable).map(|away| &away.node).collect();
+    nodes.into_iter().map(|node| format!("{} can't be reached", or_dash(node))).collect()
+}
+
+/// Tells which instances a change of the workload doesn't reach for now.
+pub fn warn_of_lost_nodes(workload: &Workload) {
+    let nodes = out_of_reach(workload);
+    if !nodes.is_empty() {
+        let (name, nodes) = (or_dash(&workload.name), nodes.join(", "));
+        eprintln!("holdfast: {name} may still be running: {nodes}; this takes effect there once it is back");
+    }
+}
+
 /// The nodes that still have instances of the workload but get no commands to stop them, and why.
 async fn unreachable(client: &CliClient, workload: &Workload) -> Result<Vec<String>, CliError> {
     let mut nodes: Vec<&String> = workload.instances.iter().filter_map(|i| i.node.as_ref()).collect();
     nodes.sort_unstable();
     nodes.dedup();
-    let mut found = Vec::new();
+    let mut found = out_of_reach(workload);
     for node in nodes {
         let answer = client.get_node(GetNodeRequest { node: node.clone() }).await?;
         let why = answer.node.and_then(|node| node.unreachable);

@@ -5,6 +5,7 @@ use super::{
     table::{Cell, Table, field_lines},
     text::{NOTHING, RenderContext, Tone, absolute, ago, count, or_dash, span, word},
 };
+use cluster_core::lease::{LONG_LEASE_MS, LeaseKind};
 use holdfast_proto::v1::{
     CheckState, Instance, InstanceState, LeftData, VersionState, Workload, WorkloadKind, WorkloadSpec,
     WorkloadVersion, secret_source::Source,
@@ -311,13 +312,28 @@ fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
             _ => "then it needs a person",
         };
         lines.push(("Recovery", format!("{restarts}, {then}")));
-        let next = match recovery.keep_on_isolation {
-            _ if is_daemon => "it starts again when the node is back",
-            true => "its replacement starts at once",
-            false => "its replacement starts once it has certainly ended",
-        };
-        lines.push(("Cut off", format!("an instance ends with its node's lease; {next}")));
+        if let Ok(spec) = holdfast_config::workload_message::from_wire(spec.clone()) {
+            lines.push(("Cut off", when_cut_off(&spec)));
+        }
     }
+}
+
+/// What becomes of an instance whose host loses contact.
+fn when_cut_off(spec: &cluster_core::ledger::WorkloadSpec) -> String {
+    let here = match (spec.lease(), spec.freeze_for_ms()) {
+        (LeaseKind::None, _) => "runs on".to_owned(),
+        (LeaseKind::Long, _) => format!("runs on for {}", span(LONG_LEASE_MS)),
+        (LeaseKind::Short, 0) => "ends within seconds".to_owned(),
+        (LeaseKind::Short, ms) => format!("is paused within seconds, for up to {}", span(ms)),
+    };
+    let next = match spec.move_after() {
+        _ if spec.kind == cluster_core::ledger::Kind::Daemon => return format!("an instance {here}"),
+        None => "once its host is known to be off".to_owned(),
+        Some(after) if !after.is_zero() => format!("after {}", cluster_core::time::span_of(after)),
+        Some(_) if spec.is_exclusive() => "once it certainly doesn't work any more".to_owned(),
+        Some(_) => "at once".to_owned(),
+    };
+    format!("an instance {here}; its replacement starts {next}")
 }
 
 fn limits(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {

@@ -12,6 +12,7 @@ use super::{
     scheduling::{placement, resources, schedule, update},
     workload_message::to_wire,
 };
+use cluster_core::lease::LONG_LEASE_MS;
 use cluster_core::ledger::{Driver, Kind, MetricsSpec, MoveAfter, RecoverySpec, Restore, WorkloadSpec};
 use holdfast_proto::v1;
 use std::collections::BTreeMap;
@@ -173,6 +174,7 @@ fn recovery(kind: Kind, has_data: bool, section: &Section<'_>) -> Result<Recover
             "isolation_grace",
             "trust_diagnosis",
             "move_after",
+            "freeze_for",
         ],
         &[],
     )?;
@@ -196,6 +198,7 @@ fn recovery(kind: Kind, has_data: bool, section: &Section<'_>) -> Result<Recover
         spec.stop_timeout_ms = ms;
     }
     spec.move_after = move_after(kind, &recovery)?;
+    spec.freeze_for_ms = time(&recovery, "freeze_for", 0..=LONGEST_WAIT_MS)?;
     spec.trust_diagnosis = recovery.boolean("trust_diagnosis")?.unwrap_or(true);
     if let Some(ms) = time(&recovery, "isolation_grace", 0..=LONGEST_STOP_MS)? {
         spec.isolation_grace_ms = ms;
@@ -218,6 +221,10 @@ fn move_after(kind: Kind, recovery: &Section<'_>) -> Result<MoveAfter, FileError
         return Err(recovery.bad("move_after", what));
     }
     let ms = time(recovery, "move_after", 0..=LONGEST_WAIT_MS)?;
+    if ms.is_some_and(|ms| ms > 0 && ms < LONG_LEASE_MS) {
+        let what = "an instance that waits for its host has a lease of 1 min, so it can't move earlier; write \"0s\" or at least \"1m\"";
+        return Err(recovery.bad("move_after", what));
+    }
     Ok(ms.map_or(MoveAfter::Usual, MoveAfter::Lost))
 }
 

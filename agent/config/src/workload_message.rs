@@ -152,6 +152,7 @@ pub fn recovery_to_wire(recovery: &RecoverySpec) -> v1::RecoverySpec {
             MoveAfter::Usual | MoveAfter::ConfirmedOff => None,
         },
         move_after_confirmed: recovery.move_after == MoveAfter::ConfirmedOff,
+        freeze_for_ms: recovery.freeze_for_ms,
     }
 }
 
@@ -342,6 +343,7 @@ fn recovery_spec(recovery: &v1::RecoverySpec) -> Result<RecoverySpec, String> {
         keep_on_isolation: recovery.keep_on_isolation,
         restore,
         trust_diagnosis: recovery.trust_diagnosis.unwrap_or(true),
+        freeze_for_ms: recovery.freeze_for_ms,
         move_after: match (recovery.move_after_confirmed, recovery.move_after_ms) {
             (true, _) => MoveAfter::ConfirmedOff,
             (false, Some(ms)) => MoveAfter::Lost(ms),

@@ -64,6 +64,7 @@ fn every_implemented_key_is_read() {
             trust_diagnosis: true,
             keep_on_isolation: false,
             move_after: MoveAfter::Usual,
+            freeze_for_ms: None,
             restore: Restore::Never,
         }
     );

@@ -78,6 +78,17 @@ impl Cgroup {
         allow_gone(file.and_then(|mut file| io::Write::write_all(&mut file, b"1")))
     }
 
+    /// Freezes or thaws all processes in the cgroup. Freezing takes a moment: see `is_frozen`.
+    pub fn set_frozen(&self, frozen: bool) -> io::Result<()> {
+        let mut file = fs::OpenOptions::new().write(true).open(self.0.join("cgroup.freeze"))?;
+        io::Write::write_all(&mut file, if frozen { b"1" } else { b"0" })
+    }
+
+    /// Whether no process in the cgroup executes anything until it is thawed.
+    pub fn is_frozen(&self) -> io::Result<bool> {
+        Ok(fs::read_to_string(self.0.join("cgroup.events"))?.lines().any(|line| line == "frozen 1"))
+    }
+
     /// Whether the cgroup has no processes. A removed cgroup counts as empty.
     pub fn is_empty(&self) -> io::Result<bool> {
         match fs::read_to_string(self.0.join("cgroup.events")) {

@@ -22,7 +22,7 @@ pub struct GuardSpec {
     pub workload: String,
     pub index: u32,
     pub generation: Generation,
-    /// The guard accepts only deadlines of this epoch and this boot.
+    /// The guard accepts only deadlines of this epoch and this boot. With epoch zero, the workload needs no lease.
     pub epoch: LeaseEpoch,
     pub boot: BootId,
     /// The version of the workload's definition.
@@ -57,6 +57,12 @@ pub struct GuardSpec {
     /// Exit code 0 is the end of its work, and no failure.
     #[serde(default)]
     pub completes: bool,
+    /// How long the workload may wait frozen for its lease. 0: it is killed at the deadline.
+    #[serde(default)]
+    pub freeze_for_ms: u64,
+    /// The process id of an agent that the workload must not outlive. Set with `--dev`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ends_with: Option<u32>,
 }
 
 /// Commands that the guard runs around the workload, in this order.
@@ -308,6 +314,8 @@ pub(crate) mod tests {
             steps: Steps::default(),
             outside: Vec::new(),
             completes: false,
+            freeze_for_ms: 0,
+            ends_with: None,
         }
     }
 

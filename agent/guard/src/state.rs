@@ -204,6 +204,15 @@ impl AsRawFd for Lock {
 }
 
 impl Lock {
+    /// Whether a guard or its recorder holds the lock. Creates no file.
+    #[must_use]
+    pub fn is_held(dir: &Path, instance: InstanceId) -> bool {
+        let file = fs::File::open(lock_path(dir, instance));
+        file.is_ok_and(|file| {
+            flock(&file, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK)
+        })
+    }
+
     /// Takes the lock. Returns `None` if another process holds it.
     pub fn take(dir: &Path, instance: InstanceId) -> Result<Option<Self>, StateError> {
         let path = lock_path(dir, instance);

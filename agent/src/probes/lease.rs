@@ -41,7 +41,7 @@ async fn probe(shared: &Shared) -> Finding {
     if state != NodeState::Alive || epoch == LeaseEpoch(0) {
         return Finding::failed(
             NAME,
-            "The cluster has ended this node's lease, so nothing may run here.",
+            "The cluster has ended this node's lease, so nothing new starts here.",
             "The node gets a new lease when it has joined again. If it doesn't, look at the other findings.",
         );
     }
@@ -52,7 +52,7 @@ async fn probe(shared: &Shared) -> Finding {
         _ if placed == 0 => Finding::ok(NAME, "Nothing is placed on this node, so no lease is kept."),
         _ => Finding::failed(
             NAME,
-            "It has run out: no majority of the voters renews it, and what ran here was stopped.",
+            "It has run out: too few voters renew it, and what needs it was paused or stopped.",
             "Check that this host reaches the voters by TCP and UDP. The probe of connections names them.",
         ),
     }

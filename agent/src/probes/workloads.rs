@@ -6,8 +6,10 @@ use super::{
     lease,
 };
 use crate::shared::Shared;
+use cluster_core::ids::LeaseEpoch;
 use cluster_core::{ledger::InstanceState, time::span_of};
 use futures::{FutureExt as _, future::BoxFuture, stream::StreamExt as _};
+use std::collections::BTreeSet;
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 /// Instances that are examined; of more, the first ones.
@@ -38,11 +40,16 @@ fn run(shared: Arc<Shared>) -> BoxFuture<'static, Vec<Finding>> {
         if instances.is_empty() {
             return vec![Finding::ok(PROBE.name, "No instance is placed on this node.")];
         }
-        let epoch = shared.read(|ledger| ledger.nodes.get(&shared.identity.node).map(|node| node.epoch));
-        if lease::remaining(&shared, epoch.unwrap_or_default()).await.is_none() {
-            let found = "This node has no lease, so what was placed here was stopped.";
-            let advice = "See the probes of the lease and of connections.";
-            return vec![Finding::warning(PROBE.name, found, advice)];
+        let mut epochs: BTreeSet<LeaseEpoch> = shared
+            .read(|ledger| ledger.placements_on(shared.identity.node).map(|(_, _, p)| p.epoch).collect());
+        epochs.remove(&LeaseEpoch::NONE);
+        for epoch in epochs {
+            if lease::remaining(&shared, epoch).await.is_none() {
+                let found =
+                    "A lease of this node has run out, so the instances that need it were paused or stopped.";
+                let advice = "See the probes of the lease and of connections.";
+                return vec![Finding::warning(PROBE.name, found, advice)];
+            }
         }
         let probed = futures::stream::iter(instances).map(|instance| probe(&shared, instance));
         let found: Vec<Finding> = probed.buffered(AT_ONCE).concat().await;

@@ -35,7 +35,6 @@ mod voters;
 use super::{context::Context, input::Input, instances::Instances, last_resort::LastResort, lease::Lease};
 use crate::{http::Pulse, shared::ClusterSnapshot, wire::gossip::GossipListener};
 use cluster_core::{
-    ids::LeaseEpoch,
     leadership::Event as LeadershipEvent,
     ledger::{Event, NodeState},
     membership::{self, MemberRecord},
@@ -263,7 +262,7 @@ impl EventLoop {
         self.fitness.check_reachability(now, self.gossip.members(), &self.voters);
         self.report_fitness(now);
         // If this process was suspended meanwhile, the lease may be over, and nothing must start under it.
-        self.instances.lease(now, self.lease.held());
+        self.instances.lease(now, &mut |epoch| self.lease.holds(epoch));
         self.instances.tick(now);
         self.leadership.tick(now, &mut self.signals);
         self.deliver_signals(now);
@@ -298,8 +297,9 @@ impl EventLoop {
         }
         self.registration.update(now, self.gossip.members());
         let leader = self.context.live.borrow().leader;
+        self.instances.set_leaderless(now, leader.is_none());
         self.lease.update(self.context.membership.cluster(), self.instances.need_lease(), leader);
-        self.instances.lease(now, self.lease.held());
+        self.instances.lease(now, &mut |epoch| self.lease.holds(epoch));
         if let Some(done) = self.stopping.take_if(|_| self.instances.have_ended()) {
             let _gone = done.send(());
         }
@@ -329,7 +329,7 @@ impl EventLoop {
         context.replica.read(|ledger| {
             self.registration.check_profile(ledger);
             if self.registration.has_this_session(ledger) {
-                self.instances.lease(now, self.lease.held());
+                self.instances.lease(now, &mut |epoch| self.lease.holds(epoch));
                 self.instances.apply_desired(now, ledger);
             }
         });
@@ -343,15 +343,20 @@ impl EventLoop {
         self.leadership.keep_observers(self.gossip.members());
     }
 
-    /// Passes the ledger's lease epoch for this node to the keeper, with the voters that renew it.
+    /// Passes the ledger's lease epochs for this node to the keeper, with the voters that renew them.
     fn grant_lease(&mut self) {
         let context = &self.context;
         // Until the ledger shows this session, this copy may be older than what the keeper was told.
         let issued = context.replica.read(|ledger| {
             let node = ledger.nodes.get(&context.me());
-            let alive = node.filter(|n| n.state == NodeState::Alive && n.boot == context.boot);
-            let epoch = alive.map(|n| n.epoch).filter(|e| *e != LeaseEpoch(0));
-            self.registration.has_this_session(ledger).then_some(epoch)
+            let node = node.filter(|n| n.state != NodeState::Left && n.boot == context.boot);
+            let short = node.filter(|n| n.state == NodeState::Alive).map(|n| n.epoch);
+            // The long lease outlasts the node's death. It is renewed only while it is needed.
+            let placed = ledger.placements_on(context.me()).map(|(_, _, placement)| placement);
+            let mut instances = placed.chain(ledger.away_on(context.me()).map(|(_, away)| &away.placement));
+            let long =
+                node.map(|n| n.long_epoch).filter(|long| instances.any(|placement| placement.epoch == *long));
+            self.registration.has_this_session(ledger).then_some([short, long].map(Option::unwrap_or_default))
         });
         let address = |id| (id, self.gossip.address(id).unwrap_or_default());
         let voters: BTreeMap<_, _> = self.voters.ids().map(address).collect();

@@ -6,9 +6,12 @@
 
 mod care;
 mod causes;
+mod desired;
+mod isolation;
 mod reports;
 mod starts;
 mod stops;
+mod stored;
 
 use super::{ended::Ended, investigator::Suspect};
 use crate::{
@@ -17,13 +20,12 @@ use crate::{
     workload::{
         abilities::Abilities,
         backups::Backups,
-        data,
         exported::Scrapes,
         health_checks::{HealthChecks, Process},
         last_words,
         preparations::Preparations,
         supervisor::{Adopted, Supervisor},
-        unsaved_data::{self, UnsavedData},
+        unsaved_data::UnsavedData,
     },
 };
 use cluster_core::{
@@ -35,20 +37,20 @@ use cluster_core::{
 use holdfast_backup::Settings;
 use holdfast_guard::spec::GuardEvent;
 use holdfast_logs::Rules;
+use serde::{Deserialize, Serialize};
 use starts::Deferred;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::Arc,
-    time::Duration,
 };
 use tokio::sync::{mpsc, watch};
 
+pub use stored::StoredPlacements;
+
 /// The most reports that wait for the ledger; further ones are dropped.
 pub const REPORTS_QUEUED: usize = 4_096;
-
-/// The longest time in which `apply_desired` looks only at what has changed.
-const APPLY_ALL_EVERY: Duration = Duration::from_secs(1);
 
 type Key = (String, u32);
 
@@ -57,6 +59,9 @@ pub struct Parts {
     pub boot: BootId,
     pub supervisor: Arc<Supervisor>,
     pub ended: Ended,
+    pub stored: StoredPlacements,
+    /// With `--dev` the instances end with the agent.
+    pub dev: bool,
     pub reports: mpsc::Sender<Body>,
     pub checks: HealthChecks,
     pub backups: Backups,
@@ -73,7 +78,8 @@ pub struct Parts {
     pub suspects: mpsc::Sender<Suspect>,
 }
 
-/// How an instance runs.
+/// How an instance runs. Part of the format of `stored`.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Wanted {
     /// When its workload was created.
     created_at: WallTime,
@@ -109,8 +115,19 @@ pub struct Instances {
     unsaved: UnsavedData,
     exe: PathBuf,
     abilities: watch::Receiver<Abilities>,
-    /// Whether the ledger follows where the newest data is.
-    follows_data: bool,
+    stored: StoredPlacements,
+    /// What an earlier agent stored, until it is used or the ledger is known.
+    earlier: Option<stored::Content>,
+    dev: bool,
+    /// The feature level in force.
+    level: u16,
+    leaderless_since: Option<Instant>,
+    /// The short epoch of this node, and its slots that were away, at the last `apply_desired`.
+    standing: (LeaseEpoch, BTreeSet<Key>),
+    /// The instances whose guards freeze them without this lease.
+    may_pause: BTreeMap<InstanceId, LeaseEpoch>,
+    /// Since when each of them has had no lease.
+    paused: BTreeMap<InstanceId, Instant>,
     /// The data directories of the instances that this agent has started.
     data_paths: BTreeMap<InstanceId, String>,
     /// The instances that run and aren't being stopped, with their start: those whose health is checked.
@@ -172,7 +189,14 @@ impl Instances {
             unsaved: parts.unsaved,
             exe: parts.exe,
             abilities: parts.abilities,
-            follows_data: false,
+            earlier: Some(parts.stored.content()),
+            stored: parts.stored,
+            dev: parts.dev,
+            level: 0,
+            leaderless_since: None,
+            standing: Default::default(),
+            may_pause: BTreeMap::new(),
+            paused: BTreeMap::new(),
             data_paths: BTreeMap::new(),
             slots: BTreeMap::new(),
             of_instance: BTreeMap::new(),
@@ -220,6 +244,7 @@ impl Instances {
                 let key = (spec.workload.clone(), spec.index);
                 self.of_instance.insert(spec.instance, key.clone());
                 self.outside.insert(spec.instance, spec.outside.clone());
+                self.may_pause.extend((spec.freeze_for_ms > 0).then_some((spec.instance, spec.epoch)));
                 let placement = Placement {
                     generation: spec.generation,
                     epoch: spec.epoch,
@@ -251,6 +276,11 @@ impl Instances {
     #[must_use]
     pub fn need_lease(&self) -> bool {
         !self.slots.is_empty() || !self.unidentified.is_empty()
+    }
+
+    /// Whether the ledger follows where the newest data is.
+    const fn follows_data(&self) -> bool {
+        self.level >= 3
     }
 
     /// Sentences for `status`.
@@ -290,107 +320,11 @@ impl Instances {
         self.cut_off.iter().map(named).collect()
     }
 
-    /// Applies the state that the ledger wants for this node. Cheap if no entry since the last call concerns it.
-    pub fn apply_desired(&mut self, now: Instant, ledger: &Ledger) {
-        if !self.is_concerned(now, ledger) {
-            return;
-        }
-        self.lease_ms = ledger.cluster.as_ref().map_or(0, |c| c.settings.lease_ms);
-        self.identify(now, ledger);
-        self.held_ends.clear();
-        let mut wanted: BTreeMap<Key, Option<Placement>> =
-            self.slots.keys().map(|k| (k.clone(), None)).collect();
-        self.wanted.clear();
-        for (name, index, placement) in ledger.placements_on(self.identity.node) {
-            let workload = &ledger.workloads[name];
-            let spec = workload.spec_of(placement).clone();
-            let ends = self.stopping || placement.evicted.is_some() || !workload.wants(index);
-            let want = (!ends).then(|| Placement {
-                generation: placement.generation,
-                epoch: placement.epoch,
-                version: placement.version,
-                restart: policy(&spec),
-                completes: !spec.is_service(),
-            });
-            let ports = workload.ports_of(placement).clone();
-            let variables = ports.iter().map(|(name, port)| (port_variable(name), port.to_string()));
-            let env = spec.exec.env.clone().into_iter().chain(variables).collect();
-            let process = Process { env, user: spec.exec.user.clone() };
-            let backup = ledger.slot(name, index).and_then(|slot| slot.backup.as_ref());
-            let order = backup.and_then(|backup| backup.ordered_at);
-            let (created_at, restore) = (workload.created_at, placement.restore.clone());
-            let tried = workload.tried_checks(placement);
-            let here = self.identity.here();
-            let data = data::settings(ledger, workload, &spec, index, placement.generation, here);
-            let stays = !self.stopping && (placement.stays || !ends);
-            let run = Wanted { created_at, spec, tried, process, ports, restore, data, stays, order };
-            self.wanted.insert((name.to_owned(), index), run);
-            wanted.insert((name.to_owned(), index), want);
-            // An earlier agent recorded this end, and may have been killed before it reported it.
-            let known_ended = self.ended.of(name, index) >= placement.generation;
-            let unknown = ends && !self.slots.contains_key(&(name.to_owned(), index));
-            if known_ended || (unknown && self.unidentified.is_empty()) {
-                self.report_never_ran(name, index, placement.generation);
-            } else if unknown {
-                self.held_ends.insert((name.to_owned(), index, placement.generation));
-            }
-        }
-        for (key, want) in wanted {
-            if want.is_some() || self.slots.contains_key(&key) {
-                self.step(now, key, Event::Desired(want));
-            }
-        }
-        self.preparations.update(ledger, self.identity.here(), &self.abilities.borrow());
-        if !self.stopping {
-            self.unsaved.update(ledger, self.identity.here());
-        }
-        self.follows_data = ledger.has_level(3);
-        self.wake_waiting(now, ledger);
-        self.slots.retain(|_, slot| !slot.is_done());
-        let me = self.identity.node;
-        self.reported_ends.retain(|(name, index, generation)| {
-            let placed = ledger.slot(name, *index).and_then(|slot| slot.placement.as_ref());
-            placed.is_some_and(|p| p.node == me && p.generation == *generation)
-        });
-        let slots = &self.slots;
-        self.restarts.retain(|key, _| slots.contains_key(key));
-        self.cut_off.retain(|key| slots.contains_key(key));
-        self.update_care();
-    }
-
-    /// Whether a workload has changed since the last call that has, had or prepares an instance here. Always true once
-    /// `APPLY_ALL_EVERY` has passed, for what no entry shows.
-    fn is_concerned(&mut self, now: Instant, ledger: &Ledger) -> bool {
-        let seen = self.seen.replace(ledger.applied.index);
-        // What another workload does may be what an instance here waits for.
-        let waits = !self.unidentified.is_empty() || !self.awaited.is_empty();
-        let changed = seen.filter(|_| now < self.apply_all_at && !waits);
-        if let Some(changed) = changed.and_then(|seen| ledger.workloads.changed_since(seen)) {
-            let me = self.identity.node;
-            let is_here = |slot: &ledger::Slot| {
-                slot.placement.as_ref().is_some_and(|placement| placement.node == me)
-                    || slot.preparation.as_ref().is_some_and(|order| order.node == me)
-                    || unsaved_data::is_here(slot, self.identity.here())
-            };
-            let concerns = |name: &str| {
-                let workload = ledger.workloads.get(name);
-                workload.is_some_and(|workload| workload.slots.values().any(is_here))
-                    || self.slots.keys().chain(self.wanted.keys()).any(|(known, _)| known == name)
-            };
-            let mut changed = changed;
-            if !changed.any(concerns) {
-                return false;
-            }
-        }
-        self.apply_all_at = now + APPLY_ALL_EVERY;
-        true
-    }
-
     /// Assigns instances whose state file can't be read to the slots that the ledger names for them. An instance that
     /// the ledger doesn't name is stopped, because nothing is known to need it.
     fn identify(&mut self, now: Instant, ledger: &Ledger) {
         for instance in core::mem::take(&mut self.unidentified) {
-            let mut placed = ledger.placements_on(self.identity.node);
+            let mut placed = desired::instances_here(ledger, self.identity.node);
             let found = placed.find(|(_, _, placement)| placement.instance == instance);
             let found = found.map(|(name, index, placement)| ((name.to_owned(), index), placement));
             let holds = |key: &Key| self.slots.get(key).is_some_and(Slot::holds_instance);
@@ -409,7 +343,7 @@ impl Instances {
                 epoch: placement.epoch,
                 version: placement.version,
                 restart: Policy::default(),
-                completes: !ledger.workloads[&key.0].spec.is_service(),
+                completes: ledger.workloads.get(&key.0).is_some_and(|workload| !workload.spec.is_service()),
             };
             self.step(now, key, Event::Adopted { instance, placement });
         }
@@ -443,15 +377,6 @@ impl Instances {
     #[must_use]
     pub fn have_ended(&self) -> bool {
         self.unidentified.is_empty() && !self.slots.values().any(Slot::is_guarded)
-    }
-
-    /// Sets the epoch under which this node may start instances; `None` if it may not.
-    pub fn lease(&mut self, now: Instant, epoch: Option<LeaseEpoch>) {
-        let epoch = epoch.filter(|_| self.unidentified.is_empty() && !self.stopping);
-        let keys: Vec<Key> = self.slots.keys().cloned().collect();
-        for key in keys {
-            self.step(now, key, Event::Lease(epoch));
-        }
     }
 
     pub fn guard(&mut self, now: Instant, event: GuardEvent) {
@@ -515,7 +440,16 @@ impl Instances {
     fn step(&mut self, now: Instant, key: Key, event: Event) {
         let mut effects = Vec::new();
         let ended = &self.ended;
+        let is_new = !self.slots.contains_key(&key);
         let slot = self.slots.entry(key.clone()).or_insert_with(|| Slot::after(ended.of(&key.0, key.1)));
+        if is_new {
+            slot.step(
+                now,
+                Event::Leaderless(self.leaderless_since.is_some()),
+                InstanceId::default(),
+                &mut effects,
+            );
+        }
         slot.step(now, event, InstanceId(rand::random()), &mut effects);
         for effect in effects {
             self.apply_effect(now, &key, effect);
@@ -529,21 +463,6 @@ impl Instances {
             Effect::Forget { instance } => self.forget(instance),
             Effect::Report(report) => self.handle_report(now, key, report),
         }
-    }
-}
-
-/// The variable that tells an instance its port with this name.
-fn port_variable(name: &str) -> String {
-    format!("HOLDFAST_PORT_{}", name.to_ascii_uppercase().replace('-', "_"))
-}
-
-fn policy(spec: &WorkloadSpec) -> Policy {
-    let r = &spec.recovery;
-    Policy {
-        attempts: r.restart_attempts,
-        window: Duration::from_millis(spec.restart_window_ms()),
-        backoff_min: Duration::from_millis(r.backoff_min_ms),
-        backoff_max: Duration::from_millis(r.backoff_max_ms),
     }
 }
 

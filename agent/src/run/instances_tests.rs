@@ -6,6 +6,7 @@ use crate::view::testing::{TestCluster, identity};
 use cluster_core::ledger::Report as LedgerReport;
 use holdfast_guard::state::{self, Lock};
 use std::path::Path;
+use std::time::Duration;
 
 const PLACED: InstanceId = InstanceId(9); // the instance that `TestCluster::place` places
 
@@ -36,6 +37,8 @@ impl Rig {
             boot: BootId(1),
             supervisor,
             ended,
+            stored: StoredPlacements::open(dir.path()),
+            dev: false,
             reports: reporter,
             checks: HealthChecks::new(mpsc::channel(1).0, Default::default()),
             backups: Backups::new("/bin/false".into(), mpsc::channel(1).0),
@@ -57,7 +60,7 @@ impl Rig {
     fn apply_ledger(&mut self) {
         let epoch = self.stage.ledger.nodes[&self.stage_node()].epoch;
         self.instances.apply_desired(Instant::ZERO, &self.stage.ledger);
-        self.instances.lease(Instant::ZERO, Some(epoch));
+        self.instances.lease(Instant::ZERO, &mut |asked| asked == epoch || !asked.is_short());
     }
 
     fn stage_node(&self) -> cluster_core::ids::NodeId {

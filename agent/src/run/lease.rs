@@ -8,7 +8,7 @@
 //!
 //! The rules are in `cluster_core::lease::Holder`, and the keeper's process is in `keeper`.
 
-use super::replica::Replica;
+use super::{lease_pages::Pages, replica::Replica};
 use crate::{
     keeper::{
         contacts::Contacts,
@@ -18,15 +18,12 @@ use crate::{
 };
 use cluster_core::{
     ids::{BootId, ClusterId, LeaseEpoch, NodeId},
-    lease::{Grant, Renewal, RenewalAnswer, VoterConfig, has_room},
+    lease::{Grant, Renewal, RenewalAnswer, VoterConfig, length_of},
     time::Instant,
     timing::Timing,
 };
 use holdfast_common::clock;
-use holdfast_guard::{
-    keeper::protocol::{AgentInfo, Issued, Route, ToAgent, ToKeeper},
-    page::PageReader,
-};
+use holdfast_guard::keeper::protocol::{AgentInfo, Issued, Route, ToAgent, ToKeeper};
 use holdfast_transport::client::Peers;
 use std::{
     collections::BTreeMap,
@@ -53,6 +50,7 @@ const ROUTE_AGAIN: Duration = Duration::from_millis(300);
 struct State {
     cluster: Option<ClusterId>,
     issued: Issued,
+    long: Issued,
     wanted: Option<bool>,
     leader: Option<NodeId>,
     /// The voters' addresses.
@@ -62,22 +60,14 @@ struct State {
     coming: BTreeMap<NodeId, String>,
     routes: BTreeMap<NodeId, Route>,
     streams: BTreeMap<NodeId, Stream<Renewal>>,
-    page: Option<(LeaseEpoch, PageReader)>,
-    /// When the page was looked for last.
-    page_sought_at: Instant,
+
     sent_at: Instant,
 }
-
-/// The least time between two searches for the keeper's page. The event loop asks for the lease after each input, which
-/// may be thousands of times a second.
-const SEEK_PAGE_EVERY: Duration = Duration::from_millis(10);
 
 /// The state that the event loop and the tasks share.
 struct Core {
     me: NodeId,
-    boot: BootId,
     timing: Timing,
-    guards_dir: PathBuf,
     dev: bool,
     replica: Arc<Replica>,
     keeper: Keeper,
@@ -105,6 +95,7 @@ pub struct Parts {
 pub struct Lease {
     core: Arc<Core>,
     peers: Arc<Peers>,
+    pages: Pages,
     answers: mpsc::Sender<RenewalAnswer>,
     _tasks: Vec<AbortOnDropHandle<()>>,
 }
@@ -114,7 +105,8 @@ impl Lease {
     pub fn new(parts: Parts) -> Self {
         let Parts { me, boot, timing, guards_dir, dev, replica, peers, keeper, contacts, .. } = parts;
         let (reroute, state) = (Notify::new(), Mutex::default());
-        let core = Core { me, boot, timing, guards_dir, dev, replica, keeper, contacts, reroute, state };
+        let pages = Pages::new(guards_dir, boot);
+        let core = Core { me, timing, dev, replica, keeper, contacts, reroute, state };
         let core = Arc::new(core);
         let (answers, answered) = mpsc::channel::<RenewalAnswer>(256);
         let tasks = vec![
@@ -122,14 +114,14 @@ impl Lease {
             AbortOnDropHandle::new(tokio::spawn(core.clone().handle_keeper_events(parts.keeper_events))),
             AbortOnDropHandle::new(tokio::spawn(core.clone().maintain_routes())),
         ];
-        Self { core, peers, answers, _tasks: tasks }
+        Self { core, peers, pages, answers, _tasks: tasks }
     }
 
-    /// Sets the epoch that the ledger grants to this node, and the voters that keep the lease. `issued` is `None` while
-    /// the ledger isn't known yet.
+    /// Sets the short and the long epoch that the ledger grants to this node, and the voters that keep the leases.
+    /// `issued` is `None` while the ledger isn't known yet.
     pub fn set_grant(
         &mut self,
-        issued: Option<Option<LeaseEpoch>>,
+        issued: Option<[LeaseEpoch; 2]>,
         VoterConfig { at: voter_config, groups: voters }: VoterConfig,
         lease: Duration,
         addresses: &BTreeMap<NodeId, String>,
@@ -137,17 +129,24 @@ impl Lease {
     ) {
         {
             let mut state = self.core.lock();
-            let issued = match issued {
-                None => state.issued.clone(),
-                Some(None) => Issued::Nothing,
-                Some(Some(_)) if addresses.is_empty() => state.issued.clone(),
-                Some(Some(epoch)) => Issued::Granted(Grant { epoch, voters, voter_config, lease }),
+            let grant = |at: usize, before: &Issued| match issued.map(|epochs| epochs[at]) {
+                Some(LeaseEpoch::NONE) => Issued::Nothing,
+                Some(epoch) if !addresses.is_empty() => Issued::Granted(Grant {
+                    epoch,
+                    voters: voters.clone(),
+                    voter_config,
+                    lease: length_of(epoch, lease),
+                }),
+                _ => before.clone(),
             };
+            let (short, long) = (grant(0, &state.issued), grant(1, &state.long));
             // Called at each change of the ledger, and most changes don't affect the lease.
-            if issued == state.issued && (addresses, coming) == (&state.addresses, &state.coming) {
+            if (&short, &long, addresses, coming)
+                == (&state.issued, &state.long, &state.addresses, &state.coming)
+            {
                 return;
             }
-            state.issued = issued;
+            (state.issued, state.long) = (short, long);
             state.addresses.clone_from(addresses);
             state.coming.clone_from(coming);
             self.core.send_state(&mut state);
@@ -174,39 +173,9 @@ impl Lease {
         }
     }
 
-    /// The epoch that the ledger grants, if its deadline is far enough ahead to start an instance.
-    #[must_use]
-    pub fn held(&self) -> Option<LeaseEpoch> {
-        let mut state = self.core.lock();
-        let Issued::Granted(Grant { epoch, .. }) = &state.issued else { return None };
-        let epoch = *epoch;
-        let now = clock::now();
-        let may_seek = now.raw.since(state.page_sought_at) >= SEEK_PAGE_EVERY;
-        if state.page.as_ref().is_none_or(|(of, _)| *of != epoch) {
-            if !may_seek {
-                return None;
-            }
-            state.page_sought_at = now.raw;
-            // The page exists only once the keeper has made it.
-            let page = PageReader::open(&self.core.guards_dir, epoch).ok()?;
-            state.page = Some((epoch, page));
-        }
-        let content = state.page.as_ref().and_then(|(_, page)| page.read().ok())?;
-        if (content.epoch, content.boot) != (epoch, self.core.boot) {
-            // The page is of another boot, and the keeper replaces it.
-            state.page = None;
-            return None;
-        }
-        if content.deadline.is_over(now) {
-            // A new keeper may have made another page, as after an upgrade.
-            if may_seek {
-                state.page = None;
-            }
-            return None;
-        }
-        // A guard refuses to start anything near the deadline.
-        let holds = !content.revoked && has_room(content.deadline, now);
-        holds.then_some(epoch)
+    /// Whether an instance may start under this epoch now.
+    pub fn holds(&mut self, epoch: LeaseEpoch) -> bool {
+        self.pages.has_room(epoch)
     }
 
     /// Ends the keeper: this node has left, or everything on it has ended.
@@ -243,6 +212,7 @@ impl Core {
             profile: self.timing.name.to_owned(),
             cluster: state.cluster,
             issued: state.issued.clone(),
+            long: state.long.clone(),
             wanted: state.wanted,
             leader: state.leader,
             routes: state.routes.values().cloned().collect(),
@@ -291,7 +261,8 @@ impl Core {
             ToAgent::Expired(epoch) => {
                 tracing::warn!(
                     epoch = epoch.0,
-                    "this node's lease ran out: its guards stop the instances here"
+                    long = epoch.is_long(),
+                    "a lease of this node ran out: its guards pause or stop the instances that need it"
                 );
             }
             ToAgent::Revoked(epoch) => {

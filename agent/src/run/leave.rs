@@ -76,8 +76,8 @@ pub async fn leave(
             }
             return Err(why);
         }
-        let (placed, epoch) = replica
-            .read(|l| (l.placements_on(me).count(), l.nodes.get(&me).map(|n| n.epoch).unwrap_or_default()));
+        let (placed, epoch) =
+            replica.read(|l| (l.instances_on(me), l.nodes.get(&me).map(|n| n.epoch).unwrap_or_default()));
         if placed == 0 {
             match write(Body::NodeLeft { node: me, epoch }).await {
                 Ok((_, Reply::Rejected(why))) => tracing::info!(%why, "not left yet"),

@@ -22,6 +22,7 @@ mod join;
 mod last_resort;
 mod leader;
 mod lease;
+mod lease_pages;
 mod leave;
 mod ledger_backups;
 mod live;
@@ -425,11 +426,12 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     tasks.spawn(timekeeper.run());
     let (reports, report_queue) = mpsc::channel(instances::REPORTS_QUEUED);
     let ended = ended::Ended::open(supervisor.dir())?;
+    let placed = instances::StoredPlacements::open(supervisor.dir());
     tasks.spawn(serve::remove_old_logs(supervisor.dir().to_owned(), replica.clone()));
     tasks.spawn(serve::report(
         proposer.clone(),
         identity.name.clone(),
-        ended.clone(),
+        (ended.clone(), placed.clone()),
         inputs.clone(),
         report_queue,
     ));
@@ -451,7 +453,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         contacts,
     });
     let (examined, abilities) = watch::channel(Abilities::default());
-    tasks.spawn(abilities::examine(replica.clone(), identity.session, examined));
+    tasks.spawn(abilities::examine(replica.clone(), identity.session, placed.units(), examined));
     let (checked, results) = mpsc::channel(limits::LOOP_QUEUE);
     tasks.spawn(relay(results, inputs.clone(), input::Input::Checked));
     let (data_news, results) = mpsc::channel(limits::LOOP_QUEUE);
@@ -495,6 +497,8 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         boot,
         supervisor,
         ended,
+        stored: placed,
+        dev: config.dev,
         reports,
         checks: HealthChecks::new(checked, latencies),
         backups: Backups::new(exe.clone(), data_news),

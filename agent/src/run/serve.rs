@@ -1,5 +1,6 @@
 //! The agent's servers, its signal handling, and the background tasks that measure, report and clean up.
 
+use super::instances::StoredPlacements;
 use super::{
     AgentError, ended::Ended, host_stop, input::Input, propose::Proposer, replica::Replica, threads::Runtimes,
 };
@@ -17,6 +18,7 @@ use cluster_core::{
     membership::Sickness,
 };
 use futures::{Stream, future::BoxFuture};
+use holdfast_common::StorageError;
 use holdfast_common::{
     children,
     limits::{DELETED_LOGS_EVERY, HTTP_DESCRIPTORS_SHARE},
@@ -267,7 +269,7 @@ pub async fn watch_disks(mut disks: Disks) {
 pub async fn report(
     proposer: Arc<Proposer>,
     name: String,
-    ended: Ended,
+    (ended, stored): (Ended, StoredPlacements),
     inputs: mpsc::Sender<Input>,
     mut reports: mpsc::Receiver<Body>,
 ) {
@@ -275,7 +277,7 @@ pub async fn report(
     while let Some(body) = reports.recv().await {
         let end = ended_generation(&body);
         if let Some((workload, index, generation)) = &end
-            && let Err(error) = ended.note(workload, *index, *generation).await
+            && let Err(error) = record_end(&ended, &stored, workload, *index, *generation).await
         {
             let _stopping = inputs.send(Input::Fatal(error.to_string())).await;
             return;
@@ -298,6 +300,18 @@ pub async fn report(
             ended.remove(workload, *index, *generation);
         }
     }
+}
+
+/// Makes sure that no later agent starts this generation.
+async fn record_end(
+    ended: &Ended,
+    stored: &StoredPlacements,
+    workload: &str,
+    index: u32,
+    generation: Generation,
+) -> Result<(), StorageError> {
+    ended.note(workload, index, generation).await?;
+    stored.end(workload, index, generation).await
 }
 
 /// The generation that a report declares ended, if any.

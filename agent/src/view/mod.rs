@@ -5,6 +5,7 @@
 mod alerts;
 mod answer_size;
 mod availability;
+mod away;
 mod checks;
 mod data;
 mod events;

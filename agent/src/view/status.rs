@@ -10,6 +10,7 @@ use super::{EffectiveState, View, answer_size::shrink_to_fit};
 use crate::shared::{LiveNode, LiveState};
 use cluster_core::{
     ids::NodeId,
+    lease::is_enough,
     ledger::{Node, NodeState, Notification, NotificationState, Scheduling, Subject},
 };
 use holdfast_proto::v1;
@@ -108,11 +109,13 @@ impl View<'_> {
         self.check_left_data(&mut verdict);
         self.check_ledger(&mut verdict);
         self.check_nodes(nodes, &mut verdict);
+        self.check_away(&mut verdict);
         self.check_unconfirmed(&mut verdict);
         self.check_fences(&mut verdict);
         self.check_names(&mut verdict);
         self.check_clocks(&mut verdict);
         self.check_versions(&mut verdict);
+        self.check_leases(&mut verdict);
         self.check_scheduling(&mut verdict);
         self.check_failures(&mut verdict);
         self.check_alerting(&mut verdict);
@@ -179,8 +182,9 @@ impl View<'_> {
             online.len()
         );
         verdict.add(v1::Health::Critical, text);
-        if online.len() < needed {
-            let text = "Without a majority no lease is renewed: what is shown as running has ended after some seconds.";
+        if !is_enough(&self.live.voter_groups, |voter| online.contains(&voter)) {
+            let text = "Without enough voters no lease is renewed: replicas and daemons run on, databases and jobs end after \
+            a minute, and other singletons are paused or ended.";
             verdict.reasons.push(text.to_owned());
         }
         let answers = |m: &Arc<LiveNode>| m.node != self.me.node && m.state == LiveState::Alive;
@@ -202,13 +206,14 @@ impl View<'_> {
         if online.len() >= all {
             let alive = self.ledger.nodes.values().filter(|node| node.state == NodeState::Alive).count();
             if alive == 2 {
-                let which = match self.live.voters.keys().next() {
-                    Some(only) if all == 1 => self.name(*only),
-                    _ => "either of the two hosts".to_owned(),
-                };
-                verdict.reasons.push(format!(
-                    "If {which} is lost, all workloads stop: add a third host, or a witness, which runs no workloads."
-                ));
+                let text = match self.live.voters.keys().next() {
+    Some(only) if all == 1 => format!("If {} is lost, all singletons stop", self.name(*only)),
+    _ => "If either of the two hosts is lost, the other one keeps its own work, but takes nothing over without \
+          `holdfast raft recover`".to_owned(),
+};
+                verdict
+                    .reasons
+                    .push(format!("{text}: add a third host, or a witness, which runs no workloads."));
             }
             return;
         }
@@ -238,8 +243,8 @@ impl View<'_> {
         }
         let needed = all / 2 + 1;
         let loss = match online.len().saturating_sub(needed) {
-            0 => "if one more is lost, all workloads stop".to_owned(),
-            spare => format!("if {} more are lost, all workloads stop", spare + 1),
+            0 => "if one more is lost, all singletons stop".to_owned(),
+            spare => format!("if {} more are lost, all singletons stop", spare + 1),
         };
         let text =
             format!("Only {} of {all} voters are online, and {loss}: {}.", online.len(), advice.join("; "));

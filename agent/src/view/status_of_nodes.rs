@@ -83,7 +83,7 @@ impl View<'_> {
                     // Without a leader its lease may have ended.
                     let work = match (self.live.leader.is_some(), node.lease_epoch, node.workloads.is_empty())
                     {
-                        (true, 0, _) => "; its lease has expired, so nothing runs there any more",
+                        (true, 0, _) => "; its short lease has expired",
                         (true, _, false) => " and its workloads keep running while its lease is renewed",
                         _ => "",
                     };

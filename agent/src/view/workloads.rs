@@ -1,6 +1,8 @@
 //! Workloads and their instances.
 
-use super::{EffectiveState, View, checks, timestamp, unless_empty, versions, versions::next_run};
+use super::{
+    EffectiveState, View, away::lease_kind, checks, timestamp, unless_empty, versions, versions::next_run,
+};
 use cluster_core::{
     ids::NodeId,
     ledger::{
@@ -10,7 +12,7 @@ use cluster_core::{
         placement::{is_candidate, lack},
         places::is_excluded,
         slot_needs::{Need, need},
-        waits_for_data::{why_it_cant_leave, why_it_waits},
+        waits_for_data::{why_it_cant_leave, why_it_waits, why_it_waits_for_an_end},
     },
 };
 use holdfast_config::workload_message::{kind_to_wire, to_wire};
@@ -88,6 +90,7 @@ impl View<'_> {
             instances,
             version: workload.version,
             stopped: workload.stopped,
+            away: self.away_instances(name),
             ..v1::Workload::default()
         }
     }
@@ -132,7 +135,7 @@ impl View<'_> {
         if let Some((slot, placement)) = slot.and_then(|s| Some((s, s.placement.as_ref()?))) {
             return self.with_data(self.placed(workload, index, slot, placement), workload, Some(slot));
         }
-        let (state, detail) = self.unplaced(workload, slot);
+        let (state, detail) = self.unplaced(workload, index, slot);
         let completed_at = slot.and_then(|slot| slot.completed_at).map(timestamp);
         let keeps_failing = slot.is_some_and(|slot| self.keeps_failing(slot));
         let state = state.into();
@@ -169,7 +172,12 @@ impl View<'_> {
         let unhealthy = checks::why_unhealthy(placement);
         let reported = placement.evicted.clone().or_else(|| unless_empty(&placement.detail));
         let before = || self.last_reason(slot).map(|reason| format!("restarted after: {reason}"));
-        let lost = self.state(placement.node) == EffectiveState::Dead;
+        // It would be away by now if its host didn't renew the long lease.
+        let is_declared =
+            self.ledger.nodes.get(&placement.node).is_some_and(|node| node.state == NodeState::Dead);
+        let renews =
+            is_declared.then(|| "its agent can't be reached, but its host renews the lease".to_owned());
+        let lost = self.state(placement.node) == EffectiveState::Dead && !is_declared;
         let state = match (lost, &placement.evicted) {
             (true, _) => v1::InstanceState::Lost,
             (false, Some(_)) if placement.state == InstanceState::Running => v1::InstanceState::Stopping,
@@ -190,7 +198,9 @@ impl View<'_> {
             pid: (started && placement.pid != 0).then_some(placement.pid),
             started_at: placement.started_at.map(timestamp),
             restarts: placement.restarts,
-            detail: unconfirmed
+            lease: lease_kind(placement.epoch).into(),
+            detail: renews
+                .or(unconfirmed)
                 .or(unhealthy)
                 .or(reported)
                 .or_else(|| self.why_it_stays(workload, index, slot))
@@ -218,7 +228,12 @@ impl View<'_> {
     }
 
     /// The state of an instance that runs nowhere, and what it waits for.
-    fn unplaced(&self, workload: &Workload, slot: Option<&Slot>) -> (v1::InstanceState, Option<String>) {
+    fn unplaced(
+        &self,
+        workload: &Workload,
+        index: u32,
+        slot: Option<&Slot>,
+    ) -> (v1::InstanceState, Option<String>) {
         if workload.stopped || workload.deleted {
             return (v1::InstanceState::Stopped, None);
         }
@@ -256,6 +271,7 @@ impl View<'_> {
             })
         });
         let waits = waits.or_else(|| why_it_waits(self.ledger, workload, slot));
+        let waits = waits.or_else(|| why_it_waits_for_an_end(self.ledger, &workload.spec.name, index));
         match (waits, slot.last) {
             (Some(detail), InstanceState::Pending | InstanceState::Lost) => {
                 (v1::InstanceState::Lost, Some(detail))

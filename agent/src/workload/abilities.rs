@@ -38,10 +38,25 @@ pub struct Abilities {
     pub running: BTreeSet<String>,
 }
 
-/// Examines the host until the agent ends.
-pub async fn examine(replica: Arc<Replica>, session: SessionId, found: watch::Sender<Abilities>) {
+/// Examines the host until the agent ends. `stored`: the units that were last placed here. They may start before the
+/// ledger is known.
+pub async fn examine(
+    replica: Arc<Replica>,
+    session: SessionId,
+    stored: Vec<String>,
+    found: watch::Sender<Abilities>,
+) {
     let (mut units, mut seen) = (BTreeMap::new(), Named::default());
-    let mut named = || replica.read(|ledger| seen.update(Instant::now(), ledger, node_of(ledger, session)));
+    let mut named = || {
+        replica.read(|ledger| {
+            let me = node_of(ledger, session);
+            let mut named = seen.update(Instant::now(), ledger, me);
+            for unit in stored.iter().filter(|_| me.is_none()) {
+                named.entry(unit.clone()).or_insert(Place::Undecided);
+            }
+            named
+        })
+    };
     // Only those of an earlier agent: this one may be removed, too.
     let mut disabled = holdfast_systemd::disabled();
     let mut stops_first = false;

@@ -3,6 +3,7 @@
 //! group of the service.
 
 use super::{abilities::Abilities, units};
+use cluster_core::ids::LeaseEpoch;
 use cluster_core::{
     ids::InstanceId,
     ledger::{Driver, Hook, Resources, Restoring, WorkloadSpec},
@@ -175,6 +176,7 @@ fn systemd(guard: &mut GuardSpec, unit: &str, host: &Host, adopt: bool) -> Resul
             epoch: guard.epoch,
             boot: guard.boot,
             lease_ms: guard.lease_ms,
+            unleased: (guard.epoch == LeaseEpoch::NONE).then_some(guard.instance),
         },
         adopt,
         bus: None,

@@ -3,6 +3,7 @@
 use super::probe::Prober;
 use cluster_core::{health::Judge, ids::InstanceId, ledger::CheckSpec, time::WallTime};
 use holdfast_common::clock;
+use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -68,7 +69,7 @@ pub struct Subject<'s> {
 }
 
 /// How the commands of health checks run.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Process {
     pub env: BTreeMap<String, String>,
     pub user: Option<String>,

@@ -5,12 +5,15 @@
 
 use crate::unit_name;
 use cluster_core::{
-    ids::{BootId, LeaseEpoch},
+    ids::{BootId, InstanceId, LeaseEpoch},
     lease::{self, Page},
     time::Clocks,
 };
 use holdfast_common::{StorageError, clock, files};
-use holdfast_guard::page::{Content, PageReader};
+use holdfast_guard::{
+    page::{Content, PageReader},
+    state::Lock,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     fs,
@@ -30,6 +33,9 @@ pub struct Permission {
     pub boot: BootId,
     /// The length of a lease. Deadlines that are further ahead are capped.
     pub lease_ms: u64,
+    /// The instance of a unit that needs no lease. The permission lasts as long as its guard.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unleased: Option<InstanceId>,
 }
 
 /// Why a unit may not start now.
@@ -119,6 +125,9 @@ fn check_file(dir: &Path, unit: &str) -> Result<(), Denial> {
     if clock::boot_id().ok() != Some(permission.boot) {
         return Err(Denial::LeaseOver);
     }
+    if let Some(instance) = permission.unleased {
+        return if Lock::is_held(&permission.guards, instance) { Ok(()) } else { Err(Denial::NoPermission) };
+    }
     let page = PageReader::open(&permission.guards, permission.epoch).ok();
     let page = page.and_then(|page| page.read().ok()).ok_or(Denial::LeaseOver)?;
     permission.check(&page, clock::now())
@@ -138,8 +147,13 @@ mod tests {
 
     #[test]
     fn the_lease_must_hold_on_both_clocks_for_its_epoch_and_boot() {
-        let permission =
-            Permission { guards: "/".into(), epoch: LeaseEpoch(3), boot: BootId(9), lease_ms: 2_000 };
+        let permission = Permission {
+            guards: "/".into(),
+            epoch: LeaseEpoch(3),
+            boot: BootId(9),
+            lease_ms: 2_000,
+            unleased: None,
+        };
         let page =
             Content { epoch: LeaseEpoch(3), boot: BootId(9), deadline: at(3_000, 3_000), revoked: false };
         let over = Err(Denial::LeaseOver);
@@ -160,8 +174,13 @@ mod tests {
         assert_eq!(check_file(dir.path(), UNIT), Err(Denial::Unreadable));
 
         let boot = clock::boot_id().unwrap();
-        let permission =
-            Permission { guards: dir.path().join("guards"), epoch: LeaseEpoch(3), boot, lease_ms: 60_000 };
+        let permission = Permission {
+            guards: dir.path().join("guards"),
+            epoch: LeaseEpoch(3),
+            boot,
+            lease_ms: 60_000,
+            unleased: None,
+        };
         let write = |permission: &Permission| {
             fs::write(path(dir.path(), UNIT), serde_json::to_vec(permission).unwrap()).unwrap();
         };

@@ -52,6 +52,7 @@ mod tests {
                 epoch: LeaseEpoch(3),
                 boot: BootId(9),
                 lease_ms: 2_000,
+                unleased: None,
             },
             adopt: true,
             bus: None,

@@ -202,6 +202,8 @@ impl Rig {
             steps: Default::default(),
             outside: Vec::new(),
             completes: false,
+            freeze_for_ms: 0,
+            ends_with: None,
         }
     }
 

@@ -60,7 +60,12 @@ impl Node {
             dir: guards,
         };
         let (keeper, events) = attach(&setup).await;
-        let info = AgentInfo { profile: LAN.name.into(), cluster: Some(CLUSTER), ..AgentInfo::default() };
+        let info = AgentInfo {
+            long: Issued::Nothing,
+            profile: LAN.name.into(),
+            cluster: Some(CLUSTER),
+            ..AgentInfo::default()
+        };
         Self { dir, setup, keeper: Some(keeper), events, info }
     }
 

@@ -245,6 +245,7 @@ pub(super) fn sample_node() -> Node {
         boot: Default::default(),
         session: Default::default(),
         epoch: Default::default(),
+        long_epoch: Default::default(),
         joined_at: Default::default(),
         changed_at: Default::default(),
         failure: None,

@@ -70,7 +70,7 @@ fn add_cause(failure: &Failure, labels: &mut BTreeMap<String, String>, lines: &m
 
 /// What the loss of one more voter would mean.
 pub(super) fn risk(voters: usize, away: &[NodeId]) -> String {
-    format!("{} of {voters} voters are online: if one more is lost, all workloads stop", voters - away.len())
+    format!("{} of {voters} voters are online: if one more is lost, all singletons stop", voters - away.len())
 }
 
 pub(super) fn quorum(ledger: &Ledger, voters: usize, away: &[NodeId]) -> Draft {

@@ -29,6 +29,7 @@ const SLOT_IS_HELD: &str = "an earlier instance of it on this node isn't proven 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     pub generation: Generation,
+    /// Zero if it needs no lease.
     pub epoch: LeaseEpoch,
     /// The version of the workload's definition; a new one under the same generation restarts the instance.
     pub version: u64,
@@ -90,8 +91,10 @@ pub enum Outcome {
 pub enum Event {
     /// What the ledger wants of this slot. Before the first such event a slot doesn't touch adopted instances.
     Desired(Option<Placement>),
-    /// The epoch under which this node may run instances now; `None` without a lease.
+    /// The epoch under which this slot may start now; `None` without a lease. See `Slot::needed_epoch`.
     Lease(Option<LeaseEpoch>),
+    /// Whether this node knows no leader. No other node could take the instance then, so it isn't given up.
+    Leaderless(bool),
     /// A guard of an earlier agent process still holds this instance. Must be the slot's first event about any
     /// instance.
     Adopted {
@@ -192,6 +195,7 @@ pub struct Slot {
     /// `None` until the ledger's wish is known.
     desired: Option<Option<Placement>>,
     lease: Option<LeaseEpoch>,
+    is_leaderless: bool,
     live: Option<Live>,
     /// Why the live instance is unhealthy. It is being stopped, and its end counts as a failure.
     unhealthy: Option<String>,
@@ -225,6 +229,7 @@ impl Slot {
         match event {
             Event::Desired(placement) => self.set_desired(placement),
             Event::Lease(epoch) => self.lease = epoch,
+            Event::Leaderless(is_leaderless) => self.is_leaderless = is_leaderless,
             Event::Adopted { instance, placement } => self.adopt(instance, placement),
             Event::GuardStarted { instance, pid, started_at } => {
                 self.started(instance, pid, started_at, effects);
@@ -244,6 +249,18 @@ impl Slot {
     #[must_use]
     pub fn waits(&self) -> bool {
         self.live.is_none() && !self.given_up && self.desired.flatten().is_some()
+    }
+
+    /// The epoch that the next start needs, if an instance should run here.
+    #[must_use]
+    pub fn needed_epoch(&self) -> Option<LeaseEpoch> {
+        self.desired.flatten().map(|want| want.epoch)
+    }
+
+    /// The placement of the instance whose process tree isn't proven empty.
+    #[must_use]
+    pub fn live_placement(&self) -> Option<Placement> {
+        self.live.map(|live| live.placement)
     }
 
     /// Whether there is an instance here whose process tree isn't proven empty.
@@ -372,7 +389,11 @@ impl Slot {
         let lease_lost = matches!(outcome, Outcome::Ran { cause: Cause::Deadline, .. });
         let restart = self.restart.get_or_insert_with(|| Restart::new(live.placement.restart));
         let advice = core::mem::take(&mut self.advice);
-        let answer = if lease_lost { Answer::StartAt(now) } else { restart.failed(now, advice) };
+        let answer = match (lease_lost, self.is_leaderless) {
+            (true, _) => Answer::StartAt(now),
+            (false, true) => restart.failed_without_leader(now),
+            (false, false) => restart.failed(now, advice),
+        };
         let report = match answer {
             Answer::StartAt(at) => {
                 self.not_before = Some(at);

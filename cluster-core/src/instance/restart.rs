@@ -93,6 +93,18 @@ impl Restart {
         Answer::StartAt(now + wait(&self.policy, recent))
     }
 
+    /// As `failed`, while no other node could take the instance: the attempts are never used up, unless there are none.
+    pub fn failed_without_leader(&mut self, now: Instant) -> Answer {
+        let was_given_up = self.given_up;
+        match self.failed(now, Advice::Restart) {
+            Answer::GiveUp if !was_given_up && self.policy.attempts > 0 => {
+                self.given_up = false;
+                Answer::StartAt(now + wait(&self.policy, self.policy.attempts))
+            }
+            answer => answer,
+        }
+    }
+
     /// Whether a failure that something else explains costs no attempt. That lasts for one window: what is away for
     /// longer may only be out of reach of this node.
     fn may_wait(&mut self, now: Instant) -> bool {

@@ -10,7 +10,14 @@ const CONFIRMATIONS_MAX: usize = 64;
 /// Whether this entry rests on the silence of other nodes. A leader that is cut off would write it about all of them.
 #[must_use]
 pub const fn rests_on_silence(body: &Body) -> bool {
-    matches!(body, Body::NodesDead { .. } | Body::AgentState { .. } | Body::LeaseLost { .. })
+    matches!(
+        body,
+        Body::NodesDead { .. }
+            | Body::AgentState { .. }
+            | Body::LeaseLost { .. }
+            | Body::HostLost { .. }
+            | Body::LongLeaseRevoked { .. }
+    )
 }
 
 #[derive(Debug)]

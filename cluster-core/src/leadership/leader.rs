@@ -1,6 +1,8 @@
 //! The leader of one term: when it evaluates what, and what it proposes again.
 
-use super::{Effect, Inputs, Note, before, confirmations::Confirmations, rests_on_silence};
+use super::{
+    Effect, Inputs, Note, before, confirmations::Confirmations, long_leases::LongLeases, rests_on_silence,
+};
 use crate::{
     alerting::{self, Alerting},
     cut_detector::DeathVerdict,
@@ -15,7 +17,7 @@ use crate::{
     voters::{Raft, VoterPlanner},
 };
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 /// Interval at which the leader searches for nodes that died or left a day ago.
 const FORGET_EVERY: Duration = Duration::from_secs(60);
@@ -42,6 +44,7 @@ pub struct Leader {
     alerting: Option<Alerting>,
     diagnoser: Option<Diagnoser>,
     lost: LostLeases,
+    long_leases: LongLeases,
     planner: VoterPlanner,
     confirmations: Confirmations,
     voters: BTreeSet<NodeId>,
@@ -76,6 +79,7 @@ impl Leader {
             alerting: informs.then(|| Alerting::new(me, term, now)),
             diagnoser: informs.then(Diagnoser::new),
             lost: LostLeases::new(now, timing.lease, Vec::new()),
+            long_leases: LongLeases::new(now),
             planner: VoterPlanner::new(now),
             confirmations: Confirmations::new(timing.answer_within),
             voters: BTreeSet::new(),
@@ -125,13 +129,17 @@ impl Leader {
     ) {
         self.voters = voters.groups.iter().flatten().copied().collect();
         self.lost.step(now, Observed::Voters { groups: voters.groups.clone() });
+        self.long_leases.observe(now, Observed::Voters { groups: voters.groups.clone() });
         self.recover(now, inputs, recovery::Input::Voters(voters.clone()), effects);
         self.alert(now, inputs, alerting::Input::Voters(voters.groups.clone()), effects);
     }
 
     pub(super) fn receive_account(&mut self, at: Instant, voter: NodeId, account: Account) {
         if self.voters.contains(&voter) {
-            self.lost.step(at, Observed::Account { voter, account });
+            let (long, short) = account.ages.into_iter().partition(|(epoch, _)| epoch.is_long());
+            let upto = account.upto;
+            self.lost.step(at, Observed::Account { voter, account: Account { upto, ages: short } });
+            self.long_leases.observe(at, Observed::Account { voter, account: Account { upto, ages: long } });
         }
     }
 
@@ -148,6 +156,7 @@ impl Leader {
         self.evaluation_due = now + EVALUATE_EVERY;
         self.announce(now, inputs.view.ledger, effects);
         self.end_lost_leases(now, inputs, effects);
+        self.find_lost_hosts(now, inputs, effects);
         self.set_ledger_clock(now, inputs, effects);
         self.forget_gone_nodes(now, inputs, effects);
         effects.push(Effect::Maintain);
@@ -224,12 +233,12 @@ impl Leader {
         }
     }
 
-    /// Ends the leases of live nodes that hold work and that no majority of voters has acknowledged for a lease time.
+    /// Ends the short leases of live nodes that hold work and that no majority of voters has acknowledged for a lease time.
     fn end_lost_leases(&mut self, now: Instant, inputs: &Inputs<'_>, effects: &mut Vec<Effect>) {
         let ledger = inputs.view.ledger;
         let holds = |(id, node): &(&NodeId, &Node)| {
             let is_current = node.state == NodeState::Alive && node.epoch != LeaseEpoch(0);
-            is_current && ledger.placements_on(**id).any(|(_, _, placement)| placement.epoch == node.epoch)
+            is_current && ledger.placements_on(**id).next().is_some()
         };
         let epochs: BTreeMap<LeaseEpoch, NodeId> =
             ledger.nodes.iter().filter(holds).map(|(id, node)| (node.epoch, *id)).collect();
@@ -254,6 +263,15 @@ impl Leader {
             )];
             let (node, epoch) = (loss.node, loss.epoch);
             self.propose(Body::LeaseLost { node, epoch, last_seen_at, evidence }, effects);
+        }
+    }
+
+    fn find_lost_hosts(&mut self, now: Instant, inputs: &Inputs<'_>, effects: &mut Vec<Effect>) {
+        for (epoch, body) in self.long_leases.evaluate(now, inputs.wall, inputs.view.ledger) {
+            if let Entry::Vacant(proposed) = self.lost_proposed.entry(epoch) {
+                proposed.insert(now);
+                self.propose(body, effects);
+            }
         }
     }
 

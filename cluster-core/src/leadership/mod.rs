@@ -11,6 +11,7 @@
 
 mod confirmations;
 mod leader;
+mod long_leases;
 #[cfg(test)]
 mod tests;
 

@@ -9,7 +9,7 @@
 //! the answer; `promise` only answers. Reading the log, answering over the network, and deciding to revoke are
 //! elsewhere.
 
-use super::{Groups, VoterConfig, holder::Renewal, on_any_clock};
+use super::{Groups, VoterConfig, holder::Renewal, length_of, on_any_clock};
 use crate::{
     ids::{BootId, LeaseEpoch, LogId, NodeId, SessionId},
     ledger::{Body, Ledger},
@@ -105,15 +105,15 @@ pub struct Acknowledgements {
     opened: bool,
     /// The moment at which it may have acknowledged any epoch: its start, or the last change of the voters.
     assumed_at: Instant,
-    /// The longest lease that its log and snapshot ever allowed.
+    /// The longest short lease that its log and snapshot ever allowed.
     longest: Duration,
     acked: BTreeMap<LeaseEpoch, Acked>,
     /// Entries of the log that end epochs and aren't applied to the ledger here yet, by index.
     pending: BTreeMap<u64, (LogId, Vec<LeaseEpoch>)>,
     /// Indexes of entries in the log that this build can't read. While there are any, no renewal is acknowledged.
     unreadable: BTreeSet<u64>,
-    /// The current epoch and boot of each node in the applied ledger.
-    current: BTreeMap<NodeId, (LeaseEpoch, BootId)>,
+    /// The current epochs in the applied ledger, short and long, each with its node and boot.
+    current: BTreeMap<LeaseEpoch, (NodeId, BootId)>,
     applied: u64,
     ended: BTreeMap<LeaseEpoch, LogId>,
     durable: u64,
@@ -196,7 +196,7 @@ impl Acknowledgements {
         if !self.opened || !known || revoked_at.index > self.durable {
             return None;
         }
-        let assumed = self.assumed_at + on_any_clock(self.longest);
+        let assumed = self.assumed_at + on_any_clock(length_of(epoch, self.longest));
         let until = self.acked.get(&epoch).map_or(assumed, |a| a.until.max(assumed));
         Some(until.since(now))
     }
@@ -204,21 +204,22 @@ impl Acknowledgements {
     /// How long this voter's acknowledgements of living epochs still count, for those that arrived.
     #[must_use]
     pub fn remaining(&self, now: Instant) -> BTreeMap<LeaseEpoch, Duration> {
-        let living = self.current.values().map(|(epoch, _)| *epoch);
+        let living = self.current.keys().copied();
         let counting = |epoch| self.acked.get(&epoch).filter(|a| a.until > now && !a.lapsed);
         living.filter_map(|epoch| Some((epoch, counting(epoch)?.until.since(now)))).collect()
     }
 
     /// How long ago it last acknowledged each living epoch. An epoch that it never acknowledged is listed only while
-    /// this voter is so young that it may have forgotten: with the voter's own age.
+    /// this voter is so young that it may have forgotten: with the voter's own age. That protects a short lease from
+    /// its revocation. A long one isn't listed then, or a host that is off would seem to renew it.
     #[must_use]
     pub fn account(&self, now: Instant) -> Account {
         let young = self.opened && now.since(self.assumed_at) < 2 * self.longest;
         let age = |epoch: LeaseEpoch| match self.acked.get(&epoch) {
             Some(acked) => Some((epoch, now.since(acked.at))),
-            None => young.then(|| (epoch, now.since(self.assumed_at))),
+            None => (young && epoch.is_short()).then(|| (epoch, now.since(self.assumed_at))),
         };
-        let ages = self.current.values().filter_map(|(epoch, _)| age(*epoch)).collect();
+        let ages = self.current.keys().copied().filter_map(age).collect();
         Account { upto: self.applied, ages }
     }
 
@@ -236,9 +237,9 @@ impl Acknowledgements {
         if in_log || self.ended.contains_key(&renewal.epoch) {
             return Some(Refusal::Revoked);
         }
-        let current = self.current.get(&renewal.node) == Some(&(renewal.epoch, renewal.boot));
+        let current = self.current.get(&renewal.epoch) == Some(&(renewal.node, renewal.boot));
         // A longer lease than the log here knows would outlast what this voter assumes after a restart.
-        if !current || Duration::from_millis(renewal.lease_ms) > self.longest {
+        if !current || Duration::from_millis(renewal.lease_ms) > length_of(renewal.epoch, self.longest) {
             return Some(Refusal::NotCurrent);
         }
         let other = renewal.voter_config != self.voter_config();
@@ -283,8 +284,11 @@ impl Acknowledgements {
         if let Some(cluster) = &ledger.cluster {
             self.longest = self.longest.max(Duration::from_millis(cluster.settings.lease_ms));
         }
-        self.current = ledger.nodes.iter().map(|(id, n)| (*id, (n.epoch, n.boot))).collect();
-        self.current.retain(|_, (epoch, _)| *epoch != LeaseEpoch(0));
+        let epochs = ledger
+            .nodes
+            .iter()
+            .flat_map(|(id, n)| [n.epoch, n.long_epoch].map(|epoch| (epoch, (*id, n.boot))));
+        self.current = epochs.filter(|(epoch, _)| *epoch != LeaseEpoch::NONE).collect();
         self.applied = ledger.applied.index;
         self.ended = ledger.revocations.iter().map(|(epoch, r)| (*epoch, r.at)).collect();
         // Applied entries count through the ledger: it lists the epochs that they ended.
@@ -293,9 +297,8 @@ impl Acknowledgements {
         // Of the applied configurations only the newest can still be in force.
         let settled = self.configs.iter().rposition(|known| known.at.index <= ledger.applied.index);
         self.configs.drain(..settled.unwrap_or(0));
-        let living: Vec<LeaseEpoch> = self.current.values().map(|(epoch, _)| *epoch).collect();
-        let ended = &self.ended;
-        self.acked.retain(|e, a| a.until > now || living.contains(e) || ended.contains_key(e));
+        let (living, ended) = (&self.current, &self.ended);
+        self.acked.retain(|e, a| a.until > now || living.contains_key(e) || ended.contains_key(e));
     }
 }
 

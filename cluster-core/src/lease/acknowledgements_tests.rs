@@ -38,6 +38,7 @@ fn ledger(applied: u64, current: &[(u64, u64)], ended: &[(u64, LogId)]) -> Ledge
         boot: BootId(1),
         session: SessionId(5),
         epoch: LeaseEpoch(epoch),
+        long_epoch: Default::default(),
         joined_at: WallTime(0),
         changed_at: WallTime(0),
         failure: None,

@@ -2,8 +2,8 @@
 //!
 //! The renewals of one round have the same nonce and are dated by the moment *before* they were sent. A round goes to
 //! as many voters as a majority takes, the leader last. If some of them don't answer, the next round goes to all voters
-//! that didn't. The lease runs from the newest date that a majority acknowledged: the time that network and voters take
-//! shortens the lease and never extends it. So late, duplicate and reordered answers do no harm; they are only old. A
+//! that didn't. The lease runs from the newest date that enough voters acknowledged (`quorum`): the time that network and
+//! voters take shortens the lease and never extends it. So late, duplicate and reordered answers do no harm; they are only old. A
 //! voter's refusal doesn't end the lease, since the voter's log may still be truncated. The deadline ends it.
 //!
 //! The network, the page that guards read, and what to do when the lease is lost are elsewhere. This module depends on
@@ -12,7 +12,7 @@
 use super::{
     Groups, VoterConfig,
     acknowledgements::Refusal,
-    quorum::{is_majority, reached_by_majority},
+    quorum::{is_enough, is_majority, reached_by_enough},
 };
 use crate::{
     ids::{BootId, LeaseEpoch, LogId, NodeId, SessionId},
@@ -107,7 +107,7 @@ pub enum Effect {
     /// The deadline passed, and guards have killed their instances. Emitted once. If voters acknowledge again, `Extend`
     /// follows.
     Expired { epoch: LeaseEpoch },
-    /// So many voters report the epoch as revoked that no majority is left: ask the ledger for another epoch.
+    /// So many voters report the epoch as revoked that not enough are left: ask the ledger for another epoch.
     Revoked { epoch: LeaseEpoch },
 }
 
@@ -177,8 +177,8 @@ impl EpochState {
         self.named.values().filter(other).max_by_key(|config| (in_force(config), config.at)).cloned()
     }
 
-    fn may_reach_majority(&self) -> bool {
-        is_majority(&self.grant.voters, |v| !self.refused.contains_key(&v))
+    fn may_be_renewed(&self) -> bool {
+        is_enough(&self.grant.voters, |v| !self.refused.contains_key(&v))
     }
 
     /// Whether the voter acknowledged the last round that it was sent. A voter that was never asked counts as
@@ -306,10 +306,10 @@ impl Holder {
         state.named.remove(&voter);
         if state.refused.get(&voter).is_some_and(|refused| *refused < round) {
             state.refused.remove(&voter);
-            state.reported_revoked = !state.may_reach_majority();
+            state.reported_revoked = !state.may_be_renewed();
         }
         let by_round = |v: NodeId| state.acked.get(&v).map(|(round, _)| *round);
-        let Some(reached) = reached_by_majority(&state.grant.voters, by_round) else { return };
+        let Some(reached) = reached_by_enough(&state.grant.voters, by_round) else { return };
         let date = state.acked.values().find(|(n, _)| *n == reached).map(|(_, sent)| *sent);
         let date = date.expect("a voter acknowledged the round that a majority reached");
         let deadline = date.after(state.grant.lease);
@@ -333,7 +333,7 @@ impl Holder {
                 if older && state.grant.voters.iter().any(|g| g.contains(&voter)) {
                     state.refused.insert(voter, round);
                 }
-                if !state.may_reach_majority() && !state.reported_revoked {
+                if !state.may_be_renewed() && !state.reported_revoked {
                     state.reported_revoked = true;
                     effects.push(Effect::Revoked { epoch: state.grant.epoch });
                 }
@@ -369,6 +369,9 @@ impl Holder {
     /// The voters that the next round goes to: as many as a majority takes. If some voters acknowledged recently and
     /// others didn't, or if the round is late, it goes to all that didn't. Nodes differ in which voters they prefer, so
     /// that voters share the work.
+    ///
+    /// Of an even group, one voter fewer would be enough. But leaders of feature level 2 revoke a lease that no majority
+    /// acknowledges.
     fn to_ask(&self, now: Instant) -> Vec<NodeId> {
         let Some(state) = &self.state else { return Vec::new() };
         let groups = &state.grant.voters;

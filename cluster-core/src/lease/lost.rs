@@ -1,5 +1,5 @@
-//! Finds nodes that are alive and hold instances but have no lease: the voters report that no majority acknowledged
-//! them.
+//! Finds nodes that are alive and hold instances but have no lease: the voters report that too few of them acknowledged
+//! the node. It counts as the holder does (`quorum::is_enough`).
 //!
 //! Each voter reports how long ago it last acknowledged each epoch. A missing report is no evidence. An epoch is lost
 //! if there was a recent moment at which no majority had acknowledged it for a whole lease time. Only voters that
@@ -18,7 +18,7 @@
 
 use super::{
     Account, Groups,
-    quorum::{is_majority, reached_by_majority},
+    quorum::{is_enough, is_majority, reached_by_enough},
 };
 use crate::{
     ids::{LeaseEpoch, NodeId},
@@ -67,7 +67,7 @@ impl Report {
     /// Whether the voter reports that it didn't acknowledge the epoch during the time `limit` before `then`.
     fn denies(&self, epoch: LeaseEpoch, limit: Duration, then: Instant) -> bool {
         let silent = |acked: Instant| acked + limit <= then;
-        epoch.0 <= self.upto && then <= self.heard_at && self.acked_at(epoch).is_none_or(silent)
+        epoch.index() <= self.upto && then <= self.heard_at && self.acked_at(epoch).is_none_or(silent)
     }
 }
 
@@ -75,7 +75,7 @@ impl Report {
 #[derive(Debug)]
 pub struct LostLeases {
     lease: Duration,
-    /// When this leader was elected, or the voters changed last.
+    /// When this leader was elected, the voters changed, or it last heard no majority of them.
     settled_at: Instant,
     groups: Groups,
     held: BTreeMap<LeaseEpoch, (NodeId, Instant)>,
@@ -91,6 +91,10 @@ impl LostLeases {
     pub fn step(&mut self, now: Instant, observed: Observed) {
         match observed {
             Observed::Account { voter, account: Account { upto, ages } } => {
+                // The network has been away, and holders need time to renew.
+                if self.was_cut_off(now) {
+                    self.settled_at = now;
+                }
                 let ages = ages.into_iter().collect();
                 self.reports.insert(voter, Report { heard_at: now, upto, ages });
             }
@@ -108,6 +112,13 @@ impl LostLeases {
                 }
             }
         }
+    }
+
+    /// Whether a majority of the voters has reported before, but not within half a lease time.
+    fn was_cut_off(&self, now: Instant) -> bool {
+        let is_recent = |report: &Report| now.since(report.heard_at) <= self.lease / 2;
+        is_majority(&self.groups, |voter| self.reports.contains_key(&voter))
+            && !is_majority(&self.groups, |voter| self.reports.get(&voter).is_some_and(is_recent))
     }
 
     /// The epochs to revoke now. `unheard` are the nodes that gossip doesn't hear either.
@@ -139,12 +150,13 @@ impl LostLeases {
         let denies = |voter, then| self.reports.get(&voter).is_some_and(|r| r.denies(epoch, limit, then));
         let moments = self.reports.values().map(|report| report.heard_at);
         let mut moments = moments.filter(|then| *then >= grace_ends && now.since(*then) <= self.lease / 2);
-        moments.any(|then| !is_majority(&self.groups, |voter| !denies(voter, then)))
+        moments.any(|then| !is_enough(&self.groups, |voter| !denies(voter, then)))
     }
 
     /// The newest date that a majority acknowledged, according to the reports so far.
-    fn held_since(&self, epoch: LeaseEpoch) -> Option<Instant> {
-        reached_by_majority(&self.groups, |voter| self.reports.get(&voter)?.acked_at(epoch))
+    #[must_use]
+    pub fn held_since(&self, epoch: LeaseEpoch) -> Option<Instant> {
+        reached_by_enough(&self.groups, |voter| self.reports.get(&voter)?.acked_at(epoch))
     }
 
     fn last_acked(&self, epoch: LeaseEpoch) -> Option<Instant> {

@@ -1,4 +1,4 @@
-//! Leases: which node may run workloads now, decided by a majority of voters, so that no copy of an instance starts
+//! Leases: which node may run workloads now, decided by the voters, so that no copy of an instance starts
 //! before the previous one has ended.
 //!
 //! No part relies on a leader's clock or memory. The holder sends renewals. Each voter's `Acknowledgements` remembers what the
@@ -10,6 +10,7 @@
 mod acknowledgements;
 mod guard;
 mod holder;
+mod kind;
 mod lost;
 mod promise;
 mod quorum;
@@ -19,9 +20,10 @@ pub use acknowledgements::{
 };
 pub use guard::{KILL_BEFORE, Page, accept, has_room, kill_at};
 pub use holder::{Effect, Event, Grant, Holder, Renewal};
+pub use kind::{LONG_LEASE, LONG_LEASE_MS, LeaseKind, length_of};
 pub use lost::{Loss, LostLeases, Observed};
 pub use promise::Collector;
-pub use quorum::{Groups, VoterConfig, is_majority, is_most};
+pub use quorum::{Groups, VoterConfig, is_enough, is_half, is_majority, is_most};
 
 use core::time::Duration;
 

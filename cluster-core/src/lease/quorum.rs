@@ -1,4 +1,7 @@
-//! Majorities of voters, and of two groups of voters at once while the configuration is joint.
+//! Quorums of voters, and of two groups of voters at once while the configuration is joint.
+//!
+//! A decision needs a majority. A lease needs only *enough* voters: so many that there is no majority without one of
+//! them. That is half of the group, rounded up.
 
 use crate::ids::{LogId, NodeId};
 use std::collections::BTreeSet;
@@ -16,10 +19,24 @@ pub struct VoterConfig {
 /// The greatest value that a majority of every group reaches; `None` while some group has no majority with a value.
 #[must_use]
 pub fn reached_by_majority<T: Ord + Copy>(groups: &Groups, value: impl Fn(NodeId) -> Option<T>) -> Option<T> {
+    reached_by(groups, |size| size / 2 + 1, value)
+}
+
+/// The greatest value that enough voters of every group reach.
+#[must_use]
+pub fn reached_by_enough<T: Ord + Copy>(groups: &Groups, value: impl Fn(NodeId) -> Option<T>) -> Option<T> {
+    reached_by(groups, |size| size.div_ceil(2).max(1), value)
+}
+
+fn reached_by<T: Ord + Copy>(
+    groups: &Groups,
+    needed: fn(usize) -> usize,
+    value: impl Fn(NodeId) -> Option<T>,
+) -> Option<T> {
     let reached = |group: &BTreeSet<NodeId>| {
         let mut values: Vec<T> = group.iter().filter_map(|v| value(*v)).collect();
         values.sort_unstable_by(|a, b| b.cmp(a));
-        values.get(group.len() / 2).copied()
+        values.get(needed(group.len()) - 1).copied()
     };
     let each: Option<Vec<T>> = groups.iter().map(reached).collect();
     each?.into_iter().min()
@@ -31,6 +48,20 @@ pub fn is_majority(groups: &Groups, counts: impl Fn(NodeId) -> bool) -> bool {
     let is_reached =
         |group: &BTreeSet<NodeId>| is_most(group.iter().filter(|v| counts(**v)).count(), group.len());
     !groups.is_empty() && groups.iter().all(is_reached)
+}
+
+/// Whether the voters for which `counts` is true are enough for a lease: at least half of every group.
+#[must_use]
+pub fn is_enough(groups: &Groups, counts: impl Fn(NodeId) -> bool) -> bool {
+    let is_reached =
+        |group: &BTreeSet<NodeId>| is_half(group.iter().filter(|v| counts(**v)).count(), group.len());
+    !groups.is_empty() && groups.iter().all(is_reached)
+}
+
+/// Whether every majority of a group with `size` voters has one of any `count` voters.
+#[must_use]
+pub const fn is_half(count: usize, size: usize) -> bool {
+    count > 0 && !is_most(size.saturating_sub(count), size)
 }
 
 /// Whether `count` voters are a majority of a group with `size` voters.

@@ -96,7 +96,9 @@ impl Ledger {
             Body::LeaderElected { node } => self.leader_elected(entry, *node),
             Body::VotersSet { voters } => self.voters_set(entry, *voters),
             Body::VotersChanged { joined, left, reason } => self.voters_changed(entry, joined, left, reason),
-            Body::Recovered { cluster, node, lost, off } => self.recovered(entry, *cluster, *node, lost, off),
+            Body::Recovered { cluster, node, lost, off, lost_minority } => {
+                self.recovered(entry, *cluster, *node, (lost, off), *lost_minority)
+            }
 
             Body::NodeUp { .. } => self.node_up(entry, body),
             Body::NodeDraining { node } => self.node_draining(entry, *node),
@@ -113,6 +115,13 @@ impl Ledger {
             Body::NodesDead { deaths } => self.nodes_dead(entry, deaths),
             Body::LeaseLost { node, epoch, last_seen_at, evidence } => {
                 self.lease_lost(entry, *node, *epoch, *last_seen_at, evidence)
+            }
+            Body::HostLost { node, epoch, last_seen_at } => {
+                self.host_lost(entry, *node, *epoch, *last_seen_at)
+            }
+            Body::HostRenews { node, epoch } => self.host_renews(entry, *node, *epoch),
+            Body::LongLeaseRevoked { node, epoch, evidence } => {
+                self.long_lease_revoked(entry, *node, *epoch, evidence)
             }
             Body::EpochSafe { epoch, promises } => self.epoch_safe(entry, *epoch, promises),
             Body::NodeConfirmedOff { node, epoch, by, evidence } => {

@@ -38,6 +38,11 @@ impl Ledger {
             node.fence_failure = None;
         }
         self.confirm_lost_node(id);
+        if let Some(death) = self.nodes.get(&id).and_then(|node| node.death.clone()) {
+            self.mark_long_away(entry, id, &death);
+        }
+        self.nodes.get_mut(&id).into_iter().for_each(|node| node.long_epoch = LeaseEpoch::NONE);
+        self.forget_away(|placement| placement.node == id);
         let held = |r: &Revocation| r.node == id && r.safe_at.is_none();
         let epochs: Vec<LeaseEpoch> =
             self.revocations.iter().filter(|(_, r)| held(r)).map(|(epoch, _)| *epoch).collect();

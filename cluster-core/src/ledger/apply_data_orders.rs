@@ -8,7 +8,6 @@ use super::{
     state::{Ledger, Node},
     state_backup::LossAccepted,
     state_failure::EventType,
-    state_spec::MoveAfter,
     state_workload::{InstanceState, Slot, Workload},
     workloads::Mark,
 };
@@ -78,7 +77,8 @@ impl Ledger {
         let mut accepted = Vec::new();
         for name in names {
             let workload = &self.workloads[&name];
-            if workload.spec.data.is_none() && workload.spec.recovery.move_after == MoveAfter::Usual {
+            if workload.spec.data.is_none() && workload.spec.move_after().is_some_and(|after| after.is_zero())
+            {
                 continue;
             }
             let chosen = workload.slots.iter().filter(|(at, slot)| {

@@ -55,6 +55,9 @@ impl Ledger {
         report: &Report,
     ) -> Outcome {
         let reported = ReportedInstance { node, workload, index, instance };
+        if self.away_ended(entry, reported, generation, report) {
+            return Ok(Reply::Done);
+        }
         if matches!(report, Report::Ended { .. }) && self.confirm_lost(entry, reported, generation) {
             return Ok(Reply::Done);
         }
@@ -92,6 +95,7 @@ impl Ledger {
             Report::StartedFrom { taken_at } => self.apply_started_from(entry, reported, *taken_at),
             Report::SnapshotFound { newest } => self.apply_snapshot_found(reported, newest),
             Report::StartedEmpty => self.apply_started_empty(entry, reported),
+            Report::Paused { ms } => self.apply_paused(entry, reported, *ms),
         }
         Ok(Reply::Done)
     }
@@ -164,6 +168,17 @@ impl Ledger {
         if wanted {
             self.record_instance_start(entry, reported.workload, reported.index, started);
         }
+    }
+
+    fn apply_paused(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>, ms: u64) {
+        let on = self.node_name(reported.node);
+        let summary = format!(
+            "{} on {on} was paused for {} without a lease, and goes on",
+            reported.workload,
+            self.span(ms)
+        );
+        let fields = [("node", on), ("index", reported.index.to_string())];
+        self.event(entry, EventType::NodeBack, reported.workload, summary, &fields);
     }
 
     fn apply_restarting(
@@ -318,7 +333,7 @@ impl Ledger {
 
     /// Handles the end of an instance that was held under a revoked epoch. The node that ran it confirms the end, so
     /// nothing has to wait for the lease any more. Returns whether the report was about such an instance.
-    fn confirm_lost(
+    pub(super) fn confirm_lost(
         &mut self,
         entry: &Entry<'_>,
         reported: ReportedInstance<'_>,

@@ -96,12 +96,17 @@ impl Ledger {
         let summary = format!("{name} is dead (view {}), last seen {unseen} ago", self.view_epoch);
         let fields = [("view_epoch", self.view_epoch.to_string()), ("evidence", record.evidence.join("; "))];
         self.event(entry, EventType::NodeDead, &name, summary, &fields);
+        let ran_on = self.nodes.get(&death.node).is_some_and(Node::only_agent_was_silent);
         if death.epoch != NONE {
-            let ran_on = self.nodes.get(&death.node).is_some_and(Node::only_agent_was_silent);
             if ran_on && self.has_level(2) {
                 (record.last_seen_at, record.suspected_at) = (entry.now, entry.now);
             }
+            self.mark_away(entry, death.node, NONE, &record);
             self.revoke(entry, death.node, &record);
+        }
+        // A host whose keeper renews the long lease isn't lost.
+        if !ran_on {
+            self.mark_long_away(entry, death.node, &record);
         }
         self.require_fence(death.node, &record);
     }
@@ -127,6 +132,7 @@ impl Ledger {
             evidence: clip_evidence(evidence),
             observers: Vec::new(),
         };
+        self.mark_away(entry, id, NONE, &record);
         self.revoke(entry, id, &record);
         self.require_fence(id, &record);
         if let Some(node) = self.nodes.get_mut(&id) {
@@ -136,7 +142,7 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
-    /// Ends the node's epoch: records which instances may still run under it, and frees their slots.
+    /// Ends the node's short epoch: records which instances may still run under it, and frees their slots.
     pub(super) fn revoke(&mut self, entry: &Entry<'_>, id: NodeId, death: &DeathRecord) {
         let epoch = death.epoch;
         debug_assert!(epoch != NONE, "only an issued epoch can end");
@@ -152,17 +158,7 @@ impl Ledger {
                 generation: p.generation,
             })
             .collect();
-        let revocation = Revocation {
-            node: id,
-            at: entry.at,
-            revoked_at: entry.now,
-            safe_at: None,
-            promises: Vec::new(),
-            held: held.clone(),
-            unconfirmed: BTreeSet::new(),
-            needs_fence: false,
-        };
-        self.revocations.insert(epoch, revocation);
+        self.revocations.insert(epoch, Revocation::new(id, (entry.at, entry.now), held.clone()));
         for lost in &held {
             self.end_placement(entry, lost, death);
         }
@@ -174,8 +170,8 @@ impl Ledger {
         self.event(entry, EventType::LeaseRevoked, &name, summary, &fields);
     }
 
-    /// Ends one placement whose epoch was revoked.
-    fn end_placement(&mut self, entry: &Entry<'_>, held: &HeldInstance, death: &DeathRecord) {
+    /// Frees the slot of an instance that was lost with its node.
+    pub(super) fn end_placement(&mut self, entry: &Entry<'_>, held: &HeldInstance, death: &DeathRecord) {
         let placed = self.slot(&held.workload, held.index).and_then(|slot| slot.placement.as_ref());
         let node_name = placed.map(|placement| self.node_name(placement.node)).unwrap_or_default();
         let Some(workload) = self.workloads.get_mut(&held.workload) else { return };
@@ -277,6 +273,7 @@ impl Ledger {
         let Some(revocation) = self.revocations.get_mut(&epoch) else { return };
         revocation.safe_at = Some(entry.now);
         let (node, held) = (revocation.node, core::mem::take(&mut revocation.held));
+        self.forget_away(|placement| placement.epoch == epoch);
         let cluster = self.cluster.as_ref().filter(|_| node == NO_NODE).map(|cluster| cluster.name.clone());
         let name = cluster.unwrap_or_else(|| self.node_name(node));
         let mut workloads: Vec<String> = held.into_iter().map(|h| h.workload).collect();
@@ -290,6 +287,7 @@ impl Ledger {
         let fields = [("epoch", epoch.to_string()), ("workloads", workloads.join(" "))];
         let summary = match node {
             NO_NODE => "all leases from before the recovery are over".to_owned(),
+            _ if epoch.is_long() => format!("{name}'s long lease is over"),
             _ => format!("{name}'s lease (epoch {epoch}) is over"),
         };
         self.event(entry, EventType::SafeToStart, &name, summary, &fields);

@@ -42,11 +42,12 @@ impl Ledger {
             );
             return Err(reject("EPOCH_MISMATCH", message));
         }
-        if let Some(epoch) = ends {
-            self.revoke(entry, *node, &host_restarted(entry, epoch));
+        if self.nodes.get(node).is_some_and(|known| known.boot != *boot) {
+            self.end_leases(entry, *node, &host_restarted(entry, ends.unwrap_or(NONE)));
         }
         self.free_name(*node, &profile.name);
         let issued = LeaseEpoch(entry.at.index);
+        let long = if self.has_level(3) { LeaseEpoch::long(entry.at.index) } else { NONE };
         let Some(known) = self.nodes.get_mut(node) else {
             let node_record = Node {
                 profile: profile.clone(),
@@ -56,6 +57,7 @@ impl Ledger {
                 boot: *boot,
                 session: *session,
                 epoch: issued,
+                long_epoch: long,
                 joined_at: entry.now,
                 changed_at: entry.now,
                 failure: None,
@@ -88,6 +90,9 @@ impl Ledger {
         if known.epoch == NONE {
             known.epoch = issued;
         }
+        if known.long_epoch == NONE || host_restarted {
+            known.long_epoch = long;
+        }
         let epoch = known.epoch;
         self.mark_agent_up(entry, *node);
         if host_restarted {
@@ -105,10 +110,21 @@ impl Ledger {
             self.event(entry, EventType::NodeConfirmedOff, name, summary, &[("by", by)]);
         }
         self.fit_daemons(entry);
+        self.settle_return(entry, *node, host_restarted);
         if restarted {
             self.retry_all_unrecoverable();
         }
         Ok(Reply::Epoch(epoch))
+    }
+
+    /// Takes all instances of the node out of their slots, and revokes its short lease if it has one. Its long lease
+    /// needs an entry of its own, which the leader writes.
+    fn end_leases(&mut self, entry: &Entry<'_>, id: NodeId, death: &DeathRecord) {
+        self.mark_away(entry, id, NONE, death);
+        self.mark_long_away(entry, id, death);
+        if death.epoch != NONE {
+            self.revoke(entry, id, death);
+        }
     }
 
     /// Rejects an agent process that ran when its node was removed. A process that was started later may join: starting
@@ -232,10 +248,16 @@ impl Ledger {
     /// Marks a draining node as drained once nothing is placed on it any more, and no data is only there.
     pub(super) fn finish_drain(&mut self, id: NodeId) {
         let draining = self.nodes.get(&id).is_some_and(|node| node.scheduling == Scheduling::Draining);
-        if draining && self.placements_on(id).next().is_none() && self.unsaved_on(id).is_none() {
+        if draining && !self.runs_instances(id) && self.unsaved_on(id).is_none() {
             // `held_back` stays: it tells whether the leader may lift the drain.
             self.nodes.get_mut(&id).into_iter().for_each(|node| node.scheduling = Scheduling::Drained);
         }
+    }
+
+    /// Whether anything is placed on the node, or still has to be stopped by its agent.
+    fn runs_instances(&self, id: NodeId) -> bool {
+        let is_there = self.nodes.get(&id).is_some_and(Node::is_there);
+        self.placements_on(id).next().is_some() || (is_there && self.away_on(id).next().is_some())
     }
 
     fn check_epoch(&self, id: NodeId, epoch: LeaseEpoch) -> Result<&Node, Rejection> {
@@ -257,7 +279,7 @@ impl Ledger {
                 format!("node {name} isn't alive: it can be removed, not leave"),
             ));
         }
-        let placed = self.placements_on(id).count();
+        let placed = self.instances_on(id);
         if placed > 0 {
             let message = format!(
                 "{placed} instances are still placed on {name}: run `holdfast node drain {name}` first"
@@ -270,7 +292,7 @@ impl Ledger {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.state = NodeState::Left;
             node.changed_at = entry.now;
-            node.epoch = NONE;
+            (node.epoch, node.long_epoch) = (NONE, NONE);
             node.death = None;
             node.scheduling = Scheduling::Drained;
             node.held_back = None;
@@ -305,14 +327,17 @@ impl Ledger {
             );
             return Err(reject("NOT_CONFIRMED", message));
         }
-        if epoch != NONE {
-            let removed = DeathRecord {
-                method: Method::Operator,
-                evidence: vec![format!("{} removed the node {name}", entry.actor)],
-                ..host_restarted(entry, epoch)
-            };
-            self.revoke(entry, id, &removed);
+        if self.runs_exclusive_without_lease(id) {
+            let message = format!(
+                "{name} may run a workload that moves only once its host is off (move_after = \"confirmed\"): once it \
+         is off, run `holdfast node confirm-off {name}`, then remove it"
+            );
+            return Err(reject("NOT_CONFIRMED", message));
         }
+        let evidence = vec![format!("{} removed the node {name}", entry.actor)];
+        self.end_leases(entry, id, &DeathRecord::now(entry.now, Method::Operator, epoch, evidence));
+        // Its agent ends them when it learns of the removal.
+        self.forget_away(|placement| placement.node == id && placement.epoch == NONE);
         if let Some(failure) = failure {
             self.close_failure(entry, failure, "removed");
         }
@@ -347,6 +372,7 @@ impl Ledger {
                 self.close_failure(entry, failure, "forgotten");
             }
             let Some(node) = self.nodes.remove(&id) else { continue };
+            self.forget_away(|placement| placement.node == id && placement.epoch == NONE);
             let (name, how) =
                 (node.profile.name, if node.state == NodeState::Left { "left" } else { "died" });
             let summary = format!("{name} isn't listed any more: it {how} a day ago");
@@ -366,19 +392,13 @@ impl Ledger {
         };
         let unconfirmed = self.unconfirmed_nodes();
         let gone = self.nodes.iter().filter(move |(_, node)| gone(node)).map(|(id, _)| *id);
-        gone.filter(move |id| !unconfirmed.contains(id) && !self.must_be_fenced(*id))
+        let may_run =
+            |id: NodeId| self.placements_on(id).next().is_some() || self.runs_exclusive_without_lease(id);
+        gone.filter(move |id| !unconfirmed.contains(id) && !self.must_be_fenced(*id) && !may_run(*id))
     }
 }
 
 /// The end of an epoch because the host restarted. It is noticed when the node comes up with another boot id.
 fn host_restarted(entry: &Entry<'_>, epoch: LeaseEpoch) -> DeathRecord {
-    DeathRecord {
-        method: Method::Connection,
-        epoch,
-        last_seen_at: entry.now,
-        suspected_at: entry.now,
-        declared_at: entry.now,
-        evidence: vec!["its host restarted".to_owned()],
-        observers: Vec::new(),
-    }
+    DeathRecord::now(entry.now, Method::Connection, epoch, vec!["its host restarted".to_owned()])
 }

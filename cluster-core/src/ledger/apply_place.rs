@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
+    lease::LeaseKind,
     limits::{REVOCATIONS_MAX, SENTENCE_BYTES, clip},
     time::WallTime,
 };
@@ -50,6 +51,7 @@ impl Ledger {
         self.check_slot(name, index, version)?;
         let has_data = self.check_data(name, index, node)?;
         self.check_node(node, epoch, has_data)?;
+        self.check_away(name, index, epoch)?;
         let data_role = self.data_role(name, index, has_data);
         if let Some(blocking) = self.blocking_epoch(name, index) {
             let message = format!("{name} may still run under epoch {blocking}, which isn't safe yet");
@@ -136,6 +138,15 @@ impl Ledger {
         Ok(())
     }
 
+    /// Checks that the instance has the lease that it needs, and that none is away that it must wait for.
+    fn check_away(&self, name: &str, index: u32, epoch: LeaseEpoch) -> Result<(), Rejection> {
+        if epoch == LeaseEpoch::NONE && self.workloads[name].spec.lease() != LeaseKind::None {
+            return Err(reject("EPOCH_MISMATCH", format!("{name} needs a lease")));
+        }
+        let Some((other, away)) = self.blocking_away(name, index) else { return Ok(()) };
+        Err(reject("NOT_SAFE", format!("{other} may still run on {}", self.node_name(away.placement.node))))
+    }
+
     /// Checks that no newer data is elsewhere. Returns whether the newest data is on this node, and only there.
     fn check_data(&self, name: &str, index: u32, node: NodeId) -> Result<bool, Rejection> {
         let Some((workload, slot)) = self.workloads.get(name).and_then(|w| Some((w, w.slots.get(&index)?)))
@@ -180,7 +191,9 @@ impl Ledger {
                 format!("node {name} is a witness: it votes and runs nothing"),
             ));
         }
-        if !self.is_current(id, epoch) || self.revocations.contains_key(&epoch) {
+        let holds_it =
+            node.epoch_of(LeaseKind::of(epoch)) == Some(epoch) && (epoch.is_short() || self.has_level(3));
+        if !holds_it || self.revocations.contains_key(&epoch) {
             let holds = node.epoch;
             return Err(reject("EPOCH_MISMATCH", format!("node {name} holds epoch {holds}, not {epoch}")));
         }
@@ -240,6 +253,9 @@ impl Ledger {
         let Body::Evicted { workload: name, index, generation, reason, stays } = body else {
             unreachable!("dispatched by its variant")
         };
+        if self.evict_away(name, *generation, reason) {
+            return Ok(Reply::Done);
+        }
         let level_2 = self.has_level(2);
         let slot = self.workloads.get_mut(name).and_then(|w| w.slots.get_mut(index));
         let is_this = |slot: &&mut Slot| slot.placement.as_ref().is_some_and(|p| p.generation == *generation);

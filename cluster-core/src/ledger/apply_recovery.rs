@@ -3,28 +3,37 @@
 //!
 //! The lost nodes may still run behind a partition, and may have moved singletons among themselves. So until each of
 //! them is confirmed to be off, no singleton starts anywhere. Replicas and daemons start at once.
+//!
+//! Lost voters that were no majority, such as one of two, have moved nothing. Then what runs on the other nodes goes on.
 
 use super::{
     apply::{Entry, Outcome, reject},
     command::{Death, Reply},
-    state::{HeldInstance, Ledger, NodeState, PastRecovery, Revocation},
+    state::{DeathRecord, HeldInstance, Ledger, NodeState, PastRecovery, Revocation},
     state_failure::Method,
-    state_spec::Kind,
+    state_spec::WorkloadSpec,
 };
 use crate::{
     ids::{ClusterId, Generation, LeaseEpoch, NodeId},
+    lease::LeaseKind,
     limits::{PAST_RECOVERIES_MAX, RECOVERIES_MAX},
 };
 use std::collections::BTreeSet;
 
 /// The node of a revocation that no node held as its epoch.
 pub(super) const NO_NODE: NodeId = NodeId(0);
-/// Blocks all instances of a singleton, and no replica.
-const NO_INDEX: u32 = u32::MAX;
+/// Blocks all instances of a singleton or of replicas with data, and no other replica.
+pub(super) const NO_INDEX: u32 = u32::MAX;
 /// Why singletons on the nodes that are left are stopped.
 const MAY_RUN_ELSEWHERE: &str = "it may run on a lost node";
 
 impl Revocation {
+    /// Whether it holds back what lost voters may have started, and isn't the end of one node's epoch.
+    #[must_use]
+    pub fn is_of_recovery(&self) -> bool {
+        self.node == NO_NODE
+    }
+
     /// Whether promises of the voters would make the epoch safe.
     #[must_use]
     pub fn needs_promises(&self) -> bool {
@@ -38,8 +47,8 @@ impl Ledger {
         entry: &Entry<'_>,
         id: ClusterId,
         node: NodeId,
-        lost: &[Death],
-        off: &[NodeId],
+        (lost, off): (&[Death], &[NodeId]),
+        lost_minority: bool,
     ) -> Outcome {
         let Some(cluster) = &mut self.cluster else {
             return Err(reject("NOT_FOUNDED", "there is no cluster to recover"));
@@ -67,7 +76,11 @@ impl Ledger {
         let summary = format!("the cluster was recovered on {on}, without {}", names.join(" "));
         self.operator_event(entry, &cluster_name, summary);
 
-        self.block_singletons(entry, &ids);
+        self.block(entry, LeaseEpoch(entry.at.index), &ids, |_| true);
+        if self.has_level(3) && !lost_minority {
+            self.block(entry, LeaseEpoch::long(entry.at.index), &ids, |spec| spec.lease() == LeaseKind::Long);
+            self.revoke_leases_of_survivors(entry);
+        }
         for id in ids {
             let Some(lost) = self.nodes.get_mut(&id) else { continue };
             // An earlier confirmation doesn't count: the node may have come back among the lost ones.
@@ -82,16 +95,43 @@ impl Ledger {
                 let _done = self.node_confirmed_off(entry, id, epoch, by, &evidence);
             }
         }
-        self.end_singletons(entry);
+        if !lost_minority {
+            self.end_singletons(entry);
+        }
         Ok(Reply::Done)
     }
 
-    /// Blocks the next placement of each singleton until all of `lost` are accounted for and the last lease has expired.
+    /// Ends the leases of the nodes that are left. Otherwise the new voter would renew them, and an instance that is paused
+    /// or waits for its lease would go on, although the lost voters may have moved it.
+    fn revoke_leases_of_survivors(&mut self, entry: &Entry<'_>) {
+        let left = self.nodes.iter().filter(|(_, node)| node.state == NodeState::Alive);
+        let left: Vec<_> = left.map(|(id, node)| (*id, node.epoch, node.long_epoch)).collect();
+        for (id, short, long) in left {
+            let evidence = vec!["its lease ended without a majority of the voters".to_owned()];
+            let death = DeathRecord::now(entry.now, Method::Lease, short, evidence);
+            if self.placements_on(id).any(|(_, _, placement)| placement.epoch == long && long.is_long()) {
+                self.revoke_long(entry, id, long, &death);
+            }
+            if self.placements_on(id).any(|(_, _, placement)| placement.epoch == short && short.is_short()) {
+                self.revoke(entry, id, &death);
+            }
+        }
+    }
+
+    /// Blocks the next placement of exclusive instances until all of `lost` are accounted for and a lease of this kind has
+    /// expired.
     ///
-    /// The block is a revocation under the index of this entry, which no node holds as its epoch. It names all
+    /// The block is a revocation under the index of this entry, which no node holds as its epoch. The short one names all
     /// workloads: replicas may be replaced by a singleton of the same name.
-    fn block_singletons(&mut self, entry: &Entry<'_>, lost: &BTreeSet<NodeId>) {
-        let names: Vec<String> = self.workloads.keys().cloned().collect();
+    fn block(
+        &mut self,
+        entry: &Entry<'_>,
+        epoch: LeaseEpoch,
+        lost: &BTreeSet<NodeId>,
+        blocks: fn(&WorkloadSpec) -> bool,
+    ) {
+        let blocked = self.workloads.iter().filter(|(_, workload)| blocks(&workload.spec));
+        let names: Vec<String> = blocked.map(|(name, _)| name.clone()).collect();
         if names.is_empty() {
             return;
         }
@@ -101,28 +141,19 @@ impl Ledger {
             index: NO_INDEX,
             generation: Generation(0),
         };
-        let revocation = Revocation {
-            node: NO_NODE,
-            at: entry.at,
-            revoked_at: entry.now,
-            safe_at: None,
-            promises: Vec::new(),
-            held: names.iter().map(held).collect(),
-            unconfirmed: lost.clone(),
-            needs_fence: false,
-        };
-        self.revocations.insert(LeaseEpoch(entry.at.index), revocation);
+        let revocation = Revocation::new(NO_NODE, (entry.at, entry.now), names.iter().map(held).collect());
+        self.revocations.insert(epoch, Revocation { unconfirmed: lost.clone(), ..revocation });
         for name in names {
             self.update_waits_for(&name);
         }
     }
 
-    /// Orders the singletons to end that the ledger has on nodes that are left: the lost voters may have moved them. Their
-    /// leases expired without a leader, so they don't run any more. The next placement has a higher generation than those
-    /// that the lost voters issued.
+    /// Orders the singletons to end that the ledger still has on nodes that are left: the lost voters may have moved them.
+    /// The next placement has a higher generation than those that the lost voters issued.
     fn end_singletons(&mut self, entry: &Entry<'_>) {
-        let runs_once = |kind| matches!(kind, Kind::Singleton | Kind::Once | Kind::Cron);
-        for workload in self.workloads.values_mut().filter(|workload| runs_once(workload.spec.kind)) {
+        let level_3 = self.has_level(3);
+        let must_end = |spec: &WorkloadSpec| spec.runs_once() || (level_3 && spec.is_exclusive());
+        for workload in self.workloads.values_mut().filter(|workload| must_end(&workload.spec)) {
             for slot in workload.slots.values_mut() {
                 if let Some(placement) = &mut slot.placement {
                     placement.evict(MAY_RUN_ELSEWHERE);

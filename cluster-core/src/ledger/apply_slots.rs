@@ -38,6 +38,7 @@ impl Ledger {
         }
         self.remove_free_slots(entry, name);
         self.adopt_retired_data(name);
+        self.evict_unwanted_away(name, "fewer replicas");
     }
 
     /// Adapts the workloads that run once on each node, after a node has joined or left.

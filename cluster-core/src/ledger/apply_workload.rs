@@ -210,6 +210,7 @@ impl Ledger {
         }
         workload.pauses.push(Pause { from: entry.now, to: None });
         workload.end_instances(ends.then_some("stopped by an operator"));
+        self.evict_unwanted_away(name, "stopped by an operator");
         self.close_failures(entry, name, "stopped");
         self.operator_event(entry, name, format!("{name} was stopped"));
         Ok(Reply::Done)
@@ -260,6 +261,7 @@ impl Ledger {
         workload.deleted = true;
         workload.version = entry.id;
         workload.end_instances(ends.then_some("deleted by an operator"));
+        self.evict_unwanted_away(name, "deleted by an operator");
         self.close_failures(entry, name, "deleted");
         self.operator_event(entry, name, format!("{name} was deleted"));
         self.remove_free_slots(entry, name);

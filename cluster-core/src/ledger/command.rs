@@ -99,6 +99,9 @@ pub enum Body {
         lost: Vec<Death>,
         /// Those of them that the operator says are switched off or destroyed.
         off: Vec<NodeId>,
+        /// The lost voters were no majority, so they have decided nothing. Feature level 3.
+        #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+        lost_minority: bool,
     },
 
     /// A node joins, comes back, or has restarted its agent. Issues a lease epoch, which is this entry's index, unless
@@ -124,6 +127,25 @@ pub enum Body {
         node: NodeId,
         epoch: LeaseEpoch,
         last_seen_at: WallTime,
+        evidence: Vec<String>,
+    },
+    /// A node without its short lease doesn't renew this long one either. Its instances under it are away. Feature
+    /// level 3.
+    HostLost {
+        node: NodeId,
+        epoch: LeaseEpoch,
+        last_seen_at: WallTime,
+    },
+    /// A node without its short lease renews this long one again. Its instances under it are placed again. Feature
+    /// level 3.
+    HostRenews {
+        node: NodeId,
+        epoch: LeaseEpoch,
+    },
+    /// Ends the epoch of a long lease, so that its work can start elsewhere. Feature level 3.
+    LongLeaseRevoked {
+        node: NodeId,
+        epoch: LeaseEpoch,
         evidence: Vec<String>,
     },
     /// Nothing runs under this revoked epoch any more: enough voters have promised, and the times that they named have
@@ -310,7 +332,7 @@ pub enum Body {
         runs: bool,
     },
     /// Places an instance on this node under this epoch, with the next generation. Rejected if another one may still
-    /// run that excludes it.
+    /// run that excludes it. The epoch is zero for an instance without a lease.
     Placed {
         workload: String,
         index: u32,
@@ -611,6 +633,7 @@ impl Body {
                 deaths.iter().map(|d| d.epoch).collect()
             }
             Self::LeaseLost { epoch, .. }
+            | Self::LongLeaseRevoked { epoch, .. }
             | Self::NodeLeft { epoch, .. }
             | Self::NodeRemoved { epoch, .. } => vec![*epoch],
             _ => Vec::new(),

@@ -3,18 +3,17 @@
 
 use super::{
     state::{AgentState, Ledger, Node, NodeState, Role, Scheduling},
-    state_spec::{MoveAfter, Restore},
+    state_failure::Method,
+    state_spec::Restore,
     state_workload::{InstanceState, Slot, Workload},
 };
 use crate::{
     ids::{LeaseEpoch, NodeId},
+    lease::LeaseKind,
     limits::LEFT_MAX,
     time::WallTime,
 };
 use core::time::Duration;
-
-/// How long a host must be lost before an instance with data starts elsewhere. Servers take minutes to boot.
-pub const MOVE_AFTER: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataPlace {
@@ -41,6 +40,8 @@ pub enum Wait {
     LosesTooMuch(u64),
     /// There is no snapshot.
     NoSnapshot,
+    /// The cluster was recovered without the host. A person decides about each instance then.
+    NotAccepted,
     /// Too much data that was left behind before isn't discarded yet.
     TooMuchLeft,
 }
@@ -49,7 +50,7 @@ impl Wait {
     /// Whether the instance waits until the host returns or a person decides.
     #[must_use]
     pub const fn needs_person(self) -> bool {
-        matches!(self, Self::LosesTooMuch(_) | Self::NoSnapshot | Self::TooMuchLeft)
+        matches!(self, Self::LosesTooMuch(_) | Self::NoSnapshot | Self::NotAccepted | Self::TooMuchLeft)
     }
 }
 
@@ -61,6 +62,23 @@ impl Node {
             && self.epoch != LeaseEpoch(0)
             && self.agent.state == AgentState::Up
             && !self.stops
+    }
+
+    /// The epoch for a placement with this kind of lease. `None` if the node has no such lease now. A node without
+    /// its short lease gets no placement at all.
+    #[must_use]
+    pub fn epoch_of(&self, kind: LeaseKind) -> Option<LeaseEpoch> {
+        match kind {
+            _ if !self.epoch.is_short() => None,
+            LeaseKind::Short => Some(self.epoch),
+            LeaseKind::Long => Some(self.long_epoch).filter(|epoch| epoch.is_long()),
+            LeaseKind::None => Some(LeaseEpoch::NONE),
+        }
+    }
+
+    /// Whether `raft recover` went on without it.
+    fn is_left_behind(&self) -> bool {
+        self.death.as_ref().is_some_and(|death| death.method == Method::Operator)
     }
 
     pub(super) fn takes_work(&self) -> bool {
@@ -125,7 +143,8 @@ impl Ledger {
             // Clocks differ, so no span is short enough for a limit of zero.
             Some(ms) if ms > data.may_lose_ms() || data.may_lose_ms() == 0 => Wait::LosesTooMuch(ms),
             _ if slot.left.len() >= LEFT_MAX => Wait::TooMuchLeft,
-            _ => self.wait_for(node, workload.spec.recovery.move_after, last_sign),
+            _ if node.is_some_and(Node::is_left_behind) => Wait::NotAccepted,
+            _ => self.wait_for(node, workload.spec.move_after(), last_sign),
         };
         DataPlace::AfterLoss { node: newest.node, last_sign, wait }
     }
@@ -140,14 +159,14 @@ impl Ledger {
         (failed_elsewhere && node.is_there() && node.scheduling.is_drained()).then_some(newest.node)
     }
 
-    /// Without data, an instance waits for a lost host only if its file says so.
+    /// Without data, only a job waits for a lost host, or an instance whose file says so.
     fn place_without_data(&self, workload: &Workload, slot: &Slot) -> DataPlace {
-        let after = workload.spec.recovery.move_after;
-        let Some(lost) = slot.lost.as_ref().filter(|_| after != MoveAfter::Usual) else {
+        let after = workload.spec.move_after();
+        let Some(lost) = slot.lost.as_ref().filter(|_| after != Some(Duration::ZERO)) else {
             return DataPlace::Anywhere;
         };
         let node = self.nodes.get(&lost.node);
-        let is_off = after == MoveAfter::ConfirmedOff && node.is_some_and(|node| node.off.is_some());
+        let is_off = node.is_some_and(|node| node.off.is_some());
         if node.is_none_or(Node::is_there) || is_off || slot.loss_accepted.is_some() {
             return DataPlace::Anywhere;
         }
@@ -159,15 +178,11 @@ impl Ledger {
     ///
     /// Only time in which the node could have returned counts. After a failure of the power or of a switch, hosts return
     /// one after the other. So the wait begins when a leader finds the node lost, and again with each new leader.
-    fn wait_for(&self, node: Option<&Node>, after: MoveAfter, last_sign: WallTime) -> Wait {
-        let pause = match after {
-            MoveAfter::ConfirmedOff if node.is_some_and(|node| node.off.is_none()) => {
-                return Wait::ConfirmedOff;
-            }
-            MoveAfter::ConfirmedOff => Duration::ZERO,
-            MoveAfter::Usual => MOVE_AFTER,
-            MoveAfter::Lost(ms) => Duration::from_millis(ms),
-        };
+    fn wait_for(&self, node: Option<&Node>, after: Option<Duration>, last_sign: WallTime) -> Wait {
+        if after.is_none() && node.is_some_and(|node| node.off.is_none()) {
+            return Wait::ConfirmedOff;
+        }
+        let pause = after.unwrap_or_default();
         let since = match node.map(|node| (node.state, &node.death)) {
             Some((_, Some(death))) => death.declared_at.max(self.elected_during_loss),
             Some((NodeState::Alive, None)) => return Wait::NotLost,

@@ -105,15 +105,24 @@ impl Body {
         match self {
             Self::Evicted { stays: true, .. }
             | Self::LossAccepted(_)
+            | Self::HostLost { .. }
+            | Self::HostRenews { .. }
+            | Self::LongLeaseRevoked { .. }
+            | Self::Recovered { lost_minority: true, .. }
             | Self::DataSaved { .. }
             | Self::DataDiscarded { .. }
             | Self::SnapshotsGone { .. }
             | Self::StoreTakenOver { .. }
             | Self::NodeStops { .. }
             | Self::InstanceReported {
-                report: Report::StartedFrom { .. } | Report::StartedEmpty | Report::SnapshotFound { .. },
+                report:
+                    Report::StartedFrom { .. }
+                    | Report::StartedEmpty
+                    | Report::Paused { .. }
+                    | Report::SnapshotFound { .. },
                 ..
             } => 3,
+            Self::Placed { epoch, .. } if !epoch.is_short() => 3,
             Self::WorkloadsApplied { specs, .. } if !specs.iter().all(WorkloadSpec::is_of_level_2) => 3,
             Self::LedgerRestoreBegun { origin, .. } if !origin.ids.is_empty() => 3,
             Self::LedgerBackupSet { backup: Some(backup) } if backup.keep_longer != KeepLonger::default() => {

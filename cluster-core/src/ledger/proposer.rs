@@ -31,6 +31,9 @@ impl Body {
             | Self::Recovered { .. }
             | Self::NodesDead { .. }
             | Self::LeaseLost { .. }
+            | Self::HostLost { .. }
+            | Self::HostRenews { .. }
+            | Self::LongLeaseRevoked { .. }
             | Self::EpochSafe { .. }
             | Self::NodeFenceFailed { .. }
             | Self::NodeRanOn { .. }

@@ -1,6 +1,7 @@
 //! Queries that several modules need. Nothing here changes the ledger.
 
 use super::{
+    apply_recovery::NO_INDEX,
     state::{AgentState, DeathRecord, Ledger, Node, NodeState, PastRecovery},
     state_failure::{Failure, FailureState, Subject},
     state_spec::{Kind, WorkloadSpec},
@@ -82,7 +83,7 @@ impl Ledger {
         }
         match self.revocations.get(&epoch) {
             Some(revocation) => revocation.safe_at.is_some(),
-            None => !self.nodes.values().any(|node| node.epoch == epoch),
+            None => !self.nodes.values().any(|node| node.epoch == epoch || node.long_epoch == epoch),
         }
     }
 
@@ -117,13 +118,16 @@ impl Ledger {
     #[must_use]
     pub fn blocking_epoch(&self, workload: &str, index: u32) -> Option<LeaseEpoch> {
         let spec = &self.workloads.get(workload)?.spec;
-        let singleton = matches!(spec.kind, Kind::Singleton | Kind::Once | Kind::Cron);
-        if !singleton && spec.recovery.keep_on_isolation {
+        let singleton = spec.runs_once();
+        let has_data = self.has_level(3) && spec.kind == Kind::Replicas && spec.data.is_some();
+        if !singleton && !has_data && spec.recovery.keep_on_isolation {
             return None;
         }
         let unsafe_ones = self.revocations.iter().rev().filter(|(_, r)| r.safe_at.is_none());
         let mut blocking = unsafe_ones.filter(|(_, revocation)| {
-            revocation.held.iter().any(|h| h.workload == workload && (singleton || h.index == index))
+            revocation.held.iter().any(|h| {
+                h.workload == workload && (singleton || h.index == index || (has_data && h.index == NO_INDEX))
+            })
         });
         blocking.next().map(|(epoch, _)| *epoch)
     }
@@ -157,7 +161,9 @@ impl Ledger {
         let workload = self.workloads.get(name)?;
         let slot = workload.slots.get(index).filter(|slot| slot.failure == Some(id))?;
         let placement = slot.placement.as_ref()?;
-        placement.serves_since(workload.spec_of(placement))
+        let since = placement.serves_since(workload.spec_of(placement))?;
+        // One that ran on while it was away serves since its return.
+        Some(failure.started_at.filter(|_| self.has_level(3)).map_or(since, |returned| since.max(returned)))
     }
 
     /// The subject's failure that hasn't ended.

@@ -75,4 +75,8 @@ pub enum Report {
     SnapshotFound {
         newest: Box<Snapshot>,
     },
+    /// The instance was frozen for this long, and goes on under the same lease. Feature level 3.
+    Paused {
+        ms: u64,
+    },
 }

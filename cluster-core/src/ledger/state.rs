@@ -1,6 +1,7 @@
 //! The replicated state: plain data, equal on all agents. The rules are in the `apply` files.
 
 use super::{
+    away::Away,
     command::{Promise, Reply},
     request_memory::RequestMemory,
     shared::Shared,
@@ -113,6 +114,9 @@ pub struct Ledger {
     /// The last election of a leader while a node was lost. From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub elected_during_loss: WallTime,
+    /// Instances that may run although no slot has them, by workload. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub away: BTreeMap<String, Vec<Away>>,
 }
 
 /// One use of `raft recover`, for nodes that come back with the cluster id from before it.
@@ -300,6 +304,9 @@ pub struct Node {
     pub session: SessionId,
     /// Zero if the last epoch was revoked and no new one was issued.
     pub epoch: LeaseEpoch,
+    /// The same for the long lease, which the node keeps while it is dead. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub long_epoch: LeaseEpoch,
     pub joined_at: WallTime,
     /// When `state` last changed.
     pub changed_at: WallTime,
@@ -360,6 +367,21 @@ pub struct DeathRecord {
     pub observers: Vec<NodeId>,
 }
 
+impl DeathRecord {
+    /// A loss that is noticed and declared at the same moment.
+    pub(super) const fn now(now: WallTime, method: Method, epoch: LeaseEpoch, evidence: Vec<String>) -> Self {
+        Self {
+            method,
+            epoch,
+            last_seen_at: now,
+            suspected_at: now,
+            declared_at: now,
+            evidence,
+            observers: Vec::new(),
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revocation {
     pub node: NodeId,
@@ -379,6 +401,26 @@ pub struct Revocation {
     /// The host must be off first, or started anew: `NodeProfile::fence_required`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub needs_fence: bool,
+}
+
+impl Revocation {
+    /// A revocation by the entry at this position and time.
+    pub(super) const fn new(
+        node: NodeId,
+        (at, revoked_at): (LogId, WallTime),
+        held: Vec<HeldInstance>,
+    ) -> Self {
+        Self {
+            node,
+            at,
+            revoked_at,
+            safe_at: None,
+            promises: Vec::new(),
+            held,
+            unconfirmed: BTreeSet::new(),
+            needs_fence: false,
+        }
+    }
 }
 
 /// An instance that may still run under a revoked epoch.

@@ -4,6 +4,8 @@
 //! they have their default value.
 
 use super::{state::is_default, state_check::CheckSpec};
+use crate::lease::{LONG_LEASE, LeaseKind};
+use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -68,6 +70,11 @@ pub struct WorkloadSpec {
     pub metrics: Option<MetricsSpec>,
 }
 
+/// How long a host must be lost before an instance with data starts elsewhere. Servers take minutes to boot.
+pub const MOVE_AFTER: Duration = Duration::from_secs(5 * 60);
+/// How long an instance waits frozen for its lease, unless its file says otherwise.
+pub const FREEZE_FOR_MS: u64 = 60_000;
+
 /// How long downloading an image, or saving or restoring data, usually takes at most.
 const TRANSFER_MS: u64 = 60 * 60 * 1_000;
 
@@ -123,7 +130,58 @@ impl WorkloadSpec {
     pub fn is_of_level_2(&self) -> bool {
         let data = self.data.as_ref();
         self.recovery.move_after == MoveAfter::Usual
+            && self.recovery.freeze_for_ms.is_none()
             && data.is_none_or(|data| data.may_lose_ms.is_none() && is_default(&data.backup.keep_longer))
+    }
+
+    /// Whether it has a single instance, which must never run twice.
+    #[must_use]
+    pub const fn runs_once(&self) -> bool {
+        matches!(self.kind, Kind::Singleton | Kind::Once | Kind::Cron)
+    }
+
+    /// Whether two instances with the same index must not run at the same time. Two copies of the same data would both
+    /// take writes.
+    #[must_use]
+    pub fn is_exclusive(&self) -> bool {
+        self.runs_once()
+            || !self.recovery.keep_on_isolation
+            || (self.kind == Kind::Replicas && self.data.is_some())
+    }
+
+    /// How long a host must be lost before its instance starts elsewhere. `None`: until the host is known to be off.
+    #[must_use]
+    pub const fn move_after(&self) -> Option<Duration> {
+        match self.recovery.move_after {
+            MoveAfter::ConfirmedOff => None,
+            MoveAfter::Lost(ms) => Some(Duration::from_millis(ms)),
+            MoveAfter::Usual if self.data.is_some() => Some(MOVE_AFTER),
+            MoveAfter::Usual if self.is_service() => Some(Duration::ZERO),
+            MoveAfter::Usual => Some(LONG_LEASE),
+        }
+    }
+
+    /// The lease that its instances need, from feature level 3 on.
+    #[must_use]
+    pub fn lease(&self) -> LeaseKind {
+        let stops_when_isolated = !self.runs_once() && !self.recovery.keep_on_isolation;
+        match self.move_after() {
+            _ if stops_when_isolated => LeaseKind::Short,
+            _ if !self.is_exclusive() => LeaseKind::None,
+            None => LeaseKind::None,
+            Some(after) if after >= LONG_LEASE => LeaseKind::Long,
+            Some(_) => LeaseKind::Short,
+        }
+    }
+
+    /// How long an instance under the short lease may wait frozen for it. Zero: it is killed at the deadline. So is one
+    /// that asks for SIGTERM before.
+    #[must_use]
+    pub fn freeze_for_ms(&self) -> u64 {
+        let recovery = &self.recovery;
+        let may_freeze = self.driver == Driver::Exec && recovery.isolation_grace_ms == 0;
+        let stops_when_isolated = !self.runs_once() && !recovery.keep_on_isolation;
+        if may_freeze && !stops_when_isolated { recovery.freeze_for_ms.unwrap_or(FREEZE_FOR_MS) } else { 0 }
     }
 
     /// Whether a running instance must be replaced when `new` replaces this specification.
@@ -376,8 +434,8 @@ pub struct RecoverySpec {
     pub migrate: bool,
     pub stop_timeout_ms: u64,
     pub isolation_grace_ms: u64,
-    /// Whether an instance starts elsewhere before the one on a node without a lease has certainly ended (`on_isolation =
-    /// "keep"`, the default for replicas). Singletons always wait.
+    /// Whether an instance runs on while its node is cut off (`on_isolation = "keep"`, the default for replicas and
+    /// daemons). Never for singletons and jobs.
     pub keep_on_isolation: bool,
     /// Whether the newest snapshot is restored when restarts don't help.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -388,11 +446,14 @@ pub struct RecoverySpec {
     /// How long a host must be lost before the instance starts elsewhere. From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub move_after: MoveAfter,
+    /// How long it may wait frozen for its lease. `None`: `FREEZE_FOR_MS`. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub freeze_for_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MoveAfter {
-    /// 5 minutes with data, since a server takes minutes to boot; otherwise at once.
+    /// 5 minutes with data, since a server takes minutes to boot; 1 minute for jobs; otherwise at once.
     #[default]
     Usual,
     /// Milliseconds.
@@ -434,6 +495,7 @@ impl RecoverySpec {
             restore: Restore::Never,
             trust_diagnosis: true,
             move_after: MoveAfter::Usual,
+            freeze_for_ms: None,
         }
     }
 }

@@ -219,6 +219,7 @@ pub struct Lost {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     pub node: NodeId,
+    /// The lease that its guard watches, whatever the specification says since. Zero: none.
     pub epoch: LeaseEpoch,
     pub generation: Generation,
     /// The version of the workload that the instance should run: the one it was placed with, or a later one. A later

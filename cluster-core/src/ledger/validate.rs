@@ -2,6 +2,7 @@
 //! line has made them before, and can name file and line. validate_alerting.rs checks the alerting configuration.
 //! Whether a change is allowed in the present state is up to the `apply` files.
 
+use super::state_spec::MoveAfter;
 use super::{
     apply::reject,
     command::Rejection,
@@ -9,6 +10,7 @@ use super::{
     state_spec::{Driver, Kind, WorkloadSpec},
     validate_runtime,
 };
+use crate::lease::LONG_LEASE_MS;
 use crate::{
     limits::{
         CHECKS_MAX, COMMAND_BYTES, ENVIRONMENT_BYTES, LABELS_MAX, NAME_BYTES, NODE_NAME_BYTES, PORTS_MAX,
@@ -101,6 +103,9 @@ pub(super) fn spec(spec: &WorkloadSpec, lease_ms: u64, level: u16, span: impl Fn
     let recovery = &spec.recovery;
     ensure(recovery.backoff_min_ms <= recovery.backoff_max_ms, || {
         format!("workload {name}: the back-off's minimum is above its maximum")
+    })?;
+    ensure(!matches!(recovery.move_after, MoveAfter::Lost(ms) if ms > 0 && ms < LONG_LEASE_MS), || {
+        format!("workload {name}: its move_after is neither 0 nor at least {}", span(LONG_LEASE_MS))
     })?;
     // With a longer grace, the time that is left of a healthy lease between two renewals would look like its end.
     let (grace_ms, longest_ms) = (recovery.isolation_grace_ms, lease_ms / 4);

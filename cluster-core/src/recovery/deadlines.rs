@@ -4,7 +4,7 @@
 //! learn of both at any later moment. So a placement can't just be taken back: the node's lease epoch is revoked, and
 //! its work starts elsewhere once that is safe. This costs the node all its work. So it is done for one node at a time,
 //! and a node that serves keeps its lease if no other node could take its work. A node whose agent is down keeps its
-//! work until `agent_timeout` (`cut_detector`).
+//! work until `agent_timeout` (`cut_detector`). A long lease isn't revoked while another instance runs under it.
 //!
 //! Durations are measured by this leader. Leases that no majority acknowledges are found by `lease::LostLeases`.
 
@@ -60,7 +60,10 @@ impl Deadlines {
                 let since = known.map_or(now, |(_, since)| *since);
                 waiting.insert(placement.generation, (order, since));
                 let Some(node) = ledger.nodes.get(&placement.node) else { continue };
-                if node.state != NodeState::Alive || node.epoch != placement.epoch {
+                // An instance without a lease is away once the short one is revoked.
+                let epoch = if placement.epoch.is_long() { node.long_epoch } else { node.epoch };
+                let is_current = placement.epoch == epoch || placement.epoch == LeaseEpoch::NONE;
+                if node.state != NodeState::Alive || !is_current || epoch == LeaseEpoch::NONE {
                     continue;
                 }
                 let within = match order {
@@ -71,11 +74,12 @@ impl Deadlines {
                 if waited < within
                     || longest.as_ref().is_some_and(|(longest, _)| *longest >= waited)
                     || !may_end(view, placement.node, node, order)
+                    || (epoch.is_long() && has_started_under(view, placement))
                 {
                     continue;
                 }
                 let evidence = vec![evidence(&node.profile.name, name, order, waited)];
-                longest = Some((waited, Overdue { node: placement.node, epoch: node.epoch, evidence }));
+                longest = Some((waited, Overdue { node: placement.node, epoch, evidence }));
             }
         }
         self.since = waiting;
@@ -113,6 +117,14 @@ fn may_end(view: &View<'_>, id: NodeId, node: &Node, order: Order) -> bool {
         Order::Stop => (agent_up && stuck) || (!agent_up && draining),
     };
     misses_orders && (!serves(view, id) || others_can_serve(view, id))
+}
+
+/// Whether an instance that should run was started under the lease of this placement.
+fn has_started_under(view: &View<'_>, placement: &Placement) -> bool {
+    let mut placed = view.ledger.placements_on(placement.node);
+    placed.any(|(_, _, p)| {
+        p.epoch == placement.epoch && p.evicted.is_none() && p.state != InstanceState::Pending
+    })
 }
 
 /// Whether an instance that should run was started on the node.

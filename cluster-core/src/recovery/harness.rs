@@ -15,11 +15,12 @@ use crate::{
         RequestId, SessionId,
     },
     leadership::{Effect, Event, Inputs, Leadership, Note},
+    lease::LONG_LEASE_MS,
     lease::VoterConfig,
     ledger::{
         AgentState, AlertingConfig, Body, Channel, Command, DataPlace, Death, Exit, FEATURE_LEVEL, Failure,
-        Ledger, Mark, Message, NodeProfile, Phase, Reply, Report, Role, Route, SendOutcome, Settings,
-        Snapshot, Subject, WorkloadSpec,
+        InstanceState, Ledger, Mark, Message, NodeProfile, Phase, Reply, Report, Role, Route, SendOutcome,
+        Settings, Snapshot, Subject, WorkloadSpec,
     },
     time::{Instant, WallTime},
     timing::LAN,
@@ -223,6 +224,26 @@ impl Play {
     fn committed(&mut self, body: &Body, reply: &Reply) {
         match body {
             Body::EpochSafe { .. } => self.record("safe".to_owned()),
+            Body::LongLeaseRevoked { .. } => self.record("long lease revoked".to_owned()),
+            Body::NodeUp { node, .. } => {
+                // It starts what it gets back after a boot, and its earlier reports may be lost.
+                for (name, index, p) in
+                    self.ledger.placements_on(*node).filter(|(_, _, p)| p.state == InstanceState::Pending)
+                {
+                    let running = Report::Running {
+                        pid: 4_711,
+                        started_at: WallTime(WALL + self.now + 40),
+                        unconfined: false,
+                    };
+                    self.queue.push((
+                        self.now + 40,
+                        Happens::Report(*node, name.to_owned(), index, p.generation, running),
+                    ));
+                }
+                for (_, away) in self.ledger.away_on(*node) {
+                    self.ending.remove(&away.placement.generation);
+                }
+            }
             Body::FailureOpened { subject, caused_by } => {
                 let cause = if caused_by.is_some() { " (caused)" } else { "" };
                 let line = format!("failure {}{cause}", self.subject(subject));
@@ -329,6 +350,17 @@ impl Play {
             placement.evicted.is_some() || !self.ledger.workloads[*name].wants(*index)
         });
         let mut reports = Vec::new();
+        for (name, away) in self.ledger.all_away() {
+            let placement = &away.placement;
+            let hears = !self.off.contains(&placement.node) && !self.deaf.contains(&placement.node);
+            if placement.evicted.is_some() && hears && self.ending.insert(placement.generation) {
+                let ended = Report::Ended { exit: None };
+                reports.push((
+                    self.now + 30,
+                    Happens::Report(placement.node, name.to_owned(), away.index, placement.generation, ended),
+                ));
+            }
+        }
         for (name, index, placement) in ending {
             if self.ending.insert(placement.generation) {
                 if self.ledger.workloads[name].spec.data.is_some() && !placement.stays {
@@ -353,7 +385,8 @@ impl Play {
             Happens::Confirmed { term, request } => self.step(Event::Confirmed { term, request }),
             Happens::Promise(voter, epoch) => {
                 let holder = self.ledger.revocations.get(&epoch).map(|revocation| revocation.node);
-                let ends = holder.and_then(|node| self.last_ack.get(&node)).copied().unwrap_or(0) + LEASE;
+                let ends = holder.and_then(|node| self.last_ack.get(&node)).copied().unwrap_or(0)
+                    + if epoch.is_long() { LONG_LEASE_MS } else { LEASE };
                 let remaining = Duration::from_millis(ends.saturating_sub(self.now));
                 let config = LogId::default();
                 self.step(Event::Promise { voter, epoch, config, remaining });

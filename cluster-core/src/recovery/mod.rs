@@ -9,6 +9,7 @@
 //! Deciding which nodes are dead (`cut_detector`), leases (`lease`), restarts on the node itself (`instance`) and
 //! alerts (`alerting`) are elsewhere.
 
+mod away;
 mod choices;
 pub mod circuit_breaker;
 mod deadlines;
@@ -49,6 +50,8 @@ use quarantine::{Quarantine, QuarantineDecision};
 use runs::Runs;
 use slot_needs::{BeforeMove, Need, Ready};
 use std::collections::{BTreeMap, BTreeSet};
+
+pub use away::lease_for;
 
 /// A proposal that the ledger doesn't show after this time is repeated. The ledger refuses the second of two.
 pub const PROPOSE_AGAIN: Duration = Duration::from_secs(1);
@@ -119,6 +122,10 @@ enum Wait {
     Snapshot(Generation, WallTime),
     /// The last order to a node to get ready for this instance.
     Ready(Generation, WallTime),
+    /// The instance that makes this one surplus has served since this time.
+    Surplus(Generation, WallTime),
+    /// This instance under a long lease has been away since this time.
+    Lease(Generation, WallTime),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -262,7 +269,11 @@ impl Recovery {
         }
         if let Some(Overdue { node, epoch, evidence }) = self.deadlines.step(now, view) {
             let last_seen_at = view.ledger.clock;
-            round.propose(Key::EndLease(epoch), Body::LeaseLost { node, epoch, last_seen_at, evidence });
+            let body = match epoch.is_long() {
+                true => Body::LongLeaseRevoked { node, epoch, evidence },
+                false => Body::LeaseLost { node, epoch, last_seen_at, evidence },
+            };
+            round.propose(Key::EndLease(epoch), body);
         }
         for (name, body) in self.runs.step(self.calendar.at(now, view.ledger.clock), view.ledger) {
             round.propose(Key::Run(name), body);
@@ -387,7 +398,7 @@ impl Round<'_, '_> {
     fn decide_slots(&mut self) {
         let ledger = self.view.ledger;
         let braked = circuit_breaker::state(ledger).engaged;
-        let mut to_place = Vec::new();
+        let (mut to_place, mut awaited) = (Vec::new(), BTreeSet::new());
         for (name, workload) in slot_needs::may_need_something(ledger) {
             if self.refused.contains(name) {
                 continue;
@@ -440,6 +451,8 @@ impl Round<'_, '_> {
                             self.propose(Key::AcceptLoss(name.to_owned(), index), Body::LossAccepted(scope));
                         }
                     }
+                    Need::AwaitEnd(_) if braked => {}
+                    Need::AwaitEnd(epoch) => _ = awaited.insert(epoch),
                     Need::CallBack { generation, reason } => {
                         let workload = name.to_owned();
                         // A snapshot of its older data would count as the newest one.
@@ -489,6 +502,7 @@ impl Round<'_, '_> {
                 self.refused.insert(name.to_owned());
             }
         }
+        self.decide_away(&awaited);
         to_place.sort();
         self.place_slots(to_place);
     }
@@ -564,6 +578,9 @@ impl Round<'_, '_> {
             }
             let Ok(node) = found else { continue };
             let workload = &ledger.workloads[&turn.workload];
+            let Some(epoch) = ledger.nodes[&node].epoch_of(lease_for(ledger, &workload.spec)) else {
+                continue;
+            };
             loads.take_path(workload, turn.index, node);
             if loads.is_busy(node) {
                 loads.reserve(workload, node);
@@ -575,7 +592,7 @@ impl Round<'_, '_> {
                 workload: turn.workload,
                 index: turn.index,
                 node,
-                epoch: ledger.nodes[&node].epoch,
+                epoch,
                 restore: turn.restore,
             };
             self.effects.push(Effect::Propose(body));

@@ -68,6 +68,10 @@ impl NodeLoads {
                 loads.include(workload, placement);
             }
         }
+        // A surplus replica has its ports until it has ended.
+        for (_, away) in ledger.all_away() {
+            loads.take_ports(away.placement.node, away.placement.ports.values().copied());
+        }
         for (name, workload) in ledger.workloads.marked(Mark::Data) {
             for (index, slot) in &workload.slots {
                 let placed = slot.placement.as_ref().map(|placement| placement.node);

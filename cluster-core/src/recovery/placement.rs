@@ -9,9 +9,10 @@
 //! Whether the slot should run, and whether it may yet, is decided in `slot_needs`; how many moves are too many, in
 //! `circuit_breaker`.
 
-use super::{Heard, View, node_loads::NodeLoads, unit_nodes::UnitNodes};
+use super::{Heard, View, lease_for, node_loads::NodeLoads, unit_nodes::UnitNodes};
 use crate::{
-    ids::{LeaseEpoch, NodeId},
+    ids::NodeId,
+    lease::LeaseKind,
     ledger::{
         AgentState, DataPlace, Driver, InstanceState, Kind, Ledger, Node, NodeState, Placement, Preparation,
         Readiness, Role, Scheduling, Slot, Spread, Workload, WorkloadSpec,
@@ -383,6 +384,9 @@ fn why_not(
     let heard = view.live.heard.get(&id).copied();
     // A node that should get no other work still runs an instance that could only go on with older data elsewhere.
     let has_data = *place == DataPlace::Only(id);
+    let needs_long = || workload.is_some_and(|w| lease_for(view.ledger, &w.spec) == LeaseKind::Long);
+    // Each agent asks for its long lease as soon as feature level 3 is in force.
+    let has_lease = node.epoch.is_short() && (node.long_epoch.is_long() || !needs_long());
     if node.state != NodeState::Alive {
         Some(Reason::Gone)
     } else if node.profile.role != Role::Member {
@@ -393,7 +397,7 @@ fn why_not(
         Some(Reason::WithoutData)
     } else if node.stops {
         Some(Reason::Draining)
-    } else if has_data && node.epoch != LeaseEpoch(0) && node.agent.state == AgentState::Up {
+    } else if has_data && has_lease && node.agent.state == AgentState::Up {
         let is_heard = matches!(heard, Some(Heard::Alive | Heard::Sick));
         let unfit = || workload.and_then(|workload| loads.why_unfit(workload, id, node));
         if is_heard { unfit() } else { Some(Reason::NotHeard) }
@@ -401,7 +405,7 @@ fn why_not(
         Some(Reason::Quarantined)
     } else if node.scheduling != Scheduling::Eligible {
         Some(Reason::Draining)
-    } else if node.epoch == LeaseEpoch(0) {
+    } else if !has_lease {
         Some(Reason::WithoutLease)
     } else if node.agent.state != AgentState::Up {
         Some(Reason::WithoutAgent)

@@ -5,7 +5,7 @@
 use super::Effect;
 use crate::{
     ids::{LeaseEpoch, LogId, NodeId},
-    lease::{Collector, VoterConfig},
+    lease::{Collector, LONG_LEASE, VoterConfig, on_any_clock},
     ledger::{Ledger, Promise},
     time::Instant,
 };
@@ -24,6 +24,8 @@ pub struct Promises {
 /// The promises for one epoch.
 #[derive(Debug)]
 struct Collection {
+    /// Lost voters may have renewed a long lease until they were confirmed to be off. That was before the collection began.
+    not_before: Instant,
     asked: Option<Instant>,
     collector: Collector,
 }
@@ -59,10 +61,10 @@ impl Promises {
         ledger: &Ledger,
         effects: &mut Vec<Effect>,
     ) -> Vec<(LeaseEpoch, Vec<Promise>)> {
-        self.update_collections(ledger);
+        self.update_collections(now, ledger);
         let mut safe = Vec::new();
-        for (epoch, Collection { asked, collector }) in &mut self.open {
-            if collector.safe_at().is_some_and(|at| at <= now) {
+        for (epoch, Collection { not_before, asked, collector }) in &mut self.open {
+            if collector.safe_at().is_some_and(|at| at.max(*not_before) <= now) {
                 safe.push((*epoch, collector.promises()));
                 continue;
             }
@@ -81,11 +83,12 @@ impl Promises {
     }
 
     pub fn safe_at(&self, epoch: LeaseEpoch) -> Option<Instant> {
-        self.open.get(&epoch)?.collector.safe_at()
+        let collection = self.open.get(&epoch)?;
+        Some(collection.collector.safe_at()?.max(collection.not_before))
     }
 
     /// Keeps one collection for each revocation that isn't safe yet, so there are no more than the ledger has.
-    fn update_collections(&mut self, ledger: &Ledger) {
+    fn update_collections(&mut self, now: Instant, ledger: &Ledger) {
         let pending = |epoch: &LeaseEpoch| {
             ledger.revocations.get(epoch).filter(|revocation| revocation.needs_promises())
         };
@@ -93,7 +96,9 @@ impl Promises {
         for (epoch, revocation) in &ledger.revocations {
             if revocation.needs_promises() {
                 let voters = &self.voters;
+                let waits = epoch.is_long() && revocation.is_of_recovery();
                 self.open.entry(*epoch).or_insert_with(|| Collection {
+                    not_before: if waits { now + on_any_clock(LONG_LEASE) } else { now },
                     asked: None,
                     collector: Collector::new(revocation.at, voters.clone()),
                 });

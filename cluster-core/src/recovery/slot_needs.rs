@@ -7,7 +7,7 @@
 
 use super::{choices::Choices, placement, places};
 use crate::{
-    ids::{FailureId, Generation, NodeId},
+    ids::{FailureId, Generation, LeaseEpoch, NodeId},
     ledger::{
         DataPlace, DataRole, DataSpec, Driver, Failure, FailureState, InstanceState, Kind, Ledger, Lost,
         Mark, Node, NodeState, Placement, Readiness, Restore, Role, Scheduling, Slot, Subject, Wait,
@@ -52,6 +52,8 @@ pub enum Need {
         since: WallTime,
         pause: Duration,
     },
+    /// It could start, but an instance that is away may still run under this epoch, or without a lease.
+    AwaitEnd(LeaseEpoch),
     /// It hasn't started yet, and the host of its newest data is back.
     CallBack {
         generation: Generation,
@@ -129,7 +131,13 @@ pub fn need(ledger: &Ledger, workload: &Workload, index: u32) -> Need {
     };
     match &slot.placement {
         Some(placement) => placed(ledger, workload, index, slot, placement),
-        None => unplaced(ledger, workload, index, slot),
+        None => match unplaced(ledger, workload, index, slot) {
+            need @ (Need::Place | Need::Restore | Need::Retry { .. }) => {
+                let blocking = ledger.blocking_away(&workload.spec.name, index);
+                blocking.map_or(need, |(_, away)| Need::AwaitEnd(away.placement.epoch))
+            }
+            need => need,
+        },
     }
 }
 
@@ -336,7 +344,7 @@ fn serves(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> bool {
 pub fn is_skipped(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> bool {
     match need(choices.view.ledger, workload, index) {
         Need::Place | Need::Restore => finds_no_node(choices, workload, index),
-        Need::Nothing => true,
+        Need::Nothing | Need::AwaitEnd(_) => true,
         _ => false,
     }
 }

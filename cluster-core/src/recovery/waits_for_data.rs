@@ -61,6 +61,9 @@ fn waits_for_host(
              {accept} starts it without them",
             span(ms)
         ),
+        Wait::NotAccepted => format!(
+            "{waits}: elsewhere the writes from {missing} would be missing; {accept} starts it without them"
+        ),
         Wait::NoSnapshot => {
             format!("{waits}, and there is no snapshot of it; {accept} starts it without any data")
         }
@@ -86,4 +89,20 @@ pub fn why_it_cant_leave(ledger: &Ledger, workload: &Workload, index: u32) -> Op
         )),
         BeforeMove::Nothing | BeforeMove::Wait | BeforeMove::Recent(_) => None,
     }
+}
+
+/// Why an instance waits for one that is away. `None` if it doesn't.
+#[must_use]
+pub fn why_it_waits_for_an_end(ledger: &Ledger, name: &str, index: u32) -> Option<String> {
+    let (other, away) = ledger.blocking_away(name, index)?;
+    let host = ledger.node_name(away.placement.node);
+    Some(if ledger.is_back(away.placement.node) {
+        format!("waits until {host} has ended {other}")
+    } else if away.placement.epoch.is_long() {
+        format!("waiting until the lease of {host} has expired, so that it never runs twice")
+    } else {
+        format!(
+            "{other} may still run on {host}, which can't be reached: once its host is off, run `holdfast node confirm-off {host}`"
+        )
+    })
 }

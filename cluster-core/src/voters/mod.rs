@@ -2,7 +2,7 @@
 //!
 //! A cluster has 1, 3 or 5 voters, as many as its nodes permit, or 7 if an operator asks for them. Witnesses come first,
 //! then the zones with the fewest voters. A voter that has left is replaced at once, a drained one as soon as another
-//! node can vote, and a dead one after a time. A death alone never makes the voters fewer.
+//! node can vote, and a dead one after a time. A death alone never makes the voters fewer. Two hosts both vote.
 //!
 //! A new voter first gets the whole log without a vote. It must also be known for a while: the keepers of all nodes get
 //! its address and key in this time, and can ask it for their leases as soon as it votes.
@@ -17,8 +17,8 @@ mod tests;
 
 use crate::{
     ids::{LogId, NodeId},
-    lease::VoterConfig,
-    ledger::{Ledger, Revocation, Role, VoterSettings},
+    lease::{LONG_LEASE, VoterConfig},
+    ledger::{DataPlace, Ledger, NodeState, Revocation, Role, VoterSettings, Wait},
     recovery::View,
     time::{Instant, WallTime, span},
 };
@@ -103,7 +103,7 @@ impl VoterPlanner {
         if raft.config.groups.len() > 1 {
             return Some(Step::Finish);
         }
-        if ledger.revocations.values().any(Revocation::needs_promises) {
+        if ledger.revocations.values().any(Revocation::needs_promises) || revokes_soon(ledger, wall) {
             return None;
         }
         let round = Round {
@@ -158,6 +158,33 @@ impl VoterPlanner {
         let fit = |node: &&NodeId| standing(view, **node) == Standing::Well;
         heirs.clone().find(fit).or_else(|| heirs.clone().next()).copied().map(Step::TransferLeader)
     }
+}
+
+/// Whether a long lease is to be revoked within its own length. After a change, voters promise a whole lease, and its work
+/// would start that much later.
+fn revokes_soon(ledger: &Ledger, wall: WallTime) -> bool {
+    ledger.all_away().filter(|(_, away)| away.placement.epoch.is_long()).any(|(name, away)| {
+        let Some((workload, slot)) = ledger.workloads.get(name).zip(ledger.slot(name, away.index)) else {
+            return false;
+        };
+        let DataPlace::AfterLoss { wait: Wait::For { since, pause }, .. } = ledger.data_place(workload, slot)
+        else {
+            return false;
+        };
+        Duration::from_millis(wall.since_ms(since)).abs_diff(pause) < LONG_LEASE
+    })
+}
+
+/// Whether the cluster is two hosts that both vote. Neither can take the other's lease away then, and neither has a
+/// majority alone.
+#[must_use]
+pub fn is_pair(ledger: &Ledger) -> bool {
+    let mut listed = ledger.nodes.values().filter(|node| node.state != NodeState::Left);
+    let is_two = listed.clone().take(3).count() == 2;
+    ledger.has_level(3)
+        && is_two
+        && settings(ledger).count > 1
+        && listed.all(|node| node.profile.role == Role::Member)
 }
 
 fn has_log(raft: &Raft, node: NodeId) -> bool {
@@ -255,14 +282,14 @@ impl Round<'_> {
             .min_by_key(|(node, standing)| (standing.rank(), *node))
     }
 
-    /// An odd number of voters, with one or two new ones.
+    /// An odd number of voters, with one or two new ones, or both of two hosts.
     fn grown(&self, max: usize) -> Option<Goal> {
         let mut voters = self.voters.clone();
         while voters.len() < max
             && let Some(next) = self.next_voter(&voters)
         {
             voters.insert(next);
-            if voters.len() % 2 == 1 {
+            if voters.len() % 2 == 1 || is_pair(self.view.ledger) {
                 let reason = format!("the cluster has enough nodes for {} voters", voters.len());
                 return Some(Goal { voters, reason });
             }

@@ -135,6 +135,27 @@ pub struct Instance {
     /// Data that it went on without, oldest first. It is kept until somebody discards it.
     #[prost(message, repeated, tag = "19")]
     pub left: ::prost::alloc::vec::Vec<LeftData>,
+    /// The lease that it runs under. Unspecified while it isn't placed.
+    #[prost(enumeration = "LeaseKind", tag = "20")]
+    pub lease: i32,
+}
+/// An instance that may run although it isn't placed: its node was lost, or it is surplus after that node has returned.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwayInstance {
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub generation: u64,
+    #[prost(enumeration = "LeaseKind", tag = "4")]
+    pub lease: i32,
+    /// Whether its node gets commands.
+    #[prost(bool, tag = "5")]
+    pub reachable: bool,
+    /// Why it is to end, if it is.
+    #[prost(string, optional, tag = "6")]
+    pub ends_because: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A snapshot of an instance's data.
 /// Data of which no snapshot has everything.
@@ -270,6 +291,9 @@ pub struct Workload {
     /// Whether all missing instances are only starting after an operator's command.
     #[prost(bool, tag = "14")]
     pub starting: bool,
+    /// Its instances that may run although they aren't placed.
+    #[prost(message, repeated, tag = "15")]
+    pub away: ::prost::alloc::vec::Vec<AwayInstance>,
 }
 /// Why a node can't run an instance.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -521,12 +545,16 @@ pub struct RecoverySpec {
     /// Whether a cause that is clear decides what is tried next. Unset: yes.
     #[prost(bool, optional, tag = "10")]
     pub trust_diagnosis: ::core::option::Option<bool>,
-    /// How long a host must be lost before the instance starts elsewhere. Unset: 5 minutes with data, otherwise at once.
+    /// How long a host must be lost before the instance starts elsewhere. 0, or at least 1 minute. Unset: 5 minutes
+    /// with data, 1 minute for jobs, otherwise at once.
     #[prost(uint64, optional, tag = "11")]
     pub move_after_ms: ::core::option::Option<u64>,
     /// It starts elsewhere only once the host is known to be off.
     #[prost(bool, tag = "12")]
     pub move_after_confirmed: bool,
+    /// How long a process with the short lease may wait frozen for it. 0: it is killed at once. Unset: 1 minute.
+    #[prost(uint64, optional, tag = "13")]
+    pub freeze_for_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Subject {
@@ -1008,6 +1036,41 @@ impl InstanceState {
             "INSTANCE_STATE_FAILED" => Some(Self::Failed),
             "INSTANCE_STATE_LOST" => Some(Self::Lost),
             "INSTANCE_STATE_COMPLETED" => Some(Self::Completed),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum LeaseKind {
+    Unspecified = 0,
+    /// Some seconds: it is paused or killed soon after its host is cut off.
+    Short = 1,
+    /// One minute.
+    Long = 2,
+    /// It runs on however long its host is cut off.
+    None = 3,
+}
+impl LeaseKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "LEASE_KIND_UNSPECIFIED",
+            Self::Short => "LEASE_KIND_SHORT",
+            Self::Long => "LEASE_KIND_LONG",
+            Self::None => "LEASE_KIND_NONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "LEASE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "LEASE_KIND_SHORT" => Some(Self::Short),
+            "LEASE_KIND_LONG" => Some(Self::Long),
+            "LEASE_KIND_NONE" => Some(Self::None),
             _ => None,
         }
     }
@@ -7288,6 +7351,24 @@ pub struct PreviewRecoveryResponse {
     /// Workloads of which two instances must never run. Unless all lost nodes are off, they wait.
     #[prost(string, repeated, tag = "8")]
     pub singletons: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The lost voters are no majority. So no change is lost, and what runs on the other nodes goes on.
+    #[prost(bool, tag = "9")]
+    pub lost_minority: bool,
+    /// The instances whose newest data is on a lost node.
+    #[prost(message, repeated, tag = "10")]
+    pub lost_data: ::prost::alloc::vec::Vec<LostData>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostData {
+    #[prost(string, tag = "1")]
+    pub workload: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub index: u32,
+    #[prost(string, tag = "3")]
+    pub node: ::prost::alloc::string::String,
+    /// Of its newest snapshot. Later writes are missing if it starts elsewhere. Unset: there is no snapshot.
+    #[prost(message, optional, tag = "4")]
+    pub saved_at: ::core::option::Option<::prost_types::Timestamp>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoveryMember {

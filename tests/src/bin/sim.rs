@@ -123,7 +123,7 @@ fn main() -> ExitCode {
     let all = |of: fn(&Stats) -> u64| sum(&outcomes, of);
     println!(
         "{} events, {} starts of singletons, {} placements, {} revocations, {} elections, {} changes of voters, {} agents and {} hosts \
-         crashed, {} voters restarted during a revocation, {} starts beside pages of other epochs",
+         crashed, {} voters restarted during a revocation, {} starts beside pages of other epochs, {} thaws, {} long leases revoked",
         all(|s| s.events),
         all(|s| s.starts),
         all(|s| s.moves),
@@ -134,6 +134,8 @@ fn main() -> ExitCode {
         all(|s| s.host_crashes),
         all(|s| s.voters_restarted_in_revocation),
         all(|s| s.starts_beside_old_pages),
+        all(|s| s.thaws),
+        all(|s| s.long_revocations),
     );
     if let [only] = outcomes.as_slice() {
         println!("trace {:016x}", only.hash);

@@ -185,7 +185,9 @@ fn follow_path(model: &LeaseModel, rng: &mut Rng) -> usize {
     compared
 }
 
-const PLANS: [Plan; 4] = [
+const PLANS: [Plan; 6] = [
+    Plan(&[&[1], &[1, 2], &[1, 2, 3]]),
+    Plan(&[&[1, 2, 3, 4], &[1, 2]]),
     Plan(&[&[1, 2, 3], &[3]]),
     Plan(&[&[1, 2, 3], &[1, 2, 3], &[1, 2, 4]]),
     Plan(&[&[1, 2, 3], &[3, 4, 5]]),

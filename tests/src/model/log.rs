@@ -173,3 +173,8 @@ pub fn is_majority(groups: [Nodes; 2], nodes: Nodes) -> bool {
     let count = |nodes: Nodes| nodes.count_ones() as usize;
     groups.iter().all(|group| is_most(count(group & nodes), count(*group)))
 }
+
+/// Whether these nodes are enough of both groups for a lease: no majority is without one of them.
+pub fn is_enough(groups: [Nodes; 2], nodes: Nodes) -> bool {
+    groups.iter().all(|group| !is_majority([*group; 2], !nodes))
+}

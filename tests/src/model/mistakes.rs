@@ -28,9 +28,11 @@ pub enum Mistake {
     PromiseBeforeSync,
     /// After a restart voters promise by their own record alone.
     RestartForgets,
+    /// A lease needs one voter fewer than half of them.
+    OneVoterTooFew,
 }
 
-pub const MISTAKES: [(&str, Mistake); 12] = [
+pub const MISTAKES: [(&str, Mistake); 13] = [
     ("removed-voters-promise", Mistake::RemovedVotersPromise),
     ("older-promises-count", Mistake::OlderPromisesCount),
     ("own-record", Mistake::OwnRecord),
@@ -43,6 +45,7 @@ pub const MISTAKES: [(&str, Mistake); 12] = [
     ("final-before-commit", Mistake::FinalBeforeCommit),
     ("promise-before-sync", Mistake::PromiseBeforeSync),
     ("restart-forgets", Mistake::RestartForgets),
+    ("one-voter-too-few", Mistake::OneVoterTooFew),
 ];
 
 impl FromStr for Mistake {
@@ -51,7 +54,8 @@ impl FromStr for Mistake {
     fn from_str(name: &str) -> Result<Self, String> {
         let known = MISTAKES.iter().find(|(known, _)| *known == name);
         known.map(|(_, mistake)| *mistake).ok_or_else(|| {
-            let names: Vec<&str> = MISTAKES.iter().map(|(name, _)| *name).collect();
+            let of_pause = super::pause::MISTAKES.iter().map(|(name, _)| *name);
+            let names: Vec<&str> = MISTAKES.iter().map(|(name, _)| *name).chain(of_pause).collect();
             format!("--break doesn't know \"{name}\"; the model has {}", names.join(", "))
         })
     }

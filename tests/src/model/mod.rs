@@ -13,6 +13,10 @@
 //! a start, or a change of voters. So the promise ends before the lease exactly if that thing happened before the
 //! round. `Node::covers` is true if it happened later.
 //!
+//! *Two leases.* Each has an epoch of its own, and L appears only in that comparison. So the model holds for both.
+//!
+//! *Pauses* concern one host: `pause` is a model of its own.
+//!
 //! *One round.* The lease that breaks the property rests on one round. Other rounds only make promises longer. So only
 //! that round is modelled, and any moment may be its date.
 //!
@@ -25,6 +29,7 @@ mod command;
 mod describe;
 mod log;
 mod mistakes;
+pub mod pause;
 mod rules;
 mod scenario;
 mod search;

@@ -2,7 +2,7 @@
 
 use super::{
     LeaseModel,
-    log::{Config, Kind, Log, Nodes, is_majority},
+    log::{Config, Kind, Log, Nodes, is_enough, is_majority},
     mistakes::Mistake,
     state::{Node, Round, State},
 };
@@ -24,7 +24,16 @@ impl LeaseModel {
     /// Whether acknowledgements of these voters extend the holder's lease.
     pub(super) fn extend_lease(&self, config: Config, acked: Nodes) -> bool {
         let [old, new] = self.plan.groups(config);
-        is_majority([old, if self.has(Mistake::HolderOneMajority) { old } else { new }], acked)
+        let groups = [old, if self.has(Mistake::HolderOneMajority) { old } else { new }];
+        groups.iter().all(|group| self.is_enough_of(*group, acked))
+    }
+
+    /// Whether these voters of one group are enough for a lease.
+    pub(super) fn is_enough_of(&self, group: Nodes, acked: Nodes) -> bool {
+        let count = (group & acked).count_ones();
+        let is_one_short =
+            self.has(Mistake::OneVoterTooFew) && count > 0 && 2 * (count + 1) >= group.count_ones();
+        is_one_short || is_enough([group; 2], acked)
     }
 
     /// Whether a voter that appends this entry behind `log` assumes that it acknowledges every epoch now.
@@ -80,9 +89,9 @@ impl LeaseModel {
         let acking = |stage: u8| state.nodes_with(|n| n.acked || may_name(n, stage) && !refuses(n));
         let may_extend = match state.round {
             Round::Acknowledged => true,
-            Round::Open(config) => is_majority(self.plan.groups(config), acking(config.stage())),
+            Round::Open(config) => is_enough(self.plan.groups(config), acking(config.stage())),
             Round::None => {
-                self.plan.stages().any(|stage| is_majority(self.plan.groups_at(stage), acking(stage)))
+                self.plan.stages().any(|stage| is_enough(self.plan.groups_at(stage), acking(stage)))
             }
         };
         let promised = |n: &Node, stage: u8| n.promised.iter().any(|stages| stages >> stage & 1 == 1);

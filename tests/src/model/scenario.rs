@@ -21,7 +21,8 @@ const fn scenario(voters: &'static [&'static [u8]], elections: u8, crashes: u8) 
 }
 
 /// Scenarios with few states. They show every mistake.
-pub const SMALL: [Scenario; 5] = [
+pub const SMALL: [Scenario; 6] = [
+    scenario(&[&[1], &[1, 2], &[2]], 0, 1),
     scenario(&[&[1], &[2]], 1, 1),
     scenario(&[&[1, 2, 3], &[3]], 1, 0),
     scenario(&[&[1, 2, 3], &[3]], 0, 1),
@@ -30,7 +31,11 @@ pub const SMALL: [Scenario; 5] = [
 ];
 
 /// A new node without a vote makes a configuration as well, with the same voters. One scenario has that.
-pub const LARGE: [Scenario; 11] = [
+pub const LARGE: [Scenario; 15] = [
+    scenario(&[&[1], &[1, 2], &[2]], 1, 1),
+    scenario(&[&[1, 2], &[1, 2, 3]], 1, 1),
+    scenario(&[&[1, 2, 3], &[1, 2]], 1, 1),
+    scenario(&[&[1, 2, 3, 4], &[1, 2, 3]], 1, 0),
     scenario(&[&[1], &[2]], 2, 2),
     scenario(&[&[1], &[1, 2, 3]], 1, 1),
     scenario(&[&[1], &[2], &[3]], 1, 1),

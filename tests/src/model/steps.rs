@@ -249,7 +249,7 @@ impl LeaseModel {
         configs.dedup();
         for config in configs {
             let so_far = state.nodes_with(|n| n.acked);
-            let needs = |group: &Nodes| group >> voter & 1 == 1 && !is_majority([*group; 2], so_far);
+            let needs = |group: &Nodes| group >> voter & 1 == 1 && !self.is_enough_of(*group, so_far);
             if acked || !self.plan.groups(config).iter().any(needs) || !self.acknowledges(voter, log, config)
             {
                 continue;

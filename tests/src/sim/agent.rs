@@ -181,7 +181,8 @@ pub struct Agent {
     pub(super) acknowledgements: Acknowledgements,
     pub(super) membership: Membership,
     pub(super) leadership: Leadership,
-    pub(super) holder: Holder,
+    /// Of the short lease, and of the long one.
+    holders: [Holder; 2],
     pub(super) runner: Runner,
     pub(super) outbox: VecDeque<Pending>,
     /// The nodes that wait for an answer of this leader.
@@ -227,7 +228,9 @@ impl Agent {
         if env.put_back == Break::VoterAcksBeforeReplay {
             acknowledgements.step(now, Fact::Opened);
         }
-        let holder = Holder::new(identity.node, identity.boot, identity.session, LAN);
+        let holder = |session, timing| Holder::new(identity.node, identity.boot, session, timing);
+        let holders =
+            [holder(identity.session, LAN), holder(SessionId(!identity.session.0), LAN.for_long_lease())];
         let runner = Runner::start(live, env);
         let mut agent = Self {
             leadership: Leadership::new(identity.node, LAN, now),
@@ -237,7 +240,7 @@ impl Agent {
             voters,
             acknowledgements,
             membership,
-            holder,
+            holders,
             runner,
             outbox: VecDeque::new(),
             waiting: BTreeMap::new(),
@@ -328,7 +331,8 @@ impl Agent {
                         lease::Event::Refused { voter: from, session, nonce, reason }
                     }
                 };
-                self.step_holder(event, env);
+                self.step_holder(0, event.clone(), env);
+                self.step_holder(1, event, env);
             }
             Msg::AskPromise { epoch, at, config } => self.answer_promise(from, epoch, at, config, env),
             Msg::Promised { epoch, config, remaining } => {
@@ -401,9 +405,9 @@ impl Agent {
         }
     }
 
-    fn step_holder(&mut self, event: lease::Event, env: &mut Env<'_>) {
+    fn step_holder(&mut self, holder: usize, event: lease::Event, env: &mut Env<'_>) {
         let mut effects = Vec::new();
-        self.holder.step(env.clocks, event, &mut effects);
+        self.holders[holder].step(env.clocks, event, &mut effects);
         for effect in effects {
             match effect {
                 lease::Effect::Renew { voter, renewal } => {
@@ -421,20 +425,33 @@ impl Agent {
     /// Updates the lease and the slots from the ledger. Runs after every step.
     fn update_lease_and_slots(&mut self, env: &mut Env<'_>) {
         let mine = self.ledger.nodes.get(&self.identity.node).filter(|n| n.boot == self.identity.boot);
-        let event = match mine.filter(|n| n.epoch != LeaseEpoch(0)) {
-            Some(node) => lease::Event::Granted(self.grant(node.epoch, env.put_back)),
-            None => lease::Event::Withdrawn,
-        };
-        self.step_holder(event, env);
-        if let Some(leader) = self.raft.leader {
-            self.step_holder(lease::Event::Led(leader), env);
+        let epochs = mine.map_or([LeaseEpoch::NONE; 2], |node| [node.epoch, node.long_epoch]);
+        let me = self.identity.node;
+        let mut held = Vec::new();
+        for (holder, epoch) in epochs.into_iter().enumerate() {
+            let event = match epoch {
+                LeaseEpoch::NONE => lease::Event::Withdrawn,
+                epoch => lease::Event::Granted(self.grant(epoch, env.put_back)),
+            };
+            self.step_holder(holder, event, env);
+            if let Some(leader) = self.raft.leader {
+                self.step_holder(holder, lease::Event::Led(leader), env);
+            }
+            let away = self.ledger.away_on(me).map(|(_, away)| &away.placement);
+            let wanted = self
+                .ledger
+                .placements_on(me)
+                .map(|(_, _, p)| p)
+                .chain(away)
+                .any(|p| epoch.is_short() || p.epoch == epoch);
+            self.step_holder(holder, lease::Event::Wanted(wanted), env);
+            let deadline = self.holders[holder].deadline(env.clocks);
+            held.extend(deadline.filter(|deadline| lease::has_room(*deadline, env.clocks)).map(|_| epoch));
         }
-        let wanted = self.ledger.placements_on(self.identity.node).next().is_some();
-        self.step_holder(lease::Event::Wanted(wanted), env);
-        let deadline = self.holder.deadline(env.clocks);
-        let room = deadline.is_some_and(|d| lease::has_room(d, env.clocks));
-        let lease = self.holder.epoch().filter(|_| room);
-        let reports = self.runner.settle(&self.ledger, self.identity.node, lease, env);
+        // Nothing starts without a lease by a copy of the ledger that is older than this process.
+        let is_known = self.ledger.nodes.get(&me).is_some_and(|node| node.session == self.identity.session);
+        held.extend(is_known.then_some(LeaseEpoch::NONE));
+        let reports = self.runner.settle(&self.ledger, me, &held, env);
         for body in reports {
             self.submit(body, env);
         }

@@ -5,8 +5,9 @@
 //! moment; a node returns beside pages of an earlier epoch and is cut off again; work is moved after a confirmed stop,
 //! and its old node restarts before it learns of that. Those that concern a change of voters are in `votes`.
 //!
-//! Not here: what must hold (`check`).
+//! `away` has those for instances that outlive the short lease. Not here: what must hold (`check`).
 
+mod away;
 mod votes;
 
 use super::{
@@ -39,6 +40,11 @@ pub enum Later {
     },
     Undrain(NodeId),
     CrashAgent(NodeId),
+    /// All processes of the host are stopped.
+    Stop(NodeId),
+    /// The host of the long lease is cut off for about as long as that lasts.
+    LongOutage,
+    Order(Box<Body>),
 }
 
 impl World {
@@ -51,10 +57,13 @@ impl World {
         let node = self.pick_node();
         let last = self.rng.ms(300, 6_000);
         let until = self.now + last;
-        match self.rng.between(0, 114) {
+        match self.rng.between(0, 126) {
             0..10 => self.crash_agent(node),
             10..18 => self.crash_host(node),
-            18..26 => self.pause(node),
+            18..26 => {
+                let guards_too = self.rng.percent(50);
+                self.pause(node, guards_too);
+            }
             26..34 => self.split(last),
             34..42 => self.cut(between(&[node], &self.others(&[node])), last),
             42..48 => self.cut_one_way(last),
@@ -73,6 +82,9 @@ impl World {
             92..96 => self.exit_one(),
             96..108 => self.move_votes(),
             108..110 => self.change_count(),
+            110..114 => self.change_move_after(),
+            114..118 => self.change_kind(),
+            118..122 => self.cut_all(),
             _ => {
                 for voter in self.voters() {
                     self.crash_agent(voter);
@@ -83,7 +95,8 @@ impl World {
 
     pub(super) fn chaos_later(&mut self, later: Later) {
         match later {
-            Later::Shift { .. } | Later::Cut { .. } | Later::CrashAgent(_) if self.is_over() => {}
+            Later::Shift { .. } | Later::Cut { .. } | Later::CrashAgent(_) | Later::Stop(_)
+                if self.is_over() => {}
             Later::Mend(cut) => self.net.mend(cut),
             Later::Shift { mut held_up, voter, cut } => {
                 let replay = self.rng.ms(100, 2_500);
@@ -97,6 +110,9 @@ impl World {
             Later::Cut { links, last } => self.cut(links, last),
             Later::Undrain(node) => self.order(Body::NodeUndrained { node }),
             Later::CrashAgent(node) => self.crash_agent(node),
+            Later::Stop(node) => self.pause(node, true),
+            Later::LongOutage => self.long_outage(),
+            Later::Order(body) => self.order(*body),
         }
     }
 
@@ -126,7 +142,7 @@ impl World {
 
     /// A node that runs a singleton, or n1 if there is none.
     fn pick_holder(&mut self) -> NodeId {
-        let holds = |n: &NodeId| self.hosts[n].guards.values().any(|g| g.running && g.key.0 != "many");
+        let holds = |n: &NodeId| self.hosts[n].guards.values().any(|g| g.running && g.is_exclusive);
         let holders: Vec<NodeId> = genesis::nodes().into_iter().filter(holds).collect();
         self.rng.pick(&holders).unwrap_or(NodeId(1))
     }
@@ -213,9 +229,8 @@ impl World {
         }
     }
 
-    fn pause(&mut self, id: NodeId) {
+    fn pause(&mut self, id: NodeId, guards_too: bool) {
         let last = self.rng.ms(50, 5_000);
-        let guards_too = self.rng.percent(50);
         let now = self.now;
         let host = self.host(id);
         if host.agent.is_none() {

@@ -10,8 +10,9 @@ use super::{
 };
 use cluster_core::{
     ids::{BootId, ClusterId, Incarnation, LogId, NodeId, RequestId, SessionId},
+    lease::LONG_LEASE_MS,
     ledger::{
-        Body, Command, FEATURE_LEVEL, Kind, Ledger, RecoverySpec, Reply, Settings, VoterSettings,
+        Body, Command, FEATURE_LEVEL, Kind, Ledger, MoveAfter, RecoverySpec, Reply, Settings, VoterSettings,
         WorkloadSpec,
     },
     time::WallTime,
@@ -20,6 +21,9 @@ use cluster_core::{
 use std::rc::Rc;
 
 pub const NODES: u64 = 5;
+/// A workload that is deleted, and applied again as another kind.
+pub const CHANGING: &str = "changing";
+
 /// The session of the nodes in the first entries. Every process that starts has another one.
 const FIRST_SESSION: SessionId = SessionId(1);
 
@@ -60,6 +64,8 @@ pub fn disk(voters: usize) -> Disk {
         workload("one", Kind::Singleton, 1),
         workload("two", Kind::Singleton, 1),
         workload("many", Kind::Replicas, 2),
+        waiting(true),
+        workload(CHANGING, Kind::Replicas, 2),
     ];
     bodies.push(Body::WorkloadsApplied { specs, if_version: None });
     bodies.push(set_voters(voters));
@@ -108,4 +114,12 @@ pub fn workload(name: &str, kind: Kind, replicas: u32) -> WorkloadSpec {
         ..usual.recovery
     };
     WorkloadSpec { replicas, recovery, ..usual }
+}
+
+/// A singleton whose file asks for the long lease, or after a change for the short one.
+#[must_use]
+pub fn waiting(waits: bool) -> WorkloadSpec {
+    let mut spec = workload("waiting", Kind::Singleton, 1);
+    spec.recovery.move_after = MoveAfter::Lost(if waits { LONG_LEASE_MS } else { 0 });
+    spec
 }

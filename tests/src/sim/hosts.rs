@@ -3,12 +3,14 @@
 //! Not here: the queue and the network (world.rs), and the rules of a guard (guard.rs).
 
 use super::{
+    Break,
     agent::{Agent, Input, ProcessIdentity},
+    chaos::Later,
     clock::Clock,
     genesis,
-    guard::Guard,
+    guard::{FREEZE_FOR, Guard},
     runner::GuardNews,
-    world::{Event, TICK, World, is_singleton, ran},
+    world::{Event, TICK, World, ran},
 };
 use cluster_core::{
     ids::{BootId, InstanceId, NodeId, SessionId},
@@ -83,7 +85,7 @@ impl World {
     pub(super) fn spawn_guard(&mut self, id: NodeId, instance: InstanceId) {
         let host = self.host(id);
         let Some(file) = host.disk.guards.get(&instance) else { return };
-        let guard = Guard::new(file.key.clone(), file.placement, host.boot);
+        let guard = Guard::new(file, host.boot);
         host.guards.insert(instance, guard);
         let takes = self.rng.ms(1, 30);
         self.after(takes, Event::GuardStart { host: id, instance });
@@ -104,17 +106,52 @@ impl World {
         let beside = host.disk.pages.keys().any(|e| *e != placement.epoch);
         self.stats.starts_beside_old_pages += u64::from(beside);
         self.trace(|| format!("n{} starts {} {}, generation {}", id.0, key.0, key.1, placement.generation));
-        if is_singleton(&key.0) {
-            let checked = self.at_most_once.started(now, &key.0, instance, id, placement.generation);
-            self.fail(checked);
-        }
+        self.executes(id, instance);
         self.notify_agent(id, GuardNews::Started { instance });
+    }
+
+    /// The workload begins to execute: it was started or thawed.
+    fn executes(&mut self, id: NodeId, instance: InstanceId) {
+        let Guard { key, placement, is_exclusive, .. } = self.host(id).guards[&instance].clone();
+        let checked =
+            self.at_most_once.started(self.now, (&key.0, is_exclusive), instance, id, placement.generation);
+        self.fail(checked);
+    }
+
+    /// Freezes or thaws the workload if that is due. Returns whether the guard goes on to set its timer now.
+    fn pause_if_due(&mut self, id: NodeId, instance: InstanceId) -> bool {
+        let (now, put_back) = (self.now, self.options.put_back);
+        let host = self.host(id);
+        let clocks = host.clock.read(now);
+        let Some(guard) = host.guards.get_mut(&instance) else { return false };
+        if guard.must_freeze(clocks) {
+            guard.is_frozen = true;
+            guard.armed += 1;
+            let (armed, name) = (guard.armed, guard.key.0.clone());
+            self.after(FREEZE_FOR, Event::GuardKill { host: id, instance, armed });
+            self.at_most_once.ended(&name, instance);
+            self.trace(|| format!("n{} freezes {name}", id.0));
+            return false;
+        }
+        if !guard.is_frozen || !guard.may_thaw(&host.disk, clocks, put_back) {
+            return !guard.is_frozen;
+        }
+        guard.is_frozen = false;
+        self.stats.thaws += 1;
+        self.executes(id, instance);
+        let is_stopped = self.rng.percent(20);
+        if is_stopped {
+            // The worst moment: the host's processes are stopped right after the thaw.
+            self.after(Duration::from_micros(1), Event::Later(Later::Stop(id)));
+        }
+        !(is_stopped && put_back == Break::ThawBeforeTimer)
     }
 
     pub(super) fn read_page(&mut self, id: NodeId, instance: InstanceId) {
         let (now, put_back) = (self.now, self.options.put_back);
+        let stopped = self.host(id).guards_stopped || !self.pause_if_due(id, instance);
         let host = self.host(id);
-        let (stopped, clocks) = (host.guards_stopped, host.clock.read(now));
+        let clocks = host.clock.read(now);
         let Some(guard) = host.guards.get_mut(&instance) else { return };
         if !stopped && let Some(kill_at) = guard.look(&host.disk, clocks, put_back) {
             let armed = guard.armed;

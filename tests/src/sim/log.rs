@@ -118,6 +118,7 @@ impl Agent {
         let now = env.clocks.raw;
         let view_before = self.ledger.view_epoch;
         let reply = self.ledger.apply(at, command).expect("one level in all the cluster");
+        super::mistakes::put_back(&mut self.ledger, env.put_back);
         if let Reply::Rejected(rejection) = &reply {
             env.out.push(Out::Note(format!("entry {} rejected: {rejection}", at.index)));
         }

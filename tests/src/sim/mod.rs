@@ -13,6 +13,7 @@ mod guard;
 mod hosts;
 mod leader;
 mod log;
+mod mistakes;
 mod net;
 mod outbox;
 mod raft;
@@ -52,10 +53,18 @@ pub enum Break {
     UnfinishedChange,
     /// A leader declares nodes dead, and ends leases, without being confirmed by a quorum.
     UnconfirmedDeaths,
+    /// A lease needs one voter fewer than half of them.
+    OneVoterTooFew,
+    /// After a change of `move_after`, the end of the lease that the file asks for now counts for the running instance.
+    WrongLease,
+    /// The deletion of a workload forgets its replicas that are away.
+    ForgetsDeletedReplica,
+    /// A guard thaws its workload before it arms the timer.
+    ThawBeforeTimer,
 }
 
 /// The names on the command line. The model of leases has the same names for the same mistakes.
-pub const BREAKS: [(&str, Break); 10] = [
+pub const BREAKS: [(&str, Break); 14] = [
     ("guard-accepts-any-epoch", Break::GuardAcceptsAnyEpoch),
     ("voter-acks-before-replay", Break::VoterAcksBeforeReplay),
     ("forgets-ended-generations", Break::ForgetsEndedGenerations),
@@ -66,6 +75,10 @@ pub const BREAKS: [(&str, Break); 10] = [
     ("older-config-acked", Break::OlderConfigAcked),
     ("unfinished-change", Break::UnfinishedChange),
     ("unconfirmed-deaths", Break::UnconfirmedDeaths),
+    ("one-voter-too-few", Break::OneVoterTooFew),
+    ("wrong-lease", Break::WrongLease),
+    ("forgets-deleted-replica", Break::ForgetsDeletedReplica),
+    ("thaw-before-timer", Break::ThawBeforeTimer),
 ];
 
 impl FromStr for Break {

@@ -20,6 +20,7 @@ pub type Key = (String, u32);
 pub struct GuardFile {
     pub key: Key,
     pub placement: Placement,
+    pub is_exclusive: bool,
 }
 
 /// Events of a guard.
@@ -38,6 +39,11 @@ pub struct Runner {
     reports: Vec<Body>,
     pending: Vec<(Key, Effect)>,
     retold: BTreeSet<(Key, Generation)>,
+    /// The generations on this node that belong to a singleton.
+    exclusive: BTreeSet<Generation>,
+    /// The instances that run, and the short epoch and the slots that were away when they were last reported.
+    running: BTreeSet<InstanceId>,
+    standing: (LeaseEpoch, Vec<Key>),
 }
 
 impl Runner {
@@ -65,27 +71,49 @@ impl Runner {
         let Some(key) = self.of_instance.get(instance).cloned() else { return };
         let event = match news {
             GuardNews::Started { instance } => {
+                self.running.insert(*instance);
                 Event::GuardStarted { instance: *instance, pid: 1, started_at: env.wall }
             }
             GuardNews::Ended { instance, outcome } => {
+                self.running.remove(instance);
                 Event::GuardEnded { instance: *instance, outcome: outcome.clone(), confirmed: true }
             }
         };
         self.slot(&key, event, env);
     }
 
-    /// Updates the slots from the ledger and the lease. Returns the reports for the ledger.
+    /// Updates the slots from the ledger and the epochs under which instances may start. Returns the reports for the ledger.
     pub fn settle(
         &mut self,
         ledger: &Ledger,
         me: NodeId,
-        lease: Option<LeaseEpoch>,
+        held: &[LeaseEpoch],
         env: &mut Env<'_>,
     ) -> Vec<Body> {
         let mut wanted: BTreeMap<Key, Option<Placement>> =
             self.slots.keys().map(|key| (key.clone(), None)).collect();
-        for (workload, index, placement) in ledger.placements_on(me) {
+        let away = || ledger.away_on(me).map(|(name, away)| (name, away.index, &away.placement));
+        let mut taken = BTreeSet::new();
+        for (workload, index, placement) in ledger.placements_on(me).chain(away()) {
             let key = (workload.to_owned(), index);
+            if !taken.insert(key.clone()) {
+                // A surplus replica makes way for a new placement in its slot.
+                let live = self.slots.get(&key).and_then(Slot::live_placement);
+                if live.is_none_or(|live| live.generation != placement.generation)
+                    && self.retold.insert((key.clone(), placement.generation))
+                {
+                    self.pending.push((
+                        key,
+                        Effect::Report(Report::Ended { generation: placement.generation, confirmed: true }),
+                    ));
+                }
+                continue;
+            }
+            if ledger.workloads.get(workload).is_some_and(|w| w.spec.runs_once())
+                && placement.evicted.is_none()
+            {
+                self.exclusive.insert(placement.generation);
+            }
             let ended = env.disk.ended.get(&key).copied().unwrap_or_default();
             if placement.generation <= ended && env.put_back != Break::ForgetsEndedGenerations {
                 self.report_ended(&key, placement.generation);
@@ -98,7 +126,17 @@ impl Runner {
             }
             wanted.insert(key, desired(placement));
         }
+        let standing =
+            (ledger.nodes[&me].epoch, away().map(|(name, index, _)| (name.to_owned(), index)).collect());
+        if core::mem::replace(&mut self.standing, standing) != self.standing {
+            // The ledger rejects reports about an instance while that is away.
+            self.running
+                .clone()
+                .into_iter()
+                .for_each(|instance| self.news(&GuardNews::Started { instance }, env));
+        }
         for (key, placement) in wanted {
+            let lease = placement.map(|p| p.epoch).filter(|epoch| held.contains(epoch));
             if self.told.get(&key).map(|t| t.0) != Some(placement) {
                 self.told.insert(key.clone(), (placement, self.told.get(&key).and_then(|t| t.1)));
                 self.slot(&key, Event::Desired(placement), env);
@@ -142,7 +180,14 @@ impl Runner {
         match effect {
             Effect::Start { instance, placement } => {
                 self.of_instance.insert(instance, key.clone());
-                env.disk.guards.insert(instance, GuardFile { key: key.clone(), placement });
+                env.disk.guards.insert(
+                    instance,
+                    GuardFile {
+                        key: key.clone(),
+                        placement,
+                        is_exclusive: self.exclusive.contains(&placement.generation),
+                    },
+                );
                 env.out.push(Out::StartGuard { instance });
             }
             Effect::Stop { instance } => env.out.push(Out::StopGuard { instance }),

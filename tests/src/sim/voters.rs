@@ -11,7 +11,7 @@ use super::{
 use cluster_core::{
     ids::{LeaseEpoch, LogId, NodeId},
     leadership::Event,
-    lease::{Grant, Groups, Refusal, Renewal, RenewalVerdict, VoterConfig},
+    lease::{Grant, Groups, Refusal, Renewal, RenewalVerdict, VoterConfig, length_of},
     timing::LAN,
     voters::{self, Step},
 };
@@ -97,7 +97,15 @@ impl Agent {
         if put_back == Break::HolderOneMajority {
             groups.truncate(1);
         }
-        Grant { epoch, voters: groups, voter_config: at, lease: LAN.lease }
+        if put_back == Break::OneVoterTooFew {
+            // Half of a group without one of its voters is one too few.
+            for group in groups.iter_mut().filter(|group| group.len() > 2) {
+                let others: Vec<NodeId> =
+                    group.iter().copied().filter(|voter| *voter != self.identity.node).take(1).collect();
+                group.retain(|voter| !others.contains(voter));
+            }
+        }
+        Grant { epoch, voters: groups, voter_config: at, lease: length_of(epoch, LAN.lease) }
     }
 
     pub(super) fn answer_renewal(&mut self, from: NodeId, mut renewal: Renewal, env: &mut Env<'_>) {

@@ -6,6 +6,7 @@
 use super::{
     Options,
     agent::{Agent, Disk, Env, Input, Msg, Out},
+    chaos::Later,
     check::{self, Acknowledged, AtMostOnce, Confirmed, Violation},
     clock::Clock,
     genesis,
@@ -18,7 +19,8 @@ use cluster_core::{
     ids::{BootId, Generation, InstanceId, LogId, NodeId},
     instance::{Cause, Exit, Outcome as Ending},
     lease::Groups,
-    ledger::{Body, Kind},
+    lease::LONG_LEASE,
+    ledger::Body,
     time::Instant,
 };
 use core::time::Duration;
@@ -28,6 +30,8 @@ use std::{
 };
 
 pub(super) const TICK: Duration = Duration::from_millis(25);
+/// One of this many seeds has an outage of about the length of the long lease, and lasts that much longer.
+const LONG_OUTAGE_EVERY: u64 = 4;
 /// The most inputs that wait for a paused process. Further ones are lost.
 const INBOX_MAX: usize = 10_000;
 
@@ -45,7 +49,7 @@ pub(super) enum Event {
     GuardKill { host: NodeId, instance: InstanceId, armed: u64 },
     GuardStopped { host: NodeId, instance: InstanceId },
     Chaos,
-    Later(super::chaos::Later),
+    Later(Later),
     Heal,
 }
 
@@ -88,6 +92,10 @@ pub struct Stats {
     pub voters_restarted_in_revocation: u64,
     /// Instances that started on a host with the page of another epoch.
     pub starts_beside_old_pages: u64,
+    /// Frozen instances that went on.
+    pub thaws: u64,
+    /// Long leases that were revoked.
+    pub long_revocations: u64,
 }
 
 /// The outcome of a run.
@@ -122,16 +130,11 @@ pub(super) struct World {
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {
     let mut world = World::new(seed, *options);
-    let end = Instant::ZERO + options.trouble + options.calm;
-    while world.violation.is_none() {
-        let Some(Reverse((at, id))) = world.queue.pop() else { break };
-        if at > end {
-            break;
-        }
-        world.now = at;
-        let event = world.events.remove(&id).expect("each event is queued once");
-        world.record_event(&event);
-        world.handle(event);
+    let end = Instant::ZERO + world.options.trouble + world.options.calm;
+    world.run_until(end);
+    if world.violation.is_none() && world.awaits_long_lease() {
+        // A long lease that was revoked late must still run out.
+        world.run_until(end + LONG_LEASE + options.calm);
     }
     if world.violation.is_none() {
         world.violation = world.verdict().err();
@@ -141,8 +144,12 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
 }
 
 impl World {
-    fn new(seed: u64, options: Options) -> Self {
+    fn new(seed: u64, mut options: Options) -> Self {
         let mut rng = Rng::new(seed);
+        let has_long_outage = seed.is_multiple_of(LONG_OUTAGE_EVERY);
+        if has_long_outage {
+            options.trouble += LONG_LEASE;
+        }
         let nodes = genesis::nodes();
         let votes = if rng.percent(60) { 3 } else { 5 };
         let disk = genesis::disk(votes);
@@ -190,7 +197,29 @@ impl World {
         }
         world.after(Duration::from_secs(3), Event::Chaos);
         world.after(options.trouble, Event::Heal);
+        if has_long_outage {
+            world.after(rng.ms(3_000, 15_000), Event::Later(Later::LongOutage));
+        }
         world
+    }
+
+    fn run_until(&mut self, end: Instant) {
+        while self.violation.is_none()
+            && let Some(Reverse((at, id))) = self.queue.peek().copied().filter(|Reverse((at, _))| *at <= end)
+        {
+            self.queue.pop();
+            self.now = at;
+            let event = self.events.remove(&id).expect("each event is queued once");
+            self.record_event(&event);
+            self.handle(event);
+        }
+    }
+
+    fn awaits_long_lease(&self) -> bool {
+        let ledgers = self.hosts.values().filter_map(|host| Some(&host.agent.as_ref()?.ledger));
+        ledgers
+            .flat_map(|ledger| &ledger.revocations)
+            .any(|(epoch, r)| epoch.is_long() && r.safe_at.is_none())
     }
 
     pub fn after(&mut self, delay: Duration, event: Event) {
@@ -385,6 +414,8 @@ impl World {
             match payload {
                 Payload::Command(command) => {
                     self.stats.revocations += command.body.revokes().len() as u64;
+                    self.stats.long_revocations +=
+                        u64::from(matches!(command.body, Body::LongLeaseRevoked { .. }));
                     self.stats.moves += u64::from(matches!(command.body, Body::Placed { .. }));
                     self.trace(|| format!("n{} commits {} {:?}", id.0, at.index, command.body));
                 }
@@ -404,10 +435,12 @@ impl World {
             return Err(Violation { promise: "it ends", what: "there is no leader".to_owned() });
         };
         let runs = |node: NodeId, name: &str, index: u32, generation: Generation| {
-            let mut guards = self.hosts[&node].guards.values().filter(|g| g.running);
+            let mut guards = self.hosts[&node].guards.values().filter(|g| g.running && !g.is_frozen);
             guards.any(|g| g.key == (name.to_owned(), index) && g.placement.generation == generation)
         };
         check::it_ends(&leader.ledger, runs)?;
+        let running = self.hosts.values().flat_map(|host| host.guards.values()).count();
+        check::nothing_is_left(&leader.ledger, running)?;
         check::has_wanted_voters(&leader.ledger, &leader.raft.voters().groups)?;
         for host in self.hosts.values() {
             let Some(agent) = &host.agent else { continue };
@@ -417,11 +450,6 @@ impl World {
         }
         Ok(())
     }
-}
-
-pub(super) fn is_singleton(workload: &str) -> bool {
-    let spec = |kind| kind == Kind::Singleton;
-    spec(if workload == "many" { Kind::Replicas } else { Kind::Singleton })
 }
 
 pub(super) fn ran(cause: Cause) -> Ending {

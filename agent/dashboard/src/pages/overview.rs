@@ -77,7 +77,7 @@ fn headline(
     }
     if status.leader.is_none() {
         return language.say(
-            "There is no leader: all workloads stop within seconds, until a majority of the voters is back.",
+            "There is no leader: nothing is moved or changed until a majority of the voters is back.",
             &[],
         );
     }

@@ -294,7 +294,10 @@ fn each_pattern_fits_its_own_sentences_best() {
 }
 
 /// The sources of what pages show.
-const SOURCES: [&str; 86] = [
+const SOURCES: [&str; 89] = [
+    "agent/src/view/away.rs",
+    "cluster-core/src/ledger/apply_away.rs",
+    "cluster-core/src/ledger/apply_long_lease.rs",
     "cluster-core/src/alerting/outbox.rs",
     "cluster-core/src/alerting/text.rs",
     "cluster-core/src/alerting/text_data.rs",

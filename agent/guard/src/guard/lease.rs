@@ -60,6 +60,14 @@ impl Lease {
         }
     }
 
+    /// The lease for a workload that is frozen, if the page has a new deadline that leaves it at least `room`.
+    #[must_use]
+    pub fn renewed(&self, now: Clocks, page: &Content, room: Duration) -> Option<Self> {
+        let mut renewed = Self { deadline: None, over: false, ..self.clone() };
+        let holds = matches!(renewed.evaluate(now, Some(page)), Verdict::Holds { .. });
+        (holds && !renewed.within_grace(now, room)).then_some(renewed)
+    }
+
     /// Whether SIGTERM is due, because the kill comes within `grace`.
     #[must_use]
     pub fn within_grace(&self, now: Clocks, grace: Duration) -> bool {

@@ -1,5 +1,5 @@
 //! The guard: a small process per instance. It is the parent of the workload, and kills the workload's process tree
-//! when the lease ends.
+//! when the lease ends, or freezes it for a while (`pause`). A workload without a lease runs until it is stopped.
 //!
 //! The supervisor starts it as `holdfast guard STATE-FILE`. A guard depends on nothing that can stall. It has one
 //! thread, no async runtime and no network. While the workload runs, it has no file on a disk either, because a process
@@ -18,6 +18,7 @@ mod last_words;
 mod lease;
 mod namespace;
 mod output;
+mod pause;
 mod plan;
 pub(crate) mod private_files;
 mod reaper;
@@ -260,6 +261,7 @@ impl Run<'_> {
     fn wait_for_end(mut self) -> (Outcome, Vec<String>) {
         loop {
             self.signals.wait(&self.output, self.max_wait());
+            self.pause_if_due();
             self.check_lease();
             self.handle_signals();
             let recorded = self.recorder.answer();

@@ -22,6 +22,7 @@ use crate::{
     spec::GuardSpec,
     sys::ProcessId,
 };
+use cluster_core::ids::LeaseEpoch;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
@@ -151,7 +152,7 @@ fn run(dir: &Path, spec: &GuardSpec, link: &OwnedFd) {
 fn prepare(dir: &Path, spec: &GuardSpec) -> Result<(ProcessId, PageLease, Ending), String> {
     let identity = ProcessId::of(std::process::id());
     let identity = identity.map_err(|e| format!("cannot read the reaper's identity under /proc: {e}"))?;
-    let page = PageReader::open(dir, spec.epoch);
+    let page = (spec.epoch != LeaseEpoch::NONE).then(|| PageReader::open(dir, spec.epoch)).transpose();
     let page = page.map_err(|e| format!("the guard's reaper cannot read the deadline page: {e}"))?;
     let lease = Lease::new(spec.epoch, spec.boot, Duration::from_millis(spec.lease_ms));
     let groups = Groups::find(&spec.outside).map_err(|e| e.to_string())?;
@@ -162,13 +163,15 @@ fn prepare(dir: &Path, spec: &GuardSpec) -> Result<(ProcessId, PageLease, Ending
 /// The lease according to its deadline page, without a kill timer.
 struct PageLease {
     lease: Lease,
-    page: PageReader,
+    /// `None` for a workload without a lease.
+    page: Option<PageReader>,
 }
 
 impl PageLease {
     /// The time until the workload must be killed. `None` once it is over.
     fn left(&mut self) -> Option<Duration> {
-        let content = self.page.read().ok();
+        let Some(page) = &self.page else { return Some(Duration::MAX) };
+        let content = page.read().ok();
         let now = holdfast_common::clock::now();
         match self.lease.evaluate(now, content.as_ref()) {
             Verdict::Holds { kill_at } => Some(kill_at.since(now.boot)),

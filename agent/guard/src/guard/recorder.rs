@@ -22,10 +22,11 @@ use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
     net::{RecvFlags, SendFlags, recv, send},
+    process::{Signal, pidfd_send_signal},
 };
 use serde::{Deserialize, Serialize};
 use std::{
-    io,
+    fs, io,
     os::fd::{AsRawFd as _, OwnedFd},
     path::Path,
     time::Duration,
@@ -40,6 +41,9 @@ const READ_BYTES: usize = 64 << 10;
 const READS_BEFORE_ORDER: usize = 4 * (QUEUED_BYTES as usize) / READ_BYTES;
 /// How often the lease is checked while the guard waits for an answer.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
+
+/// How often the recorder of an instance without a short lease checks that its directory still exists.
+const DIRECTORY_CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// The fields of a state file that change after the guard has taken its lock.
 #[derive(Serialize, Deserialize)]
@@ -156,7 +160,8 @@ impl Recorder {
 const DONE: &[u8] = b"+";
 
 fn wait(fds: &mut [PollFd<'_>], patience: Option<Duration>) {
-    let timeout = patience.map(|p| Timespec { tv_sec: 0, tv_nsec: p.subsec_nanos().into() });
+    let timeout =
+        patience.map(|p| Timespec { tv_sec: p.as_secs().cast_signed(), tv_nsec: p.subsec_nanos().into() });
     // The result is ignored, because the callers check every descriptor.
     let _ready = poll(fds, timeout.as_ref());
 }
@@ -187,13 +192,18 @@ impl Ends {
         if store.is_some() {
             self.answer(DONE);
         }
+        // Without its directory, no agent can find the instance any more. The keeper ends then, and a short lease with it.
+        let outlives_keeper = !spec.epoch.is_short();
         let mut packet = vec![0; PACKET_BYTES];
         let (mut output_open, mut stderr_open) = (true, true);
         loop {
             let mut fds = vec![PollFd::new(&self.orders, PollFlags::IN)];
             fds.extend(output_open.then(|| PollFd::new(&self.output, PollFlags::IN)));
             fds.extend(stderr_open.then(|| PollFd::new(&self.stderr, PollFlags::IN)));
-            wait(&mut fds, None);
+            wait(&mut fds, outlives_keeper.then_some(DIRECTORY_CHECK_EVERY));
+            if outlives_keeper && fs::metadata(dir).is_err_and(|e| e.kind() == io::ErrorKind::NotFound) {
+                stop_guard(&state);
+            }
             let ready = |fd: &OwnedFd| {
                 let mut entry = [PollFd::new(fd, PollFlags::IN)];
                 poll(&mut entry, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })).is_ok_and(|count| count > 0)
@@ -239,6 +249,12 @@ impl Ends {
     fn answer(&self, text: &[u8]) {
         // If this fails, the guard has ended and needs no answer.
         let _gone = send(&self.orders, text, SendFlags::NOSIGNAL);
+    }
+}
+
+fn stop_guard(state: &State) {
+    if let Some(Ok(Some(guard))) = state.guard.map(|guard| guard.open()) {
+        let _gone = pidfd_send_signal(guard, Signal::TERM);
     }
 }
 

@@ -46,6 +46,11 @@ impl Steps {
         }
     }
 
+    /// Whether no step runs beside the workload, or is due.
+    pub fn are_idle(&self) -> bool {
+        self.after_start.is_done() && self.stop_timeout.is_none()
+    }
+
     /// Whether the end of the workload's process must wait, because the steps before the stop still run.
     pub fn delay_end(&self) -> bool {
         self.stop_timeout.is_some()

@@ -258,6 +258,32 @@ impl Tree {
         }
     }
 
+    /// Whether the tree has a cgroup to freeze, and a namespace that shows whether all its processes are in there.
+    pub fn can_freeze(&self) -> bool {
+        self.cgroup.is_some() && self.init.is_some() && self.outside.is_none()
+    }
+
+    /// Returns whether the kernel has accepted the order.
+    pub fn set_frozen(&self, frozen: bool) -> bool {
+        self.cgroup.as_ref().is_some_and(|cgroup| cgroup.set_frozen(frozen).is_ok())
+    }
+
+    pub fn is_frozen(&self) -> bool {
+        self.cgroup.as_ref().is_some_and(|cgroup| cgroup.is_frozen().unwrap_or(false))
+    }
+
+    /// Whether a process has left the cgroup, and so isn't frozen with it. `su` can move one to a session of systemd.
+    pub fn has_member_outside_cgroup(&self) -> bool {
+        let Some(name) = self.cgroup.as_ref().and_then(|cgroup| cgroup.path().file_name()?.to_str()) else {
+            return true;
+        };
+        self.members().into_iter().any(|pid| {
+            let groups = fs::read_to_string(format!("/proc/{}/cgroup", pid.as_raw_nonzero()));
+            let is_inside = |line: &str| line.starts_with("0::") && line.split('/').any(|part| part == name);
+            groups.is_ok_and(|groups| !groups.lines().any(is_inside))
+        })
+    }
+
     /// Sends SIGKILL to all processes of the tree. Must be repeated until `reap` and `is_empty` say that none is left.
     pub fn kill(&mut self) {
         if let Some(outside) = &mut self.outside {

@@ -28,6 +28,7 @@ pub struct Watch {
     /// `None` until the page could be mapped.
     page: Option<PageReader>,
     timer: KillTimer,
+    ends_with: Option<u32>,
 }
 
 impl Watch {
@@ -37,12 +38,19 @@ impl Watch {
             lease: Lease::new(spec.epoch, spec.boot, Duration::from_millis(spec.lease_ms)),
             page: None,
             timer: KillTimer::new()?,
+            ends_with: spec.ends_with,
         })
     }
 
     /// Checks the lease and arms the kill timer. Maps the page if that hasn't succeeded before. Fails if the timer
     /// can't be armed.
     pub fn evaluate(&mut self, dir: &Path) -> io::Result<Verdict> {
+        if self.is_orphaned() {
+            return Ok(Verdict::Over);
+        }
+        if self.epoch == LeaseEpoch::NONE {
+            return Ok(Verdict::Holds { kill_at: Instant::from_nanos(u64::MAX) });
+        }
         if self.page.is_none() {
             self.page = PageReader::open(dir, self.epoch).ok();
         }
@@ -59,6 +67,31 @@ impl Watch {
     pub fn is_over(&mut self) -> bool {
         let verdict = self.evaluate(Path::new("")); // the page is mapped by now
         !matches!(verdict, Ok(Verdict::Holds { .. }))
+    }
+
+    fn is_orphaned(&self) -> bool {
+        self.ends_with.is_some_and(|agent| std::os::unix::process::parent_id() != agent)
+    }
+
+    /// Moves the kill timer to this CLOCK_BOOTTIME. Only for a workload that is frozen.
+    pub fn postpone(&mut self, kill_at: Instant) -> io::Result<()> {
+        self.timer.arm(kill_at)
+    }
+
+    /// Whether a frozen workload may go on. If so, the kill timer is armed for a new deadline that leaves it `room`.
+    pub fn resume(&mut self, room: Duration) -> Verdict {
+        let Some(content) = self.page.as_ref().and_then(|page| page.read().ok()) else {
+            return Verdict::Never;
+        };
+        if content.revoked || self.is_orphaned() {
+            return Verdict::Over;
+        }
+        let Some(renewed) = self.lease.renewed(holdfast_common::clock::now(), &content, room) else {
+            return Verdict::Never;
+        };
+        self.lease = renewed;
+        // The first check arms the timer. The second one finds out if this process was stopped before that.
+        self.evaluate(Path::new("")).and_then(|_| self.evaluate(Path::new(""))).unwrap_or(Verdict::Over)
     }
 
     pub fn within_grace(&self, grace: Duration) -> bool {

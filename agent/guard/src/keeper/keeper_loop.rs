@@ -15,8 +15,9 @@ use super::{
 use crate::keeper::environment::{KeeperError, has_received_term, report_error};
 use cluster_core::{
     ids::{BootId, NodeId},
+    lease::RenewalAnswer,
     membership::AgentState,
-    time::Instant,
+    time::{Clocks, Instant},
 };
 use holdfast_common::clock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -77,6 +78,7 @@ pub(super) struct KeeperLoop {
     hello: Hello,
     agent: Option<Agent>,
     renewer: LeaseRenewer,
+    long_renewer: LeaseRenewer,
     replay: ReplayGuard,
     hints: Hints,
     unknown_reported: BTreeMap<NodeId, Instant>,
@@ -115,7 +117,8 @@ impl KeeperLoop {
         hello: Hello,
     ) -> Self {
         Self {
-            renewer: LeaseRenewer::new(me, boot, dir, hello.address),
+            renewer: LeaseRenewer::new(me, boot, dir.clone(), hello.address),
+            long_renewer: LeaseRenewer::long(me, boot, dir, hello.address),
             me,
             secret,
             udp,
@@ -151,7 +154,11 @@ impl KeeperLoop {
 
     fn wait(&self) -> io::Result<()> {
         let now = clock::now();
-        let due = self.renewer.due(now, self.agent_state() == AgentState::Up);
+        let is_up = self.agent_state() == AgentState::Up;
+        let due = [&self.renewer, &self.long_renewer]
+            .into_iter()
+            .filter_map(|renewer| renewer.due(now, is_up))
+            .min();
         let max_wait = due.map_or(CHECK_EVERY, |at| at.since(now.boot).clamp(WAIT_MIN, CHECK_EVERY));
         let seconds = i64::try_from(max_wait.as_secs()).unwrap_or(i64::MAX);
         let timeout = Timespec { tv_sec: seconds, tv_nsec: max_wait.subsec_nanos().into() };
@@ -206,7 +213,7 @@ impl KeeperLoop {
 
     fn lose_agent(&mut self) {
         self.agent = None;
-        self.ended |= self.ends_with_agent || !self.renewer.has_held();
+        self.ended |= self.ends_with_agent || !(self.renewer.has_held() || self.long_renewer.has_held());
     }
 
     fn handle_message(&mut self, message: ToKeeper) {
@@ -218,6 +225,7 @@ impl KeeperLoop {
             ToKeeper::AgentInfo(info) => {
                 let answers = self.agent.as_mut().is_some_and(|agent| agent.record_tell(now.raw));
                 self.ends_with_agent = info.ends_with_agent;
+                self.long_renewer.apply_info(now, info.clone(), &mut out);
                 self.renewer.apply_info(now, info, &mut out);
                 if answers {
                     self.send_to_agent(&ToAgent::Alive);
@@ -226,18 +234,26 @@ impl KeeperLoop {
             ToKeeper::SendAnswer { to, node, answer } => {
                 self.answer(to, node, &Message::RenewalAnswer(answer));
             }
-            ToKeeper::VoterAnswer(answer) => self.renewer.answered(now, answer, false, &mut out),
+            ToKeeper::VoterAnswer(answer) => self.pass_answer(now, answer, false, &mut out),
         }
         self.send(out);
     }
 
+    /// Each renewer has a session of its own, and ignores the answers to the other one.
+    fn pass_answer(&mut self, now: Clocks, answer: RenewalAnswer, by_datagram: bool, out: &mut Vec<Out>) {
+        self.long_renewer.answered(now, answer.clone(), by_datagram, out);
+        self.renewer.answered(now, answer, by_datagram, out);
+    }
+
     fn renew(&mut self) {
-        let now = clock::now();
-        if self.renewer.due(now, self.agent_state() == AgentState::Up).is_some_and(|at| at <= now.boot) {
-            let mut out = Vec::new();
-            self.renewer.tick(now, &mut out);
-            self.send(out);
+        let (now, is_up) = (clock::now(), self.agent_state() == AgentState::Up);
+        let mut out = Vec::new();
+        for renewer in [&mut self.renewer, &mut self.long_renewer] {
+            if renewer.due(now, is_up).is_some_and(|at| at <= now.boot) {
+                renewer.tick(now, &mut out);
+            }
         }
+        self.send(out);
     }
 
     fn send(&mut self, out: Vec<Out>) {
@@ -292,7 +308,7 @@ impl KeeperLoop {
                 && answer.voter == header.from
             {
                 let mut out = Vec::new();
-                self.renewer.answered(now, answer, true, &mut out);
+                self.pass_answer(now, answer, true, &mut out);
                 self.send(out);
             }
         } else if header.key_id != self.secret.id() {

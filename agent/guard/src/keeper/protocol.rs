@@ -18,7 +18,7 @@ use cluster_core::{
 };
 use std::{net::SocketAddr, time::Duration};
 
-pub const VERSION: u8 = 3;
+pub const VERSION: u8 = 4;
 const MAGIC: [u8; 2] = *b"hk";
 /// The largest packet: a `AgentInfo` with every route.
 pub const PACKET_MAX: usize = 16 * 1024;
@@ -54,6 +54,8 @@ pub struct AgentInfo {
     pub profile: String,
     pub cluster: Option<ClusterId>,
     pub issued: Issued,
+    /// The same for the long lease, while an instance on this node needs it.
+    pub long: Issued,
     pub wanted: Option<bool>,
     pub leader: Option<NodeId>,
     /// The routes that the agent knows, to the voters and to nodes that may soon vote. The keeper keeps its other routes
@@ -280,10 +282,8 @@ fn instant(r: &mut Reader<'_>) -> Option<Instant> {
     r.u64().map(Instant::from_nanos)
 }
 
-fn put_tell(p: &mut Vec<u8>, info: &AgentInfo) {
-    p.text(&info.profile);
-    p.u64(info.cluster.map_or(0, |c| c.0));
-    match &info.issued {
+fn put_issued(p: &mut Vec<u8>, issued: &Issued) {
+    match issued {
         Issued::Unknown => p.u8(0),
         Issued::Nothing => p.u8(1),
         Issued::Granted(grant) => {
@@ -294,6 +294,27 @@ fn put_tell(p: &mut Vec<u8>, info: &AgentInfo) {
             p.groups(&grant.voters);
         }
     }
+}
+
+fn read_issued(r: &mut Reader<'_>) -> Option<Issued> {
+    Some(match r.u8()? {
+        0 => Issued::Unknown,
+        1 => Issued::Nothing,
+        2 => Issued::Granted(Grant {
+            epoch: LeaseEpoch(r.u64()?),
+            voter_config: r.log_id()?,
+            lease: Duration::from_nanos(r.u64()?),
+            voters: r.groups()?,
+        }),
+        _ => return None,
+    })
+}
+
+fn put_tell(p: &mut Vec<u8>, info: &AgentInfo) {
+    p.text(&info.profile);
+    p.u64(info.cluster.map_or(0, |c| c.0));
+    put_issued(p, &info.issued);
+    put_issued(p, &info.long);
     p.u8(info.wanted.map_or(2, u8::from));
     p.u64(info.leader.map_or(0, |l| l.0));
     p.count(info.routes.len().min(ROUTES_MAX));
@@ -310,17 +331,7 @@ fn put_tell(p: &mut Vec<u8>, info: &AgentInfo) {
 fn read_tell(r: &mut Reader<'_>) -> Option<AgentInfo> {
     let profile = r.text()?;
     let cluster = Some(ClusterId(r.u64()?)).filter(|c| c.0 != 0);
-    let issued = match r.u8()? {
-        0 => Issued::Unknown,
-        1 => Issued::Nothing,
-        2 => Issued::Granted(Grant {
-            epoch: LeaseEpoch(r.u64()?),
-            voter_config: r.log_id()?,
-            lease: Duration::from_nanos(r.u64()?),
-            voters: r.groups()?,
-        }),
-        _ => return None,
-    };
+    let (issued, long) = (read_issued(r)?, read_issued(r)?);
     let wanted = match r.u8()? {
         2 => None,
         flag => Some(flag == 1),
@@ -331,7 +342,7 @@ fn read_tell(r: &mut Reader<'_>) -> Option<AgentInfo> {
         Some(Route { voter, key, key_id, addresses: r.list(Reader::address)? })
     };
     let routes = r.list(route)?;
-    Some(AgentInfo { profile, cluster, issued, wanted, leader, routes, ends_with_agent: r.flag()? })
+    Some(AgentInfo { profile, cluster, issued, long, wanted, leader, routes, ends_with_agent: r.flag()? })
 }
 
 #[cfg(test)]

@@ -40,6 +40,7 @@ fn full_tell() -> AgentInfo {
         addresses: vec![address("10.0.0.1:7400"), address("[::1]:7400")],
     };
     AgentInfo {
+        long: Issued::Nothing,
         profile: "lan".into(),
         cluster: Some(ClusterId(9)),
         issued: Issued::Granted(grant),

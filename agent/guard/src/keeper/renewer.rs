@@ -49,7 +49,9 @@ struct Delivery {
     unanswered: u32,
 }
 
+/// One for each of the two leases of a node.
 pub struct LeaseRenewer {
+    is_long: bool,
     me: NodeId,
     boot: BootId,
     dir: PathBuf,
@@ -72,6 +74,7 @@ impl LeaseRenewer {
     #[must_use]
     pub fn new(me: NodeId, boot: BootId, dir: PathBuf, own: SocketAddr) -> Self {
         Self {
+            is_long: false,
             me,
             boot,
             dir,
@@ -87,6 +90,12 @@ impl LeaseRenewer {
             revoked: false,
             last_round: Instant::ZERO,
         }
+    }
+
+    /// As `new`, for the long lease.
+    #[must_use]
+    pub fn long(me: NodeId, boot: BootId, dir: PathBuf, own: SocketAddr) -> Self {
+        Self { is_long: true, ..Self::new(me, boot, dir, own) }
     }
 
     /// Whether this keeper was ever granted a lease.
@@ -123,6 +132,8 @@ impl LeaseRenewer {
             ));
             return;
         };
+        let (timing, issued) =
+            if self.is_long { (timing.for_long_lease(), info.long) } else { (timing, info.issued) };
         if self.kept.as_ref().is_none_or(|kept| kept.profile != info.profile) {
             // A new session, so that answers to an earlier holder's renewals don't count.
             let session = SessionId(rand::random());
@@ -134,7 +145,7 @@ impl LeaseRenewer {
         self.cluster = info.cluster.or(self.cluster);
         // Routes to nodes that may soon vote are kept: the voters may change while the agent is frozen. Without any
         // route, the agent hasn't looked them up yet.
-        let granted = match &info.issued {
+        let granted = match &issued {
             Issued::Granted(grant) if !info.routes.is_empty() => Some(&grant.voters),
             _ => None,
         };
@@ -151,7 +162,7 @@ impl LeaseRenewer {
                 self.routes.insert(route.voter, route);
             }
         }
-        match info.issued {
+        match issued {
             Issued::Unknown => {}
             Issued::Nothing => {
                 self.grant = None;

@@ -46,6 +46,7 @@ fn grant(epoch: LeaseEpoch) -> Grant {
 
 fn info(epoch: LeaseEpoch) -> AgentInfo {
     AgentInfo {
+        long: Issued::Nothing,
         profile: LAN.name.into(),
         cluster: Some(CLUSTER),
         issued: Issued::Granted(grant(epoch)),

@@ -94,6 +94,7 @@ impl EventLoop {
             }
             Input::Joined(answer) => {
                 if self.registration.receive_answer(answer) {
+                    self.instances.end_for_good(now);
                     self.gossip.step(now, membership::Event::Leave, signals);
                 }
             }
@@ -129,7 +130,7 @@ impl EventLoop {
         let now = clock::raw();
         // The event may cause a start. The lease may have ended since the last turn, and this event may follow from
         // that.
-        self.instances.lease(now, self.lease.held());
+        self.instances.lease(now, &mut |epoch| self.lease.holds(epoch));
         self.instances.guard(now, event);
     }
 

@@ -215,7 +215,8 @@ impl Leadership {
         }
         let Some(leader) = context.consensus_leader() else { return };
         // Where nothing is placed no node needs a lease, and there is nothing to report.
-        let holds = context.replica.read(|ledger| ledger.placements().next().is_some());
+        let holds =
+            context.replica.read(|ledger| ledger.placements().next().is_some() || !ledger.away.is_empty());
         if holds && !gossip.streams().connected().contains(&leader) {
             reporter.account(leader, context.replica.acknowledgements().account(now));
         }

@@ -104,8 +104,10 @@ impl Registration {
                 self.profile.units = units().map(|(unit, runs)| (unit.clone(), runs)).collect();
             }
         }
+        let has_level_3 = context.replica.read(|l| l.has_level(3));
         let is_current = |n: &ledger::Node| {
             n.state == NodeState::Alive
+                && (n.long_epoch.is_long() || !has_level_3)
                 && n.epoch != LeaseEpoch(0)
                 && n.session == context.identity.session
                 && n.profile == self.profile

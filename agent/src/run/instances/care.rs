@@ -24,6 +24,9 @@ impl Instances {
     /// Reports a changed health check. An instance whose check fails is stopped, and its end counts as a failure.
     pub fn checked(&mut self, now: Instant, checked: Checked) {
         let Checked { instance, check, passing, output, starting, passed_at } = checked;
+        if self.paused.contains_key(&instance) {
+            return;
+        }
         let why = format!("{check} failed: {output}");
         let ago = |at: tokio::time::Instant| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
         let passed_ms_ago = passed_at.filter(|_| !passing).map(ago);
@@ -49,7 +52,7 @@ impl Instances {
             DataEvent::BackedUp(Ok(Some(newest)), order) => {
                 Report::BackedUp { newest: Box::new(newest), order }
             }
-            DataEvent::BackedUp(Ok(None), order) if !self.follows_data => {
+            DataEvent::BackedUp(Ok(None), order) if !self.follows_data() => {
                 Report::BackupFailed { reason: "its data directory is empty".to_owned(), order }
             }
             DataEvent::BackedUp(Ok(None), _) => return self.report_no_data(instance),
@@ -58,7 +61,7 @@ impl Instances {
                 Report::BackupFailed { reason, order }
             }
             DataEvent::StartedFrom(taken_at) => Report::StartedFrom { taken_at },
-            DataEvent::Found(newest) if self.follows_data => {
+            DataEvent::Found(newest) if self.follows_data() => {
                 Report::SnapshotFound { newest: Box::new(newest) }
             }
             DataEvent::Found(newest) => Report::BackedUp { newest: Box::new(newest), order: None },
@@ -79,7 +82,7 @@ impl Instances {
     }
 
     /// Sends a report about an instance that is still placed here. Returns its slot.
-    fn report_of(&self, instance: InstanceId, report: ledger::Report) -> Option<super::Key> {
+    pub(super) fn report_of(&self, instance: InstanceId, report: ledger::Report) -> Option<super::Key> {
         let key = self.of_instance.get(&instance)?.clone();
         let generation = self.slots.get(&key)?.generation_of(instance)?;
         self.report(&key.0, key.1, generation, instance, report);
@@ -88,12 +91,13 @@ impl Instances {
 
     /// Cares for the instances that run and aren't being stopped, as their workloads ask for it now.
     pub(super) fn update_care(&mut self) {
-        let Self { of_instance, wanted, running, checks, .. } = self;
+        let Self { of_instance, wanted, running, paused, checks, .. } = self;
         let checks_of = |(instance, started_at): (&InstanceId, &WallTime)| {
             let Wanted { spec, process, .. } = wanted.get(of_instance.get(instance)?)?;
             Some((*instance, Subject { started_at: *started_at, checks: &spec.checks, process }))
         };
-        checks.set(&running.iter().filter_map(checks_of).collect());
+        let active = running.iter().filter(|(instance, _)| !paused.contains_key(instance));
+        checks.set(&active.filter_map(checks_of).collect());
         let data = self.running.keys().filter_map(|id| Some((*id, self.data_of(*id)?))).collect();
         self.backups.set(data);
         let url = |id: &InstanceId| {
@@ -140,7 +144,7 @@ impl Instances {
             variables: drivers::store_variables(spec),
             every: Duration::from_millis(spec.data.as_ref()?.backup.every_ms),
             restored: restore.is_some(),
-            reports_start: self.follows_data,
+            reports_start: self.follows_data(),
         };
         Some((data, *order))
     }

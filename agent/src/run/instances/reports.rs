@@ -55,7 +55,7 @@ impl Instances {
                 self.report(workload, index, generation, instance, ledger::Report::Completed);
             }
             Report::Ended { generation, confirmed } => {
-                if confirmed {
+                if confirmed && !self.starts_after_boot(key) {
                     let report = ledger::Report::Ended { exit: None };
                     self.report(workload, index, generation, InstanceId(0), report);
                 }
@@ -120,7 +120,7 @@ impl Instances {
 impl Instances {
     /// The data of an instance that has ended, if the ledger follows where the newest data is.
     fn data_at_end(&self, workload: &str, index: u32, generation: Generation) -> Option<Settings> {
-        let wanted = self.wanted.get(&(workload.to_owned(), index)).filter(|_| self.follows_data)?;
+        let wanted = self.wanted.get(&(workload.to_owned(), index)).filter(|_| self.follows_data())?;
         Some(Settings { generation, ..wanted.data.clone()? })
     }
 }

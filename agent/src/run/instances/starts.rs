@@ -8,6 +8,7 @@ use crate::workload::{
 use cluster_core::{
     ids::InstanceId,
     instance::{Event, Outcome, Placement},
+    lease::LONG_LEASE_MS,
     time::Instant,
 };
 use holdfast_guard::spec::{GuardSpec, LogLimits, Origin, Steps};
@@ -69,6 +70,7 @@ impl Instances {
                 let spec = self.guard_spec(wanted, key.1, instance, placement);
                 if let Ok(spec) = &spec {
                     self.outside.insert(instance, spec.outside.clone());
+                    self.may_pause.extend((spec.freeze_for_ms > 0).then_some((instance, spec.epoch)));
                     let path = wanted.data.as_ref().map(|data| data.path.clone());
                     self.data_paths.extend(path.map(|path| (instance, path)));
                 }
@@ -107,7 +109,7 @@ impl Instances {
             working_dir: spec.exec.working_dir.clone(),
             stop_timeout_ms: spec.recovery.stop_timeout_ms,
             isolation_grace_ms: spec.recovery.isolation_grace_ms,
-            lease_ms: self.lease_ms,
+            lease_ms: if placement.epoch.is_long() { LONG_LEASE_MS } else { self.lease_ms },
             logs: LogLimits::default(),
             origin: Origin { created_at: *created_at, in_journal: units::unit_of(spec).is_some() },
             secrets: spec.exec.secrets.clone(),
@@ -115,6 +117,13 @@ impl Instances {
             steps: Steps::default(),
             outside: Vec::new(),
             completes: placement.completes,
+            // A recovery at an earlier level doesn't revoke the leases of the nodes that are left.
+            freeze_for_ms: if placement.epoch.is_short() && self.level >= 3 {
+                spec.freeze_for_ms()
+            } else {
+                0
+            },
+            ends_with: self.dev.then(std::process::id),
         };
         let host = Host {
             exe: self.exe.clone(),

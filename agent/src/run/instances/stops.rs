@@ -46,12 +46,14 @@ impl Instances {
         let wanted = self.wanted.get(key)?;
         let data = wanted.data.as_ref()?;
         // At earlier feature levels the path may have changed in place, and an earlier agent may have started it.
-        let keeps_path = self.data_paths.get(&instance).map_or(self.follows_data, |path| *path == data.path);
+        let keeps_path =
+            self.data_paths.get(&instance).map_or(self.follows_data(), |path| *path == data.path);
         if wanted.stays && keeps_path { Some(Vec::new()) } else { serde_json::to_vec(data).ok() }
     }
 
     pub(super) fn forget(&mut self, instance: InstanceId) {
         self.data_paths.remove(&instance);
+        self.may_pause.remove(&instance);
         self.of_instance.remove(&instance);
         self.outside.remove(&instance);
         self.unconfined.remove(&instance);

@@ -241,6 +241,7 @@ impl Recovery {
             off,
             leaderless_since: found.leaderless_since,
             from_copy: found.from_copy,
+            lost_minority: found.lost_minority,
         };
         let plan = Plan::new(ClusterId(rand::random()), Some(lead));
         // From here on, this node recovers the cluster, whatever happens to this process.

@@ -50,6 +50,9 @@ pub struct Lead {
     pub leaderless_since: WallTime,
     /// This node had no vote, so it continues from its copy of the ledger, which is in [`copy_dir`].
     pub from_copy: bool,
+    /// The lost voters are no majority.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub lost_minority: bool,
 }
 
 /// Where the ledger of a node without a vote is stored until the plan is carried out.
@@ -141,7 +144,9 @@ fn entry(ledger: &Ledger, me: NodeId, cluster: ClusterId, lead: &Lead, at: LogId
         observers: vec![me],
         evidence: vec!["it didn't answer when the cluster was recovered".to_owned()],
     });
-    let body = Body::Recovered { cluster, node: me, lost: lost.collect(), off: lead.off.clone() };
+    let lost_minority = lead.lost_minority && ledger.has_level(3);
+    let body =
+        Body::Recovered { cluster, node: me, lost: lost.collect(), off: lead.off.clone(), lost_minority };
     tracing::warn!(index = at.index, "the log continues with this node as the only voter");
     codec::encode_command(&Command {
         level: ledger.next_level().max(body.needed_level()),
@@ -165,6 +170,7 @@ mod tests {
             off: vec![NodeId(u64::MAX)],
             leaderless_since: WallTime(7),
             from_copy: false,
+            lost_minority: false,
         };
         Plan::new(ClusterId(u64::MAX - 1), Some(lead))
     }

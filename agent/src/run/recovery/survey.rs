@@ -2,6 +2,7 @@
 //! majority of the voters answers, and no member has a newer ledger.
 
 use super::{CALL_TIMEOUT, CALLS, Recovery};
+use crate::shared::LostData;
 use crate::{
     run::replica::Replica,
     shared::{RecoveryMember, RecoveryPreview},
@@ -10,6 +11,8 @@ use crate::{
         recovery::{FollowerState, RecoveryStep, follow_recovery},
     },
 };
+use cluster_core::lease::is_enough;
+use cluster_core::ledger::{Mark, Workload};
 use cluster_core::{
     ids::NodeId,
     lease::{Groups, is_majority},
@@ -45,6 +48,8 @@ pub struct Survey {
     pub leaderless_since: WallTime,
     /// This node has no vote: its copy of the ledger is newer than its log.
     pub from_copy: bool,
+    /// Every majority has a voter that answers. So the lost ones have decided nothing that this node doesn't know.
+    pub lost_minority: bool,
 }
 
 impl Survey {
@@ -65,8 +70,13 @@ impl Survey {
 
     pub fn preview(self, replica: &Replica) -> RecoveryPreview {
         replica.read(|ledger| {
-            let runs_once = |kind| matches!(kind, Kind::Singleton | Kind::Once | Kind::Cron);
-            let singletons = ledger.workloads.iter().filter(|(_, w)| runs_once(w.spec.kind) && !w.stopped);
+            let singletons = ledger.workloads.iter().filter(|(_, w)| w.spec.runs_once() && !w.stopped);
+            let waits = |w: &Workload| {
+                w.slots
+                    .values()
+                    .any(|slot| slot.placement.as_ref().is_none_or(|p| self.lost().any(|m| m.node == p.node)))
+            };
+            let singletons = singletons.filter(|(_, workload)| !self.lost_minority || waits(workload));
             let placed_on = |node| {
                 let names: BTreeSet<&str> = ledger.placements_on(node).map(|(name, ..)| name).collect();
                 names.into_iter().map(ToOwned::to_owned).collect()
@@ -77,7 +87,22 @@ impl Survey {
                 reachable: member.state.is_some(),
                 workloads: placed_on(member.node),
             });
+            let is_lost = |id: NodeId| self.lost().any(|member| member.node == id);
+            let slots = ledger
+                .workloads
+                .marked(Mark::Data)
+                .filter(|(_, w)| w.desired() > 0 && w.spec.kind != Kind::Daemon);
+            let slots = slots.flat_map(|(name, workload)| {
+                workload.slots.iter().map(move |(index, slot)| (name, *index, slot))
+            });
+            let lost_data = slots.filter_map(|(name, index, slot)| {
+                let newest = slot.data.as_ref().filter(|newest| !newest.saved && is_lost(newest.node))?;
+                let saved_at = slot.backup.as_ref().and_then(|backup| Some(backup.newest.as_ref()?.taken_at));
+                Some(LostData { workload: name.to_owned(), index, node: newest.node_name.clone(), saved_at })
+            });
             RecoveryPreview {
+                lost_minority: self.lost_minority,
+                lost_data: lost_data.collect(),
                 leaderless: Duration::from_millis(clock::wall().since_ms(self.leaderless_since)),
                 last_index: ledger.applied.index,
                 last_entry_at: ledger.clock,
@@ -134,7 +159,10 @@ pub async fn survey(recovery: &Recovery, step: RecoveryStep) -> Result<Survey, S
     check(me, &members, &recovery.live.borrow().voter_groups)?;
     let logged = recovery.consensus.status().last_log.unwrap_or_default();
     let from_copy = logged < recovery.replica.read(|ledger| ledger.applied);
-    Ok(Survey { members, leaderless_since, from_copy })
+    let answers = |voter| members.iter().any(|member| member.node == voter && member.state.is_some());
+    let has_level_3 = recovery.replica.read(|ledger| ledger.has_level(3));
+    let lost_minority = has_level_3 && !from_copy && is_enough(&recovery.live.borrow().voter_groups, answers);
+    Ok(Survey { members, leaderless_since, from_copy, lost_minority })
 }
 
 /// Waits until there has been no leader for long enough.

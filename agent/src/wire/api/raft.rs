@@ -153,6 +153,12 @@ impl RaftService for RaftApi {
             reachable: member.reachable,
             workloads: member.workloads,
         });
+        let lost_data = found.lost_data.into_iter().map(|data| v1::LostData {
+            workload: data.workload,
+            index: data.index,
+            node: data.node,
+            saved_at: data.saved_at.map(timestamp),
+        });
         Ok(Response::new(v1::PreviewRecoveryResponse {
             observed_by: me.name.clone(),
             cluster: me.cluster_name.clone(),
@@ -162,6 +168,8 @@ impl RaftService for RaftApi {
             from_copy: found.from_copy,
             members: members.collect(),
             singletons: found.singletons,
+            lost_minority: found.lost_minority,
+            lost_data: lost_data.collect(),
         }))
     }
 

@@ -260,6 +260,7 @@ pub(super) fn proposal(ledger: &Ledger, random_command: &RandomCommand) -> Body 
         }
         RandomCommand::Dead { nodes } => Body::NodesDead { deaths: nodes.iter().map(death).collect() },
         RandomCommand::Recover { lost, off } => Body::Recovered {
+            lost_minority: false,
             cluster: ClusterId(ledger.applied.index),
             node: NodeId(1),
             lost: lost.iter().map(death).collect(),

@@ -29,7 +29,7 @@ fn recover(script: &mut Script, off: &[&str]) -> Vec<LeaseEpoch> {
     let lost = vec![script.death("n2"), script.death("n3")];
     let epochs = lost.iter().map(|death| death.epoch).collect();
     let off = off.iter().map(|node| id(node)).collect();
-    script.ok(Body::Recovered { cluster: NEW, node: id("n1"), lost, off });
+    script.ok(Body::Recovered { lost_minority: false, cluster: NEW, node: id("n1"), lost, off });
     epochs
 }
 
@@ -148,6 +148,6 @@ fn the_lost_nodes_dont_engage_the_circuit_breaker() {
     by_itself.index = script.index;
     by_itself.ok(Body::NodesDead { deaths: lost.clone() });
     assert!(crate::recovery::circuit_breaker::state(&by_itself.ledger).engaged);
-    script.ok(Body::Recovered { cluster: NEW, node: id("n1"), lost, off: vec![] });
+    script.ok(Body::Recovered { lost_minority: false, cluster: NEW, node: id("n1"), lost, off: vec![] });
     assert!(!crate::recovery::circuit_breaker::state(&script.ledger).engaged);
 }

@@ -1,6 +1,7 @@
 //! The steps that scripts consist of, and questions about what happened.
 
 use super::*;
+use crate::lease::Account;
 
 impl Play {
     /// An alert from outside fires.
@@ -121,6 +122,28 @@ impl Play {
         let epoch = self.ledger.nodes[&node].epoch;
         let last_seen_at = WallTime(WALL + self.now);
         self.commit(Body::LeaseLost { node, epoch, last_seen_at, evidence: Vec::new() });
+    }
+
+    /// Lets time pass while all voters report. `renews`: the node whose long lease they acknowledge meanwhile.
+    pub fn run_with_accounts(&mut self, ms: u64, renews: Option<&str>) {
+        let renews = renews.map(|name| self.id(name));
+        for _ in 0..ms / 500 {
+            self.last_ack.extend(renews.map(|node| (node, self.now)));
+            let mut ages = Vec::new();
+            for (id, node) in &self.ledger.nodes {
+                let last =
+                    self.last_ack.get(id).filter(|_| self.off.contains(id)).copied().unwrap_or(self.now);
+                ages.extend(
+                    [node.epoch, node.long_epoch]
+                        .map(|epoch| (epoch, Duration::from_millis(self.now - last))),
+                );
+            }
+            for voter in self.voters.difference(&self.off).copied().collect::<Vec<_>>() {
+                let account = Account { upto: self.ledger.applied.index, ages: ages.clone() };
+                self.step(Event::Account { at: Instant::from_millis(self.now), voter, account });
+            }
+            self.run(500);
+        }
     }
 
     /// Another node becomes leader in the next term. What the old leader had under way is lost.

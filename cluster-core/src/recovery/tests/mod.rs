@@ -1,6 +1,7 @@
 //! Scripts of losses, and the leader's decisions about them.
 
 mod again;
+mod away;
 mod consent;
 mod cost;
 mod daemons;

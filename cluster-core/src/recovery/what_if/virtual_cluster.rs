@@ -4,6 +4,7 @@ use super::{
     Blocked, Fault, Forecast, Interruption, Situation, Step,
     estimates::{Estimate, Starts},
 };
+use crate::lease::{LONG_LEASE_MS, is_enough, length_of};
 use crate::{
     ids::{Generation, Incarnation, InstanceId, LeaseEpoch, LogId, NodeId, RequestId},
     leadership::{self, Effect, Inputs, Leadership},
@@ -52,7 +53,11 @@ enum Event {
     },
     Promise(NodeId, LeaseEpoch),
     /// The leases that a majority renewed last end.
-    LeasesEnd,
+    /// Whether it is the long leases that end, or the short ones.
+    LeasesEnd {
+        long: bool,
+    },
+
     Report {
         node: NodeId,
         workload: String,
@@ -293,7 +298,8 @@ impl VirtualCluster {
             Event::Promise(voter, epoch) if !self.off.contains_key(&voter) => {
                 let holder = self.ledger.revocations.get(&epoch).map(|revocation| revocation.node);
                 let last_ack = holder.and_then(|node| self.off.get(&node)).copied().unwrap_or(self.now);
-                let remaining = Duration::from_millis((last_ack + self.lease_ms).saturating_sub(self.now));
+                let lease = length_of(epoch, Duration::from_millis(self.lease_ms));
+                let remaining = lease.saturating_sub(Duration::from_millis(self.now - last_ack));
                 let config = LogId::default();
                 self.decide(leadership::Event::Promise { voter, epoch, config, remaining });
             }
@@ -301,7 +307,7 @@ impl VirtualCluster {
                 self.decide(leadership::Event::Confirmed { term, request });
             }
             Event::Promise(..) => {}
-            Event::LeasesEnd => self.end_leases(),
+            Event::LeasesEnd { long } => self.end_leases(long),
             Event::Report { node, workload, index, generation, report } => {
                 if !self.off.contains_key(&node) {
                     self.report(node, workload, index, generation, report);
@@ -336,7 +342,8 @@ impl VirtualCluster {
         self.live.heard.insert(node, Heard::Suspect);
         self.count_voters();
         if !self.has_majority() {
-            self.add(self.now + self.lease_ms, Event::LeasesEnd);
+            self.add(self.now + self.lease_ms, Event::LeasesEnd { long: false });
+            self.add(self.now + LONG_LEASE_MS, Event::LeasesEnd { long: true });
         }
         if self.ledger.leader == Some(node) {
             let silence =
@@ -362,14 +369,16 @@ impl VirtualCluster {
         }
     }
 
-    /// Without a majority of the voters, all nodes stop their instances.
-    fn end_leases(&mut self) {
-        if self.has_majority() {
+    /// Without enough voters, all nodes stop the instances that need a lease of this length.
+    fn end_leases(&mut self, long: bool) {
+        if is_enough(&vec![self.voters.iter().copied().collect()], |voter| !self.off.contains_key(&voter)) {
             return;
         }
         self.changed_at = self.now;
+        let ends = |epoch: LeaseEpoch| if long { epoch.is_long() } else { epoch.is_short() };
+        let placed = self.ledger.placements().filter(|(_, _, placement)| ends(placement.epoch));
         let running: Vec<(String, u32, NodeId)> =
-            self.ledger.placements().map(|(name, index, p)| (name.to_owned(), index, p.node)).collect();
+            placed.map(|(name, index, p)| (name.to_owned(), index, p.node)).collect();
         for (workload, index, node) in running {
             self.interrupt(workload, index, node, false);
         }

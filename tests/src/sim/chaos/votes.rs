@@ -31,7 +31,7 @@ impl World {
         let leader = self.hosts.values().find(|h| h.agent.as_ref().is_some_and(|a| a.raft.leads()));
         let Some((leader, life)) = leader.map(|h| (h.id, h.life)) else { return };
         let [old] = self.newest_voters().groups.try_into().unwrap_or_default();
-        let count = if self.rng.percent(70) { old.len() } else { 1 };
+        let count = if self.rng.percent(60) { old.len() } else { [1, 1, 2, 4][self.rng.below(4)] };
         let mut new = BTreeSet::from([leader]);
         while new.len() < count {
             new.insert(self.pick_node());

@@ -1,4 +1,5 @@
-//! Promise 1: two instances of a singleton never run at the same moment, in true time.
+//! Promise 1: two instances of a singleton never run at the same moment, in true time. Nor does one run beside a
+//! replica of the same name. A frozen instance doesn't run.
 
 use super::Violation;
 use cluster_core::{
@@ -12,6 +13,7 @@ struct Running {
     node: NodeId,
     generation: Generation,
     since: Instant,
+    is_exclusive: bool,
 }
 
 #[derive(Debug, Default)]
@@ -27,15 +29,15 @@ impl AtMostOnce {
     pub fn started(
         &mut self,
         now: Instant,
-        singleton: &str,
+        (singleton, is_exclusive): (&str, bool),
         instance: InstanceId,
         node: NodeId,
         generation: Generation,
     ) -> Result<(), Violation> {
-        self.starts += 1;
+        self.starts += u64::from(is_exclusive);
         let running = self.running.entry(singleton.to_owned()).or_default();
-        let other = running.values().next().cloned();
-        running.insert(instance, Running { node, generation, since: now });
+        let other = running.values().find(|other| is_exclusive || other.is_exclusive).cloned();
+        running.insert(instance, Running { node, generation, since: now, is_exclusive });
         let Some(other) = other else { return Ok(()) };
         let what = format!(
             "{singleton}: generation {generation} starts on n{} at {} ms, while generation {} runs on n{} since {} ms",
@@ -63,10 +65,10 @@ mod tests {
     fn an_overlap_is_found_and_a_handover_is_not() {
         let mut check = AtMostOnce::default();
         let at = Instant::from_millis;
-        check.started(at(1), "db", InstanceId(1), NodeId(1), Generation(1)).unwrap();
-        check.started(at(1), "web", InstanceId(2), NodeId(1), Generation(2)).unwrap();
+        check.started(at(1), ("db", true), InstanceId(1), NodeId(1), Generation(1)).unwrap();
+        check.started(at(1), ("web", true), InstanceId(2), NodeId(1), Generation(2)).unwrap();
         check.ended("db", InstanceId(1));
-        check.started(at(2), "db", InstanceId(3), NodeId(2), Generation(3)).unwrap();
-        assert!(check.started(at(3), "db", InstanceId(4), NodeId(3), Generation(4)).is_err());
+        check.started(at(2), ("db", true), InstanceId(3), NodeId(2), Generation(3)).unwrap();
+        assert!(check.started(at(3), ("db", true), InstanceId(4), NodeId(3), Generation(4)).is_err());
     }
 }

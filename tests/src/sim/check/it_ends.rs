@@ -39,6 +39,19 @@ pub fn it_ends(
     Ok(())
 }
 
+/// `running`: how many guards there are on all hosts.
+///
+/// # Errors
+/// An instance is still away, or one runs that the ledger doesn't know.
+pub fn nothing_is_left(ledger: &Ledger, running: usize) -> Result<(), Violation> {
+    let placed = ledger.placements().count();
+    if ledger.away.is_empty() && running == placed {
+        return Ok(());
+    }
+    let what = format!("{running} instances run, {placed} are placed, and these are away: {:?}", ledger.away);
+    Err(Violation { promise: "it ends", what })
+}
+
 /// Checks that the voters are as many as an operator wants, or as the nodes permit: an odd number, without new voters
 /// that are quarantined or drained.
 ///

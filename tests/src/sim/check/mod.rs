@@ -9,7 +9,7 @@ mod quorum;
 pub use acknowledged::Acknowledged;
 pub use at_most_once::AtMostOnce;
 pub use confirmed::Confirmed;
-pub use it_ends::{has_wanted_voters, it_ends};
+pub use it_ends::{has_wanted_voters, it_ends, nothing_is_left};
 pub use quorum::committed_by_quorum;
 
 /// A broken promise.

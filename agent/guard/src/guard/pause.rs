@@ -1,0 +1,86 @@
+//! Freezes a workload instead of killing it when its lease runs out, and thaws it if the same epoch is renewed.
+//!
+//! At every moment the workload is frozen, or the kill timer is armed for a deadline of its lease. So the order matters:
+//! the timer is moved only once the kernel reports that all processes are frozen, and it is armed before they are thawed.
+//! A guard that is stopped between any two of these steps is killed in time, or leaves the workload frozen.
+
+use super::{END_CHECK_EVERY, Run, lease::Verdict};
+use cluster_core::instance::Cause;
+use holdfast_common::clock;
+use std::{thread, time::Duration};
+
+/// How long before the kill timer the guard begins to freeze. Its loop runs at least twice in this time.
+const FREEZE_BEFORE: Duration = Duration::from_millis(150);
+/// The least time that a new deadline must leave. With less, the workload would be frozen again at once.
+const RESUME_ROOM: Duration = Duration::from_millis(300);
+/// How long after the end of the pause the timer kills a guard that hasn't ended the workload by itself.
+const KILL_TIMER_AFTER: Duration = Duration::from_secs(1);
+/// How often the page is read during a pause. Clients wait for the workload then.
+const RESUME_CHECK_EVERY: Duration = Duration::from_millis(20);
+
+enum Freeze {
+    Done,
+    /// The lease was renewed meanwhile.
+    Needless,
+    /// The lease ended before all processes were frozen.
+    Failed,
+}
+
+impl Run<'_> {
+    /// Freezes the workload if its lease is about to end. Returns once it goes on, or must be killed.
+    pub(super) fn pause_if_due(&mut self) {
+        // A stop and a hook have time-outs, which don't stand still.
+        let only_runs = self.ending.is_none()
+            && self.stop.is_none()
+            && self.tree.exit().is_none()
+            && self.steps.are_idle();
+        if self.spec.freeze_for_ms == 0 || !only_runs || !self.tree.can_freeze() {
+            return;
+        }
+        if self.watch.is_over() || !self.watch.within_grace(FREEZE_BEFORE) {
+            return;
+        }
+        let goes_on = match self.freeze() {
+            Freeze::Done => self.await_renewal(),
+            Freeze::Needless => true,
+            Freeze::Failed => false,
+        };
+        // A frozen workload gets no SIGTERM, and no step runs after it.
+        if !(goes_on && self.tree.set_frozen(false)) {
+            self.ending = Some(Cause::Deadline);
+        }
+    }
+
+    fn freeze(&mut self) -> Freeze {
+        let is_ordered = self.tree.set_frozen(true);
+        loop {
+            let is_frozen = is_ordered && self.tree.is_frozen() && !self.tree.has_member_outside_cgroup();
+            if self.watch.is_over() {
+                return Freeze::Failed;
+            } else if !self.watch.within_grace(FREEZE_BEFORE) {
+                return Freeze::Needless;
+            } else if is_frozen {
+                return Freeze::Done;
+            }
+            thread::sleep(END_CHECK_EVERY);
+        }
+    }
+
+    /// Returns whether the lease holds again, with the kill timer armed.
+    fn await_renewal(&mut self) -> bool {
+        let until = clock::now().boot + Duration::from_millis(self.spec.freeze_for_ms);
+        if self.watch.postpone(until + KILL_TIMER_AFTER).is_err() {
+            return false;
+        }
+        while clock::now().boot < until && self.signals.stop_asked().is_none() {
+            match self.watch.resume(RESUME_ROOM) {
+                Verdict::Holds { .. } => return true,
+                Verdict::Over => return false,
+                Verdict::Never => {}
+            }
+            self.output.drain();
+            self.signals.wait(&self.output, RESUME_CHECK_EVERY);
+        }
+        false
+    }
+}

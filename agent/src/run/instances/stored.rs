@@ -1,0 +1,155 @@
+//! `guards/placed.json`: what is placed on this node. An agent that starts and finds no leader goes by this file, so that
+//! it restarts what crashes, and starts replicas and daemons after a boot.
+
+use super::Wanted;
+use crate::workload::units::unit_of;
+use cluster_core::{
+    ids::{BootId, Generation},
+    instance::Placement,
+};
+use holdfast_common::{StorageError, files};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+const FILE: &str = "placed.json";
+const FORMAT: u32 = 1;
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct StoredInstance {
+    pub index: u32,
+    pub placement: Placement,
+    pub wanted: Wanted,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Content {
+    format: u32,
+    /// The boot in which it was written.
+    pub boot: BootId,
+    /// The length of the short lease.
+    pub lease_ms: u64,
+    /// The feature level in force.
+    pub level: u16,
+    pub instances: Vec<StoredInstance>,
+}
+
+#[derive(Default)]
+struct State {
+    content: Content,
+    is_saved: bool,
+    /// Generations whose end is being reported, while this node's copy of the ledger still has them.
+    ended: BTreeMap<(String, u32), Generation>,
+}
+
+/// Cheap to clone; all clones share one state.
+#[derive(Clone)]
+pub struct StoredPlacements {
+    path: PathBuf,
+    state: Arc<Mutex<State>>,
+    /// Orders the writes.
+    writer: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl StoredPlacements {
+    /// Reads the file of an earlier agent. Blocks on the disk. A file that can't be read counts as empty: the ledger has
+    /// the same.
+    pub fn open(guards_dir: &Path) -> Self {
+        let path = guards_dir.join(FILE);
+        let content = read(&path).unwrap_or_else(|error| {
+            tracing::warn!(%error, "nothing starts here until this node has reached a leader");
+            Content::default()
+        });
+        let state = State { content, is_saved: true, ended: BTreeMap::new() };
+        Self { path, state: Arc::new(Mutex::new(state)), writer: Arc::default() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn content(&self) -> Content {
+        self.state().content.clone()
+    }
+
+    /// The units of systemd that the instances run.
+    pub fn units(&self) -> Vec<String> {
+        let instances = self.content().instances;
+        instances.iter().filter_map(|stored| Some(unit_of(&stored.wanted.spec)?.to_owned())).collect()
+    }
+
+    /// Replaces the content. It is written in the background.
+    pub(super) fn set(
+        &self,
+        boot: BootId,
+        (lease_ms, level): (u64, u16),
+        mut instances: Vec<StoredInstance>,
+    ) {
+        let mut state = self.state();
+        state
+            .ended
+            .retain(|(name, index), ended| instances.iter().any(|stored| stored.is(name, *index, *ended)));
+        instances
+            .retain(|stored| !state.ended.contains_key(&(stored.wanted.spec.name.clone(), stored.index)));
+        let content = Content { format: FORMAT, boot, lease_ms, level, instances };
+        if state.content == content || (state.content.instances.is_empty() && content.instances.is_empty()) {
+            return;
+        }
+        (state.content, state.is_saved) = (content, false);
+        let this = self.clone();
+        tokio::spawn(async move {
+            if let Err(error) = this.save().await {
+                tracing::warn!(%error, "without a leader, the next agent may not know what is placed here");
+            }
+        });
+    }
+
+    /// Removes a generation that has ended. Returns after the fsync; only then may the end be reported.
+    pub async fn end(&self, workload: &str, index: u32, generation: Generation) -> Result<(), StorageError> {
+        {
+            let mut state = self.state();
+            let before = state.content.instances.len();
+            state.content.instances.retain(|stored| !stored.is(workload, index, generation));
+            state.is_saved &= state.content.instances.len() == before;
+            state.ended.insert((workload.to_owned(), index), generation);
+        }
+        self.save().await
+    }
+
+    async fn save(&self) -> Result<(), StorageError> {
+        let _writing = self.writer.lock().await;
+        let text = {
+            let mut state = self.state();
+            if core::mem::replace(&mut state.is_saved, true) {
+                return Ok(());
+            }
+            serde_json::to_vec(&state.content).expect("strings and numbers can always be serialized")
+        };
+        let path = self.path.clone();
+        // Without the file nothing starts, which is safe. On a full disk only its removal succeeds.
+        let write =
+            move || files::replace(&path, &[&text]).or_else(|error| files::remove(&path).map_err(|_| error));
+        let saved = tokio::task::spawn_blocking(write).await.expect("saving a file doesn't panic");
+        self.state().is_saved &= saved.is_ok();
+        saved
+    }
+}
+
+impl StoredInstance {
+    fn is(&self, workload: &str, index: u32, up_to: Generation) -> bool {
+        self.wanted.spec.name == workload && self.index == index && self.placement.generation <= up_to
+    }
+}
+
+fn read(path: &Path) -> Result<Content, StorageError> {
+    let Some(bytes) = files::read_if_there(path)? else { return Ok(Content::default()) };
+    let content: Content =
+        serde_json::from_slice(&bytes).map_err(|error| StorageError::damaged(path, error.to_string()))?;
+    if content.format > FORMAT {
+        return Err(StorageError::TooNew { path: path.to_owned(), found: content.format, known: FORMAT });
+    }
+    Ok(content)
+}
