@@ -119,6 +119,16 @@ impl Status {
         workload.instances.iter().find(|i| i.state == "running")
     }
 
+    /// The process ids of all running instances, with their workloads and nodes.
+    #[must_use]
+    pub fn processes(&self) -> BTreeMap<i32, (String, String)> {
+        let instances = self.workloads.iter().flat_map(|w| w.instances.iter().map(move |i| (w, i)));
+        let process = |(w, i): (&Workload, &Instance)| {
+            Some((i32::try_from(i.pid?).ok()?, (w.name.clone(), i.node.clone()?)))
+        };
+        instances.filter(|(_, i)| i.state == "running").filter_map(process).collect()
+    }
+
     /// A summary for error messages.
     #[must_use]
     pub fn brief(&self) -> String {

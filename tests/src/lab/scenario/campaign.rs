@@ -4,7 +4,7 @@
 use super::{
     FIVE, check_at_most_once,
     disk::{Disk, Stop},
-    in_empty_lab, start_stampers,
+    in_empty_lab, start_stampers, start_stampers_of_each_lease,
 };
 use crate::{
     lab::{
@@ -74,7 +74,7 @@ pub fn run(report: &mut Report, _: usize) -> Result<(), LabError> {
         lab.found()?;
         lab.ask(0, &["raft", "voters", "3"])?;
         lab.route_alerts(0)?;
-        let workloads = start_stampers(lab, 4)?;
+        let workloads = [start_stampers(lab, 3)?, start_stampers_of_each_lease(lab)?].concat();
         let mut campaign = Campaign { rng: Rng::new(seed), counts: BTreeMap::new(), disks, workloads };
         let writer = Writer::start(lab, WRITES_EVERY);
         let began = Instant::now();
@@ -192,6 +192,8 @@ impl Campaign {
                 Fault::DiskFull => self.disks[host].empty()?,
                 Fault::Replaced => {
                     let removed = wait_until("the node to be removed", RECOVERS_WITHIN, || {
+                        // A singleton without a lease moves only after this.
+                        ask_any(lab, host, &["node", "confirm-off", &name, "--yes"])?;
                         let done = ask_any(lab, host, &["node", "remove", &name])?;
                         let gone = done.code == Some(0) || done.stderr.contains("no node");
                         if gone { Ok(()) } else { Err(done.stderr) }

@@ -18,6 +18,7 @@ mod half;
 mod histories;
 mod hung;
 mod idle;
+mod isolation;
 mod keeper;
 mod leader;
 mod leaderless;
@@ -27,6 +28,7 @@ mod loss;
 mod lost_host;
 mod many;
 mod orders;
+mod pair;
 mod partition;
 mod power_cut;
 mod providers;
@@ -39,6 +41,7 @@ mod shop;
 mod sick;
 mod simulate;
 mod starved;
+mod stopped;
 mod stores;
 mod teller;
 mod tls;
@@ -110,6 +113,33 @@ pub const ALL: &[Scenario] = &[
         namespaces: true,
         peer: None,
         run: partition::minority,
+    },
+    Scenario {
+        name: "isolation",
+        about: "the switch restarts, or a host is cut off: no process ends, and nothing that was deleted meanwhile comes back",
+        short: 1,
+        usual: 3,
+        namespaces: true,
+        peer: None,
+        run: isolation::run,
+    },
+    Scenario {
+        name: "pair",
+        about: "one of two hosts loses power: the other one's processes run on and restart, also through `raft recover`",
+        short: 1,
+        usual: 2,
+        namespaces: true,
+        peer: None,
+        run: pair::run,
+    },
+    Scenario {
+        name: "stopped",
+        about: "agent, keeper and guard of a cut-off host are stopped before, at and after the deadline: never two at once",
+        short: 2,
+        usual: 21,
+        namespaces: true,
+        peer: None,
+        run: stopped::run,
     },
     Scenario {
         name: "voters-cut",
@@ -629,6 +659,24 @@ fn start_stampers(lab: &Lab, count: usize) -> Result<Vec<String>, LabError> {
         })?;
     }
     Ok(workloads)
+}
+
+/// Applies a singleton that writes stamps for each kind of lease, and waits until all run. Their names are `short`,
+/// `long` and `none`.
+fn start_stampers_of_each_lease(lab: &Lab) -> Result<Vec<String>, LabError> {
+    let stamper = std::env::current_exe().map_err(LabError::io("find this program"))?;
+    let kinds = [("short", "0s"), ("long", "1m"), ("none", "confirmed")];
+    let workload = |(name, after): (&str, &str)| {
+        let file = lab.stamps(name);
+        format!(
+            "[workload.{name}]\nexec.command = [{stamper:?}, \"stamp\", {file:?}]\nrecovery.move_after = \"{after}\"\n"
+        )
+    };
+    lab.apply(0, "leases.toml", &kinds.map(workload).concat())?;
+    lab.until(0, "all singletons to run", SETTLES, |s| {
+        kinds.iter().all(|(name, _)| s.running(name).is_some())
+    })?;
+    Ok(kinds.map(|(name, _)| name.to_owned()).to_vec())
 }
 
 /// The longest time without stamps at the newest move of each workload.
