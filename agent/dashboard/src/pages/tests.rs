@@ -347,7 +347,7 @@ fn the_next_step_is_the_most_urgent_one_that_nobody_does() {
     let mut status = status_of(nodes, vec![workload_of("web", 0)]);
     let reasons = [
         "No instance of workload web is running: it failed.",
-        "Only 2 of 3 voters are online, and if one more is lost, all workloads stop: start the agent of n2 again.",
+        "Only 2 of 3 voters are online, and if one more is lost, all singletons stop: start the agent of n2 again.",
         "The clock of n1 is 3 s ahead.",
         "Open failures, by their ids: 3 (workload web, index 0); see `holdfast failure show ID`.",
     ];

@@ -18,7 +18,7 @@ fn names_stay_and_parts_are_translated() {
              节点）；参见 `holdfast workload show web`。",
         ),
         (
-            "Only 2 of 3 voters are online, and if one more is lost, all workloads stop: start the agent of n3 again; or \
+            "Only 2 of 3 voters are online, and if one more is lost, all singletons stop: start the agent of n3 again; or \
              add a node that can vote instead.",
             "3 个投票节点中只有 2 个在线，再失去一个，所有工作负载都会停止：请重新启动 n3 的代理；或增加一个可以投票的节点。",
         ),
@@ -91,7 +91,7 @@ fn composed_sentences_have_no_english_parts() {
             "n1, n3: no heartbeat, no answer to 3 probes and to a new connection, for 1.05 s",
             "n1, n3: its host answers, but its agent doesn't; last heard 12.00 s ago",
             "2 at once: db has no suitable node for 1 of 1 instances; web has no suitable node for 1 of 2 instances",
-            "Only 1 of 3 voters are online, and if one more is lost, all workloads stop: start the agents of n2, n3 again; \
+            "Only 1 of 3 voters are online, and if one more is lost, all singletons stop: start the agents of n2, n3 again; \
              otherwise another node soon votes instead.",
             "n1 can't reach n2 at 10.0.0.2:7400: connection refused; no agent listens there, or a firewall rejects it.",
             "n1 can't reach n2 at 10.0.0.2:7400: TLS: its certificate isn't signed by the CA that is configured here; use \

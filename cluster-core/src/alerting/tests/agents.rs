@@ -108,7 +108,7 @@ fn a_quorum_at_risk_causes_an_alert() {
     play.run(4_800);
     assert!(play.told.is_empty(), "it may be over soon");
     play.run(300);
-    let risk = "hook firing 3 of 5 voters are online: if one more is lost, all workloads stop";
+    let risk = "hook firing 3 of 5 voters are online: if one more is lost, all singletons stop";
     assert_eq!(play.told, [risk]);
     let alert = play.ledger.alerts.values().next().expect("an alert");
     assert!(alert.description.starts_with("Away: n4, n5."), "{}", alert.description);
@@ -126,7 +126,7 @@ fn the_alert_about_a_lost_voter_names_the_risk() {
     play.run(50_000);
     assert_eq!(play.count("alert "), 1, "{:?}", play.trace);
     let alert = play.ledger.alerts.values().next().expect("an alert");
-    let risk = "2 of 3 voters are online: if one more is lost, all workloads stop.";
+    let risk = "2 of 3 voters are online: if one more is lost, all singletons stop.";
     assert!(alert.name == "NodeDead" && alert.description.ends_with(risk), "{}", alert.description);
     play.run(15_000);
     assert_eq!(play.count("alert QuorumAtRisk"), 1, "no other node got the vote: {:?}", play.trace);
