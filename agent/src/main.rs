@@ -35,7 +35,9 @@ fn main() -> ExitCode {
         "data" => return holdfast_backup::main(word(2)),
         freezer::COMMAND => return freezer::main(word(2)),
         holdfast_systemd::CLIENT_COMMAND => return holdfast_systemd::run(),
-        holdfast_systemd::MAY_START_COMMAND => return holdfast_systemd::may_start(word(2)),
+        holdfast_systemd::MAY_START_COMMAND => {
+            return holdfast_systemd::may_start(word(2), arguments.get(3).and_then(|code| code.to_str()));
+        }
         holdfast_systemd::SHUTDOWN_COMMAND => return holdfast_systemd::stop_for_shutdown(word(2)),
         _ => {}
     }

@@ -3,7 +3,7 @@
 use crate::{
     MAY_START_COMMAND,
     manager::{Manager, SystemdError},
-    permission, shutdown, unit_name,
+    permission, refusal, shutdown, unit_name,
 };
 use holdfast_common::{StorageError, files};
 use std::{
@@ -65,23 +65,36 @@ pub async fn release(unit: &str) -> Result<(), SystemdError> {
 
 pub(crate) async fn take_over_through(manager: &Manager, unit: &str) -> Result<(), SystemdError> {
     let loaded = manager.find(unit).await?;
-    let written = write_for(unit)?;
-    // An earlier process may have written the file and ended before systemd read it.
-    if written || manager.unit_property(&loaded, "NeedDaemonReload").await? {
+    // The unit's files may have changed, or an earlier process wrote the drop-in and ended before systemd read it.
+    if manager.unit_property(&loaded, "NeedDaemonReload").await? {
+        manager.reload().await?;
+    }
+    let success = manager.success_status(&loaded).await?;
+    // Also for a unit that is refused below: the drop-in still keeps it from most starts.
+    if write_for(unit, success.refusal_code().unwrap_or(refusal::USUAL_CODE))?
+        // Another process may have written it just now.
+        || manager.unit_property(&loaded, "NeedDaemonReload").await?
+    {
         manager.reload().await?;
     }
     // A drop-in with a later name, such as override.conf, can undo these settings.
     let restart: String = manager.service_property(&loaded, "Restart").await?;
-    if restart != "no" || !manager.asks_before_start(&loaded, MAY_START_COMMAND).await? {
+    let mut commands = manager.commands(&loaded, "ExecCondition").await?;
+    let has_condition = commands.iter().any(|command| success.obeys(command));
+    commands.extend(manager.commands(&loaded, "ExecStartPre").await?);
+    if let Some(bypass) = success.find_bypass(&commands) {
+        return Err(SystemdError::Bypassed { unit: unit.to_owned(), bypass });
+    }
+    if restart != "no" || !has_condition {
         let drop_ins: Vec<String> = manager.unit_property(&loaded, "DropInPaths").await?;
         return Err(SystemdError::Overridden { unit: unit.to_owned(), drop_ins: drop_ins.join(", ") });
     }
     Ok(())
 }
 
-/// Writes the drop-in of `unit`. Returns whether it was different.
-pub(crate) fn write_for(unit: &str) -> Result<bool, StorageError> {
-    write(&path(unit), &text(&current_exe()?, unit))
+/// Writes the drop-in of `unit`, with `code` as the exit code of a refusal. Returns whether it was different.
+pub(crate) fn write_for(unit: &str, code: u8) -> Result<bool, StorageError> {
+    write(&path(unit), &text(&current_exe()?, unit, code))
 }
 
 fn path(unit: &str) -> PathBuf {
@@ -110,7 +123,7 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<bool, StorageError> {
 /// root, whatever user the unit has.
 ///
 /// The second question is for units with commands before their start. These can take longer than the lease lasts.
-fn text(exe: &Path, unit: &str) -> String {
+fn text(exe: &Path, unit: &str, code: u8) -> String {
     let exe = program(exe);
     let unit = escape(unit);
     let before = shutdown::UNIT;
@@ -123,8 +136,8 @@ fn text(exe: &Path, unit: &str) -> String {
          [Service]\n\
          Restart=no\n\
          RestartForceExitStatus=\n\
-         ExecCondition=+{exe} {MAY_START_COMMAND} {unit}\n\
-         ExecStartPre=+{exe} {MAY_START_COMMAND} {unit}\n"
+         ExecCondition=+{exe} {MAY_START_COMMAND} {unit} {code}\n\
+         ExecStartPre=+{exe} {MAY_START_COMMAND} {unit} {code}\n"
     )
 }
 
@@ -155,8 +168,9 @@ mod tests {
 
     #[test]
     fn the_text_names_the_program_and_the_unit() {
-        let text = text(Path::new("/usr/bin/holdfast (deleted)"), "postgresql@15-main.service");
-        let command = "+/usr/bin/holdfast unit-may-start postgresql@15-main.service\n";
+        let text = text(Path::new("/usr/bin/holdfast (deleted)"), "postgresql@15-main.service", 198);
+        let command = "+/usr/bin/holdfast unit-may-start postgresql@15-main.service 198\n";
+        assert!(text.contains(&format!("\nExecStartPre={command}")), "{text}");
         assert!(text.contains(&format!("\nExecCondition={command}")), "{text}");
         let (unit, service) = text.split_once("[Service]").unwrap();
         assert!(

@@ -14,6 +14,7 @@ mod journal;
 mod manager;
 mod outcome;
 mod permission;
+mod refusal;
 mod report;
 mod settings;
 mod shutdown;
@@ -25,6 +26,7 @@ pub use disable::{Disabled, disable, disabled, enable_again};
 pub use drop_in::{release, take_over, taken_over};
 pub use manager::{SystemdError, available};
 pub use permission::{Permission, may_start};
+pub use refusal::Bypass;
 pub use settings::{ENVIRONMENT, Settings};
 pub use shutdown::{stop_agent_first, stop_for_shutdown};
 

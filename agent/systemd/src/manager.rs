@@ -1,6 +1,9 @@
 //! Calls to systemd over D-Bus.
 
-use crate::unit_name;
+use crate::{
+    refusal::{Bypass, StartCommand, SuccessStatus},
+    unit_name,
+};
 use holdfast_common::StorageError;
 use serde::Serialize;
 use std::{collections::HashMap, time::Duration};
@@ -40,6 +43,8 @@ pub enum SystemdError {
          {drop_ins}"
     )]
     Overridden { unit: String, drop_ins: String },
+    #[error("{unit} could start without a lease, because {bypass}; \"systemctl cat {unit}\" shows its files")]
+    Bypassed { unit: String, bypass: Bypass },
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
@@ -225,14 +230,21 @@ impl Manager {
         self.call(unit.as_str(), PROPERTIES, "GetAll", &(UNIT,)).await.map(Properties)
     }
 
-    /// Whether an `ExecCondition=` of the unit has this argument.
-    pub(crate) async fn asks_before_start(
+    /// The commands of `setting`, such as `ExecCondition`, in their order.
+    pub(crate) async fn commands(
         &self,
         unit: &OwnedObjectPath,
-        argument: &str,
-    ) -> Result<bool, SystemdError> {
-        let commands: Vec<Command> = self.service_property(unit, "ExecCondition").await?;
-        Ok(commands.iter().any(|(_, arguments, ..)| arguments.iter().any(|a| a == argument)))
+        setting: &str,
+    ) -> Result<Vec<StartCommand>, SystemdError> {
+        let commands: Vec<Command> = self.service_property(unit, setting).await?;
+        let convert =
+            |(_, arguments, ignores_failure, ..): Command| StartCommand { arguments, ignores_failure };
+        Ok(commands.into_iter().map(convert).collect())
+    }
+
+    pub(crate) async fn success_status(&self, unit: &OwnedObjectPath) -> Result<SuccessStatus, SystemdError> {
+        let (codes, signals): (Vec<i32>, Vec<i32>) = self.service_property(unit, "SuccessExitStatus").await?;
+        Ok(SuccessStatus { codes, signals })
     }
 
     /// Keeps systemd from forgetting how the unit has ended, until this connection is closed.
@@ -309,7 +321,7 @@ async fn ask(unit: Option<&str>) -> Result<(), SystemdError> {
         Some(unit) => {
             let unit = manager.find(unit).await?;
             // Versions of systemd without `ExecCondition=` can't ask Holdfast.
-            manager.asks_before_start(&unit, "").await.map(drop)
+            manager.commands(&unit, "ExecCondition").await.map(drop)
         }
     }
 }

@@ -3,7 +3,7 @@
 //! The client process writes the file before it starts the unit, and removes it once the unit has stopped. The file is
 //! in /run, so there is none after a boot.
 
-use crate::unit_name;
+use crate::{refusal, unit_name};
 use cluster_core::{
     ids::{BootId, InstanceId, LeaseEpoch},
     lease::{self, Page},
@@ -17,6 +17,7 @@ use holdfast_guard::{
 use serde::{Deserialize, Serialize};
 use std::{
     fs,
+    io::Write as _,
     path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
@@ -95,10 +96,10 @@ fn path(dir: &Path, unit: &str) -> PathBuf {
     dir.join(format!("{unit}.json"))
 }
 
-/// `holdfast unit-may-start UNIT`, which systemd runs before it starts the unit. systemd skips the start after exit
-/// code 1, and doesn't count the unit as failed.
+/// `holdfast unit-may-start UNIT [CODE]`, which systemd runs before it starts the unit. `code` is the exit code of a
+/// refusal. systemd then skips the start, and doesn't count the unit as failed.
 #[must_use]
-pub fn may_start(unit: &str) -> ExitCode {
+pub fn may_start(unit: &str, code: Option<&str>) -> ExitCode {
     let judged = unit_name::check(unit).and_then(|()| {
         let judged = check_file(Path::new(DIRECTORY), unit);
         judged.map_err(|denial| {
@@ -108,8 +109,9 @@ pub fn may_start(unit: &str) -> ExitCode {
     match judged {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
-            eprintln!("{reason}");
-            ExitCode::from(1)
+            // `eprintln` would panic, and so end with another exit code.
+            let _unread = writeln!(std::io::stderr(), "{reason}");
+            ExitCode::from(refusal::code_in(code))
         }
     }
 }

@@ -26,7 +26,8 @@ const CASE: &str = "case";
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [_, MAY_START_COMMAND, unit] => return holdfast_systemd::may_start(unit),
+        [_, MAY_START_COMMAND, unit] => return holdfast_systemd::may_start(unit, None),
+        [_, MAY_START_COMMAND, unit, code] => return holdfast_systemd::may_start(unit, Some(code)),
         [_, CLIENT_COMMAND] => return holdfast_systemd::run(),
         [_, SHUTDOWN_COMMAND, agent] => return holdfast_systemd::stop_for_shutdown(agent),
         [_, cases::AGENT] => return cases::agent(),

@@ -4,8 +4,8 @@ use cluster_core::ids::LeaseEpoch;
 use holdfast_common::clock;
 use holdfast_guard::page::{DeadlinePage, deadline_in};
 use holdfast_systemd::{
-    CLIENT_COMMAND, Disabled, ENVIRONMENT, Permission, Settings, SystemdError, available, cgroup, disable,
-    enable_again, release, stop_unpermitted, take_over,
+    Bypass, CLIENT_COMMAND, Disabled, ENVIRONMENT, Permission, Settings, SystemdError, available, cgroup,
+    disable, enable_again, release, stop_unpermitted, take_over,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -41,6 +41,9 @@ pub const ALL: &[(&str, fn())] = &[
     ("a_unit_starts_runs_and_is_stopped", a_unit_starts_runs_and_is_stopped),
     ("an_end_has_the_exit_code_of_the_unit", an_end_has_the_exit_code_of_the_unit),
     ("no_start_by_hand_without_a_lease", no_start_by_hand_without_a_lease),
+    ("no_start_whatever_counts_as_success", no_start_whatever_counts_as_success),
+    ("an_older_drop_in_works_and_is_rewritten", an_older_drop_in_works_and_is_rewritten),
+    ("a_unit_that_could_bypass_the_lease_is_refused", a_unit_that_could_bypass_the_lease_is_refused),
     ("no_start_at_boot", no_start_at_boot),
     ("a_shutdown_ends_the_agent_before_its_units", a_shutdown_ends_the_agent_before_its_units),
     ("no_start_by_a_socket", no_start_by_a_socket),
@@ -122,6 +125,57 @@ fn no_start_by_hand_without_a_lease() {
         systemctl(&["start", unit]);
         assert_not_started(unit);
     }
+}
+
+fn no_start_whatever_counts_as_success() {
+    let unit = "lenient.service";
+    write_unit(unit, "[Service]\nExecStart=sleep 1000\n");
+    for (listed, code) in [("1 143 SIGTERM", 199), ("1 198 199", 197), ("1", 199)] {
+        write_unit("lenient.service.d/override.conf", &format!("[Service]\nSuccessExitStatus={listed}\n"));
+        wait_for(take_over(unit)).unwrap();
+        assert!(drop_in(unit).ends_with(&format!("{unit} {code}\n")), "{}", drop_in(unit));
+        systemctl(&["start", unit]);
+        assert_not_started(unit);
+    }
+    let client = Client::start(&Lease::new(unit));
+    await_state(unit, "active");
+    client.stop();
+}
+
+fn an_older_drop_in_works_and_is_rewritten() {
+    let unit = "older.service";
+    write_unit(unit, "[Service]\nExecStart=sleep 1000\nSuccessExitStatus=1\n");
+    let check = format!("+{} unit-may-start {unit}", crate::PROGRAM);
+    let older = format!("[Service]\nExecCondition={check}\nExecStartPre={check}\n");
+    write_unit("older.service.d/50-holdfast.conf", &older);
+    systemctl(&["start", unit]);
+    assert_not_started(unit);
+    wait_for(take_over(unit)).unwrap();
+    assert!(drop_in(unit).contains(&format!("ExecCondition={check} 199\n")), "{}", drop_in(unit));
+}
+
+fn a_unit_that_could_bypass_the_lease_is_refused() {
+    let unit = "bypass.service";
+    write_unit(unit, "[Service]\nExecStart=sleep 1000\n");
+    for (setting, expected) in [
+        ("SuccessExitStatus=SIGKILL", Some(Bypass::Killed)),
+        ("SuccessExitStatus=203", Some(Bypass::MissingProgram)),
+        ("ExecStartPre=-sleep 9", Some(Bypass::IgnoredFailure("sleep 9".into()))),
+        ("ExecStartPre=sleep 9", None),
+    ] {
+        write_unit("bypass.service.d/override.conf", &format!("[Service]\n{setting}\n"));
+        let found = wait_for(take_over(unit)).err().map(|error| match error {
+            SystemdError::Bypassed { bypass, .. } => bypass,
+            other => panic!("{setting}: {other}"),
+        });
+        assert_eq!(found, expected, "{setting}");
+        systemctl(&["start", unit]);
+        assert_not_started(unit);
+    }
+}
+
+fn drop_in(unit: &str) -> String {
+    fs::read_to_string(format!("{UNITS}/{unit}.d/50-holdfast.conf")).unwrap()
 }
 
 fn prepare_a_shutdown() {
