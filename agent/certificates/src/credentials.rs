@@ -77,6 +77,20 @@ impl Credentials {
         })
     }
 
+    /// The IP addresses that the node's certificate names, also if it has expired.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<IpAddr> {
+        let Ok(der) = CertificateDer::from_pem_slice(self.node.as_bytes()) else { return Vec::new() };
+        let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&der) else { return Vec::new() };
+        let Ok(Some(names)) = parsed.subject_alternative_name() else { return Vec::new() };
+        let address = |name: &GeneralName<'_>| {
+            let GeneralName::IPAddress(bytes) = name else { return None };
+            let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+            v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()
+        };
+        names.value.general_names.iter().filter_map(address).collect()
+    }
+
     /// Whether the authority with this certificate (PEM) has signed the node's own.
     #[must_use]
     pub fn is_signed_by(&self, authority: &str) -> bool {
@@ -172,6 +186,7 @@ mod tests {
         {
             assert_eq!(credentials.covers(&[host.to_owned()]), covered, "{host}");
         }
+        assert_eq!(credentials.addresses(), ["10.0.0.1", "fd00::1"].map(|ip| ip.parse::<IpAddr>().unwrap()));
         assert!(credentials.is_signed_by(&authority.certificate));
         assert!(!credentials.is_signed_by(&Authority::generate("shop", NOW).unwrap().certificate));
     }

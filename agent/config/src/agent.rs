@@ -25,6 +25,8 @@ use std::{
 
 #[path = "listen.rs"]
 mod listen;
+#[path = "own_address.rs"]
+mod own_address;
 #[path = "reader.rs"]
 mod reader;
 #[path = "web.rs"]
@@ -127,6 +129,13 @@ pub struct LastResort {
     pub command: Vec<String>,
     /// An absolute path. Each report is appended as a line of JSON.
     pub file: Option<String>,
+}
+
+impl LastResort {
+    #[must_use]
+    pub const fn is_set(&self) -> bool {
+        !self.command.is_empty() || self.file.is_some()
+    }
 }
 
 /// The inputs of the configuration besides the file.
@@ -235,7 +244,13 @@ fn build(read: &Reader<'_>, fencing: Fencing, context: &Context) -> Result<Agent
         agent_timeout_ms: agent_timeout(read)?,
         drain_when_sick: read.boolean("drain_when_sick"),
         insecure,
-        listen: listen::listen(read, insecure || tls.is_some(), is_managed && !context.dev, &join.seeds)?,
+        listen: listen::listen(
+            read,
+            insecure || tls.is_some(),
+            is_managed && !context.dev,
+            &join.seeds,
+            &data_dir,
+        )?,
         join,
         tls,
         local_access: local_access(read)?,

@@ -1,9 +1,11 @@
 //! `[listen]`: the addresses of the agent.
 
-use super::{ConfigError, PORT, Reader, Value};
+use super::{
+    ConfigError, PORT, Reader, Value,
+    own_address::{self, Candidates},
+};
 use crate::names::check_address;
-use holdfast_common::addresses;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::{net::SocketAddr, path::Path};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
@@ -29,9 +31,12 @@ pub fn listen(
     may_leave_loopback: bool,
     is_managed: bool,
     seeds: &[String],
+    data_dir: &Path,
 ) -> Result<Listen, ConfigError> {
     let may_leave_loopback = may_leave_loopback || is_managed;
-    let own = if is_managed { own_address(seeds) } else { None };
+    let names = names(read)?;
+    let candidates = if is_managed { Candidates::find(data_dir, &names) } else { Candidates::default() };
+    let own = if is_managed { candidates.choose(|| own_address::routed(seeds)) } else { None };
     let anywhere = if own.is_some_and(|own| own.is_ipv6()) { "[::]" } else { "0.0.0.0" };
     let anywhere = format!("{anywhere}:{PORT}");
     let grpc = socket(read, "listen.grpc", if is_managed { &anywhere } else { "127.0.0.1:7400" })?;
@@ -58,11 +63,7 @@ pub fn listen(
         Some(address) => address,
         None if grpc.ip().is_unspecified() && is_managed => match own {
             Some(address) => SocketAddr::new(address, grpc.port()).to_string(),
-            None => {
-                let what =
-                    "this host has no address, or several; choose one with --listen IP:PORT".to_owned();
-                return Err(read.unready("listen.grpc", what));
-            }
+            None => return Err(read.unready("listen.grpc", candidates.explain())),
         },
         None if grpc.ip().is_unspecified() => {
             let what = format!(
@@ -73,6 +74,10 @@ pub fn listen(
         None => grpc.to_string(),
     };
     let (alerts, plain_http) = (read.boolean("listen.alerts"), read.boolean("listen.plain_http"));
+    Ok(Listen { grpc, advertise, http, alerts, plain_http, names })
+}
+
+fn names(read: &Reader<'_>) -> Result<Vec<String>, ConfigError> {
     let names = match read.value("listen.names") {
         Some(Value::List(names)) => names.clone(),
         _ => Vec::new(),
@@ -85,23 +90,7 @@ pub fn listen(
             )
         })?;
     }
-    Ok(Listen { grpc, advertise, http, alerts, plain_http, names })
-}
-
-/// The address from which this host reaches the first seed, or others in general, or its only one. Nothing is sent.
-fn own_address(seeds: &[String]) -> Option<IpAddr> {
-    let seeds = seeds.iter().filter_map(|seed| seed.to_socket_addrs().ok()?.next());
-    let towards = |to: SocketAddr| {
-        let socket = UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
-        socket.connect(to).ok()?;
-        socket.local_addr().ok().map(|own| own.ip()).filter(|ip| !ip.is_unspecified())
-    };
-    // An address that no host has: only the routes of this host count.
-    let anywhere = SocketAddr::from(([192, 0, 2, 1], PORT));
-    seeds.chain([anywhere]).find_map(towards).or_else(|| match addresses::global().ok()?.as_slice() {
-        [only] => Some(*only),
-        _ => None,
-    })
+    Ok(names)
 }
 
 fn socket(read: &Reader<'_>, key: &'static str, default: &str) -> Result<SocketAddr, ConfigError> {
