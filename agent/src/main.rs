@@ -41,7 +41,7 @@ fn main() -> ExitCode {
         holdfast_systemd::SHUTDOWN_COMMAND => return holdfast_systemd::stop_for_shutdown(word(2)),
         _ => {}
     }
-    holdfast_cli::main(arguments, Entry { guard, keeper, agent, pause, demo: demo::main })
+    holdfast_cli::main(arguments, Entry { guard, keeper, agent, check, pause, demo: demo::main })
 }
 
 /// Must run before anything starts a thread, because a guard forks.
@@ -51,6 +51,10 @@ fn guard(arguments: Vec<OsString>) -> ExitCode {
 
 fn keeper(arguments: Vec<OsString>) -> ExitCode {
     holdfast_guard::keeper::main(&arguments)
+}
+
+fn check(config: AgentConfig) -> Result<AgentConfig, String> {
+    run::check(config).map_err(|error| error.to_string())
 }
 
 /// For settings that this host can't fulfil yet.

@@ -362,6 +362,10 @@ pub struct Shared {
     pub logs: Arc<dyn LogReader>,
     /// This program.
     pub exe: PathBuf,
+    /// The arguments of this process. `None` with `--dev`: such an agent isn't started again.
+    pub start_arguments: Option<Vec<std::ffi::OsString>>,
+    /// Whether `[last_resort]` is set.
+    pub has_last_resort: bool,
     /// `join.seeds`.
     pub seeds: Vec<String>,
     pub drills: Arc<Drills>,

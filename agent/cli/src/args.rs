@@ -2,7 +2,9 @@
 //!
 //! The names of commands and flags are a public interface, because scripts depend on them.
 
-use super::{commands::ClientCommand, completions::CompletionsArgs, recover::RejoinArgs};
+use super::{
+    commands::ClientCommand, completions::CompletionsArgs, recover::RejoinArgs, upgrade::UpgradeStep,
+};
 use clap::{Args, Parser, Subcommand};
 use holdfast_config::FlagValue;
 use std::path::PathBuf;
@@ -84,6 +86,12 @@ pub struct AgentArgs {
     /// The configuration (default: /etc/holdfast/agent.toml, if there is one)
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// Only check whether a start with these settings would work: exits 0 if so; changes nothing, also while an agent runs
+    #[arg(long)]
+    pub check: bool,
+    /// For the package's upgrade: ask the running agent with these settings
+    #[arg(long, hide = true, value_name = "STEP", conflicts_with = "check")]
+    pub upgrade_step: Option<UpgradeStep>,
     /// Run a cluster of one node, whose workloads end with it; its data is lost, too, unless --data-dir is given
     #[arg(long, conflicts_with_all = ["join", "expect"])]
     pub dev: bool,

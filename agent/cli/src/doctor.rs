@@ -9,7 +9,7 @@ use crate::client::ClientError;
 use clap::Args;
 use holdfast_proto::v1::{ExamineNodeRequest, ExamineNodeResponse, NodeProbe, ProbeResult};
 use rustix::fs::{FlockOperation, flock};
-use std::{fs::File, io, path::Path};
+use std::{fs::File, io, path::Path, process::Command};
 
 #[derive(Clone, Debug, Args, PartialEq, Eq)]
 pub struct DoctorArgs {
@@ -68,7 +68,12 @@ fn findings(answer: &ExamineNodeResponse, view: RenderContext) -> String {
 /// Examines this host without its agent.
 fn examine_host() -> ExamineNodeResponse {
     let (node, probes) = match holdfast_config::load(None, false, Vec::new()) {
-        Ok(config) => (config.name.clone(), examine_files(&config.data_dir)),
+        Ok(config) => {
+            let mut probes: Vec<NodeProbe> = check_start().into_iter().collect();
+            probes.extend(examine_files(&config.data_dir));
+            probes.sort_by_key(|probe| probe.result() == ProbeResult::Ok);
+            (config.name, probes)
+        }
         Err(error) => {
             let advice = "Correct the configuration, and start the agent again.";
             (String::new(), vec![probe("configuration", ProbeResult::Failed, error.to_string(), advice)])
@@ -76,6 +81,24 @@ fn examine_host() -> ExamineNodeResponse {
     };
     let summary = "The agent of this host doesn't answer. This is what can be seen without it:".to_owned();
     ExamineNodeResponse { node, summary, probes }
+}
+
+/// Runs `holdfast agent --check`. `None` if that can't be run.
+fn check_start() -> Option<NodeProbe> {
+    const NAME: &str = "next start";
+    let checked = Command::new(std::env::current_exe().ok()?).args(["agent", "--check"]).output().ok()?;
+    if checked.status.success() {
+        return Some(probe(
+            NAME,
+            ProbeResult::Ok,
+            String::from_utf8_lossy(&checked.stdout).trim().to_owned(),
+            "",
+        ));
+    }
+    let errors = String::from_utf8_lossy(&checked.stderr);
+    let found = format!("The agent can't start: {}.", errors.trim().trim_start_matches("holdfast: "));
+    let advice = "Correct this. `holdfast agent --check`, as the agent's user or as root, repeats the check.";
+    Some(probe(NAME, ProbeResult::Failed, found, advice))
 }
 
 fn probe(name: &str, result: ProbeResult, found: String, advice: &str) -> NodeProbe {
@@ -132,7 +155,6 @@ fn examine_files(data_dir: &Path) -> Vec<NodeProbe> {
             start,
         )),
     }
-    probes.sort_by_key(|probe| probe.result() == ProbeResult::Ok);
     probes
 }
 

@@ -52,6 +52,7 @@ pub mod text;
 mod token;
 mod top;
 mod unsaved;
+mod upgrade;
 mod web;
 mod workload;
 mod workload_changes;
@@ -80,6 +81,8 @@ pub struct Entry {
     /// `keeper`.
     pub keeper: fn(Vec<OsString>) -> ExitCode,
     pub agent: fn(AgentConfig) -> ExitCode,
+    /// `holdfast agent --check`. Returns the configuration that a start would use, or why it would fail.
+    pub check: fn(AgentConfig) -> Result<AgentConfig, String>,
     /// Waits before an agent is started again that can't start now.
     pub pause: fn(),
     pub demo: fn(DemoArgs) -> ExitCode,
@@ -137,6 +140,13 @@ fn dispatch(cli: Cli, entry: Entry) -> Result<ExitCode, CliError> {
     match cli.command {
         Command::Agent(args) => {
             let loaded = holdfast_config::load(args.config.clone(), args.dev, args.flags(cli.client.token));
+            if args.check {
+                return check_start(loaded.map_err(CliError::Settings)?, entry);
+            }
+            if let Some(step) = args.upgrade_step {
+                let config = loaded.map_err(CliError::Settings)?;
+                return Ok(runtime()?.block_on(upgrade::run(step, &config, args.config.as_deref())).into());
+            }
             let config = match loaded {
                 Ok(config) => config,
                 Err(error) if error.may_pass() => {
@@ -163,10 +173,21 @@ fn dispatch(cli: Cli, entry: Entry) -> Result<ExitCode, CliError> {
             if let Some(id) = cli.client.request_id {
                 request_ids::begin_with(id);
             }
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let runtime = runtime.map_err(|e| CliError::Failed(format!("can't create a runtime: {e}")))?;
-            let code = runtime.block_on(command.run(&Session::new(cli.client)))?;
+            let code = runtime()?.block_on(command.run(&Session::new(cli.client)))?;
             Ok(ExitCode::from(code))
         }
     }
+}
+
+fn runtime() -> Result<tokio::runtime::Runtime, CliError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|e| CliError::Failed(format!("can't create a runtime: {e}")))
+}
+
+/// `holdfast agent --check`.
+fn check_start(config: AgentConfig, entry: Entry) -> Result<ExitCode, CliError> {
+    let AgentConfig { name, cluster, listen, .. } = (entry.check)(config).map_err(CliError::Failed)?;
+    let address = listen.advertise;
+    session::print(&format!("The agent can start: node {name} of cluster {cluster}, at {address}.\n"))?;
+    Ok(ExitCode::SUCCESS)
 }

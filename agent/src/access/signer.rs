@@ -59,6 +59,16 @@ impl Signer {
         Ok(Self { directory, passphrase, keys: Mutex::new(keys) })
     }
 
+    /// Fails as `open` does, but writes nothing. Returns whether this node has the authority's key.
+    pub fn check(data_dir: &Path, passphrase: Option<&str>) -> Result<bool, AuthorityError> {
+        let has = |name: &str| match Authority::load(&data_dir.join(DIR).join(name), passphrase) {
+            Err(AuthorityError::Unusable(_)) => Ok(false),
+            loaded => loaded.map(|authority| authority.is_some()),
+        };
+        has(NEXT)?;
+        has(AUTHORITY)
+    }
+
     fn keys(&self) -> MutexGuard<'_, Keys> {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -43,12 +43,7 @@ pub async fn load(
     }
     let data_dir = &config.data_dir;
     let known = Credentials::load(data_dir)?;
-    let now = clock::wall();
-    let is_valid = |known: &Credentials| known.validity().is_some_and(|(from, to)| from <= now && now < to);
-    // A token that this node has used already stays in its configuration.
-    let token = config.join.token.as_ref();
-    let token =
-        token.filter(|token| known.as_ref().is_none_or(|known| known.token != token.id || !is_valid(known)));
+    let token = new_token(config, known.as_ref());
     let credentials = match (known, token, signer.present()) {
         (Some(known), None, _) if is_valid(&known) => known,
         (known, Some(token), authority) => match join(config, identity, token).await {
@@ -67,13 +62,7 @@ pub async fn load(
         // The whole cluster may have been off for so long that no other node has a valid one.
         (_, None, Some(authority)) => make(config, identity, &authority)?,
         (Some(known), None, None) => return Err(AgentError::Ended(unusable(&known, &identity.name))),
-        (None, None, None) if data_dir.join(DIR).is_dir() => {
-            return Err(AgentError::Ended(format!(
-                "the certificate of {} is missing in {}: {ADVICE}",
-                identity.name,
-                data_dir.join(DIR).display()
-            )));
-        }
+        (None, None, None) if data_dir.join(DIR).is_dir() => return Err(missing(config)),
         (None, None, None) => {
             if !config.insecure && config.join.seeds.iter().any(|seed| !is_loopback(seed)) {
                 tracing::warn!(
@@ -85,6 +74,42 @@ pub async fn load(
     };
     credentials.save(data_dir)?;
     Ok(Some(Tls::load_managed(&tls_files(data_dir))?))
+}
+
+/// Fails where `load` would, but writes nothing and asks no other agent whether it accepts a token. `has_authority`: this
+/// node has the authority's key.
+pub fn check(config: &AgentConfig, has_authority: bool) -> Result<(), AgentError> {
+    if let Some(files) = &config.tls {
+        Tls::load(files)?;
+        return Ok(());
+    }
+    let known = Credentials::load(&config.data_dir)?;
+    let token = new_token(config, known.as_ref());
+    match (known, token) {
+        (Some(known), _) if is_valid(&known) => drop(Tls::load_managed(&tls_files(&config.data_dir))?),
+        _ if has_authority => {}
+        (_, Some(token)) => return pinned_authority(config, token).map(drop),
+        (Some(known), None) => return Err(AgentError::Ended(unusable(&known, &config.name))),
+        (None, None) if config.data_dir.join(DIR).is_dir() => return Err(missing(config)),
+        (None, None) => {}
+    }
+    Ok(())
+}
+
+fn is_valid(known: &Credentials) -> bool {
+    let now = clock::wall();
+    known.validity().is_some_and(|(from, to)| from <= now && now < to)
+}
+
+/// The token to join with. A token that this node has used already stays in its configuration.
+fn new_token<'c>(config: &'c AgentConfig, known: Option<&Credentials>) -> Option<&'c Token> {
+    let token = config.join.token.as_ref();
+    token.filter(|token| known.is_none_or(|known| known.token != token.id || !is_valid(known)))
+}
+
+fn missing(config: &AgentConfig) -> AgentError {
+    let (name, dir) = (&config.name, config.data_dir.join(DIR));
+    AgentError::Ended(format!("the certificate of {name} is missing in {}: {ADVICE}", dir.display()))
 }
 
 fn is_loopback(seed: &str) -> bool {
@@ -150,14 +175,23 @@ pub fn hosts(config: &AgentConfig) -> Vec<String> {
     hosts
 }
 
-async fn join(config: &AgentConfig, identity: &Identity, token: &Token) -> Result<Credentials, AgentError> {
-    let failed = |why: String| AgentError::Ended(format!("this host can't join: {why}"));
+fn failed(why: impl std::fmt::Display) -> AgentError {
+    AgentError::Ended(format!("this host can't join: {why}"))
+}
+
+/// The id of the authority that the token names. Fails if a join with these settings can't work.
+fn pinned_authority<'t>(config: &AgentConfig, token: &'t Token) -> Result<&'t str, AgentError> {
     let Some(authority) = &token.authority else {
         return Err(failed(format!("cluster {} has no authority of its own", token.cluster)));
     };
     if config.join.seeds.is_empty() {
         return Err(AgentError::Ended("a token needs --join HOST, an agent of the cluster".into()));
     }
+    Ok(authority)
+}
+
+async fn join(config: &AgentConfig, identity: &Identity, token: &Token) -> Result<Credentials, AgentError> {
+    let authority = pinned_authority(config, token)?;
     let (key, public_key) = authority::new_key()?;
     let request = EnrolRequest {
         cluster_name: identity.cluster.clone(),

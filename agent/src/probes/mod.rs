@@ -10,8 +10,10 @@ mod disk_space;
 mod disk_write;
 mod heartbeats;
 mod keeper;
+pub mod last_resort;
 mod lease;
 mod limits;
+mod next_start;
 mod process;
 mod resolution;
 mod thread;
@@ -77,8 +79,10 @@ pub const PROBES: &[Probe] = &[
     disk_write::PROBE,
     heartbeats::PROBE,
     keeper::PROBE,
+    last_resort::PROBE,
     lease::PROBE,
     limits::PROBE,
+    next_start::PROBE,
     process::PROBE,
     resolution::PROBE,
     workloads::PROBE,

@@ -41,25 +41,11 @@ impl DataDir {
         private::restrict_to_owner(&path);
         let file = NodeFile::new(&path);
         let contacts: Vec<String> = contacts::load(&path).into_iter().collect();
-        match file.load()? {
-            Some(known) => {
-                // What it was configured as before counts once a cluster knows it.
-                let is_known = known.cluster_id.is_some() || tls_files(&path).cert.exists();
-                if !config.names_cluster && is_known {
-                    config.cluster = known.cluster;
-                }
-                if !config.names_node && is_known {
-                    config.name = known.name;
-                }
-            }
-            None => files::replace(&path.join(TELLS_USERS_APART), &[])?,
+        let known = file.load()?;
+        if known.is_none() {
+            files::replace(&path.join(TELLS_USERS_APART), &[])?;
         }
-        if !config.names_cluster
-            && config.cluster == DEFAULT_CLUSTER
-            && let Some(name) = files::read_if_there(&path.join(DIR).join(CLUSTER))?
-        {
-            config.cluster = String::from_utf8_lossy(&name).into_owned();
-        }
+        complete_names(config, known)?;
         // So `holdfast agent` is enough after the first start. A node that has met a cluster never founds one, even if it
         // was stopped before it had joined.
         if config.join.seeds.is_empty() && !contacts.is_empty() {
@@ -94,6 +80,27 @@ impl DataDir {
             false => Some(AccessRole::Admin),
         }
     }
+}
+
+/// Completes `config` by the names of the node and the cluster in its data directory. `known` is the identity there.
+pub fn complete_names(config: &mut AgentConfig, known: Option<StoredIdentity>) -> Result<(), StorageError> {
+    // What it was configured as before counts once a cluster knows it.
+    let has_certificate = tls_files(&config.data_dir).cert.exists();
+    if let Some(known) = known.filter(|known| known.cluster_id.is_some() || has_certificate) {
+        if !config.names_cluster {
+            config.cluster = known.cluster;
+        }
+        if !config.names_node {
+            config.name = known.name;
+        }
+    }
+    if !config.names_cluster
+        && config.cluster == DEFAULT_CLUSTER
+        && let Some(name) = files::read_if_there(&config.data_dir.join(DIR).join(CLUSTER))?
+    {
+        config.cluster = String::from_utf8_lossy(&name).into_owned();
+    }
+    Ok(())
 }
 
 /// Tries again for a moment: a killed agent holds its lock until the kernel has cleaned up the process.

@@ -4,7 +4,11 @@
 //! agent writes to a local file and runs a local command, and never uses the network. `Watch` decides when to report,
 //! and `LastResort` reports. The instances themselves are stopped by their guards when the lease ends.
 
-use cluster_core::time::{Instant, WallTime};
+use crate::probes;
+use cluster_core::{
+    ledger::Ledger,
+    time::{Instant, WallTime},
+};
 use holdfast_notify::{
     channel::{exec, file},
     text::rfc3339,
@@ -85,6 +89,12 @@ impl LastResort {
     #[must_use]
     pub fn new(config: holdfast_config::LastResort, node: String, cluster: String) -> Self {
         Self { config, node, cluster, watch: Watch::default() }
+    }
+
+    /// A sentence for `status`, if this host needs a last resort and has none.
+    #[must_use]
+    pub fn note(&self, ledger: &Ledger) -> Option<String> {
+        probes::last_resort::note(self.config.is_set(), &self.node, ledger)
     }
 
     /// `stopped`: the names of the instances that were stopped with the lease.

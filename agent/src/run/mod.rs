@@ -2,6 +2,7 @@
 //!
 //! A start that fails leaves nothing on disk that a later start can't continue from, and its error is one sentence.
 
+mod check;
 pub mod contacts;
 mod context;
 mod data_dir;
@@ -42,6 +43,7 @@ mod transport;
 mod voter_changes;
 mod web;
 
+pub use check::check;
 pub use input::Input;
 pub use replica::Replica;
 
@@ -341,6 +343,8 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         }),
         logs: Arc::new(serve::Logs::new(supervisor.clone(), replica.clone())),
         exe: exe.clone(),
+        start_arguments: (!config.dev).then(|| std::env::args_os().skip(1).collect()),
+        has_last_resort: config.last_resort.is_set(),
         seeds: config.join.seeds.clone(),
         drills: drills.clone(),
         signer: signer.clone(),

@@ -31,6 +31,11 @@ fn names_stay_and_parts_are_translated() {
             "被信号 9（SIGKILL）终止：can't reach x, which is stopped",
         ),
         (
+            "Node n2 has no [last_resort], so it can't page anybody if the cluster loses its majority: set \
+             last_resort.command in its agent.toml.",
+            "节点 n2 没有设置 [last_resort]，集群失去多数时它无法通知任何人：请在其 agent.toml 中设置 last_resort.command。",
+        ),
+        (
             "Away: n3. Start their agents again.\n3 apples fell.",
             "不在线：n3。请重新启动它们的代理。\n3 apples fell.",
         ),

@@ -86,6 +86,7 @@ impl SnapshotPublisher {
         }
         (signals.news, signals.urgent, self.published_at) = (false, false, now);
         let mut notes = notes();
+        notes.extend(self.context.replica.read(|ledger| self.last_resort.note(ledger)));
         let unreached = self.unreached(parts.gossip, &mut notes);
         let (context, before) = (&self.context, self.live.borrow().clone());
         let next = live::build(&live::Sources {

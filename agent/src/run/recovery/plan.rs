@@ -85,7 +85,8 @@ impl Plan {
         saved.await.expect("saving a file doesn't panic")
     }
 
-    fn load(data_dir: &Path) -> Result<Option<Self>, StorageError> {
+    /// The plan that waits to be carried out, if there is one.
+    pub fn load(data_dir: &Path) -> Result<Option<Self>, StorageError> {
         let path = recovery_files::dir(data_dir).join(FILE);
         let Some(bytes) = files::read_if_there(&path)? else { return Ok(None) };
         let damaged = |what: &str| StorageError::damaged(&path, what);

@@ -212,6 +212,8 @@ impl SharedLedger {
             tester: Arc::new(Stub),
             logs: Arc::new(Stub),
             exe: "/bin/false".into(),
+            start_arguments: None,
+            has_last_resort: false,
             seeds: Vec::new(),
             drills: Arc::default(),
             web: Arc::new(Web::new(web_settings(), Arc::new(LocalRules::new(None)))),

@@ -1,0 +1,157 @@
+//! `holdfast agent --check`: finds what would make a start fail. It writes nothing, and an agent may run meanwhile.
+//!
+//! It doesn't read the ledger, which the running agent has locked, and asks no other host.
+
+use super::{AgentError, data_dir, node_file::NodeFile, recovery::plan::Plan, settings};
+use crate::access::{self, signer::Signer};
+use holdfast_common::{StorageError, clock};
+use holdfast_config::AgentConfig;
+use rustix::{
+    fs::Access,
+    io::Errno,
+    net::{AddressFamily, SocketType, sockopt},
+};
+use std::{
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+/// The state of a listening socket in /proc/net/tcp.
+const LISTENING: &str = "0A";
+
+/// Returns the configuration with the names that the agent would use.
+pub fn check(mut config: AgentConfig) -> Result<AgentConfig, AgentError> {
+    clock::boot_id()?;
+    check_writable(&config.data_dir)?;
+    let file = NodeFile::new(&config.data_dir);
+    data_dir::complete_names(&mut config, file.load()?)?;
+    let identity = file.load_for(&config.name, &config.cluster)?;
+    let has_authority = Signer::check(&config.data_dir, settings::passphrase(&config)?.as_deref())?;
+    access::start::check(&config, has_authority)?;
+    // A recovery replaces the log at the next start.
+    let is_recovering = Plan::load(&config.data_dir)?.is_some();
+    let log = config.data_dir.join("raft");
+    if identity.is_some_and(|identity| identity.has_log) && !is_recovering && !log.exists() {
+        return Err(StorageError::Missing { path: log, because: "this node has voted" }.into());
+    }
+    check_port("listen.grpc", config.listen.grpc, &config.data_dir)?;
+    check_port("listen.http", config.listen.http, &config.data_dir)?;
+    settings::log_rules(config.logs.rules.as_deref())?;
+    Ok(config)
+}
+
+/// Checks the directory, or the one in which the agent would create it.
+fn check_writable(data_dir: &Path) -> Result<(), StorageError> {
+    let existing = data_dir.ancestors().find(|path| path.exists()).unwrap_or(data_dir);
+    let writable = match existing.is_dir() {
+        true => rustix::fs::access(existing, Access::WRITE_OK | Access::EXEC_OK),
+        false => Err(Errno::NOTDIR),
+    };
+    writable.map_err(|errno| StorageError::io("write to", existing, errno.into()))
+}
+
+/// A port of the agent that runs with `data_dir` counts as free: a restart releases it.
+fn check_port(key: &'static str, address: SocketAddr, data_dir: &Path) -> Result<(), AgentError> {
+    match try_bind(address) {
+        Ok(()) => Ok(()),
+        Err(Errno::ADDRINUSE) if agent_listens(data_dir, address.port()) => Ok(()),
+        Err(errno) => Err(AgentError::Listen { key, address: address.to_string(), cause: errno.into() }),
+    }
+}
+
+/// The socket never listens, so it doesn't keep an agent that starts now from binding the port.
+fn try_bind(address: SocketAddr) -> Result<(), Errno> {
+    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let socket = rustix::net::socket(family, SocketType::STREAM, None)?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    rustix::net::bind(&socket, &address)
+}
+
+/// Whether the process that has locked `data_dir` listens on this TCP port.
+fn agent_listens(data_dir: &Path, port: u16) -> bool {
+    let Ok(lock) = data_dir.join("lock").canonicalize() else { return false };
+    let listeners = listeners(port);
+    // A line is "1: FLOCK ADVISORY WRITE PID DEVICE:INODE 0 EOF". On some file systems, the device and the inode differ
+    // from those that stat(2) returns.
+    let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
+    let holders = locks.lines().filter(|line| line.contains("FLOCK"));
+    holders
+        .filter_map(|line| line.split_whitespace().nth(4))
+        .map(open_files)
+        .any(|files| files.contains(&lock) && listeners.iter().any(|listener| files.contains(listener)))
+}
+
+/// The sockets that listen on this TCP port, with their names in /proc/PID/fd.
+fn listeners(port: u16) -> Vec<PathBuf> {
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
+    let port = format!(":{port:04X}");
+    let listener = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, local, _, LISTENING, _, _, _, _, _, inode, ..] if local.ends_with(&port) => {
+            Some(PathBuf::from(format!("socket:[{inode}]")))
+        }
+        _ => None,
+    };
+    tables.iter().flat_map(|table| table.lines()).filter_map(listener).collect()
+}
+
+fn open_files(pid: &str) -> Vec<PathBuf> {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    descriptors.filter_map(|descriptor| fs::read_link(descriptor.path()).ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::{data_dir::DataDir, node_file::Identity};
+    use holdfast_config::Context;
+    use std::net::TcpListener;
+
+    fn config(data_dir: &Path, more: &str) -> AgentConfig {
+        let text = format!("data_dir = {data_dir:?}\n{more}");
+        let context = Context { host_name: "web-1".into(), ..Context::default() };
+        let mut config = holdfast_config::load_text(Path::new("agent.toml"), &text, &context).unwrap();
+        config.listen.grpc.set_port(0);
+        config.listen.http.set_port(0);
+        config
+    }
+
+    fn error(config: AgentConfig) -> String {
+        check(config).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn a_check_creates_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(check(config(&dir.path().join("data"), "")).unwrap().name, "web-1");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_port_in_use_is_free_only_if_the_running_agent_has_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut config = config(dir.path(), "");
+        config.listen.http = listener.local_addr().unwrap();
+        let expected = format!("can't listen on listen.http = \"{}\": Address", config.listen.http);
+        assert!(error(config.clone()).starts_with(&expected));
+        let _running = DataDir::open(&mut config).unwrap();
+        check(config).unwrap();
+    }
+
+    #[test]
+    fn the_identity_and_the_files_that_settings_name_are_checked() {
+        let dir = tempfile::tempdir().unwrap();
+        let identity = DataDir::open(&mut config(dir.path(), "")).unwrap().identity.clone();
+        NodeFile::new(dir.path()).save(&Identity { has_log: true, ..identity }).unwrap();
+        assert!(error(config(dir.path(), "")).contains("raft is missing"));
+        fs::create_dir(dir.path().join("raft")).unwrap();
+        check(config(dir.path(), "")).unwrap();
+        assert!(error(config(dir.path(), "name = \"web-2\"")).contains("set name back"));
+        assert!(error(config(dir.path(), "logs.rules = \"/nowhere\"")).starts_with("logs.rules: /nowhere"));
+        assert!(error(config(&dir.path().join("lock/data"), "")).contains("Not a directory"));
+        let config = config(dir.path(), "");
+        fs::create_dir(dir.path().join("certificate")).unwrap();
+        assert!(error(config).starts_with("the certificate of web-1 is missing"));
+    }
+}
