@@ -75,6 +75,44 @@ END
          grep wan /etc/holdfast/agent.toml",
     ),
     (
+        "an upgrade keeps the address of a host that has got a second one, and warns the only voter",
+        "ip=10.0.0.1:7400 before=$(agent)
+         [ \"$(holdfast agent --check)\" = \"The agent can start: node $(hostname) of cluster shop, at $ip.\" ]
+         printf '[Match]\\nName=lan\\n[Network]\\nAddress=10.0.0.1/24\\nAddress=10.0.0.100/24\\n' \\
+           >/etc/systemd/network/lan.network
+         systemctl start systemd-networkd
+         await sh -c 'hostname -I | grep 10.0.0.100'
+         dpkg --install /opt/holdfast_2_*.deb 2>/run/said
+         grep 'this agent is the only voter' /run/said
+         [ \"$(agent)\" != \"$before\" ]
+         holdfast --json node list | grep -F \"$ip\"",
+    ),
+    (
+        "an upgrade fails, and leaves an agent running that couldn't start again",
+        "before=$(agent)
+         echo 'zoen = \"a\"' >>/etc/holdfast/agent.toml
+         not dpkg --install /opt/holdfast_2_*.deb 2>/run/said
+         grep \"couldn't start: .*zoen\" /run/said
+         [ \"$(agent)\" = \"$before\" ]
+         holdfast --addr unix:/run/holdfast/7400.sock doctor | grep 'failed .*next start: .*zoen'
+         sed -i /zoen/d /etc/holdfast/agent.toml
+         dpkg --configure holdfast
+         [ \"$(agent)\" != \"$before\" ]",
+    ),
+    (
+        "an upgrade fails if the agent doesn't come back, until it does",
+        "mkdir /etc/systemd/system/holdfast.service.d
+         printf '[Service]\\nEnvironment=HOLDFAST_ROLE=king\\n' >/etc/systemd/system/holdfast.service.d/role.conf
+         not dpkg --install /opt/holdfast_2_*.deb 2>/run/said
+         grep \"the agent isn't back\" /run/said
+         grep 'HOLDFAST_ROLE: .king' /run/said
+         not dpkg --configure holdfast
+         rm -r /etc/systemd/system/holdfast.service.d
+         dpkg --configure holdfast
+         await is_healthy
+         await works",
+    ),
+    (
         "an upgrade leaves a stopped agent alone",
         "systemctl stop holdfast
          dpkg --install /opt/holdfast_2_*.deb
