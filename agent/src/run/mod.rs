@@ -3,6 +3,7 @@
 //! A start that fails leaves nothing on disk that a later start can't continue from, and its error is one sentence.
 
 mod check;
+mod agent_stop;
 pub mod contacts;
 mod context;
 mod data_dir;
@@ -613,7 +614,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         };
         tasks.spawn(upkeep.run());
     }
-    serve::signals(&mut tasks, stop_tx, config.dev, inputs);
+    serve::signals(&mut tasks, stop_tx, config.dev, inputs, proposer.clone(), identity.clone());
     let id = (identity.node, identity.session, identity.name.clone());
     let undrained = host_stop::undrain(proposer, replica, id, dir.path.clone());
     tasks.spawn(async move {

@@ -2,13 +2,13 @@
 
 use super::instances::StoredPlacements;
 use super::{
-    AgentError, ended::Ended, host_stop, input::Input, propose::Proposer, replica::Replica, threads::Runtimes,
+    AgentError, agent_stop, ended::Ended, host_stop, input::Input, propose::Proposer, replica::Replica, threads::Runtimes,
 };
 use crate::{
     access::{gate::AccessGate, local_socket},
     host_metrics::{DISKS_EVERY, Disks, HostMetrics, HostMonitor, SENSE_EVERY},
     http,
-    shared::{LogReader, Raft as _, Shared},
+    shared::{Identity, LogReader, Raft as _, Shared},
     wire::peer_server::{FOLLOW_METHOD, URGENT_METHODS},
     workload::{deleted_logs, supervisor::Supervisor},
 };
@@ -183,7 +183,7 @@ pub fn orphans(tasks: &mut JoinSet<()>) {
 
 /// Ends the agent at SIGTERM or SIGINT. Guards and workloads go on. If they can't outlive the agent, they are stopped
 /// gracefully first; a second signal doesn't wait for that.
-pub fn signals(tasks: &mut JoinSet<()>, stop: watch::Sender<bool>, dev: bool, inputs: mpsc::Sender<Input>) {
+pub fn signals(tasks: &mut JoinSet<()>, stop: watch::Sender<bool>, dev: bool, inputs: mpsc::Sender<Input>, proposer: Arc<Proposer>, identity: Identity) {
     tasks.spawn(async move {
         let (Ok(mut term), Ok(mut int)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
         else {
@@ -195,6 +195,8 @@ pub fn signals(tasks: &mut JoinSet<()>, stop: watch::Sender<bool>, dev: bool, in
             tracing::info!("stopping; what runs on this node is moved or stopped first");
             let _stopping = inputs.send(Input::HostStops).await;
             tokio::select! { _ = term.recv() => {}, _ = int.recv() => {} }
+        } else {
+            agent_stop::announce(&proposer, &identity).await;
         }
         tracing::info!("stopping; what runs on this node goes on under its guards");
         stop.send_replace(true);

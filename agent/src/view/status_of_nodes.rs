@@ -87,10 +87,17 @@ impl View<'_> {
                         (true, _, false) => " and its workloads keep running while its lease is renewed",
                         _ => "",
                     };
-                    let text = format!(
-                        "The agent of {name} {how}, but its host answers{work}; restart the agent there (`systemctl \
-                         restart holdfast`) and look at its log{port}."
-                    );
+                    let text = if self.ledger.node_by_name(name).is_some_and(|(_, n)| n.agent.process.stopped) {
+                        format!(
+                            "The agent of {name} was stopped, and its host answers{work}; start the agent there \
+                             (`systemctl start holdfast`), or move its work with `holdfast node drain {name}`."
+                        )
+                    } else {
+                        format!(
+                            "The agent of {name} {how}, but its host answers{work}; restart the agent there (`systemctl \
+                             restart holdfast`) and look at its log{port}."
+                        )
+                    };
                     verdict.add(v1::Health::Degraded, text);
                 }
                 v1::NodeState::Dead if self.is_drilled(name) => {

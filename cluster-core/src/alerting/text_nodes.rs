@@ -16,7 +16,12 @@ use std::collections::BTreeMap;
 pub(super) fn agent(ledger: &Ledger, id: NodeId, signs: &[Sign]) -> Draft {
     let name = ledger.node_name(id);
     let node = &ledger.nodes[&id];
-    let is = if node.agent.state == AgentState::Gone { "is gone" } else { "doesn't respond" };
+    let is_stopped = node.agent.process.stopped;
+    let is = match node.agent.state {
+        _ if is_stopped => "was stopped",
+        AgentState::Gone => "is gone",
+        _ => "doesn't respond",
+    };
     let placed: Vec<String> =
         ledger.placements_on(id).map(|(workload, index, _)| instance_name(ledger, workload, index)).collect();
     let works = if placed.is_empty() {
@@ -25,18 +30,29 @@ pub(super) fn agent(ledger: &Ledger, id: NodeId, signs: &[Sign]) -> Draft {
         format!("its instances keep running ({})", some(&placed, MAX_NAMED))
     };
     let timeout_ms = ledger.cluster.as_ref().map_or(0, |cluster| cluster.settings.agent_timeout_ms);
-    let mut lines = vec![format!(
-        "Restart the agent on {name} (`systemctl restart holdfast`). If it stays down for {} in all, {name} \
-         counts as dead, and its instances are moved.",
-        seconds(timeout_ms)
-    )];
+    let mut lines = vec![if is_stopped {
+        format!(
+            "Start the agent on {name} (`systemctl start holdfast`). Until then no instance there is started, restarted \
+             or checked. Its instances are moved only if its host is lost, or with `holdfast node drain {name}`."
+        )
+    } else {
+        format!(
+            "Restart the agent on {name} (`systemctl restart holdfast`). If it stays down for {} in all, {name} \
+             counts as dead, and its instances are moved.",
+            seconds(timeout_ms)
+        )
+    }];
     lines.extend(node.agent.evidence.iter().cloned());
     let summary = format!("{name}'s agent {is}, its host answers: {works}");
     let mut draft = draft(ledger, "AgentDown", id, summary, lines);
     // An agent that is only late may lack processor time, or wait for a disk.
     let trouble =
         signs.iter().find(|sign| sign.is_present_trouble()).map_or(Cause::Unknown, |sign| sign.cause);
-    let cause = if node.agent.state == AgentState::Gone { Cause::AgentCrashed } else { trouble };
+    let cause = match node.agent.state {
+        _ if is_stopped => Cause::Planned,
+        AgentState::Gone => Cause::AgentCrashed,
+        _ => trouble,
+    };
     draft.labels.insert("cause".to_owned(), cause.word().to_owned());
     draft
 }

@@ -9,7 +9,7 @@
 //! themselves count as reporting what they should watch.
 //!
 //! A host that answers while its agent doesn't is counted in the same way, but kept apart: it isn't dead before
-//! `agent_timeout`.
+//! `agent_timeout`, and not at all if the agent was stopped in order (`stopped_agents`).
 //!
 //! The detector runs on every voter and receives every report, but it emits effects only while it leads. So a new
 //! leader knows what the old one knew. Ages exclude the time that this process slept: sleep makes no report older.
@@ -21,6 +21,7 @@
 mod group_delay;
 mod reports;
 mod roster;
+mod stopped_agents;
 mod suspicion;
 #[cfg(test)]
 mod tests;
@@ -45,6 +46,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+use stopped_agents::StoppedAgents;
 use suspicion::{Finding, Suspicion};
 use verdict::{EvidenceSource, agent_observers};
 use vote_count::{Standing, VoteCount, outage_may_grow, vote_count};
@@ -70,8 +72,9 @@ pub enum Event {
     PollAnswer { observer: NodeId, subject: NodeId, hears: bool },
     /// The committed members, whenever they change.
     View(Arc<CommittedView>),
-    /// What the ledger says of agents, whenever it changes: `agent_timeout`, and the agents that aren't up.
-    Agents { timeout: Duration, down: BTreeMap<NodeId, AgentState> },
+    /// What the ledger says of agents, whenever it changes: `agent_timeout`, the agents that aren't up, and those that
+    /// were stopped in order.
+    Agents { timeout: Duration, down: BTreeMap<NodeId, AgentState>, stopped: BTreeSet<NodeId> },
     /// The voters of the newest configuration: two groups while it is joint. Before this event no node is declared
     /// dead.
     Voters(Groups),
@@ -123,6 +126,7 @@ pub struct CutDetector {
     group_delay: GroupDelay,
     agent_timeout: Duration,
     agents_down: BTreeMap<NodeId, AgentState>,
+    stopped_agents: StoppedAgents,
 }
 
 impl CutDetector {
@@ -142,6 +146,7 @@ impl CutDetector {
             group_delay: GroupDelay::default(),
             agent_timeout: AGENT_TIMEOUT,
             agents_down: BTreeMap::new(),
+            stopped_agents: StoppedAgents::default(),
         }
     }
 
@@ -172,7 +177,10 @@ impl CutDetector {
                 }
             }
             Event::View(committed_view) => self.update_view(committed_view),
-            Event::Agents { timeout, down } => (self.agent_timeout, self.agents_down) = (timeout, down),
+            Event::Agents { timeout, down, stopped } => {
+                (self.agent_timeout, self.agents_down) = (timeout, down);
+                self.stopped_agents.update(at, stopped, timeout);
+            }
             Event::Voters(groups) => self.voters = groups,
             Event::Leading(true) => _ = self.leading_since.get_or_insert(at),
             Event::Leading(false) => self.step_down(),
@@ -387,6 +395,7 @@ impl CutDetector {
         let suspicion = &self.suspicions[&node];
         suspicion.agent != AgentState::Up
             && vote_count.agent().is_some()
+            && !self.stopped_agents.is_exempt(at, node, self.agent_timeout)
             && suspicion.silent_since.is_some_and(|since| at.since(since) >= self.agent_timeout)
     }
 

@@ -71,8 +71,11 @@ fn add_silence(
 ) {
     let seen = failure.last_seen_at;
     let listed = ledger.nodes.get(&node);
-    if listed.is_some_and(|n| n.scheduling.is_drained()) {
+    if let Some(drained) = listed.filter(|n| n.scheduling.is_drained()) {
         found.add(Cause::Planned, 85, seen, "went away while it was drained");
+        if drained.agent.process.stopped && failure.method == Method::Lease {
+            return;
+        }
     }
     if failure.method == Method::Lease && listed.is_none_or(|n| n.state != NodeState::Dead) {
         if listed.is_some_and(|n| n.agent.state == AgentState::Gone) {
@@ -94,7 +97,8 @@ fn add_silence(
         Some(false) => return found.add(Cause::HostLost, 85, seen, "went down: its host has started anew"),
         None => {}
     }
-    let agent = listed.map(|n| n.agent.state).filter(|state| *state != AgentState::Up);
+    // A node whose agent was stopped in order dies only with its host.
+    let agent = listed.filter(|n| !n.agent.process.stopped).map(|n| n.agent.state).filter(|state| *state != AgentState::Up);
     if let Some(state) = agent.filter(|_| failure.declared_at.since_ms(seen) > 10_000) {
         let away = span(failure.declared_at.since_ms(seen));
         let is = if state == AgentState::Gone { "was gone" } else { "didn't answer" };

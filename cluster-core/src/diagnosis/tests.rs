@@ -425,3 +425,14 @@ fn what_was_lost_with_a_node_has_no_verdict_of_its_own() {
     assert_eq!(found.summary, "was lost with n1, which ran out of memory: the kernel killed db");
     assert_eq!(Generation(0), Generation::default());
 }
+
+#[test]
+fn a_stopped_agent_is_not_why_its_host_died() {
+    let mut play = play(5);
+    play.commit(Body::AgentStops { node: NodeId(3), session: play.ledger.nodes[&NodeId(3)].session });
+    play.agent_is("n3", AgentState::Gone);
+    play.run(120_000);
+    play.declare_last_seen(120_000, "n3");
+    play.run(3_000);
+    assert_eq!(cause(&play, "n3").0, Cause::HostLost);
+}

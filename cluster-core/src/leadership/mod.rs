@@ -24,7 +24,7 @@ use crate::{
     diagnosis::Recording,
     ids::{LeaseEpoch, LogId, NodeId},
     lease::{Account, VoterConfig},
-    ledger::{AgentState, Body, Ledger, SendOutcome, Settings},
+    ledger::{Body, Ledger, SendOutcome, Settings},
     membership::{CommittedView, Report},
     recovery::View,
     time::{Instant, WallTime},
@@ -153,7 +153,7 @@ pub struct Leadership {
     cut: CutDetector,
     voters: VoterConfig,
     /// What the cut detector was told of agents, and by which ledger.
-    agents: Option<(Duration, BTreeMap<NodeId, AgentState>)>,
+    agents: Option<cut_detector::Event>,
     agents_at: LogId,
     /// Whether a leader diagnoses failures and sends alerts.
     informs: bool,
@@ -276,11 +276,11 @@ impl Leadership {
             return;
         }
         self.agents_at = ledger.applied;
-        let agents = (agent_timeout(ledger), ledger.agents_down());
+        let (down, stopped) = (ledger.agents_down(), ledger.agents_stopped());
+        let agents = cut_detector::Event::Agents { timeout: agent_timeout(ledger), down, stopped };
         if self.agents.as_ref() != Some(&agents) {
             self.agents = Some(agents.clone());
-            let (timeout, down) = agents;
-            self.detect(now, inputs, cut_detector::Event::Agents { timeout, down }, effects);
+            self.detect(now, inputs, agents, effects);
         }
     }
 

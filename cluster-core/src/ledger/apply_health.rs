@@ -47,7 +47,7 @@ impl Ledger {
             ("evidence", evidence.join("; ")),
         ];
         if let Some(node) = self.nodes.get_mut(id) {
-            node.agent = AgentStatus { state: *state, since: Some(since), evidence };
+            node.agent = AgentStatus { state: *state, since: Some(since), evidence, ..node.agent };
         }
         self.event(entry, EventType::NodeSuspected, &name, summary, &fields);
         Ok(Reply::Done)
@@ -58,6 +58,7 @@ impl Ledger {
     pub(super) fn mark_agent_up(&mut self, entry: &Entry<'_>, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let was = core::mem::take(&mut node.agent);
+        node.agent.process = was.process;
         if was.state == AgentState::Up || node.state != NodeState::Alive || node.death.is_some() {
             return;
         }

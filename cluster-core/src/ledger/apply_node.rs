@@ -95,6 +95,9 @@ impl Ledger {
         }
         let epoch = known.epoch;
         self.mark_agent_up(entry, *node);
+        if restarted {
+            self.record_agent_restart(entry, *node, host_restarted);
+        }
         if host_restarted {
             self.fence_is_needless(*node);
         }

@@ -385,6 +385,11 @@ pub enum Body {
     NodeStops {
         node: NodeId,
     },
+    /// This agent process ends in order, and its host runs on. Feature level 3.
+    AgentStops {
+        node: NodeId,
+        session: SessionId,
+    },
     /// A node's report on an instance that is or was placed on it.
     InstanceReported {
         node: NodeId,

@@ -114,6 +114,7 @@ impl Body {
             | Self::SnapshotsGone { .. }
             | Self::StoreTakenOver { .. }
             | Self::NodeStops { .. }
+            | Self::AgentStops { .. }
             | Self::InstanceReported {
                 report:
                     Report::StartedFrom { .. }

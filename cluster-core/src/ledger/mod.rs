@@ -2,6 +2,7 @@
 //!
 //! Other modules decide what to propose and when. The agent encodes the entries.
 
+mod agent_process;
 mod apply;
 mod apply_access;
 mod apply_alert;
@@ -65,6 +66,7 @@ mod validate_alerting;
 mod validate_runtime;
 mod workloads;
 
+pub use agent_process::{AgentProcess, AgentRestart};
 pub use apply::UnsupportedLevel;
 pub use apply_node::REMOVED;
 pub use apply_posted::POSTED_PREFIX;

@@ -23,6 +23,7 @@ impl Body {
             | Self::InstanceReported { node, .. }
             | Self::DataSaved { node, .. }
             | Self::NodeStops { node, .. }
+            | Self::AgentStops { node, .. }
             | Self::Prepared { node, .. } => Proposer::Node(*node),
 
             Self::Founded { .. }

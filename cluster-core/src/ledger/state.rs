@@ -2,6 +2,7 @@
 
 use super::{
     away::Away,
+    agent_process::AgentProcess,
     command::{Promise, Reply},
     request_memory::RequestMemory,
     shared::Shared,
@@ -284,6 +285,9 @@ pub struct AgentStatus {
     /// When the agent was last heard from. `None` while it is up.
     pub since: Option<WallTime>,
     pub evidence: Vec<String>,
+    /// What the agent itself has reported. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub process: AgentProcess,
 }
 
 /// Why the leader places nothing on a node. Ends when the node was healthy for a while, or when an operator drains or

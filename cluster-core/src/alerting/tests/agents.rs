@@ -189,3 +189,17 @@ fn packets_lost_in_a_cut_are_no_trouble_of_their_own() {
     play.run(10_000);
     assert_eq!(play.count("alert NodeTrouble"), 1, "packets are still lost");
 }
+
+#[test]
+fn the_alert_about_a_stopped_agent_announces_no_move() {
+    let (mut play, host) = cluster();
+    let node = play.id(&host);
+    play.commit(crate::ledger::Body::AgentStops { node, session: play.ledger.nodes[&node].session });
+    play.agent_is(&host, AgentState::Gone);
+    play.run(11_000);
+    let summary = format!("{host}'s agent was stopped, its host answers: its instances keep running (counter)");
+    assert_eq!(play.told, [format!("hook firing {summary}")]);
+    let alert = play.ledger.alerts.values().next().expect("an alert");
+    assert!(alert.description.contains("moved only if its host is lost"), "{}", alert.description);
+    assert_eq!(alert.labels["cause"], "planned");
+}

@@ -146,3 +146,34 @@ fn a_returned_node_has_a_new_agent() {
          9000 until",
     );
 }
+
+#[test]
+fn a_stopped_agent_has_no_timeout_but_its_host_can_die() {
+    check(
+        5,
+        "0 lead
+         3000 n1-n3: n5 agent-gone
+         3050 => agent of n5 gone by n1 n2 n3
+         3100 ledger 5000 n5=stopped
+         30000 n1-n3: n5 host-gone
+         30050 => suspected n5 by n1 n2 n3
+         30100 => dead n5
+         30150 dead n5
+         32000 until",
+    );
+}
+
+#[test]
+fn the_agent_after_a_stopped_one_has_the_whole_timeout() {
+    check(
+        5,
+        "0 lead
+         3000 n1-n3: n5 agent-gone
+         3050 => agent of n5 gone by n1 n2 n3
+         3100 ledger 5000 n5=stopped
+         30010 ledger 5000 n5=gone
+         35100 => dead n5
+         35150 dead n5
+         37000 until",
+    );
+}

@@ -240,15 +240,16 @@ impl Bench {
         self.view();
     }
 
-    /// Parses `60000 n3=gone n4=stalled`: `agent_timeout`, and the agents that aren't up.
+    /// Parses `60000 n3=gone n4=stalled n5=stopped`: `agent_timeout`, and the agents that aren't up.
     fn ledger(&mut self, text: &str) {
         let mut words = text.split_whitespace();
         let timeout = ms(words.next().and_then(|w| w.parse().ok()).expect("milliseconds first"));
         let state = |word: &str| {
             let (who, what) = word.split_once('=').expect("n3=gone");
-            (node(who), if what == "gone" { AgentState::Gone } else { AgentState::Stalled })
+            (node(who), if what == "stalled" { AgentState::Stalled } else { AgentState::Gone })
         };
-        self.step(Event::Agents { timeout, down: words.map(state).collect() });
+        let stopped = words.clone().filter_map(|word| word.strip_suffix("=stopped")).map(node).collect();
+        self.step(Event::Agents { timeout, down: words.map(state).collect(), stopped });
     }
 }
 

@@ -150,3 +150,25 @@ fn only_the_latest_deaths_are_kept() {
     assert_eq!(script.node("n1").deaths.len(), crate::limits::DEATHS_MAX);
     assert_eq!(script.node("n1").deaths.last(), Some(&WallTime(script.now_ms)));
 }
+
+#[test]
+fn an_agent_counts_as_stopped_until_the_next_one_has_joined() {
+    let mut script = Script::with(&["n1", "n2"]);
+    let stops = Body::AgentStops { node: id("n1"), session: SessionId(1) };
+    assert_eq!(stops.needed_level(), 3);
+    script.ok(stops.clone());
+    // Neither its observers nor its own last change of its profile take that back.
+    script.ok(agent("n1", 1, AgentState::Stalled, 400));
+    script.ok(agent("n1", 1, AgentState::Up, 400));
+    script.ok(node_up("n1", 1, None));
+    script.ok(agent("n1", 1, AgentState::Gone, 500));
+    assert_eq!(script.ledger.agents_stopped(), [id("n1")].into());
+
+    let mut next = node_up("n1", 1, None);
+    if let Body::NodeUp { session, .. } = &mut next {
+        *session = SessionId(2);
+    }
+    script.ok(next);
+    assert_eq!(script.refused(stops), "STALE", "the entry of the earlier agent comes too late");
+    assert_eq!(script.ledger.agents_stopped(), [].into());
+}
