@@ -66,7 +66,8 @@ impl View<'_> {
             let summary = "failed just now, and its cause is being looked for".to_owned();
             return Diagnosis { summary, ..Diagnosis::unknown() };
         }
-        diagnose(Evidence { ledger: self.ledger, recordings: &BTreeMap::new() }, id, failure)
+        let voters = &self.live.voter_groups;
+        diagnose(Evidence { ledger: self.ledger, recordings: &BTreeMap::new(), voters }, id, failure)
     }
 
     fn diagnosis(&self, id: FailureId, failure: &Failure) -> v1::Diagnosis {

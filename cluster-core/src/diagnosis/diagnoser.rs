@@ -9,6 +9,7 @@
 use super::{Evidence, Recording, Sign, diagnose};
 use crate::{
     ids::{FailureId, NodeId},
+    lease::Groups,
     ledger::{Body, Cause, Diagnosis, Failure, Ledger, Method, Subject},
     recovery::View,
     time::Instant,
@@ -65,12 +66,17 @@ pub struct Diagnoser {
     cases: BTreeMap<FailureId, Case>,
     /// Of dead nodes, as observers had them.
     recordings: BTreeMap<NodeId, Recording>,
+    voters: Groups,
 }
 
 impl Diagnoser {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    pub fn set_voters(&mut self, voters: &Groups) {
+        self.voters.clone_from(voters);
     }
 
     /// Whether a verdict is due soon, so that ticks must be frequent.
@@ -103,7 +109,7 @@ impl Diagnoser {
                 continue;
             }
             let recordings = recordings.get_or_insert_with(|| merged(&self.recordings, &view.live.signs));
-            let verdict = diagnose(Evidence { ledger, recordings }, id, failure);
+            let verdict = diagnose(Evidence { ledger, recordings, voters: &self.voters }, id, failure);
             let waited = now.since(case.since);
             if !is_worth_writing(failure, &verdict, waited, recordings) {
                 continue;
@@ -167,9 +173,14 @@ fn is_worth_writing(
     if known.cause == verdict.cause {
         return verdict.confidence >= known.confidence.saturating_add(SURER_BY);
     }
-    let crashed_since = failure.method == Method::Lease
-        && (known.cause, verdict.cause) == (Cause::Partitioned, Cause::WorkloadCrashed);
-    verdict.confidence > known.confidence || returned_otherwise(failure) || crashed_since
+    // After the end of a lease, the instance has crashed by itself, or the new agents of voters have joined.
+    let is_outdated = failure.method == Method::Lease
+        && matches!(
+            (known.cause, verdict.cause),
+            (Cause::Partitioned | Cause::AgentCrashed | Cause::HostLost, Cause::WorkloadCrashed)
+                | (Cause::Partitioned, Cause::AgentCrashed | Cause::HostLost)
+        );
+    verdict.confidence > known.confidence || returned_otherwise(failure) || is_outdated
 }
 
 /// The recordings of dead nodes, and the present signs of living ones.

@@ -1,6 +1,6 @@
 //! Why an instance of a workload failed by itself. What was lost with a node has the node's cause.
 
-use super::{Evidence, Recording, Sign, SignKind, candidates::Candidates, node, words};
+use super::{Evidence, Recording, Sign, SignKind, candidates::Candidates, lease_end::{self, LeaseEnd}, node, words};
 use crate::{
     ids::{FailureId, NodeId},
     ledger::{Action, Cause, Clue, Diagnosis, Exit, Failure, Ledger, Method, Slot, Subject, Workload},
@@ -33,7 +33,14 @@ pub fn diagnose(evidence: Evidence<'_>, failure: &Failure, name: &str, index: u3
     let recording = node.and_then(|node| evidence.recordings.get(&node));
     let mut found = Candidates::default();
     let case = Case { ledger, failure, name, index, workload, recording };
-    case.add_end(&mut found);
+    // Later ends within the same failure were its own.
+    let restarts = failure.steps.iter().filter(|step| step.action == Action::Restart).count();
+    let lease_end =
+        (failure.method == Method::Lease && restarts <= 1).then(|| lease_end::explain(evidence, failure, node));
+    match &lease_end {
+        Some(end) => case.add_lease_end(&mut found, end),
+        None => case.add_end(&mut found),
+    }
     case.add_change(&mut found);
     case.add_signs(&mut found);
     if let Some(clue) = &failure.words.clue {
@@ -42,6 +49,11 @@ pub fn diagnose(evidence: Evidence<'_>, failure: &Failure, name: &str, index: u3
     let on = node.map_or_else(|| "its node".to_owned(), |node| ledger.node_name(node));
     let own = format!("{name}/{index}");
     node::finish(found, recording, failure.declared_at, Some(&own), |cause| {
+        if let Some(LeaseEnd::VotersRestarted { cause: of_voters, first, .. }) = lease_end
+            && of_voters == cause
+        {
+            return words::for_restarted_voter(&ledger.node_name(first));
+        }
         // The program says so itself, and nothing killed it.
         let at_own_limit = !is_killed(failure.exit)
             && failure.words.clue.as_ref().is_some_and(|clue| clue.cause == Cause::OutOfMemory);
@@ -78,6 +90,21 @@ impl Case<'_> {
         self.failure.words.telling_line()
     }
 
+    /// Its guard ended it with the lease.
+    fn add_lease_end(&self, found: &mut Candidates, end: &LeaseEnd) {
+        let since = self.failed_at();
+        match end {
+            LeaseEnd::VotersRestarted { cause, confidence, why, .. } => {
+                found.add(*cause, *confidence, since, format!("had to stop: {why}"));
+            }
+            LeaseEnd::OnlyVoter => node::add_late_agent(found, since),
+            LeaseEnd::Unreached { all_ran } => {
+                let summary = "had to stop: its node reached no majority of the voters";
+                found.add(Cause::Partitioned, if *all_ran { 88 } else { 70 }, since, summary);
+            }
+        }
+    }
+
     /// How it ended, or why its health check fails.
     fn add_end(&self, found: &mut Candidates) {
         let (since, failure) = (self.failed_at(), self.failure);
@@ -92,12 +119,6 @@ impl Case<'_> {
                 since,
                 format!("runs, but doesn't serve: {why}"),
             );
-        }
-        // Later ends within the same failure were its own.
-        let restarts = failure.steps.iter().filter(|step| step.action == Action::Restart).count();
-        if failure.method == Method::Lease && restarts <= 1 {
-            let summary = "had to stop: its node reached no majority of the voters";
-            return found.add(Cause::Partitioned, 88, since, summary);
         }
         // Who is killed from outside doesn't say why.
         let is_asked = matches!(failure.exit, Some(Exit::Signal(1 | 2 | 15)));

@@ -10,6 +10,7 @@ mod advice;
 mod candidates;
 mod diagnoser;
 mod instance;
+mod lease_end;
 mod node;
 mod sign;
 #[cfg(test)]
@@ -24,6 +25,7 @@ pub use troubles::{Measured, Troubles};
 
 use crate::{
     ids::{FailureId, NodeId},
+    lease::Groups,
     ledger::{Diagnosis, Failure, Ledger, Subject},
 };
 use std::collections::BTreeMap;
@@ -37,6 +39,8 @@ pub struct Evidence<'a> {
     pub ledger: &'a Ledger,
     /// What each node reported about itself, as far as it is known here.
     pub recordings: &'a BTreeMap<NodeId, Recording>,
+    /// The voters now. Empty if they aren't known.
+    pub voters: &'a Groups,
 }
 
 /// The likeliest cause of a failure.

@@ -6,11 +6,12 @@
 use super::{
     Evidence, Recording, Sign, SignKind,
     candidates::{Candidate, Candidates},
+    lease_end::{self, LeaseEnd},
     words,
 };
 use crate::{
     ids::{FailureId, NodeId},
-    ledger::{AgentState, Cause, Diagnosis, Failure, Ledger, Method, Moment, NodeState, Subject},
+    ledger::{AgentState, Cause, Diagnosis, Failure, Method, Moment, NodeState, Subject},
     time::{WallTime, span},
 };
 
@@ -22,7 +23,6 @@ const ENDED_MS: u64 = 2_000;
 const STORY_MS: u64 = 15 * 60 * 1_000;
 
 pub fn diagnose(evidence: Evidence<'_>, id: FailureId, failure: &Failure, node: NodeId) -> Diagnosis {
-    let ledger = evidence.ledger;
     let recording = evidence.recordings.get(&node);
     let mut found = Candidates::default();
     let seen = failure.last_seen_at;
@@ -35,8 +35,19 @@ pub fn diagnose(evidence: Evidence<'_>, id: FailureId, failure: &Failure, node: 
     for sign in signs_before(recording, seen) {
         found.add(sign.cause, weight(sign, seen), sign.at, words::of_node(sign.cause, &sign.text));
     }
-    add_silence(&mut found, ledger, id, failure, node, recording);
-    finish(found, recording, failure.declared_at, None, |cause| words::for_node(cause, &failure.name))
+    add_silence(&mut found, evidence, id, failure, node, recording);
+    let lease_end = (failure.method == Method::Lease).then(|| lease_end::explain(evidence, failure, Some(node)));
+    finish(found, recording, failure.declared_at, None, |cause| match lease_end {
+        Some(LeaseEnd::VotersRestarted { cause: of_voters, first, .. }) if of_voters == cause => {
+            words::for_restarted_voter(&evidence.ledger.node_name(first))
+        }
+        _ => words::for_node(cause, &failure.name),
+    })
+}
+
+/// The only voter didn't renew its own lease. That is too little to name a cause: the whole host may have been paused.
+pub fn add_late_agent(found: &mut Candidates, since: WallTime) {
+    found.add(Cause::AgentCrashed, 45, since, words::of_node(Cause::AgentCrashed, "its agent doesn't answer"));
 }
 
 /// The signs of trouble that may have led to something that failed at `failed_at`.
@@ -63,13 +74,13 @@ fn weight(sign: &Sign, seen: WallTime) -> u8 {
 /// What the way in which the node fell silent says.
 fn add_silence(
     found: &mut Candidates,
-    ledger: &Ledger,
+    evidence: Evidence<'_>,
     id: FailureId,
     failure: &Failure,
     node: NodeId,
     recording: Option<&Recording>,
 ) {
-    let seen = failure.last_seen_at;
+    let (ledger, seen) = (evidence.ledger, failure.last_seen_at);
     let listed = ledger.nodes.get(&node);
     if let Some(drained) = listed.filter(|n| n.scheduling.is_drained()) {
         found.add(Cause::Planned, 85, seen, "went away while it was drained");
@@ -82,8 +93,16 @@ fn add_silence(
             let summary = "lost its agent and its lease, while its host answered";
             return found.add(Cause::AgentCrashed, 90, seen, summary);
         }
-        let summary = "reached no majority of the voters, though it still answered";
-        return found.add(Cause::Partitioned, 70, seen, summary);
+        return match lease_end::explain(evidence, failure, Some(node)) {
+            LeaseEnd::VotersRestarted { cause, confidence, why, .. } => {
+                found.add(cause, confidence, seen, format!("lost its lease: {why}"));
+            }
+            LeaseEnd::OnlyVoter => add_late_agent(found, seen),
+            LeaseEnd::Unreached { .. } => {
+                let summary = "reached no majority of the voters, though it still answered";
+                found.add(Cause::Partitioned, 70, seen, summary);
+            }
+        };
     }
     let known = failure.diagnosis.as_ref().map(|known| known.cause);
     match failure.ran_on {

@@ -419,7 +419,7 @@ fn what_was_lost_with_a_node_has_no_verdict_of_its_own() {
     die_with(&mut play, node.0, signs);
     let (id, failure) = play.failure("db/0");
     assert!(failure.caused_by.is_some() && failure.diagnosis.is_none());
-    let evidence = super::Evidence { ledger: &play.ledger, recordings: &Default::default() };
+    let evidence = super::Evidence { ledger: &play.ledger, recordings: &Default::default(), voters: &Vec::new() };
     let found = super::diagnose(evidence, id, failure);
     assert_eq!(found.cause, Cause::OutOfMemory);
     assert_eq!(found.summary, "was lost with n1, which ran out of memory: the kernel killed db");
@@ -435,4 +435,62 @@ fn a_stopped_agent_is_not_why_its_host_died() {
     play.declare_last_seen(120_000, "n3");
     play.run(3_000);
     assert_eq!(cause(&play, "n3").0, Cause::HostLost);
+}
+
+/// A new agent joins for the node, whose host ran on.
+fn restart_agent(play: &mut Play, node: NodeId) {
+    let known = play.ledger.nodes[&node].clone();
+    play.commit(Body::NodeUp {
+        node,
+        profile: known.profile,
+        boot: known.boot,
+        session: crate::ids::SessionId(known.session.0 + 1),
+        incarnation: known.incarnation,
+        replaces: None,
+        returning: None,
+    });
+}
+
+/// The agents of these nodes are restarted. After `later_ms`, the instance of `shop` ends with its lease.
+fn lease_ends(nodes: usize, restarted: &[u64], later_ms: u64) -> Play {
+    let mut play = play(nodes);
+    play.apply(vec![singleton("shop")]);
+    play.run(10_000);
+    restarted.iter().for_each(|node| restart_agent(&mut play, NodeId(*node)));
+    play.run(later_ms);
+    ends(&mut play, "shop", Exit::Signal(9), LastWords::default(), true);
+    play.run(5_000);
+    play
+}
+
+#[test]
+fn the_only_voter_is_never_partitioned() {
+    let mut killed = lease_ends(1, &[1], 100);
+    assert_eq!(cause(&killed, "shop/0"), (Cause::AgentCrashed, 92));
+    let Diagnosis { summary, recommended, .. } = diagnosis(&killed, "shop/0");
+    assert_eq!(summary, "had to stop: no lease was renewed until the agent of n1 was started again");
+    assert!(recommended.starts_with("Find out why the agent of n1 ended"), "{recommended}");
+    runs_again(&mut killed, "shop");
+    exits(&mut killed, "shop", Exit::Code(1), says("no such table"));
+    killed.run(3_000);
+    assert_eq!(cause(&killed, "shop/0").0, Cause::WorkloadCrashed);
+
+    for frozen in [lease_ends(1, &[], 100), lease_ends(1, &[1], 30_000)] {
+        let found = diagnosis(&frozen, "shop/0");
+        assert_eq!((found.cause, found.others), (Cause::Unknown, vec![(Cause::AgentCrashed, 45)]));
+    }
+}
+
+#[test]
+fn restarted_voters_explain_the_end_of_a_lease_only_if_a_majority_was_missing() {
+    assert_eq!(cause(&lease_ends(3, &[1, 2], 100), "shop/0"), (Cause::AgentCrashed, 80));
+    assert_eq!(cause(&lease_ends(3, &[2], 100), "shop/0"), (Cause::Partitioned, 70));
+}
+
+#[test]
+fn restarts_after_the_failure_do_not_explain_it() {
+    let mut play = lease_ends(3, &[], 100);
+    [1, 2].into_iter().for_each(|node| restart_agent(&mut play, NodeId(node)));
+    play.run(3_000);
+    assert_eq!(cause(&play, "shop/0"), (Cause::Partitioned, 88));
 }

@@ -61,6 +61,14 @@ pub fn for_node(cause: Cause, name: &str) -> String {
     }
 }
 
+/// What to do if leases ended because the agent of this voter didn't run.
+pub fn for_restarted_voter(name: &str) -> String {
+    format!(
+        "Find out why the agent of {name} ended (`journalctl -u holdfast`). Leases last only while the agents of a \
+         majority of the voters run: `holdfast raft status` lists them."
+    )
+}
+
 /// What to do about an instance of a workload. `at_own_limit`: it ran out of the memory that it allows itself.
 pub fn for_instance(
     cause: Cause,

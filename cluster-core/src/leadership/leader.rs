@@ -128,6 +128,7 @@ impl Leader {
         effects: &mut Vec<Effect>,
     ) {
         self.voters = voters.groups.iter().flatten().copied().collect();
+        self.diagnoser.iter_mut().for_each(|diagnoser| diagnoser.set_voters(&voters.groups));
         self.lost.step(now, Observed::Voters { groups: voters.groups.clone() });
         self.long_leases.observe(now, Observed::Voters { groups: voters.groups.clone() });
         self.recover(now, inputs, recovery::Input::Voters(voters.clone()), effects);
