@@ -23,6 +23,7 @@ pub mod limits;
 pub mod membership;
 pub mod metrics;
 pub mod nearest;
+pub mod needed_nodes;
 pub mod recovery;
 pub mod signers;
 pub mod time;

@@ -6,7 +6,8 @@ use super::{
 };
 use crate::shared::{LiveNode, LiveState, Unreached};
 use cluster_core::{
-    ledger::{AgentState, DeathRecord, NodeState},
+    ledger::{AgentState, DeathRecord, NodeState, Node, Scheduling},
+    needed_nodes::{NeededNodes, able_nodes},
     time::span,
 };
 use holdfast_proto::v1;
@@ -212,6 +213,24 @@ impl View<'_> {
                  `holdfast node undrain {name}`."
             );
             verdict.add(v1::Health::Degraded, text);
+        }
+        self.check_needed_nodes(verdict);
+    }
+
+    /// Notes the nodes that are lost often, and aren't quarantined because a workload needs them.
+    fn check_needed_nodes(&self, verdict: &mut Verdict) {
+        let is_sick = |id| self.live.members.get(&id).is_some_and(|member| member.sick.is_some());
+        let (mut needed, mut able) = (NeededNodes::default(), None);
+        for (id, node) in &self.ledger.nodes {
+            if node.scheduling != Scheduling::Eligible || node.repeated_losses(self.now).is_none() {
+                continue;
+            }
+            let able = able.get_or_insert_with(|| able_nodes(self.ledger, is_sick));
+            let Some(why) = needed.find(self.ledger, *id, able) else { continue };
+            let (name, losses) = (&node.profile.name, Node::describe_repeated_losses());
+            verdict.reasons.push(format!(
+                "Node {name} isn't quarantined although {losses}, because {why}; check its host and its network."
+            ));
         }
     }
 }

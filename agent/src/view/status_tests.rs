@@ -146,6 +146,21 @@ fn quarantined_node_is_degraded() {
 }
 
 #[test]
+fn a_needed_node_that_is_lost_often_is_noted() {
+    let mut stage = TestCluster::healthy();
+    for incarnation in 2..=4 {
+        stage.die(3);
+        stage.play(super::testing::node_up(3, incarnation));
+    }
+    let note = "Node n3 isn't quarantined although it was lost 3 times within 10 min, because no other node can run counter";
+    assert!(!has_reason(&stage.view().status(true), note));
+    for node in [NodeId(1), NodeId(2)] {
+        stage.play(Body::NodeDraining { node });
+    }
+    assert!(has_reason(&stage.view().status(true), note));
+}
+
+#[test]
 fn dead_node_is_critical_while_its_singleton_waits_for_the_lease() {
     let mut stage = TestCluster::healthy();
     stage.die(2);

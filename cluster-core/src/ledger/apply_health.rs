@@ -102,7 +102,10 @@ impl Ledger {
             return Err(reject("NOT_HELD_BACK", format!("node {name} isn't held back by the cluster")));
         }
         self.set_scheduling(id, Scheduling::Eligible);
-        self.clear_losses(id);
+        // From level 3 on the losses stay, for `status`. After a whole quarantine they are too old to count.
+        if !self.has_level(3) {
+            self.clear_losses(id);
+        }
         let evidence = clip_evidence(evidence);
         let fields = [("actor", entry.actor.to_owned()), ("evidence", evidence.join("; "))];
         let summary = format!("{name} is eligible again");

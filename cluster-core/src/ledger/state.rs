@@ -321,7 +321,7 @@ pub struct Node {
     #[serde(default)]
     pub agent: AgentStatus,
     /// When the node was recently declared dead or lost its lease, oldest first. Cleared when an operator undrains the
-    /// node, or when the leader releases it.
+    /// node. Before feature level 3 also when the leader releases it.
     #[serde(default)]
     pub deaths: Vec<WallTime>,
     #[serde(default)]

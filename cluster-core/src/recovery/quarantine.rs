@@ -7,8 +7,10 @@
 //! drained as well, and is given work again in the same way. A node that couldn't prove that its instances have ended,
 //! for example because its disk takes no writes, isn't drained: they would end there and start nowhere.
 //!
-//! The last node that may take work is never held back, and a node that is held back is released if no other may take
-//! work.
+//! The last node that may take work is never held back, nor one that a workload needs (`needed_nodes`). A node that is
+//! held back is released when it becomes such a node.
+//!
+//! A node is quarantined at a loss or not at all. So the end of one quarantine doesn't begin another one.
 //!
 //! Durations are measured by this leader. Those that come from the ledger's clock may be too short, because it moves
 //! only when something is written. Deciding which nodes are dead or sick, and moving work, are elsewhere.
@@ -17,15 +19,18 @@ use super::{Heard, View, placement::is_candidate};
 use crate::{
     ids::NodeId,
     ledger::{AgentState, Node, NodeState, Role, Scheduling},
-    time::Instant,
+    needed_nodes::{Needed, NeededNodes, able_nodes},
+    time::{Instant, WallTime},
 };
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A node with this many losses within `WINDOW` is quarantined.
 pub const DEATHS: usize = 3;
 /// The longest time between the first and the last of these losses.
 pub const WINDOW: Duration = Duration::from_secs(10 * 60);
+/// How long after a loss it can lead to a quarantine. A new leader doesn't know which losses the last one has judged.
+const LOSS_IS_NEW: Duration = Duration::from_secs(15);
 /// A node that is held back is given work again after it was healthy for this long without a break.
 pub const STEADY_AFTER: Duration = Duration::from_secs(10 * 60);
 /// A node is drained only after it was sick for this long.
@@ -46,64 +51,165 @@ enum Health {
     Away,
 }
 
-/// Since when this leader has seen each node in its present health. Only nodes that are held back or sick are listed.
 #[derive(Debug, Default)]
 pub(super) struct Quarantine {
+    /// Since when this leader has seen each node in its present health. Only nodes that are held back or sick are listed.
     since: BTreeMap<NodeId, (Health, Instant)>,
+    /// The latest loss of each node that didn't lead to a quarantine. Only a further loss can.
+    spared: BTreeMap<NodeId, WallTime>,
+    needed: NeededNodes,
+}
+
+/// The nodes that are left for work after the decisions of one step so far.
+struct Remaining {
+    /// How many more nodes may be held back.
+    allowance: usize,
+    /// The nodes that may take work and are heard to be well.
+    fit: usize,
+    /// As `able_nodes`. Found when it is first needed.
+    able: Option<BTreeSet<NodeId>>,
+}
+
+impl Remaining {
+    fn able(&mut self, view: &View<'_>) -> &mut BTreeSet<NodeId> {
+        let is_sick = |id| view.live.heard.get(&id) == Some(&Heard::Sick);
+        self.able.get_or_insert_with(|| able_nodes(view.ledger, is_sick))
+    }
 }
 
 impl Quarantine {
     pub fn step(&mut self, now: Instant, view: &View<'_>) -> Vec<QuarantineDecision> {
         let ledger = view.ledger;
         self.since.retain(|node, _| ledger.nodes.contains_key(node));
-        let drains = ledger.cluster.as_ref().is_some_and(|cluster| cluster.settings.drain_when_sick);
-        let stuck = |id: &NodeId| view.live.sick.get(id).is_some_and(|sick| sick.stuck);
-        let mut allowance = allowance(view);
-        let fit = |id: &NodeId, node: &Node| {
-            is_candidate(node) && health(node, view.live.heard.get(id).copied()) == Health::Well
-        };
-        let mut fit_nodes = ledger.nodes.iter().filter(|(id, node)| fit(id, node)).count();
+        self.spared.retain(|node, _| ledger.nodes.contains_key(node));
+        let health_of = |id: &NodeId, node: &Node| health(node, view.live.heard.get(id).copied());
+        let fit = ledger.nodes.iter().filter(|(id, n)| is_candidate(n) && health_of(id, n) == Health::Well);
+        let mut remaining = Remaining { allowance: allowance(view), fit: fit.count(), able: None };
         let mut decisions = Vec::new();
         for (&id, node) in &ledger.nodes {
-            let health = health(node, view.live.heard.get(&id).copied());
-            if node.held_back.is_none() && health != Health::Sick {
-                self.since.remove(&id);
-            } else {
-                let seen = self.since.entry(id).or_insert((health, now));
-                if seen.0 != health {
-                    *seen = (health, now);
-                }
+            let health = health_of(&id, node);
+            let lasted = self.time_health(now, id, node, health);
+            if node.scheduling == Scheduling::Eligible {
+                decisions.extend(self.hold_back(view, id, (health, lasted), &mut remaining));
+                continue;
             }
-            let lasted = self.since.get(&id).map_or(Duration::ZERO, |(_, since)| now.since(*since));
-            decisions.extend(match (node.scheduling, &node.held_back) {
-                (Scheduling::Eligible, _) if allowance == 0 || fit_nodes <= usize::from(fit(&id, node)) => {
-                    None
-                }
-                (Scheduling::Eligible, _) => {
-                    let drains = drains && lasted >= SICK_AFTER && !stuck(&id);
-                    let decision = hold_back(view, id, node, health, drains);
-                    allowance -= usize::from(decision.is_some());
-                    fit_nodes -= usize::from(decision.is_some() && fit(&id, node));
-                    decision
-                }
-                (_, Some(_)) if health == Health::Well && lasted >= STEADY_AFTER => {
-                    let evidence = vec![format!("it was healthy for {} min", lasted.as_secs() / 60)];
-                    Some(QuarantineDecision::Release { node: id, evidence })
-                }
-                (_, Some(_))
-                    if health == Health::Well && fit_nodes == 0 && node.profile.role == Role::Member =>
-                {
-                    fit_nodes += 1;
-                    Some(QuarantineDecision::Release {
-                        node: id,
-                        evidence: vec!["no other node may take work".to_owned()],
-                    })
-                }
-                _ => None,
-            });
+            self.spare(id, node);
+            if node.held_back.is_some() && health == Health::Well {
+                decisions.extend(self.release(view, id, lasted, &mut remaining));
+            }
         }
         decisions
     }
+
+    /// How long the node has been in this health, if it is held back or sick.
+    fn time_health(&mut self, now: Instant, id: NodeId, node: &Node, health: Health) -> Duration {
+        if node.held_back.is_none() && health != Health::Sick {
+            self.since.remove(&id);
+            return Duration::ZERO;
+        }
+        let seen = self.since.entry(id).or_insert((health, now));
+        if seen.0 != health {
+            *seen = (health, now);
+        }
+        now.since(seen.1)
+    }
+
+    /// The node's losses so far don't quarantine it any more.
+    fn spare(&mut self, id: NodeId, node: &Node) {
+        self.spared.extend(node.deaths.last().map(|last| (id, *last)));
+    }
+
+    fn hold_back(
+        &mut self,
+        view: &View<'_>,
+        id: NodeId,
+        (health, lasted): (Health, Duration),
+        remaining: &mut Remaining,
+    ) -> Option<QuarantineDecision> {
+        let node = &view.ledger.nodes[&id];
+        let drain = health == Health::Sick && lasted >= SICK_AFTER && is_drained_when_sick(view, id);
+        let evidence = if drain {
+            vec!["it reports itself sick, and drain_when_sick is set".to_owned()]
+        } else {
+            self.describe_new_losses(view, id, node)?
+        };
+        let is_fit = usize::from(is_candidate(node) && health == Health::Well);
+        if remaining.allowance == 0
+            || remaining.fit <= is_fit
+            || self.find_need(view, id, drain, remaining).is_some()
+        {
+            self.spare(id, node);
+            return None;
+        }
+        remaining.allowance -= 1;
+        remaining.fit -= is_fit;
+        remaining.able(view).remove(&id);
+        Some(QuarantineDecision::HoldBack { node: id, drain, evidence })
+    }
+
+    /// The evidence for a quarantine, if the node has just been lost once too often.
+    fn describe_new_losses(&self, view: &View<'_>, id: NodeId, node: &Node) -> Option<Vec<String>> {
+        let clock = view.ledger.clock;
+        let recent = node.repeated_losses(clock)?;
+        let last = recent.last()?;
+        if self.spared.get(&id) == Some(last) || Duration::from_millis(clock.since_ms(*last)) > LOSS_IS_NEW {
+            return None;
+        }
+        let ago: Vec<String> = recent.iter().map(|at| format!("{} s", clock.since_ms(*at) / 1_000)).collect();
+        Some(vec![Node::describe_repeated_losses(), format!("lost {} ago", ago.join(", "))])
+    }
+
+    /// Decides about a node that is held back, and has been well for `lasted`.
+    fn release(
+        &mut self,
+        view: &View<'_>,
+        id: NodeId,
+        lasted: Duration,
+        remaining: &mut Remaining,
+    ) -> Option<QuarantineDecision> {
+        let node = &view.ledger.nodes[&id];
+        let is_member = node.profile.role == Role::Member;
+        let why = if lasted >= STEADY_AFTER {
+            format!("it was healthy for {} min", lasted.as_secs() / 60)
+        } else if remaining.fit == 0 && is_member {
+            "no other node may take work".to_owned()
+        } else {
+            self.find_need(view, id, node.scheduling.is_drained(), remaining)?.to_string()
+        };
+        if is_member {
+            remaining.fit += 1;
+            remaining.able(view).insert(id);
+        }
+        Some(QuarantineDecision::Release { node: id, evidence: vec![why] })
+    }
+
+    /// Why the node must not be held back. Data doesn't prevent a drain, which takes the data along.
+    fn find_need(&mut self, view: &View<'_>, id: NodeId, drain: bool, remaining: &mut Remaining) -> Option<Needed> {
+        let needed = self.needed.find(view.ledger, id, remaining.able(view));
+        needed.filter(|needed| !drain || matches!(needed, Needed::LastToRun(_)))
+    }
+}
+
+impl Node {
+    /// The node's latest losses, if they are enough for a quarantine and the last one is recent.
+    #[must_use]
+    pub fn repeated_losses(&self, now: WallTime) -> Option<&[WallTime]> {
+        let recent = self.deaths.last_chunk::<DEATHS>().filter(|_| self.state != NodeState::Left)?;
+        let (first, last) = (recent[0], recent[DEATHS - 1]);
+        let longest = Duration::from_millis(last.since_ms(first).max(now.since_ms(last)));
+        (longest <= WINDOW).then_some(recent)
+    }
+
+    /// What `repeated_losses` means, for people.
+    #[must_use]
+    pub fn describe_repeated_losses() -> String {
+        format!("it was lost {DEATHS} times within {} min", WINDOW.as_secs() / 60)
+    }
+}
+
+fn is_drained_when_sick(view: &View<'_>, id: NodeId) -> bool {
+    view.ledger.cluster.as_ref().is_some_and(|cluster| cluster.settings.drain_when_sick)
+        && !view.live.sick.get(&id).is_some_and(|sick| sick.stuck)
 }
 
 /// How many more nodes may be held back: at most half of the members in all. What affects most of them (shared storage,
@@ -112,33 +218,6 @@ fn allowance(view: &View<'_>) -> usize {
     let members = || view.ledger.nodes.values().filter(|n| n.state != NodeState::Left);
     let held_back = members().filter(|n| n.held_back.is_some()).count();
     (members().count() / 2).saturating_sub(held_back)
-}
-
-fn hold_back(
-    view: &View<'_>,
-    id: NodeId,
-    node: &Node,
-    health: Health,
-    drains: bool,
-) -> Option<QuarantineDecision> {
-    let minutes = WINDOW.as_secs() / 60;
-    if health == Health::Sick && drains {
-        let evidence = vec!["it reports itself sick, and drain_when_sick is set".to_owned()];
-        return Some(QuarantineDecision::HoldBack { node: id, drain: true, evidence });
-    }
-    if node.state == NodeState::Left || node.deaths.len() < DEATHS {
-        return None;
-    }
-    let recent = &node.deaths[node.deaths.len() - DEATHS..];
-    let window_ms = u64::try_from(WINDOW.as_millis()).unwrap_or(u64::MAX);
-    let (first, last) = (recent[0], recent[DEATHS - 1]);
-    if last.since_ms(first) > window_ms || view.ledger.clock.since_ms(last) > window_ms {
-        return None;
-    }
-    let mut evidence = vec![format!("it was lost {DEATHS} times within {minutes} min")];
-    let ago = recent.iter().map(|at| format!("{} s", view.ledger.clock.since_ms(*at) / 1_000));
-    evidence.push(format!("lost {} ago", ago.collect::<Vec<_>>().join(", ")));
-    Some(QuarantineDecision::HoldBack { node: id, drain: false, evidence })
 }
 
 fn health(node: &Node, heard: Option<Heard>) -> Health {

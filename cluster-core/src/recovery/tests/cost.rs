@@ -98,3 +98,14 @@ fn instances_that_no_node_can_run_are_examined_once() {
     let read = reads_of_workloads() - before;
     assert!(read <= 200, "{read} workloads were read although nothing has changed");
 }
+
+#[test]
+fn a_quarantined_node_does_not_make_a_change_cost_more() {
+    let costs = [100, 1_000].map(|workloads| {
+        let mut leader = Leader::with(workloads);
+        leader.script.ok(Body::NodeHeldBack { node: id("n3"), drain: false, evidence: Vec::new() });
+        leader.evaluate();
+        leader.cost_of_change(10, "/bin/false")
+    });
+    assert_eq!(costs[0], costs[1], "it grows with the cluster");
+}

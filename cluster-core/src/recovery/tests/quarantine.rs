@@ -183,6 +183,11 @@ fn the_only_node_that_may_take_work_is_not_quarantined() {
     assert_eq!(play.where_is("counter", 0), "n1");
     play.commit(Body::NodeUndrained { node: NodeId(2) });
     play.run(5_000);
+    assert!(play.ledger.nodes[&NodeId(1)].held_back.is_none(), "its losses are from before");
+    play.lose(&["n1"]);
+    play.run(5_000);
+    play.return_of("n1");
+    play.run(5_000);
     assert!(play.ledger.nodes[&NodeId(1)].held_back.is_some(), "another node may take work now");
     play.commit(Body::NodeDraining { node: NodeId(2) });
     play.run(15_000);
@@ -209,4 +214,91 @@ fn a_manual_drain_is_not_undone_by_the_leader() {
     play.commit(Body::NodeDraining { node });
     play.run(20 * MINUTE);
     assert_eq!(scheduling(&play, "n4"), Scheduling::Drained);
+}
+
+/// Four nodes, of which only n3 and n4 may run `db`.
+fn with_two_database_hosts() -> Play {
+    let mut play = Play::new(&["a", "a", "db", "db"]);
+    play.tick = 100;
+    let mut spec = singleton("db");
+    spec.placement.require = "zone == 'db'".to_owned();
+    play.apply(vec![spec]);
+    play.run(1_000);
+    play
+}
+
+#[test]
+fn the_last_node_that_may_run_a_workload_is_not_quarantined() {
+    let mut play = with_two_database_hosts();
+    flap(&mut play, "n4", 3);
+    flap(&mut play, "n3", 3);
+    assert_eq!(scheduling(&play, "n4"), Scheduling::Eligible, "it was released when n3 was lost");
+    assert_eq!(scheduling(&play, "n3"), Scheduling::Quarantined);
+    flap(&mut play, "n1", 1);
+    assert_eq!(play.where_is("db", 0), "n4");
+
+    let mut play = with_two_database_hosts();
+    play.commit(Body::NodeDraining { node: NodeId(3) });
+    flap(&mut play, "n4", 4);
+    assert_eq!((scheduling(&play, "n4"), play.where_is("db", 0)), (Scheduling::Eligible, "n4".to_owned()));
+    play.commit(Body::WorkloadStopped { name: "db".to_owned() });
+    flap(&mut play, "n4", 1);
+    assert_eq!(scheduling(&play, "n4"), Scheduling::Quarantined, "a stopped workload needs no node");
+    play.commit(Body::WorkloadStarted { name: "db".to_owned() });
+    play.run(1_000);
+    assert_eq!(play.where_is("db", 0), "n4");
+    assert!(play.ledger.nodes[&NodeId(4)].repeated_losses(play.ledger.clock).is_some(), "for the status");
+}
+
+#[test]
+fn what_other_nodes_lack_makes_a_node_the_last_one() {
+    let mut play = shop();
+    for node in [1, 2, 3].map(NodeId) {
+        let lacks = &mut play.ledger.nodes.get_mut(&node).expect("listed").profile.lacks;
+        lacks.insert("limits:tasks".to_owned(), "it has no such controller".to_owned());
+    }
+    let mut spec = singleton("db");
+    spec.resources.tasks = 100;
+    play.apply(vec![spec]);
+    flap(&mut play, "n4", 3);
+    assert_eq!((scheduling(&play, "n4"), play.where_is("db", 0)), (Scheduling::Eligible, "n4".to_owned()));
+}
+
+#[test]
+fn the_node_with_the_newest_data_is_not_quarantined() {
+    let (mut play, host) = super::newest_data::database(super::data::with_data());
+    play.tick = 100;
+    flap(&mut play, &host, 4);
+    assert_eq!((scheduling(&play, &host), play.where_is("db", 0)), (Scheduling::Eligible, host));
+}
+
+#[test]
+fn an_undrain_quarantines_no_other_node_for_old_losses() {
+    let mut play = Play::new(&[""; 3]);
+    play.tick = 100;
+    flap(&mut play, "n3", 3);
+    flap(&mut play, "n2", 2);
+    play.lose(&["n2"]);
+    play.run(1_000);
+    assert_eq!(scheduling(&play, "n2"), Scheduling::Eligible, "only one of three is held back");
+    play.commit(Body::NodeUndrained { node: NodeId(3) });
+    play.run(1_000);
+    play.return_of("n2");
+    play.run(MINUTE);
+    play.new_leader();
+    play.run(MINUTE);
+    assert_eq!([scheduling(&play, "n2"), scheduling(&play, "n3")], [Scheduling::Eligible; 2]);
+    flap(&mut play, "n2", 1);
+    assert_eq!(scheduling(&play, "n2"), Scheduling::Quarantined, "a further loss counts");
+}
+
+#[test]
+fn the_last_node_that_may_run_a_workload_is_not_drained_when_sick() {
+    let mut play = with_two_database_hosts();
+    play.ledger.cluster.as_mut().expect("founded").settings.drain_when_sick = true;
+    play.commit(Body::NodeDraining { node: NodeId(3) });
+    play.run(10_000);
+    play.live.heard.insert(NodeId(4), Heard::Sick);
+    play.run(MINUTE);
+    assert_eq!((scheduling(&play, "n4"), play.where_is("db", 0)), (Scheduling::Eligible, "n4".to_owned()));
 }
