@@ -6,7 +6,7 @@ use super::{
 };
 use crate::shared::{LiveNode, LiveState, Unreached};
 use cluster_core::{
-    ledger::{AgentState, DeathRecord, NodeState, Node, Scheduling},
+    ledger::{AgentState, DeathRecord, Node, NodeState, Scheduling},
     needed_nodes::{NeededNodes, able_nodes},
     time::span,
 };
@@ -88,7 +88,8 @@ impl View<'_> {
                         (true, _, false) => " and its workloads keep running while its lease is renewed",
                         _ => "",
                     };
-                    let text = if self.ledger.node_by_name(name).is_some_and(|(_, n)| n.agent.process.stopped) {
+                    let text = if self.ledger.node_by_name(name).is_some_and(|(_, n)| n.agent.process.stopped)
+                    {
                         format!(
                             "The agent of {name} was stopped, and its host answers{work}; start the agent there \
                              (`systemctl start holdfast`), or move its work with `holdfast node drain {name}`."

@@ -1,6 +1,11 @@
 //! Why an instance of a workload failed by itself. What was lost with a node has the node's cause.
 
-use super::{Evidence, Recording, Sign, SignKind, candidates::Candidates, lease_end::{self, LeaseEnd}, node, words};
+use super::{
+    Evidence, Recording, Sign, SignKind,
+    candidates::Candidates,
+    lease_end::{self, LeaseEnd},
+    node, words,
+};
 use crate::{
     ids::{FailureId, NodeId},
     ledger::{Action, Cause, Clue, Diagnosis, Exit, Failure, Ledger, Method, Slot, Subject, Workload},
@@ -35,8 +40,8 @@ pub fn diagnose(evidence: Evidence<'_>, failure: &Failure, name: &str, index: u3
     let case = Case { ledger, failure, name, index, workload, recording };
     // Later ends within the same failure were its own.
     let restarts = failure.steps.iter().filter(|step| step.action == Action::Restart).count();
-    let lease_end =
-        (failure.method == Method::Lease && restarts <= 1).then(|| lease_end::explain(evidence, failure, node));
+    let lease_end = (failure.method == Method::Lease && restarts <= 1)
+        .then(|| lease_end::explain(evidence, failure, node));
     match &lease_end {
         Some(end) => case.add_lease_end(&mut found, end),
         None => case.add_end(&mut found),

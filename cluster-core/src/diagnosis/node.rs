@@ -36,7 +36,8 @@ pub fn diagnose(evidence: Evidence<'_>, id: FailureId, failure: &Failure, node: 
         found.add(sign.cause, weight(sign, seen), sign.at, words::of_node(sign.cause, &sign.text));
     }
     add_silence(&mut found, evidence, id, failure, node, recording);
-    let lease_end = (failure.method == Method::Lease).then(|| lease_end::explain(evidence, failure, Some(node)));
+    let lease_end =
+        (failure.method == Method::Lease).then(|| lease_end::explain(evidence, failure, Some(node)));
     finish(found, recording, failure.declared_at, None, |cause| match lease_end {
         Some(LeaseEnd::VotersRestarted { cause: of_voters, first, .. }) if of_voters == cause => {
             words::for_restarted_voter(&evidence.ledger.node_name(first))
@@ -47,7 +48,12 @@ pub fn diagnose(evidence: Evidence<'_>, id: FailureId, failure: &Failure, node: 
 
 /// The only voter didn't renew its own lease. That is too little to name a cause: the whole host may have been paused.
 pub fn add_late_agent(found: &mut Candidates, since: WallTime) {
-    found.add(Cause::AgentCrashed, 45, since, words::of_node(Cause::AgentCrashed, "its agent doesn't answer"));
+    found.add(
+        Cause::AgentCrashed,
+        45,
+        since,
+        words::of_node(Cause::AgentCrashed, "its agent doesn't answer"),
+    );
 }
 
 /// The signs of trouble that may have led to something that failed at `failed_at`.
@@ -117,7 +123,10 @@ fn add_silence(
         None => {}
     }
     // A node whose agent was stopped in order dies only with its host.
-    let agent = listed.filter(|n| !n.agent.process.stopped).map(|n| n.agent.state).filter(|state| *state != AgentState::Up);
+    let agent = listed
+        .filter(|n| !n.agent.process.stopped)
+        .map(|n| n.agent.state)
+        .filter(|state| *state != AgentState::Up);
     if let Some(state) = agent.filter(|_| failure.declared_at.since_ms(seen) > 10_000) {
         let away = span(failure.declared_at.since_ms(seen));
         let is = if state == AgentState::Gone { "was gone" } else { "didn't answer" };

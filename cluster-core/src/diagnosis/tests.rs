@@ -419,7 +419,8 @@ fn what_was_lost_with_a_node_has_no_verdict_of_its_own() {
     die_with(&mut play, node.0, signs);
     let (id, failure) = play.failure("db/0");
     assert!(failure.caused_by.is_some() && failure.diagnosis.is_none());
-    let evidence = super::Evidence { ledger: &play.ledger, recordings: &Default::default(), voters: &Vec::new() };
+    let evidence =
+        super::Evidence { ledger: &play.ledger, recordings: &Default::default(), voters: &Vec::new() };
     let found = super::diagnose(evidence, id, failure);
     assert_eq!(found.cause, Cause::OutOfMemory);
     assert_eq!(found.summary, "was lost with n1, which ran out of memory: the kernel killed db");

@@ -32,7 +32,7 @@ use crate::{
     voters::{Raft, Step},
 };
 use core::time::Duration;
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// What decisions rest on besides the event. Only a leader's decisions read the view, and those after `Event::Changed`.
 #[derive(Clone, Copy)]

@@ -11,6 +11,7 @@ use crate::{
     },
     timing::LAN,
 };
+use std::collections::BTreeMap;
 
 const TERM: u64 = 1;
 

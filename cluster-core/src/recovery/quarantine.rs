@@ -184,7 +184,13 @@ impl Quarantine {
     }
 
     /// Why the node must not be held back. Data doesn't prevent a drain, which takes the data along.
-    fn find_need(&mut self, view: &View<'_>, id: NodeId, drain: bool, remaining: &mut Remaining) -> Option<Needed> {
+    fn find_need(
+        &mut self,
+        view: &View<'_>,
+        id: NodeId,
+        drain: bool,
+        remaining: &mut Remaining,
+    ) -> Option<Needed> {
         let needed = self.needed.find(view.ledger, id, remaining.able(view));
         needed.filter(|needed| !drain || matches!(needed, Needed::LastToRun(_)))
     }

@@ -71,6 +71,8 @@ fn composed_sentences_have_no_english_parts() {
         "has a failing disk: sda became read-only",
         "fell silent together with n3, n4: most likely their network is cut",
         "was lost with n2, which lost its agent, while its host ran on",
+        "had to stop: no lease was renewed until the agent of n1, n3 was started again",
+        "lost its lease: no lease was renewed until the host of n1 had started anew",
         "lost its agent: its host answered, but the agent was gone for 60 s",
     ];
     let outcomes =
@@ -85,6 +87,10 @@ fn composed_sentences_have_no_english_parts() {
     sentences.extend(
         [
             "no node can run it: n1 is quarantined, n2 is dead",
+            "Node n1 isn't quarantined although it was lost 3 times within 10 min, because no other node can run db; check \
+             its host and its network.",
+            "The agent of n2 was stopped, and its host answers and its workloads keep running while its lease is renewed; \
+             start the agent there (`systemctl start holdfast`), or move its work with `holdfast node drain n2`.",
             "Workload web runs 1 of 3 instances: index 0 is starting on n2, index 2 is pending (no node can run it: 1 \
              dead or left, 2 whose port 80 is taken); see `holdfast workload show web`.",
             "exited with code 1 on n2, restarts used up",
@@ -299,7 +305,7 @@ fn each_pattern_fits_its_own_sentences_best() {
 }
 
 /// The sources of what pages show.
-const SOURCES: [&str; 89] = [
+const SOURCES: &[&str] = &[
     "agent/src/view/away.rs",
     "cluster-core/src/ledger/apply_away.rs",
     "cluster-core/src/ledger/apply_long_lease.rs",
@@ -310,9 +316,11 @@ const SOURCES: [&str; 89] = [
     "cluster-core/src/cut_detector/verdict.rs",
     "cluster-core/src/diagnosis/candidates.rs",
     "cluster-core/src/diagnosis/instance.rs",
+    "cluster-core/src/diagnosis/lease_end.rs",
     "cluster-core/src/diagnosis/node.rs",
     "cluster-core/src/diagnosis/troubles.rs",
     "cluster-core/src/diagnosis/words.rs",
+    "cluster-core/src/ledger/agent_process.rs",
     "cluster-core/src/ledger/apply.rs",
     "cluster-core/src/ledger/apply_access.rs",
     "cluster-core/src/ledger/apply_alert.rs",
@@ -335,6 +343,7 @@ const SOURCES: [&str; 89] = [
     "cluster-core/src/ledger/apply_voters.rs",
     "cluster-core/src/ledger/apply_workload.rs",
     "cluster-core/src/ledger/level.rs",
+    "cluster-core/src/needed_nodes.rs",
     "cluster-core/src/recovery/placement.rs",
     "cluster-core/src/recovery/quarantine.rs",
     "cluster-core/src/recovery/rejoin.rs",

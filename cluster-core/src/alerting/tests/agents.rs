@@ -197,7 +197,8 @@ fn the_alert_about_a_stopped_agent_announces_no_move() {
     play.commit(crate::ledger::Body::AgentStops { node, session: play.ledger.nodes[&node].session });
     play.agent_is(&host, AgentState::Gone);
     play.run(11_000);
-    let summary = format!("{host}'s agent was stopped, its host answers: its instances keep running (counter)");
+    let summary =
+        format!("{host}'s agent was stopped, its host answers: its instances keep running (counter)");
     assert_eq!(play.told, [format!("hook firing {summary}")]);
     let alert = play.ledger.alerts.values().next().expect("an alert");
     assert!(alert.description.contains("moved only if its host is lost"), "{}", alert.description);
