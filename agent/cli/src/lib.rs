@@ -57,6 +57,7 @@ mod web;
 mod workload;
 mod workload_changes;
 mod workload_move;
+mod workload_state;
 mod workload_stop;
 mod workload_text;
 mod workload_wait;

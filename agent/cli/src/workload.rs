@@ -6,6 +6,7 @@ use super::{
     text::or_dash,
     workload_changes,
     workload_move::{self, MigrateArgs},
+    workload_state,
     workload_stop::{self, StopArgs},
     workload_text::{history, show, table, workload_row},
     workload_wait,
@@ -94,16 +95,19 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
         WorkloadCommand::Stop(args) => return workload_stop::stop(session, &client, args).await,
         WorkloadCommand::Start { workload, accept_loss } => {
             let answer = client.start_workload(StartWorkloadRequest { name: workload, accept_loss }).await?;
-            session.answer(&answer.workload.unwrap_or_default(), started)?;
+            let nodes = workload_state::nodes(&client).await;
+            session.answer(&answer.workload.unwrap_or_default(), |w| workload_state::started(w, &nodes))?;
         }
         WorkloadCommand::Restart { workload } => {
             let answer = client.restart_workload(RestartWorkloadRequest { name: workload }).await?;
+            let nodes = workload_state::nodes(&client).await;
             let text = |w: &Workload| {
+                let missing = workload_state::missing(w, &nodes).map_or_else(String::new, |text| text + "\n");
                 let place = match w.kind() {
                     WorkloadKind::Daemon => "each stays on its node",
                     _ => "each may move to another node",
                 };
-                format!("{} is restarting, one instance at a time; {place}.\n", or_dash(&w.name))
+                format!("{} is restarting, one instance at a time; {place}.\n{missing}", or_dash(&w.name))
             };
             session.answer(&answer.workload.unwrap_or_default(), text)?;
         }
@@ -141,20 +145,6 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
         }
     }
     Ok(0)
-}
-
-fn started(workload: &Workload) -> String {
-    let name = or_dash(&workload.name);
-    if let Some(waits) = workload.instances.iter().find_map(|i| i.newest_data.as_ref()?.waits.as_deref()) {
-        return format!("{name} doesn't start yet: {}\n", or_dash(waits));
-    }
-    match workload.desired.saturating_sub(workload.running) {
-        0 if workload.next_run_at.is_some() => format!("{name} runs at its next time.\n"),
-        0 => format!("{name} runs.\n"),
-        missing => {
-            format!("{name} is starting: {missing} of {} instances don't run yet.\n", workload.desired)
-        }
-    }
 }
 
 async fn apply(

@@ -1,7 +1,7 @@
 //! `holdfast workload apply --wait`: follows changes until all instances are healthy, or the change is taken back. A
 //! `once` workload must have completed.
 
-use super::{error::CliError, text::or_dash};
+use super::{error::CliError, text::or_dash, workload_state};
 use crate::client::CliClient;
 use holdfast_proto::v1::{InstanceState, PlanAction, PlannedChange, VersionState, Workload, WorkloadKind};
 use std::time::{Duration, Instant};
@@ -13,8 +13,9 @@ const TOLD_AFTER: Duration = Duration::from_secs(5);
 const NODES_NAMED: usize = 5;
 /// A change takes at most `healthy_within` for each instance, and this time.
 const GRACE: Duration = Duration::from_secs(60);
+const HEALTHY: &str = "is healthy";
 
-/// Returns a sentence for each change that succeeded.
+/// Returns a sentence for each change that succeeded, and the instances that don't run all the same.
 ///
 /// # Errors
 /// The first change that was taken back, failed, or isn't finished in time.
@@ -34,7 +35,14 @@ pub async fn wait(client: &CliClient, changes: &[PlannedChange]) -> Result<Vec<S
             let workload = client.follow_workload(&change.workload).await.map_err(applied)?;
             match outcome(&workload, change.version) {
                 Some(Ok(state)) => {
+                    // The wait leaves out what can't run now, such as a daemon on a node that is away.
+                    let missing = workload_state::missing(&workload, &workload_state::nodes(client).await);
+                    let state = match missing {
+                        Some(_) if state == HEALTHY => "is applied",
+                        _ => state,
+                    };
                     done.extend(waited.then(|| format!("{name} {state} in version {}", change.version)));
+                    done.extend(missing);
                     break;
                 }
                 // The last change was taken back, and the specification before it is unchanged.
@@ -139,7 +147,7 @@ fn in_force(workload: &Workload) -> Option<Result<&'static str, String>> {
             let gives_up = workload.instances.iter().any(|instance| instance.keeps_failing);
             (gives_up && all(InstanceState::Failed)).then(|| Err(obstacle(workload)))
         }
-        _ => (workload.healthy >= workload.desired).then_some(Ok("is healthy")),
+        _ => (workload.healthy >= workload.desired).then_some(Ok(HEALTHY)),
     }
 }
 
