@@ -32,6 +32,7 @@ mod import;
 mod leave;
 mod ledger;
 mod ledger_file;
+mod majority;
 mod man_pages;
 mod node;
 mod node_drain;

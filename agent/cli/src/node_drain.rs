@@ -3,6 +3,7 @@
 use super::{
     departure::Departure,
     error::CliError,
+    majority,
     node::{all, get, workload_names},
     session::Session,
     text::{or_dash, span},
@@ -28,25 +29,20 @@ const LIMIT: Duration = Duration::from_secs(600);
 const FAILED_POLLS: u32 = 20;
 
 /// A warning if no other node can run the workloads of the drained node.
-async fn drain_warning(client: &CliClient, name: &str) -> Result<Option<String>, CliError> {
-    let drained = get(client, name).await?;
-    if drained.workloads.is_empty() {
-        return Ok(None);
-    }
-    let nodes = all(client).await?;
+fn workloads_warning(nodes: &[Node], drained: &Node) -> Option<String> {
     let takes_work = |node: &Node| {
         node.id != drained.id
             && node.state() == NodeState::Alive
             && node.scheduling() == Scheduling::Eligible
             && node.role() != Role::Witness
     };
-    Ok((!nodes.iter().any(takes_work)).then(|| {
+    (!drained.workloads.is_empty() && !nodes.iter().any(takes_work)).then(|| {
         format!(
             "no other node can run the workloads of {}; these stop until a node can (holdfast node undrain): {}",
             or_dash(&drained.name),
             workload_names(&drained.workloads)
         )
-    }))
+    })
 }
 
 pub async fn drain(
@@ -56,10 +52,13 @@ pub async fn drain(
     accept_loss: bool,
     no_wait: bool,
 ) -> Result<(), CliError> {
-    if let Some(warning) = drain_warning(client, &name).await? {
+    let (drained, nodes) = (get(client, &name).await?, all(client).await?);
+    for warning in
+        workloads_warning(&nodes, &drained).into_iter().chain(majority::warning(&nodes, &drained.id))
+    {
         eprintln!("holdfast: {warning}");
     }
-    let with_data = running_with_data(&workload::all(client).await?, &get(client, &name).await?.name);
+    let with_data = running_with_data(&workload::all(client).await?, &drained.name);
     let answer = client.drain_node(DrainNodeRequest { node: name.clone(), accept_loss }).await?;
     let mut node = answer.node.unwrap_or_default();
     if no_wait {

@@ -63,6 +63,7 @@ impl View<'_> {
             changed_at: self.committed(id).map(|n| timestamp(n.changed_at)),
             workloads: Vec::new(),
             stale: false,
+            shuts_down: self.committed(id).is_some_and(|n| n.stops),
             unreachable: self.unreachable(id),
             confirmed_off: self
                 .committed(id)

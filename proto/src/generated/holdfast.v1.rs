@@ -59,6 +59,9 @@ pub struct Node {
     /// The agent that was asked couldn't confirm with the leader that its state is current: this may be old.
     #[prost(bool, tag = "22")]
     pub stale: bool,
+    /// Its host shuts down, or has done so. Set until its next agent has joined.
+    #[prost(bool, tag = "23")]
+    pub shuts_down: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FenceFailure {
