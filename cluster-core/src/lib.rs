@@ -25,6 +25,7 @@ pub mod metrics;
 pub mod nearest;
 pub mod needed_nodes;
 pub mod recovery;
+pub mod shutdown_turn;
 pub mod signers;
 pub mod time;
 pub mod time_source;

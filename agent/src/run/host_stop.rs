@@ -4,12 +4,16 @@
 //! The node drains first, so that each workload gets SIGTERM and its `stop_timeout`, and starts on another node. What
 //! can't be moved is stopped here. The next agent of this node lifts the drain, unless an operator had drained the node
 //! before. A drill drains the node in the same way.
+//!
+//! A voter that the majority needs drains even without workloads, so that the leader takes its vote away if it can. It
+//! ends when it is its turn (`shutdown_turn`).
 
-use super::{input::Input, propose::Proposer, replica::Replica};
+use super::{input::Input, propose::Proposer, replica::Replica, shutdown_turn::ShutdownTurn};
 use crate::shared::Raft as _;
 use cluster_core::{
     ids::{NodeId, RequestId, SessionId},
     ledger::{Body, Ledger, NodeState, Scheduling},
+    shutdown_turn::Turn,
 };
 use holdfast_common::{StorageError, files};
 use holdfast_process::Kill;
@@ -72,20 +76,25 @@ pub struct HostStop {
     pub proposer: Arc<Proposer>,
     pub replica: Arc<Replica>,
     pub inputs: mpsc::Sender<Input>,
+    /// Whether the agent waits for other voters to return.
+    pub is_patient: bool,
 }
 
 impl HostStop {
     /// Sends `Input::Stopped` at the end. The guards limit the duration to the longest `stop_timeout` and some seconds.
+    /// Then a voter may wait for its turn.
     pub async fn run(self) {
+        let began = Instant::now();
         // What ends from now on can't start here again. So it moves without a snapshot before its stop, and waits for
         // this host if the last one fails.
         if self.replica.read(|ledger| ledger.next_level()) >= 3 {
-            let stops = propose(&self.proposer, &self.name, Body::NodeStops { node: self.me });
-            if !matches!(timeout(DRAIN_WRITTEN_WITHIN, stops).await, Ok(Ok(()))) {
+            if !matches!(timeout(DRAIN_WRITTEN_WITHIN, self.announce()).await, Ok(Ok(()))) {
                 tracing::warn!("the cluster doesn't know that this host stops");
             }
         }
-        if self.placed() > 0 {
+        let turn = ShutdownTurn { me: self.me, replica: &self.replica, live: &self.proposer.live };
+        let has_leader = self.proposer.live.borrow().leader.is_some();
+        if self.placed() > 0 || (has_leader && matches!(turn.now(), Turn::GiveUpVote | Turn::WaitFor(_))) {
             let drained = drain(&self.proposer, &self.replica, (self.me, &self.name), &self.data_dir);
             match timeout(DRAIN_WRITTEN_WITHIN, drained).await {
                 Ok(Ok(())) => self.await_moves().await,
@@ -100,7 +109,17 @@ impl HostStop {
         while self.placed() > 0 && Instant::now() < give_up {
             sleep(POLL_EVERY).await;
         }
+        turn.wait(began, self.is_patient).await;
         let _stopping = self.inputs.send(Input::Stopped).await;
+    }
+
+    /// Writes `NodeStops`, and waits until this agent's ledger has it. Then it has those of all earlier hosts, too.
+    async fn announce(&self) -> Result<(), String> {
+        propose(&self.proposer, &self.name, Body::NodeStops { node: self.me }).await?;
+        while !self.replica.read(|ledger| ledger.nodes.get(&self.me).is_none_or(|node| node.stops)) {
+            sleep(POLL_EVERY).await;
+        }
+        Ok(())
     }
 
     fn placed(&self) -> usize {

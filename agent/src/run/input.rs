@@ -78,7 +78,8 @@ pub enum Input {
     /// The outcome of leaving. `Ok`: everything on this node has ended, and the ledger says that the node has left.
     Left(oneshot::Sender<Result<Vec<String>, String>>, Result<Vec<String>, String>),
     /// This agent is stopping, and what runs on this node can't outlive it. It must be moved or stopped first.
-    HostStops,
+    /// `is_patient`: it may wait for other voters to return.
+    HostStops { is_patient: bool },
     /// Stop everything on this node, and answer once it has ended.
     StopAll(oneshot::Sender<()>),
     /// Everything on this node has ended, so the agent can end.

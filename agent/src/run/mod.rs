@@ -38,6 +38,7 @@ mod replica;
 mod rounds;
 mod serve;
 mod settings;
+mod shutdown_turn;
 pub mod threads;
 mod timekeeper;
 mod transport;

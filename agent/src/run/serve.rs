@@ -2,7 +2,8 @@
 
 use super::instances::StoredPlacements;
 use super::{
-    AgentError, agent_stop, ended::Ended, host_stop, input::Input, propose::Proposer, replica::Replica, threads::Runtimes,
+    AgentError, agent_stop, ended::Ended, host_stop, input::Input, propose::Proposer, replica::Replica,
+    threads::Runtimes,
 };
 use crate::{
     access::{gate::AccessGate, local_socket},
@@ -183,7 +184,14 @@ pub fn orphans(tasks: &mut JoinSet<()>) {
 
 /// Ends the agent at SIGTERM or SIGINT. Guards and workloads go on. If they can't outlive the agent, they are stopped
 /// gracefully first; a second signal doesn't wait for that.
-pub fn signals(tasks: &mut JoinSet<()>, stop: watch::Sender<bool>, dev: bool, inputs: mpsc::Sender<Input>, proposer: Arc<Proposer>, identity: Identity) {
+pub fn signals(
+    tasks: &mut JoinSet<()>,
+    stop: watch::Sender<bool>,
+    dev: bool,
+    inputs: mpsc::Sender<Input>,
+    proposer: Arc<Proposer>,
+    identity: Identity,
+) {
     tasks.spawn(async move {
         let (Ok(mut term), Ok(mut int)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
         else {
@@ -193,7 +201,7 @@ pub fn signals(tasks: &mut JoinSet<()>, stop: watch::Sender<bool>, dev: bool, in
         tokio::select! { _ = term.recv() => {}, _ = int.recv() => {} }
         if host_stop::must_stop_workloads(dev).await {
             tracing::info!("stopping; what runs on this node is moved or stopped first");
-            let _stopping = inputs.send(Input::HostStops).await;
+            let _stopping = inputs.send(Input::HostStops { is_patient: !dev }).await;
             tokio::select! { _ = term.recv() => {}, _ = int.recv() => {} }
         } else {
             agent_stop::announce(&proposer, &identity).await;

@@ -22,6 +22,9 @@ pub struct AgentProcess {
     /// It was stopped in order while its host runs on. `agent_timeout` doesn't apply to it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stopped: bool,
+    /// While its host shuts down: the index of the entry that said so. It orders hosts that shut down together.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub shutdown_index: Option<u64>,
 }
 
 /// An agent has replaced an earlier one.

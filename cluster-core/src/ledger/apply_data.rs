@@ -283,6 +283,7 @@ impl Ledger {
         let name = self.listed(id)?.profile.name.clone();
         if let Some(node) = self.nodes.get_mut(&id) {
             node.stops = true;
+            node.agent.process.shutdown_index.get_or_insert(entry.at.index);
         }
         self.operator_event(entry, &name, format!("the host of {name} shuts down"));
         Ok(Reply::Done)

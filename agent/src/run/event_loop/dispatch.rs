@@ -110,7 +110,7 @@ impl EventLoop {
                 let _gone = answer.send(outcome);
                 return left.then_some(Ok(Ending::Left));
             }
-            Input::HostStops => self.registration.stop_host(),
+            Input::HostStops { is_patient } => self.registration.stop_host(is_patient),
             Input::StopAll(done) => {
                 self.instances.stop_all(now);
                 self.stopping = Some(done);

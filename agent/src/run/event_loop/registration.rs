@@ -233,7 +233,7 @@ impl Registration {
 
     /// Starts a task that drains this node and stops everything on it. The event loop goes on meanwhile, and ends when
     /// the task does.
-    pub fn stop_host(&self) {
+    pub fn stop_host(&self, is_patient: bool) {
         let context = &self.context;
         let stop = HostStop {
             me: context.me(),
@@ -242,6 +242,7 @@ impl Registration {
             proposer: context.proposer.clone(),
             replica: context.replica.clone(),
             inputs: context.inputs.clone(),
+            is_patient,
         };
         tokio::spawn(stop.run());
     }
