@@ -12,7 +12,7 @@ pub fn warning(nodes: &[Node], id: &str) -> Option<String> {
         let is_alone = !nodes.iter().any(|node| node.id != id && node.state() == NodeState::Alive);
         return (!is_alone).then(|| {
             format!(
-                "{name} is the only voter: if its host goes away, all workloads stop. Keep it on until holdfast raft \
+                "{name} is the only voter: if its host goes away, all singletons stop. Keep it on until holdfast raft \
                  status lists another voter"
             )
         });
@@ -24,7 +24,7 @@ pub fn warning(nodes: &[Node], id: &str) -> Option<String> {
     let voting = if all.is_multiple_of(2) { all - 1 } else { all };
     (2 * left <= voting).then(|| {
         format!(
-            "without {name}, {left} of {all} voters are left ({}). That is no majority, and all workloads would stop. \
+            "without {name}, {left} of {all} voters are left ({}). That is no majority, and all singletons would stop. \
              Keep {name} on until the others are back, or holdfast raft status no longer lists it as a voter",
             away.join(", ")
         )

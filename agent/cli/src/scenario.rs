@@ -83,7 +83,7 @@ fn voters(forecast: &SimulateResponse) -> String {
     let (left, all) = (forecast.voters_left, forecast.voters);
     if !forecast.majority {
         return format!(
-            "Only {left} of {all} voters would be left. That is no majority: all workloads would stop until one is back.\n"
+            "Only {left} of {all} voters would be left. That is no majority: nothing would move, and all singletons would stop until one is back.\n"
         );
     }
     if left == all {

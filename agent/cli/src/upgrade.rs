@@ -87,7 +87,7 @@ async fn probe(session: &Session, port: u16) -> u8 {
 }
 
 async fn await_turn(session: &Session, port: u16) {
-    const RISK: &str = "if the restart takes longer than a lease, all workloads stop";
+    const RISK: &str = "if the restart takes longer than a lease, all singletons stop";
     let (began, mut has_warned) = (Instant::now(), false);
     // An agent that doesn't answer can't be asked. A restart may be what it needs.
     while let Ok(status) = fetch_status(session, port).await {
@@ -96,8 +96,11 @@ async fn await_turn(session: &Session, port: u16) {
             Restart::Safe => return,
             Restart::Early if is_late => return,
             Restart::AlwaysUnsafe(voters) => {
-                let which = if voters == 1 { "the only voter" } else { "one of only two voters" };
-                return eprintln!("holdfast: warning: this agent is {which}; {RISK}");
+                let (which, risk) = match voters {
+                    1 => ("the only voter", RISK),
+                    _ => ("one of only two voters", "there is no leader until it is back"),
+                };
+                return eprintln!("holdfast: warning: this agent is {which}; {risk}");
             }
             Restart::Unsafe(why) if is_late => {
                 return eprintln!("holdfast: warning: the agent is restarted although {why}; {RISK}");

@@ -19,7 +19,7 @@ use holdfast_proto::v1::{
     ListWorkloadsRequest, PlanAction, PlannedChange, RestartWorkloadRequest, RollbackWorkloadRequest,
     StartWorkloadRequest, StreamLogsRequest, Workload, WorkloadKind, WorkloadSpec,
 };
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
 #[derive(Clone, Debug, Subcommand, PartialEq, Eq)]
 pub enum WorkloadCommand {
@@ -109,6 +109,7 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
                 };
                 format!("{} is restarting, one instance at a time; {place}.\n{missing}", or_dash(&w.name))
             };
+            answer.workload.iter().for_each(workload_stop::warn_of_lost_nodes);
             session.answer(&answer.workload.unwrap_or_default(), text)?;
         }
         WorkloadCommand::Migrate(args) => return workload_move::migrate(session, &client, args).await,
@@ -124,13 +125,14 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
                 let note = w.versions.last().and_then(|version| version.note.clone()).unwrap_or_default();
                 format!("{} goes {}, as version {}.\n", or_dash(&w.name), or_dash(&note), w.version)
             };
+            answer.workload.iter().for_each(workload_stop::warn_of_lost_nodes);
             session.answer(&answer.workload.unwrap_or_default(), text)?;
         }
         WorkloadCommand::Delete { workload } => {
             let known = client.get_workload(GetWorkloadRequest { name: workload.clone() }).await;
             client.delete_workload(DeleteWorkloadRequest { name: workload.clone() }).await?;
             let known = known.ok().and_then(|known| known.workload).unwrap_or_default();
-            super::workload_stop::warn_of_lost_nodes(&known);
+            workload_stop::warn_of_lost_nodes(&known);
             let instances = known.instances;
             if instances.iter().any(|instance| !instance.left.is_empty()) {
                 eprintln!(
@@ -178,6 +180,17 @@ async fn apply(
         }
     }
     session.answer(&answer, |answer| plan(answer, dry_run))?;
+    let updated = answer.changes.iter().filter(|change| change.action() == PlanAction::Update);
+    let updated: BTreeSet<&String> = updated.map(|change| &change.workload).collect();
+    if !updated.is_empty() {
+        // The change was made, so an error isn't worth failing for.
+        let known = all(&client).await.unwrap_or_default();
+        known
+            .iter()
+            .filter(|known| updated.contains(&known.name))
+            .for_each(workload_stop::warn_of_lost_nodes);
+    }
+
     if wait {
         for sentence in workload_wait::wait(&client, &answer.changes).await? {
             eprintln!("{sentence}");

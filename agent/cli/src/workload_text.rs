@@ -7,8 +7,8 @@ use super::{
 };
 use cluster_core::lease::{LONG_LEASE_MS, LeaseKind};
 use holdfast_proto::v1::{
-    CheckState, Instance, InstanceState, LeftData, VersionState, Workload, WorkloadKind, WorkloadSpec,
-    WorkloadVersion, secret_source::Source,
+    AwayInstance, CheckState, Instance, InstanceState, LeftData, VersionState, Workload, WorkloadKind,
+    WorkloadSpec, WorkloadVersion, secret_source::Source,
 };
 
 /// The number of instances named in one cell. The others are only counted.
@@ -142,6 +142,10 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         out.push('\n');
         out.push_str(&table.render(0, view.color));
     }
+    if !workload.away.is_empty() {
+        out.push('\n');
+        out.push_str(&workload.away.iter().map(away_line).collect::<String>());
+    }
     if let Some(left) = left_behind(workload, view) {
         out.push('\n');
         out.push_str(&left);
@@ -160,6 +164,17 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         out.push_str(&table.render(0, view.color));
     }
     out
+}
+
+fn away_line(away: &AwayInstance) -> String {
+    let (index, node) = (away.index, or_dash(&away.node));
+    let state = match (&away.ends_because, away.reachable) {
+        (None, false) => format!("may still run on {node}, which can't be reached"),
+        (Some(why), false) => format!("should end ({}), but {node} can't be reached", or_dash(why)),
+        (None, true) => format!("runs on {node}, too, until the other one is healthy"),
+        (Some(why), true) => format!("ends on {node}: {}", or_dash(why)),
+    };
+    format!("Away: instance {index}, generation {}, {state}.\n", away.generation)
 }
 
 /// What its instances went on without, and what to do with it.

@@ -2,8 +2,8 @@
 //!
 //! A start that fails leaves nothing on disk that a later start can't continue from, and its error is one sentence.
 
-mod check;
 mod agent_stop;
+mod check;
 pub mod contacts;
 mod context;
 mod data_dir;

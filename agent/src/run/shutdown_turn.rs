@@ -58,7 +58,7 @@ impl ShutdownTurn<'_> {
             let is_leaderless = led_at.is_none_or(|at| at.elapsed() >= LEADERLESS_FOR);
             if is_leaderless || since.elapsed() >= limit || began.elapsed() >= SHUTDOWN_WITHIN {
                 return tracing::warn!(
-                    "the voters have no majority without this host: all workloads stop until enough voters are back"
+                    "the voters have no majority without this host: all singletons stop until enough voters are back"
                 );
             }
             if turn != logged {

@@ -50,6 +50,9 @@ pub fn commands() -> Vec<Command> {
         command(3, 0, 80, Body::WorkloadStarted { name: name() }),
     ];
     commands.extend((100..).step_by(1_000).zip(with_data()).map(|(at_ms, body)| command(3, 0, at_ms, body)));
+    let cut_off = cut_off(commands.len() as u64 + 1);
+    commands.extend((60_000..).step_by(1_000).zip(cut_off).map(|(at_ms, body)| command(3, 0, at_ms, body)));
+
     commands
 }
 
@@ -115,5 +118,46 @@ fn with_data() -> Vec<Body> {
         Body::NodeStops { node },
         Body::WorkloadDeleted { name: db() },
         report(2, Report::Ended { exit: None }),
+    ]
+}
+
+/// A host with a replica and a job is cut off. The replica stays away, and the job's long lease is revoked. `first` is the
+/// index of the first of these entries.
+fn cut_off(first: u64) -> Vec<Body> {
+    let (node, short, long) = (NodeId(2), LeaseEpoch(first), LeaseEpoch::long(first));
+    let profile = NodeProfile { name: "n2".to_owned(), feature_level: 3, ..NodeProfile::default() };
+    let (boot, session, incarnation) = (BootId(2), SessionId(2), Incarnation(1));
+    let mut job = WorkloadSpec::new("job", Kind::Once, &["/bin/true"]);
+    job.recovery.freeze_for_ms = Some(0);
+    let specs = vec![WorkloadSpec::new("app", Kind::Replicas, &["/bin/true"]), job];
+    let placed = |name: &str, epoch| Body::Placed {
+        workload: name.to_owned(),
+        index: 0,
+        version: first + 1,
+        node,
+        epoch,
+        restore: false,
+    };
+    let last_seen_at = WallTime(1_700_000_064_000);
+    let (workload, generation, instance) = ("job".to_owned(), Generation(4), InstanceId::default());
+    vec![
+        Body::NodeUp { node, profile, boot, session, incarnation, replaces: None, returning: None },
+        Body::WorkloadsApplied { specs, if_version: None },
+        placed("app", LeaseEpoch::NONE),
+        placed("job", long),
+        Body::InstanceReported {
+            node,
+            workload,
+            index: 0,
+            generation,
+            instance,
+            report: Report::Paused { ms: 9 },
+        },
+        Body::AgentStops { node, session },
+        Body::LeaseLost { node, epoch: short, last_seen_at, evidence: Vec::new() },
+        Body::HostRenews { node, epoch: long },
+        Body::HostLost { node, epoch: long, last_seen_at },
+        Body::LongLeaseRevoked { node, epoch: long, evidence: Vec::new() },
+        Body::EpochSafe { epoch: long, promises: Vec::new() },
     ]
 }

@@ -108,7 +108,7 @@ pub(super) fn outage(stopped: &[&Failure]) -> Draft {
         failure: None,
         labels: BTreeMap::new(),
         summary: format!(
-            "no majority of the voters ran for {}, so workloads were stopped",
+            "no majority of the voters ran for {}, so singletons may have stopped",
             span(ended.since_ms(began))
         ),
         description: format!("Stopped: {}. They start again by themselves.", some(&names, MAX_NAMED)),

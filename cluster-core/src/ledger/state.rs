@@ -1,8 +1,8 @@
 //! The replicated state: plain data, equal on all agents. The rules are in the `apply` files.
 
 use super::{
-    away::Away,
     agent_process::AgentProcess,
+    away::Away,
     command::{Promise, Reply},
     request_memory::RequestMemory,
     shared::Shared,

@@ -387,6 +387,7 @@ fn why_not(
     let needs_long = || workload.is_some_and(|w| lease_for(view.ledger, &w.spec) == LeaseKind::Long);
     // Each agent asks for its long lease as soon as feature level 3 is in force.
     let has_lease = node.epoch.is_short() && (node.long_epoch.is_long() || !needs_long());
+    let has_agent = node.agent.state == AgentState::Up && !node.agent.process.stopped;
     if node.state != NodeState::Alive {
         Some(Reason::Gone)
     } else if node.profile.role != Role::Member {
@@ -397,7 +398,7 @@ fn why_not(
         Some(Reason::WithoutData)
     } else if node.stops {
         Some(Reason::Draining)
-    } else if has_data && has_lease && node.agent.state == AgentState::Up {
+    } else if has_data && has_lease && has_agent {
         let is_heard = matches!(heard, Some(Heard::Alive | Heard::Sick));
         let unfit = || workload.and_then(|workload| loads.why_unfit(workload, id, node));
         if is_heard { unfit() } else { Some(Reason::NotHeard) }
@@ -407,7 +408,7 @@ fn why_not(
         Some(Reason::Draining)
     } else if !has_lease {
         Some(Reason::WithoutLease)
-    } else if node.agent.state != AgentState::Up {
+    } else if !has_agent {
         Some(Reason::WithoutAgent)
     } else if heard == Some(Heard::Sick) {
         Some(Reason::Sick)

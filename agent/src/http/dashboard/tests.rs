@@ -268,7 +268,7 @@ async fn every_page_says_that_there_is_no_leader() {
     site.agent.live.send_modify(|live| Arc::make_mut(live).leader = None);
     for path in ["/", "/failures", "/nodes", "/nodes/n2", "/workloads", "/alerts", "/silences", "/events"] {
         let (status, page) = site.get(path, &[]).await;
-        assert!(status == 200 && page.contains("There is no leader: all workloads stop"), "{path}: {page}");
+        assert!(status == 200 && page.contains("There is no leader: nothing is moved"), "{path}: {page}");
     }
     let (_, page) = site.get("/workloads/counter", &[]).await;
     assert!(page.contains("? of 1 instances run") && !page.contains("chip good"), "{page}");

@@ -380,7 +380,8 @@ fn a_lost_majority_is_reported_once_there_is_a_leader_again() {
             });
         }
         play.run(20_000);
-        let summary = "alert QuorumLost: no majority of the voters ran for 34 s, so workloads were stopped";
+        let summary =
+            "alert QuorumLost: no majority of the voters ran for 34 s, so singletons may have stopped";
         assert_eq!(play.count(summary), expected, "{:?}", play.trace);
         assert_eq!(play.count("alert"), expected, "{:?}", play.trace);
         play.run(300_000);

@@ -5,6 +5,7 @@
 mod access;
 mod alerts;
 mod arbitrary;
+mod arbitrary_leases;
 mod checks;
 mod confirmed_off;
 mod exports;
