@@ -273,6 +273,29 @@ fn the_keys_that_limit_the_loss_of_data_are_read_and_survive_the_message() {
     assert!(daemon.contains("never moves"), "{daemon}");
 }
 
+#[test]
+fn the_keys_for_a_cut_choose_the_lease() {
+    use cluster_core::lease::LeaseKind::{Long, None, Short};
+    let cases = [
+        ("", Short, 60_000),
+        ("recovery.freeze_for = \"0s\"", Short, 0),
+        ("recovery.freeze_for = \"10m\"", Short, 600_000),
+        ("recovery.isolation_grace = \"500ms\"", Short, 0),
+        ("recovery.move_after = \"1m\"", Long, 60_000),
+        ("recovery.move_after = \"confirmed\"", None, 60_000),
+        ("kind = \"once\"", Long, 60_000),
+        ("kind = \"daemon\"", None, 60_000),
+        ("kind = \"daemon\"\nrecovery.on_isolation = \"stop\"", Short, 0),
+    ];
+    for (keys, lease, freeze_for_ms) in cases {
+        let spec = one(&format!("{keys}\n{EXEC}"));
+        assert_eq!((spec.lease(), spec.freeze_for_ms()), (lease, freeze_for_ms), "{keys}");
+        assert_eq!(from_wire(to_wire(&spec)), Ok(spec));
+    }
+    let too_short = error_text(&format!("recovery.move_after = \"59s\"\n{EXEC}"));
+    assert!(too_short.contains("at least \"1m\""), "{too_short}");
+}
+
 /// What people copy from the manual.
 #[test]
 fn the_examples_with_data_in_the_manual_are_valid() {

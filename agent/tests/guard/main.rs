@@ -10,6 +10,7 @@
 mod adoption;
 mod environment;
 mod outside;
+mod pause;
 mod resources;
 mod rig;
 mod secrets;

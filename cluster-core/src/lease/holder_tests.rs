@@ -388,10 +388,10 @@ proptest! {
                     sent.insert(round_of(renewal.nonce), now);
                 }
             }
-            // A date counts when a majority of each group answered it or a later one.
+            // A date counts when half of each group answered it or a later one.
             let counts = |date: u64| voters.iter().all(|g| {
                 let who = g.iter().filter(|v| answers.iter().any(|(n, a)| a == &v.0 && sent[n] >= date));
-                who.count() * 2 > g.len()
+                who.count() * 2 >= g.len()
             });
             let newest = sent.values().copied().filter(|d| counts(*d)).max();
             let model = newest.map(|d| d + LEASE).filter(|d| *d > now);

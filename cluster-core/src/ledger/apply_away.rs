@@ -42,15 +42,16 @@ impl Ledger {
             let lost = HeldInstance { workload, index: away.index, generation: away.placement.generation };
             self.away.entry(lost.workload.clone()).or_default().push(away);
             self.end_placement(entry, &lost, death);
-            self.promote_surplus(entry, &lost.workload, lost.index);
+            self.promote_surplus(entry, &lost.workload, lost.index, node);
         }
     }
 
-    /// Gives a free slot to a surplus replica with its index, if one still runs.
-    fn promote_surplus(&mut self, entry: &Entry<'_>, name: &str, index: u32) {
+    /// Gives a free slot to a surplus replica with its index, if one still runs on another node than `lost`.
+    fn promote_surplus(&mut self, entry: &Entry<'_>, name: &str, index: u32, lost: NodeId) {
         let is_surplus = |away: &&Away| {
             let node = self.nodes.get(&away.placement.node);
             away.index == index
+                && away.placement.node != lost
                 && !away.is_exclusive
                 && away.placement.evicted.is_none()
                 && node.is_some_and(|n| n.is_there())

@@ -144,14 +144,14 @@ impl Play {
 }
 
 #[test]
-fn a_cluster_grows_from_one_voter_to_three_and_five() {
+fn a_cluster_grows_from_one_voter_to_two_three_and_five() {
     let mut play = Play::new(&["n1 a"], 1);
     play.expect(60, &[]);
     play.join("n2 a");
-    play.expect(60, &[]);
+    play.expect(60, &["teach n2", "n1 n2"]);
     play.join("n3 a");
     play.expect(9, &[]);
-    play.expect(6, &["teach n2", "teach n3", "n1 n2 n3"]);
+    play.expect(6, &["teach n3", "n1 n2 n3"]);
     play.join("n4 a");
     play.join("n5 a");
     play.join("n6 a");
@@ -220,7 +220,7 @@ fn a_drained_single_voter_is_replaced() {
     play.commit(Body::NodeDraining { node: id("n1") });
     play.expect(10, &["teach n2", "n1 n2", "n2 leads", "n2"]);
     play.commit(Body::NodeUndrained { node: id("n1") });
-    play.expect(100, &[]);
+    play.expect(100, &["n1 n2"]);
 }
 
 #[test]

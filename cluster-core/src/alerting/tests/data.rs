@@ -42,9 +42,9 @@ fn an_instance_that_waits_for_its_lost_host_has_no_alert_of_its_own() {
 
 #[test]
 fn what_an_instance_went_on_without_is_reported_until_it_is_discarded() {
-    let (mut play, host) = database(moves_after(10_000));
+    let (mut play, host) = database(moves_after(MINUTE));
     play.lose(&[&host]);
-    play.run(20_000);
+    play.run(MINUTE + 10_000);
     let left = play.ledger.slot("db", 0).expect("a slot").left.first().cloned().expect("data is left");
     let summary = format!("alert DataLeft: db went on with older data: {}", left.describe());
     assert_eq!(play.count(&summary), 1, "{:#?}", play.trace);

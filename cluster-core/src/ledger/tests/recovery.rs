@@ -24,12 +24,13 @@ fn cluster() -> Script {
     script
 }
 
-/// `raft recover` on n1, without n2 and n3.
+/// `raft recover` on n1, without n2 and n3. Its agent then asks for a new lease.
 fn recover(script: &mut Script, off: &[&str]) -> Vec<LeaseEpoch> {
     let lost = vec![script.death("n2"), script.death("n3")];
     let epochs = lost.iter().map(|death| death.epoch).collect();
     let off = off.iter().map(|node| id(node)).collect();
     script.ok(Body::Recovered { lost_minority: false, cluster: NEW, node: id("n1"), lost, off });
+    script.ok(node_up("n1", 1, None));
     epochs
 }
 
@@ -58,9 +59,10 @@ fn the_cluster_gets_a_new_id_and_the_lost_nodes_are_dead() {
 #[test]
 fn if_all_lost_nodes_are_off_singletons_wait_only_until_the_last_lease_is_over() {
     let mut script = cluster();
+    let ended = script.instance_report("db", 0, Report::Ended { exit: None });
     recover(&mut script, &["n2", "n3"]);
     // n1 ran `db` until its lease expired. A lost voter may have issued higher generations since.
-    script.report_ended("db", 0);
+    script.ok(ended);
     script.place("web", 0, "n1");
     assert_eq!(script.refused(script.placed("mail", 0, "n1")), "NOT_SAFE");
     let epoch = blocking(&script);
@@ -73,13 +75,14 @@ fn if_all_lost_nodes_are_off_singletons_wait_only_until_the_last_lease_is_over()
 #[test]
 fn no_singleton_starts_until_all_lost_nodes_are_accounted_for() {
     let mut script = cluster();
+    let ended = script.instance_report("db", 0, Report::Ended { exit: None });
     let epochs = recover(&mut script, &["n2"]);
     script.mark_safe(epochs[1]);
     script.place("web", 0, "n1");
     script.place("web", 1, "n1");
     // n3 may have taken over `db`, although n1 ran it.
-    assert!(script.placement("db", 0).evicted.is_some());
-    script.report_ended("db", 0);
+    assert!(script.slot("db", 0).placement.is_none());
+    script.ok(ended);
     let epoch = blocking(&script);
     for name in ["db", "mail"] {
         assert_eq!(script.refused(script.placed(name, 0, "n1")), "NOT_SAFE");
@@ -150,4 +153,21 @@ fn the_lost_nodes_dont_engage_the_circuit_breaker() {
     assert!(crate::recovery::circuit_breaker::state(&by_itself.ledger).engaged);
     script.ok(Body::Recovered { lost_minority: false, cluster: NEW, node: id("n1"), lost, off: vec![] });
     assert!(!crate::recovery::circuit_breaker::state(&script.ledger).engaged);
+}
+
+#[test]
+fn the_loss_of_a_minority_ends_nothing_on_the_other_nodes() {
+    let mut script = cluster();
+    let (before, lost) = (script.placement("db", 0).clone(), vec![script.death("n2")]);
+    script.ok(Body::Recovered {
+        lost_minority: true,
+        cluster: NEW,
+        node: id("n1"),
+        lost,
+        off: vec![id("n2")],
+    });
+    assert_eq!((script.placement("db", 0), script.epoch("n1")), (&before, before.epoch));
+    let epoch = blocking(&script);
+    script.mark_safe(epoch);
+    script.place("mail", 0, "n1");
 }

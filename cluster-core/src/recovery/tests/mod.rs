@@ -71,12 +71,12 @@ fn the_steps_of_a_recovery_are_in_this_order() {
     let (host, from) = (play.where_is("counter", 0), play.now);
     play.lose(&[&host]);
     play.run(3_000);
-    play.return_of(&host);
-    play.run(200);
     let now_on = play.where_is("counter", 0);
     let web = (0..3).map(|i| (i, play.where_is("web", i)));
     let (index, web_on) =
         web.max_by_key(|(i, _)| play.time_of_last(&format!("placed web/{i}"))).expect("three");
+    play.return_of(&host);
+    play.run(200);
     let moved = format!("counter moved to {now_on}, web/{index} moved to {web_on}");
     play.expect(
         from,

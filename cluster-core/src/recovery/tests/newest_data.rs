@@ -87,14 +87,14 @@ fn after_a_while_it_starts_elsewhere_and_says_what_is_missing() {
 
 #[test]
 fn a_host_that_returns_before_the_start_gets_its_instance_back() {
-    let (mut play, host) = database(moves_after(10_000));
+    let (mut play, host) = database(moves_after(MINUTE));
     play.lose(&[&host]);
     // The other nodes restore the data, which takes long.
     for name in ["n1", "n2", "n3"] {
         let id = play.id(name);
         play.deaf.insert(id);
     }
-    play.run(15_000);
+    play.run(MINUTE + 5_000);
     assert!(![host.as_str(), "nowhere"].contains(&play.where_is("db", 0).as_str()));
     play.return_after_cut(&host);
     play.deaf.clear();

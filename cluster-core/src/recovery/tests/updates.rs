@@ -186,7 +186,9 @@ fn a_job_runs_until_it_has_succeeded_once() {
     play.run(300);
     let first = play.where_is("import", 0);
     play.lose(&[first.as_str()]);
-    play.run(5_000);
+    play.run(55_000);
+    assert_eq!(play.where_is("import", 0), "nowhere", "it may still run on its host");
+    play.run(10_000);
     assert_ne!(play.where_is("import", 0), "nowhere", "it runs again");
     play.complete("import");
     play.run(10_000);

@@ -95,12 +95,12 @@ fn losing_the_majority_of_voters_moves_nothing() {
 }
 
 #[test]
-fn without_a_majority_the_instances_of_all_nodes_stop_until_it_is_back() {
+fn without_a_majority_the_singletons_of_all_nodes_stop_until_it_is_back() {
     let play = shop(&[""; 3]);
     let running = play.ledger.placements().count();
     let lost = [(0, "n1", Fault::Lost), (0, "n2", Fault::Lost)];
     let forecast = play_steps(&play, &lost);
-    assert_eq!(forecast.outages().count(), running);
+    assert_eq!(forecast.outages().count(), running - 1, "the replica on n3 serves on");
     let back = play_steps(&play, &[lost[0], lost[1], (20_000, "n2", Fault::Back)]);
     let on_n3 = |one: &&Interruption| one.from == play.id("n3");
     assert!(back.interruptions.iter().any(|one| on_n3(&one)));
