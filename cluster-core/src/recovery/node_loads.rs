@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     ids::NodeId,
-    ledger::{Driver, Ledger, Mark, Node, Placement, Workload},
+    ledger::{Driver, Kind, Ledger, Mark, Node, Placement, Workload, WorkloadSpec},
 };
 use core::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +31,12 @@ pub struct NodeLoads {
     /// Why no node can run these workloads, until the loads change. All instances of a workload get the same answer, unless
     /// each belongs to a node.
     refused: RefCell<BTreeMap<String, WhyNot>>,
+}
+
+/// A daemon that runs on all nodes loads them alike. If it counted, the order of its placements would decide where other
+/// instances run.
+fn adds_load(spec: &WorkloadSpec) -> bool {
+    spec.kind != Kind::Daemon || !spec.placement.require.is_empty()
 }
 
 /// A data directory, with the workload and the index of its instance.
@@ -117,7 +123,7 @@ impl NodeLoads {
         }
         let spec = &workload.spec;
         let less = |count: Option<&mut u32>| count.into_iter().for_each(|count| *count -= 1);
-        less(self.load.get_mut(&node));
+        less(self.load.get_mut(&node).filter(|_| adds_load(spec)));
         less(self.spread.get_mut(&spec.name).and_then(|nodes| nodes.get_mut(&node)));
         let (cpu, memory) = self.promised.entry(node).or_default();
         *cpu -= u64::from(spec.resources.cpu_millis);
@@ -182,7 +188,7 @@ impl NodeLoads {
     fn count(&mut self, workload: &Workload, node: NodeId, starting: bool) {
         self.refused.get_mut().clear();
         let spec = &workload.spec;
-        *self.load.entry(node).or_default() += 1;
+        *self.load.entry(node).or_default() += u32::from(adds_load(spec));
         *self.spread.entry(spec.name.clone()).or_default().entry(node).or_default() += 1;
         let (cpu, memory) = self.promised.entry(node).or_default();
         *cpu += u64::from(spec.resources.cpu_millis);

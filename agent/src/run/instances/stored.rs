@@ -153,3 +153,40 @@ fn read(path: &Path) -> Result<Content, StorageError> {
     }
     Ok(content)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_core::lease::LeaseKind;
+
+    const FORMAT_1: &str = include_str!("../../../tests/released/placed.json");
+
+    fn open(text: &str) -> (tempfile::TempDir, StoredPlacements) {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(FILE), text).unwrap();
+        let stored = StoredPlacements::open(dir.path());
+        (dir, stored)
+    }
+
+    fn leases(stored: &StoredPlacements) -> Vec<(String, LeaseKind)> {
+        let instances = stored.content().instances.into_iter();
+        instances.map(|one| (one.wanted.spec.name, LeaseKind::of(one.placement.epoch))).collect()
+    }
+
+    #[tokio::test]
+    async fn format_1_is_read_and_an_ended_generation_is_gone_from_the_disk() {
+        let (dir, stored) = open(FORMAT_1);
+        let all = [("db", LeaseKind::Long), ("mail", LeaseKind::Short), ("web", LeaseKind::None)];
+        let all = all.map(|(name, kind)| (name.to_owned(), kind));
+        assert_eq!(leases(&stored), all);
+        stored.end("web", 0, Generation(2)).await.unwrap();
+        assert_eq!(leases(&StoredPlacements::open(dir.path())), all[..2]);
+    }
+
+    #[test]
+    fn a_damaged_or_newer_file_starts_nothing() {
+        for text in [&FORMAT_1[..100], &FORMAT_1.replace("\"format\":1", "\"format\":2")] {
+            assert_eq!(leases(&open(text).1), []);
+        }
+    }
+}

@@ -231,3 +231,14 @@ fn two_hosts_use_the_long_lease() {
     play.run(300);
     assert!(placement(&play, "one", 0).epoch.is_long());
 }
+
+#[test]
+fn a_replica_of_a_living_node_without_its_lease_is_replaced() {
+    let mut play = running(vec![replicas("web", 1)]);
+    let before = placement(&play, "web", 0);
+    let (node, epoch) = (before.node, play.ledger.nodes[&before.node].epoch);
+    play.commit(Body::LeaseLost { node, epoch, last_seen_at: play.ledger.clock, evidence: Vec::new() });
+    play.run(500);
+    assert_ne!(placement(&play, "web", 0).node, node);
+    assert_eq!(play.ledger.away_on(node).count(), 1);
+}

@@ -418,3 +418,14 @@ fn a_crash_loop_does_not_count_against_the_limit_on_starts() {
     placement.restarts = 1;
     assert!(!placement::is_first_start(&placement));
 }
+
+#[test]
+fn a_daemon_that_isnt_placed_everywhere_yet_doesnt_make_a_busy_node_look_free() {
+    let mut play = Play::new(&[""; 2]);
+    let daemon = WorkloadSpec { kind: crate::ledger::Kind::Daemon, ..singleton("web") };
+    play.apply(vec![daemon, singleton("db")]);
+    let mut loads = node_loads::NodeLoads::default();
+    loads.add(&play.ledger.workloads["web"], NodeId(1));
+    loads.add(&play.ledger.workloads["db"], NodeId(2));
+    assert_eq!([1, 2].map(|node| loads.load(NodeId(node))), [0, 1]);
+}
