@@ -421,16 +421,26 @@ mod tests {
 
     #[test]
     fn a_daemon_isnt_described_as_if_it_could_move() {
-        for (kind, moves) in [(WorkloadKind::Singleton, true), (WorkloadKind::Daemon, false)] {
+        use cluster_core::ledger::{self, Kind};
+        for (kind, moves) in [(Kind::Singleton, true), (Kind::Daemon, false)] {
+            let valid = holdfast_config::workload_message::to_wire(&ledger::WorkloadSpec::new(
+                "web",
+                kind,
+                &["/bin/true"],
+            ));
+            let says = |spec: &WorkloadSpec, words: &str| {
+                let mut lines = Vec::new();
+                describe(spec, &mut lines);
+                lines.iter().any(|(_, text)| text.contains(words))
+            };
+
             for then in [vec![], vec![StepAction::Migrate], vec![StepAction::Restore, StepAction::Migrate]] {
                 let then = then.into_iter().map(i32::from).collect();
-                let recovery = Some(RecoverySpec { migrate: true, then, ..RecoverySpec::default() });
-                let spec = WorkloadSpec { kind: kind.into(), recovery, ..WorkloadSpec::default() };
-                let mut lines = Vec::new();
-                describe(&spec, &mut lines);
-                let says = |words: &str| lines.iter().any(|(_, text)| text.contains(words));
-                assert_eq!((says("another node"), says("its replacement")), (moves, moves), "{lines:?}");
+                let mut spec = valid.clone();
+                spec.recovery = spec.recovery.map(|usual| RecoverySpec { migrate: true, then, ..usual });
+                assert_eq!(says(&spec, "another node"), moves, "{spec:?}");
             }
+            assert_eq!(says(&valid, "its replacement"), moves, "{valid:?}");
         }
     }
 }

@@ -41,6 +41,7 @@ pub use raft_core::LogOpenedHook;
 pub use receive::check_payload;
 pub use settings::{COMMAND_BYTES, MESSAGE_BYTES, PROPOSALS_IN_FLIGHT, Settings, Store, Timings};
 pub use status::{Role, Status};
+pub use store::LOG_FILE;
 
 use cluster_core::{
     ids::{LogId, NodeId},

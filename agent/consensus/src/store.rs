@@ -10,7 +10,8 @@ use crate::storage::log::{LogFile, Recovered};
 use holdfast_common::{StorageError, files};
 use std::{path::Path, sync::Arc};
 
-pub(super) const LOG_FILE: &str = "log.redb";
+/// The name of the log in `Store::Directory`.
+pub const LOG_FILE: &str = "log.redb";
 pub(super) const SNAPSHOT_FILE: &str = "snapshot";
 
 /// Whether this node has a log or a snapshot, or must have one.

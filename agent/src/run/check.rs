@@ -6,6 +6,7 @@ use super::{AgentError, data_dir, node_file::NodeFile, recovery::plan::Plan, set
 use crate::access::{self, signer::Signer};
 use holdfast_common::{StorageError, clock};
 use holdfast_config::AgentConfig;
+use holdfast_consensus::LOG_FILE;
 use rustix::{
     fs::Access,
     io::Errno,
@@ -31,7 +32,7 @@ pub fn check(mut config: AgentConfig) -> Result<AgentConfig, AgentError> {
     access::start::check(&config, has_authority)?;
     // A recovery replaces the log at the next start.
     let is_recovering = Plan::load(&config.data_dir)?.is_some();
-    let log = config.data_dir.join("raft");
+    let log = config.data_dir.join("raft").join(LOG_FILE);
     if identity.is_some_and(|identity| identity.has_log) && !is_recovering && !log.exists() {
         return Err(StorageError::Missing { path: log, because: "this node has voted" }.into());
     }
@@ -144,8 +145,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let identity = DataDir::open(&mut config(dir.path(), "")).unwrap().identity.clone();
         NodeFile::new(dir.path()).save(&Identity { has_log: true, ..identity }).unwrap();
-        assert!(error(config(dir.path(), "")).contains("raft is missing"));
-        fs::create_dir(dir.path().join("raft")).unwrap();
+        assert!(error(config(dir.path(), "")).contains("log.redb is missing"));
+        fs::write(dir.path().join("raft").join(LOG_FILE), "").unwrap();
         check(config(dir.path(), "")).unwrap();
         assert!(error(config(dir.path(), "name = \"web-2\"")).contains("set name back"));
         assert!(error(config(dir.path(), "logs.rules = \"/nowhere\"")).starts_with("logs.rules: /nowhere"));

@@ -20,7 +20,7 @@ fn names_stay_and_parts_are_translated() {
         (
             "Only 2 of 3 voters are online, and if one more is lost, all singletons stop: start the agent of n3 again; or \
              add a node that can vote instead.",
-            "3 个投票节点中只有 2 个在线，再失去一个，所有工作负载都会停止：请重新启动 n3 的代理；或增加一个可以投票的节点。",
+            "3 个投票节点中只有 2 个在线，再失去一个，所有单实例服务都会停止：请重新启动 n3 的代理；或增加一个可以投票的节点。",
         ),
         (
             "n2 is dead (vanished without a warning): counter moved to n1, web/1 runs again on n3",
@@ -461,7 +461,8 @@ const OTHER: [&str; 58] = [
     "AddMatch",
 ];
 /// Reasons of refusals that only agents get.
-const OF_AGENTS: [&str; 9] = [
+const OF_AGENTS: [&str; 10] = [
+    "EPOCH_MISMATCH",
     "STALE",
     "DUPLICATE",
     "NOT_ALIVE",
