@@ -125,7 +125,24 @@ pub async fn drain(
     for workload in with_data {
         wait_until_it_runs(client, &workload, &node.name).await?;
     }
-    session.answer(&node, |n| format!("{} is drained: nothing runs on it.\n", or_dash(&n.name)))
+    // The drain is done, so an error isn't worth failing for.
+    let workloads = workload::all(client).await.unwrap_or_default();
+    session.answer(&node, |node| describe_drained(&node.name, &workloads))
+}
+
+fn describe_drained(node: &str, workloads: &[Workload]) -> String {
+    let is_there =
+        |workload: &&Workload| workload.away.iter().any(|away| away.node == node && !away.reachable);
+    let away: Vec<String> =
+        workloads.iter().filter(is_there).map(|workload| or_dash(&workload.name)).collect();
+    let node = or_dash(node);
+    match away.is_empty() {
+        true => format!("{node} is drained: nothing runs on it.\n"),
+        false => format!(
+            "{node} is drained, but can't be reached. These may still run there: {}.\n",
+            away.join(", ")
+        ),
+    }
 }
 
 /// The services that run on the node and have data there.

@@ -187,7 +187,7 @@ fn recovery(kind: Kind, has_data: bool, section: &Section<'_>) -> Result<Recover
     if let Some(keep) = one_of(&recovery, "on_isolation", &[("stop", false), ("keep", true)], &[])? {
         if keep && !matches!(kind, Kind::Replicas | Kind::Daemon) {
             let what = format!(
-                "a {} that is kept could run twice; write \"stop\", or kind = \"replicas\" above",
+                "an instance of kind \"{}\" that is kept could run twice; write \"stop\", or kind = \"replicas\" above",
                 kind.word()
             );
             return Err(recovery.bad("on_isolation", what));
@@ -199,6 +199,10 @@ fn recovery(kind: Kind, has_data: bool, section: &Section<'_>) -> Result<Recover
     }
     spec.move_after = move_after(kind, &recovery)?;
     spec.freeze_for_ms = time(&recovery, "freeze_for", 0..=LONGEST_WAIT_MS)?;
+    if spec.freeze_for_ms.is_some() && (kind == Kind::Daemon || (kind == Kind::Replicas && !has_data)) {
+        let what = "replicas and daemons are never paused, because they may run twice; take it out";
+        return Err(recovery.bad("freeze_for", what));
+    }
     spec.trust_diagnosis = recovery.boolean("trust_diagnosis")?.unwrap_or(true);
     if let Some(ms) = time(&recovery, "isolation_grace", 0..=LONGEST_STOP_MS)? {
         spec.isolation_grace_ms = ms;

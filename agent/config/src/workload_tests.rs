@@ -182,7 +182,7 @@ fn every_mistake_has_an_error() {
         ),
         (
             "on_isolation = \"keep\"",
-            "recovery.on_isolation: a singleton that is kept could run twice; write \"stop\", or kind = \"replicas\" above",
+            "recovery.on_isolation: an instance of kind \"singleton\" that is kept could run twice; write \"stop\", or kind = \"replicas\" above",
         ),
         (
             "stop_timeout = \"10\"",
@@ -292,6 +292,8 @@ fn the_keys_for_a_cut_choose_the_lease() {
         assert_eq!((spec.lease(), spec.freeze_for_ms()), (lease, freeze_for_ms), "{keys}");
         assert_eq!(from_wire(to_wire(&spec)), Ok(spec));
     }
+    let needless = error_text(&format!("kind = \"daemon\"\nrecovery.freeze_for = \"1m\"\n{EXEC}"));
+    assert!(needless.contains("never paused"), "{needless}");
     let too_short = error_text(&format!("recovery.move_after = \"59s\"\n{EXEC}"));
     assert!(too_short.contains("at least \"1m\""), "{too_short}");
 }

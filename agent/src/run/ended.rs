@@ -16,18 +16,21 @@ use std::{
 const FILE: &str = "ended.json";
 const FORMAT: u32 = 1;
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct Stored {
     format: u32,
     /// The highest generation that ended, by `WORKLOAD.INDEX`.
     ended: BTreeMap<String, Generation>,
+    /// Those of them that are completed runs of jobs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    completed: BTreeMap<String, Generation>,
 }
 
 /// Cheap to clone; all clones share one state.
 #[derive(Clone)]
 pub struct Ended {
     path: PathBuf,
-    known: Arc<Mutex<BTreeMap<String, Generation>>>,
+    known: Arc<Mutex<Stored>>,
 }
 
 fn key(workload: &str, index: u32) -> String {
@@ -46,43 +49,56 @@ impl Ended {
         if stored.format > FORMAT {
             return Err(StorageError::TooNew { path, found: stored.format, known: FORMAT });
         }
-        Ok(Self { path, known: Arc::new(Mutex::new(stored.ended)) })
+        Ok(Self { path, known: Arc::new(Mutex::new(Stored { format: FORMAT, ..stored })) })
     }
 
     /// The highest recorded generation of this slot. It and all earlier ones must not start here again.
     #[must_use]
     pub fn of(&self, workload: &str, index: u32) -> Generation {
         let known = self.known.lock().expect("no holder of this lock panics");
-        known.get(&key(workload, index)).copied().unwrap_or_default()
+        known.ended.get(&key(workload, index)).copied().unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn is_completed(&self, workload: &str, index: u32, generation: Generation) -> bool {
+        let known = self.known.lock().expect("no holder of this lock panics");
+        known.completed.get(&key(workload, index)) == Some(&generation)
     }
 
     /// Records that a generation ended. Returns after the fsync; only then may the end be reported.
-    pub async fn note(&self, workload: &str, index: u32, generation: Generation) -> Result<(), StorageError> {
-        let ended = {
+    pub async fn note(
+        &self,
+        workload: &str,
+        index: u32,
+        generation: Generation,
+        is_completed: bool,
+    ) -> Result<(), StorageError> {
+        let stored = {
             let mut known = self.known.lock().expect("no holder of this lock panics");
-            let highest = known.entry(key(workload, index)).or_default();
+            let highest = known.ended.entry(key(workload, index)).or_default();
             if *highest >= generation {
                 return Ok(());
             }
             *highest = generation;
+            known.completed.extend(is_completed.then(|| (key(workload, index), generation)));
             known.clone()
         };
-        self.save(ended).await
+        self.save(stored).await
     }
 
     /// Removes the entry of a reported end, once no placement in the ledger names this generation any more. The removal
     /// reaches the disk with the next `note`.
     pub fn remove(&self, workload: &str, index: u32, generation: Generation) {
         let mut known = self.known.lock().expect("no holder of this lock panics");
-        if known.get(&key(workload, index)) == Some(&generation) {
-            known.remove(&key(workload, index));
+        if known.ended.get(&key(workload, index)) == Some(&generation) {
+            known.ended.remove(&key(workload, index));
+            known.completed.remove(&key(workload, index));
         }
     }
 
-    async fn save(&self, ended: BTreeMap<String, Generation>) -> Result<(), StorageError> {
+    async fn save(&self, stored: Stored) -> Result<(), StorageError> {
         let path = self.path.clone();
         let saving = tokio::task::spawn_blocking(move || {
-            let stored = Stored { format: FORMAT, ended };
             let text = serde_json::to_vec(&stored).expect("strings and numbers can always be serialized");
             files::replace(&path, &[&text])
         });
@@ -98,12 +114,12 @@ mod tests {
     async fn an_end_is_known_to_the_next_agent_until_the_ledger_has_it() {
         let dir = tempfile::tempdir().unwrap();
         let ended = Ended::open(dir.path()).unwrap();
-        ended.note("db", 0, Generation(7)).await.unwrap();
-        ended.note("db", 0, Generation(5)).await.unwrap();
+        ended.note("db", 0, Generation(7), false).await.unwrap();
+        ended.note("db", 0, Generation(5), false).await.unwrap();
         let next = Ended::open(dir.path()).unwrap();
         assert_eq!((next.of("db", 0), next.of("db", 1)), (Generation(7), Generation(0)));
         next.remove("db", 0, Generation(7));
-        next.note("web", 2, Generation(9)).await.unwrap();
+        next.note("web", 2, Generation(9), false).await.unwrap();
         let last = Ended::open(dir.path()).unwrap();
         assert_eq!((last.of("db", 0), last.of("web", 2)), (Generation(0), Generation(9)));
     }

@@ -87,10 +87,10 @@ impl HostStop {
         let began = Instant::now();
         // What ends from now on can't start here again. So it moves without a snapshot before its stop, and waits for
         // this host if the last one fails.
-        if self.replica.read(|ledger| ledger.next_level()) >= 3 {
-            if !matches!(timeout(DRAIN_WRITTEN_WITHIN, self.announce()).await, Ok(Ok(()))) {
-                tracing::warn!("the cluster doesn't know that this host stops");
-            }
+        if self.replica.read(|ledger| ledger.next_level()) >= 3
+            && !matches!(timeout(DRAIN_WRITTEN_WITHIN, self.announce()).await, Ok(Ok(())))
+        {
+            tracing::warn!("the cluster doesn't know that this host stops");
         }
         let turn = ShutdownTurn { me: self.me, replica: &self.replica, live: &self.proposer.live };
         let has_leader = self.proposer.live.borrow().leader.is_some();

@@ -296,7 +296,7 @@ impl Instances {
                  restart the host."
             )
         });
-        self.unreadable.values().cloned().chain(unproven).collect()
+        self.unreadable.values().cloned().chain(unproven).chain(self.isolation_note()).collect()
     }
 
     /// Whether an instance is to start as soon as the lease and the back-off allow it.
@@ -305,8 +305,8 @@ impl Instances {
         self.slots.values().any(Slot::waits)
     }
 
-    /// The instances that were stopped with the lease and don't run again yet: the workload's name, or `NAME/INDEX` if
-    /// it has several.
+    /// The instances that were paused or ended with the lease and don't run again yet: the workload's name, or
+    /// `NAME/INDEX` if it has several.
     #[must_use]
     pub fn cut_off(&self) -> BTreeSet<String> {
         let has_several = |key: &Key| {
@@ -317,7 +317,8 @@ impl Instances {
             true => format!("{}/{}", key.0, key.1),
             false => key.0.clone(),
         };
-        self.cut_off.iter().map(named).collect()
+        let paused = self.paused.keys().filter_map(|instance| self.of_instance.get(instance));
+        self.cut_off.iter().chain(paused).map(named).collect()
     }
 
     /// Assigns instances whose state file can't be read to the slots that the ledger names for them. An instance that
@@ -392,7 +393,9 @@ impl Instances {
                 }
             }
             GuardEvent::Ended { instance, outcome, confirmed, left, ended_at, last_lines } => {
-                self.ended_at = ended_at;
+                // A paused instance has done nothing since its pause began.
+                self.ended_at = self.paused_since(now, instance).or(ended_at);
+
                 self.last_words = last_words::read(&last_lines, &outcome, &self.rules);
                 self.running.remove(&instance);
                 self.pids.remove(&instance);

@@ -35,6 +35,7 @@ mod read_index;
 mod recovery;
 mod rejoin;
 mod replica;
+mod reporter;
 mod rounds;
 mod serve;
 mod settings;
@@ -434,7 +435,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     let ended = ended::Ended::open(supervisor.dir())?;
     let placed = instances::StoredPlacements::open(supervisor.dir());
     tasks.spawn(serve::remove_old_logs(supervisor.dir().to_owned(), replica.clone()));
-    tasks.spawn(serve::report(
+    tasks.spawn(reporter::run(
         proposer.clone(),
         identity.name.clone(),
         (ended.clone(), placed.clone()),

@@ -1,25 +1,19 @@
 //! The agent's servers, its signal handling, and the background tasks that measure, report and clean up.
 
-use super::instances::StoredPlacements;
 use super::{
-    AgentError, agent_stop, ended::Ended, host_stop, input::Input, propose::Proposer, replica::Replica,
-    threads::Runtimes,
+    AgentError, agent_stop, host_stop, input::Input, propose::Proposer, replica::Replica, threads::Runtimes,
 };
 use crate::{
     access::{gate::AccessGate, local_socket},
     host_metrics::{DISKS_EVERY, Disks, HostMetrics, HostMonitor, SENSE_EVERY},
     http,
-    shared::{Identity, LogReader, Raft as _, Shared},
+    shared::{Identity, LogReader, Shared},
     wire::peer_server::{FOLLOW_METHOD, URGENT_METHODS},
     workload::{deleted_logs, supervisor::Supervisor},
 };
-use cluster_core::{
-    ids::{Generation, RequestId},
-    ledger::{Body, Ledger, Reply, Report},
-    membership::Sickness,
-};
+use cluster_core::{ledger::Ledger, membership::Sickness};
 use futures::{Stream, future::BoxFuture};
-use holdfast_common::StorageError;
+
 use holdfast_common::{
     children,
     limits::{DELETED_LOGS_EVERY, HTTP_DESCRIPTORS_SHARE},
@@ -49,8 +43,6 @@ use tokio::{
 };
 use tonic::service::Routes;
 
-/// Pause between two attempts to write a report while there is no leader.
-const REPORT_AGAIN: Duration = Duration::from_millis(100);
 /// The most connections to the socket for local users.
 const LOCAL_CONNECTIONS: usize = 256;
 /// A disk that takes longer for a few bytes counts as hanging.
@@ -271,70 +263,6 @@ pub async fn watch_disks(mut disks: Disks) {
         let Ok(kept) = looked.await else { return };
         disks = kept;
         tokio::time::sleep(DISKS_EVERY).await;
-    }
-}
-
-/// Writes this node's reports to the ledger in their order, each until it is accepted or rejected. The end of a
-/// generation is on this node's disk before it is reported.
-pub async fn report(
-    proposer: Arc<Proposer>,
-    name: String,
-    (ended, stored): (Ended, StoredPlacements),
-    inputs: mpsc::Sender<Input>,
-    mut reports: mpsc::Receiver<Body>,
-) {
-    let actor = format!("node:{name}");
-    while let Some(body) = reports.recv().await {
-        let end = ended_generation(&body);
-        if let Some((workload, index, generation)) = &end
-            && let Err(error) = record_end(&ended, &stored, workload, *index, *generation).await
-        {
-            let _stopping = inputs.send(Input::Fatal(error.to_string())).await;
-            return;
-        }
-        let request = RequestId(rand::random());
-        loop {
-            match proposer.propose(actor.clone().into(), request, body.clone()).await {
-                Ok((_, Reply::Rejected(why))) => {
-                    tracing::debug!(%why, ?body, "the ledger rejected a report");
-                    break;
-                }
-                Ok(_) => break,
-                Err(error) => {
-                    tracing::debug!(%error, "a report isn't written yet");
-                    tokio::time::sleep(REPORT_AGAIN).await;
-                }
-            }
-        }
-        if let Some((workload, index, generation)) = &end {
-            ended.remove(workload, *index, *generation);
-        }
-    }
-}
-
-/// Makes sure that no later agent starts this generation.
-async fn record_end(
-    ended: &Ended,
-    stored: &StoredPlacements,
-    workload: &str,
-    index: u32,
-    generation: Generation,
-) -> Result<(), StorageError> {
-    ended.note(workload, index, generation).await?;
-    stored.end(workload, index, generation).await
-}
-
-/// The generation that a report declares ended, if any.
-fn ended_generation(body: &Body) -> Option<(String, u32, Generation)> {
-    match body {
-        Body::InstanceReported {
-            workload,
-            index,
-            generation,
-            report: Report::Ended { .. } | Report::GaveUp { .. } | Report::Completed,
-            ..
-        } => Some((workload.clone(), *index, *generation)),
-        _ => None,
     }
 }
 

@@ -224,7 +224,12 @@ impl View<'_> {
         let restarts = |failure: &ledger::Failure| {
             failure.steps.iter().filter(|step| step.action == Action::Restart).count()
         };
-        failure.is_some_and(|failure| !failure.has_ended() && restarts(failure) >= RESTARTS_AGAIN)
+        // An instance that was away has run all the time. The restarts were those of its replacement.
+        let started_at = slot.placement.as_ref().and_then(|placement| placement.started_at);
+        let is_own = |failure: &&ledger::Failure| started_at.is_none_or(|at| at >= failure.last_seen_at);
+        failure
+            .filter(is_own)
+            .is_some_and(|failure| !failure.has_ended() && restarts(failure) >= RESTARTS_AGAIN)
     }
 
     /// The state of an instance that runs nowhere, and what it waits for.

@@ -97,18 +97,19 @@ pub(super) fn quorum(ledger: &Ledger, voters: usize, away: &[NodeId]) -> Draft {
     }
 }
 
-/// `stopped`: the instances that ended with their leases while there was no majority, the newest first.
-pub(super) fn outage(stopped: &[&Failure]) -> Draft {
-    let began = stopped.iter().map(|failure| failure.detected_at).min().unwrap_or_default();
-    let ended = stopped.iter().map(|failure| failure.declared_at).min().unwrap_or_default();
-    let names: Vec<String> = stopped.iter().rev().map(|failure| failure.name.clone()).collect();
+/// `stopped`: the instances that were paused or ended with their leases while there was no majority, the newest first.
+/// Each has its name, and from when until when.
+pub(super) fn outage(stopped: &[(&str, WallTime, WallTime)]) -> Draft {
+    let began = stopped.iter().map(|(_, from, _)| *from).min().unwrap_or_default();
+    let ended = stopped.iter().map(|(_, _, until)| *until).min().unwrap_or_default();
+    let names: Vec<String> = stopped.iter().rev().map(|(name, ..)| (*name).to_owned()).collect();
     Draft {
         name: "QuorumLost",
         severity: Severity::Critical,
         failure: None,
         labels: BTreeMap::new(),
         summary: format!(
-            "no majority of the voters ran for {}, so singletons may have stopped",
+            "no majority of the voters ran for {}, so singletons were stopped",
             span(ended.since_ms(began))
         ),
         description: format!("Stopped: {}. They start again by themselves.", some(&names, MAX_NAMED)),

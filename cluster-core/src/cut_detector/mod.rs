@@ -57,6 +57,9 @@ const REPORT_LIVES_HEARTBEATS: u32 = 3;
 /// polled, one for the answers, and one for subjects that appear meanwhile. The wait is limited because a chain of
 /// failures may not end.
 const HOLD_POLLS: u32 = 3;
+/// After an outage of the whole network, links return one after the other. So no node is given up for this many lease
+/// times.
+const SETTLE_LEASES: u32 = 3;
 /// `agent_timeout` until the ledger provides it.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -123,6 +126,10 @@ pub struct CutDetector {
     leading_since: Option<Instant>,
     /// Since when a dead node waits for others that may belong to the same outage.
     gone_since: Option<Instant>,
+    /// Whether this process reports so many voters gone that no majority is left.
+    is_cut_off: bool,
+    /// Until when nodes may still be returning from such an outage. It includes sleep.
+    settles_at: Instant,
     group_delay: GroupDelay,
     agent_timeout: Duration,
     agents_down: BTreeMap<NodeId, AgentState>,
@@ -143,6 +150,8 @@ impl CutDetector {
             voters: Groups::new(),
             leading_since: None,
             gone_since: None,
+            is_cut_off: false,
+            settles_at: now,
             group_delay: GroupDelay::default(),
             agent_timeout: AGENT_TIMEOUT,
             agents_down: BTreeMap::new(),
@@ -154,6 +163,13 @@ impl CutDetector {
     #[must_use]
     pub fn is_busy(&self) -> bool {
         !(self.reports.is_empty() && self.suspicions.is_empty() && self.agents_down.is_empty())
+            || self.is_cut_off
+    }
+
+    /// Whether this process has only just heard a majority again, so that the silence of other nodes means little.
+    #[must_use]
+    pub fn is_settling(&self, now: Instant) -> bool {
+        now < self.settles_at
     }
 
     /// The only entry point. `now` must not go backwards.
@@ -209,11 +225,23 @@ impl CutDetector {
         self.reports.expire(at, self.timing.heartbeat * REPORT_LIVES_HEARTBEATS);
         let vote_counts = vote_count(self.me, &self.reports, &self.roster);
         self.update_cases(at, &vote_counts, effects);
+        self.watch_majority(now, &vote_counts);
+
         // After a long sleep, the reports that arrived meanwhile must be processed first.
         if self.leading_since.is_some() && !self.health.in_grace(now) {
             self.announce_suspicions(&vote_counts, effects);
             self.announce_agent_states(at, &vote_counts, effects);
-            self.declare(at, &vote_counts, effects);
+            if !self.is_settling(now) {
+                self.declare(at, &vote_counts, effects);
+            }
+        }
+    }
+
+    fn watch_majority(&mut self, now: Instant, vote_counts: &BTreeMap<NodeId, VoteCount>) {
+        let is_heard = |voter| vote_counts.get(&voter).is_none_or(|count| !count.accusers.contains(&self.me));
+        let is_cut_off = !self.voters.is_empty() && !is_majority(&self.voters, is_heard);
+        if core::mem::replace(&mut self.is_cut_off, is_cut_off) && !is_cut_off {
+            self.settles_at = now + self.timing.lease * SETTLE_LEASES;
         }
     }
 

@@ -49,8 +49,16 @@ pub fn explain(evidence: Evidence<'_>, failure: &Failure, node: Option<NodeId>) 
 /// The restart of the node's agent, if the new one joined between the last renewal and the report of the failure.
 fn restart_during(ledger: &Ledger, failure: &Failure, id: NodeId) -> Option<AgentRestart> {
     let lease_ms = ledger.cluster.as_ref()?.settings.lease_ms;
+    // `raft recover` restarts the agents that are left.
+    let is_of_recovery = |restart: &AgentRestart| {
+        ledger
+            .past_recoveries
+            .back()
+            .is_some_and(|past| restart.joined_at.0.abs_diff(past.at.0) <= JOIN_WITHIN_MS)
+    };
     ledger.nodes.get(&id)?.agent.process.restart.filter(|restart| {
-        failure.last_seen_at.since_ms(restart.joined_at) <= lease_ms
+        !is_of_recovery(restart)
+            && failure.last_seen_at.since_ms(restart.joined_at) <= lease_ms
             && restart.joined_at.since_ms(failure.declared_at) <= JOIN_WITHIN_MS
     })
 }

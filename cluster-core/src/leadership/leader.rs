@@ -50,6 +50,8 @@ pub struct Leader {
     voters: BTreeSet<NodeId>,
     /// Epochs whose end was proposed because no majority acknowledged them, and when.
     lost_proposed: BTreeMap<LeaseEpoch, Instant>,
+    /// See `CutDetector::is_settling`.
+    pub(super) is_settling: bool,
     /// Whether the ledger shows that this node leads.
     is_announced: bool,
     /// What was proposed last to get there, and when.
@@ -84,6 +86,7 @@ impl Leader {
             confirmations: Confirmations::new(timing.answer_within),
             voters: BTreeSet::new(),
             lost_proposed: BTreeMap::new(),
+            is_settling: false,
             is_announced: false,
             announced: None,
             wall: (wall, now),
@@ -246,7 +249,7 @@ impl Leader {
         let held = !epochs.is_empty();
         self.lost.step(now, Observed::Holding { epochs });
         self.lost_proposed.retain(|_, at| now.since(*at) < PROPOSE_AGAIN);
-        if !held {
+        if !held || self.is_settling {
             return;
         }
         let heard = |id: &NodeId| matches!(inputs.view.live.heard.get(id), Some(Heard::Alive | Heard::Sick));

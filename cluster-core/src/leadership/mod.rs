@@ -293,6 +293,9 @@ impl Leadership {
     ) {
         let mut detected = Vec::new();
         self.cut.step(now, event, &mut detected);
+        let is_settling = self.cut.is_settling(now);
+        self.lead(|leader| leader.is_settling = is_settling);
+
         for effect in detected {
             match effect {
                 cut_detector::Effect::Suspected { node, observers } => {

@@ -177,7 +177,7 @@ impl Ledger {
             reported.workload,
             self.span(ms)
         );
-        let fields = [("node", on), ("index", reported.index.to_string())];
+        let fields = [("node", on), ("index", reported.index.to_string()), ("paused_ms", ms.to_string())];
         self.event(entry, EventType::NodeBack, reported.workload, summary, &fields);
     }
 

@@ -5,8 +5,9 @@ use cluster_core::{
     ids::{InstanceId, LeaseEpoch},
     instance::{Event, Placement},
     ledger::Report,
-    time::Instant,
+    time::{Instant, WallTime},
 };
+use holdfast_common::clock;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -51,6 +52,18 @@ impl Instances {
             }
         }
         self.update_care();
+    }
+
+    pub(super) fn paused_since(&self, now: Instant, instance: InstanceId) -> Option<WallTime> {
+        let paused_ms = now.as_millis().saturating_sub(self.paused.get(&instance)?.as_millis());
+        Some(WallTime(clock::wall().0.saturating_sub(paused_ms)))
+    }
+
+    /// A sentence for `status`. Without a leader, the ledger still shows these instances as running.
+    pub(super) fn isolation_note(&self) -> Option<String> {
+        let names = Vec::from_iter(self.leaderless_since.map(|_| self.cut_off())?);
+        let names = (!names.is_empty()).then(|| names.join(", "))?;
+        Some(format!("On this host these are paused, or have ended with their lease: {names}."))
     }
 
     /// Called after each turn of the event loop.

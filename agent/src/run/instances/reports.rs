@@ -67,7 +67,10 @@ impl Instances {
     /// recorded its end already.
     pub(super) fn report_never_ran(&mut self, workload: &str, index: u32, generation: Generation) {
         let end = (workload.to_owned(), index, generation);
-        let ended = ledger::Report::Ended { exit: None };
+        let ended = match self.ended.is_completed(workload, index, generation) {
+            true => ledger::Report::Completed,
+            false => ledger::Report::Ended { exit: None },
+        };
         if !self.reported_ends.contains(&end)
             && self.report(workload, index, generation, InstanceId(0), ended)
         {

@@ -4,7 +4,8 @@
 use super::Evaluation;
 use crate::{
     alerting::text,
-    ledger::{Failure, Method, Subject},
+    ledger::{EventType, Failure, Method, Subject},
+    time::WallTime,
 };
 use core::time::Duration;
 
@@ -24,11 +25,19 @@ impl Evaluation<'_> {
                 && failure.caused_by.is_none()
                 && Duration::from_millis(failure.declared_at.since_ms(failure.detected_at)) >= OUTAGE_FROM
         };
-        let is_new =
-            |failure: &&Failure| Duration::from_millis(self.age_ms(failure.declared_at)) < OUTAGE_SHOWN;
-        let failures = self.view.ledger.failures.values().rev().take_while(is_new);
-        let found: Vec<&Failure> = failures.filter(is_late).collect();
-        let Some(latest) = found.iter().map(|failure| failure.declared_at).max() else { return };
+        let is_new = |at: WallTime| Duration::from_millis(self.age_ms(at)) < OUTAGE_SHOWN;
+        let ledger = self.view.ledger;
+        let failures = ledger.failures.values().rev().take_while(|failure| is_new(failure.declared_at));
+        let ended = failures.filter(is_late).map(|f| (f.name.as_str(), f.detected_at, f.declared_at));
+        // With a leader, a paused instance would have moved.
+        let events = ledger.events.iter().rev().take_while(|event| is_new(event.time));
+        let paused = events.filter(|event| event.kind == EventType::NodeBack).filter_map(|event| {
+            let ms: u64 = event.fields.get("paused_ms")?.parse().ok()?;
+            let began = WallTime(event.time.0.saturating_sub(ms));
+            (Duration::from_millis(ms) >= OUTAGE_FROM).then_some((event.subject.as_str(), began, event.time))
+        });
+        let found: Vec<(&str, WallTime, WallTime)> = ended.chain(paused).collect();
+        let Some(latest) = found.iter().map(|(_, _, until)| *until).max() else { return };
         // The ledger's clock stands still while nothing is written.
         if self.held_since(format!("QuorumLost/{}", latest.0), latest) >= OUTAGE_SHOWN {
             return;

@@ -380,12 +380,28 @@ fn a_lost_majority_is_reported_once_there_is_a_leader_again() {
             });
         }
         play.run(20_000);
-        let summary =
-            "alert QuorumLost: no majority of the voters ran for 34 s, so singletons may have stopped";
+        let summary = "alert QuorumLost: no majority of the voters ran for 34 s, so singletons were stopped";
         assert_eq!(play.count(summary), expected, "{:?}", play.trace);
         assert_eq!(play.count("alert"), expected, "{:?}", play.trace);
         play.run(300_000);
         assert_eq!(play.count("ended: a majority of the voters has run since"), expected);
+    }
+}
+
+#[test]
+fn a_long_pause_is_reported_as_a_lost_majority() {
+    for (ms, expected) in [(30_000, 1), (5_000, 0)] {
+        let mut play = Play::new(&FIVE);
+        play.channels(&["hook"]);
+        play.apply(vec![singleton("counter")]);
+        play.run(40_000);
+        let placement = play.ledger.placements().next().expect("it runs").2.clone();
+        let (node, generation, instance) = (placement.node, placement.generation, placement.instance);
+        let (workload, report) = ("counter".to_owned(), Report::Paused { ms });
+        play.commit(Body::InstanceReported { node, workload, index: 0, generation, instance, report });
+        play.run(20_000);
+        let alerts = play.count("alert QuorumLost: no majority of the voters ran for 30 s");
+        assert_eq!((alerts, play.ledger.failures.len()), (expected, 0), "{:?}", play.trace);
     }
 }
 

@@ -19,7 +19,7 @@ use super::{
     *,
 };
 use crate::lease::VoterConfig;
-use crate::ledger::{FailureState, InstanceState, Reply, Scheduling};
+use crate::ledger::{FailureState, InstanceState, Kind, Reply, Scheduling, WorkloadSpec};
 
 const FIVE: [&str; 5] = [""; 5];
 
@@ -422,7 +422,7 @@ fn a_crash_loop_does_not_count_against_the_limit_on_starts() {
 #[test]
 fn a_daemon_that_isnt_placed_everywhere_yet_doesnt_make_a_busy_node_look_free() {
     let mut play = Play::new(&[""; 2]);
-    let daemon = WorkloadSpec { kind: crate::ledger::Kind::Daemon, ..singleton("web") };
+    let daemon = WorkloadSpec { kind: Kind::Daemon, ..singleton("web") };
     play.apply(vec![daemon, singleton("db")]);
     let mut loads = node_loads::NodeLoads::default();
     loads.add(&play.ledger.workloads["web"], NodeId(1));

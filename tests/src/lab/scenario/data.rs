@@ -17,7 +17,7 @@ use std::{
 const HOSTS: usize = 3;
 /// Longer than a lease.
 const CUT_FOR: Duration = Duration::from_secs(5);
-const MOVE_AFTER: &str = "3s";
+
 /// What is written after the last snapshot.
 const WRITES: Duration = Duration::from_secs(2);
 const MOVES_WITHIN: Duration = Duration::from_secs(60);
@@ -29,8 +29,9 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             lab.found()?;
             apply(lab, "5m")?;
             report.add(cut(lab)?);
+            // The instance gets the short lease when the drain has moved it.
+            apply(lab, "0s")?;
             report.add(drain_without_store(lab)?);
-            apply(lab, MOVE_AFTER)?;
             report.add(lose_the_host(lab)?);
             Ok(())
         })?;

@@ -104,11 +104,17 @@ fn kill_both(lab: &mut Lab, host: usize, before: &Status, workloads: &[String]) 
     signal(keeper, libc::SIGKILL);
     lab.hosts[host].kill();
     let (killed, killed_ns) = (Instant::now(), boot_time_ns());
+    lab.until((host + 1) % lab.hosts.len(), "its work elsewhere", SETTLES, |s| {
+        let on = |w: &&String| s.running(w).and_then(|i| i.node.clone());
+        here.iter().all(|w| on(w).is_some_and(|node| node != name))
+    })?;
+    run.took("moved", Some(killed.elapsed()));
+    lab.start(host)?;
+    // Paused instances end once their node knows that they have moved.
     wait_until("what ran there to end", SETTLES, || {
         let left: Vec<&i32> = pids.iter().filter(|pid| is_alive(**pid)).collect();
         if left.is_empty() { Ok(()) } else { Err(format!("{left:?} live")) }
     })?;
-    run.took("ended", Some(killed.elapsed()));
     for workload in &here {
         // The last stamp, because this program may notice the end late.
         let generation = before.running(workload).map_or(0, |i| i.generation);
@@ -118,12 +124,6 @@ fn kill_both(lab: &mut Lab, host: usize, before: &Status, workloads: &[String]) 
             format!("{workload} ran for {ran:?} without a keeper")
         });
     }
-    lab.until((host + 1) % lab.hosts.len(), "its work elsewhere", SETTLES, |s| {
-        let on = |w: &&String| s.running(w).and_then(|i| i.node.clone());
-        here.iter().all(|w| on(w).is_some_and(|node| node != name))
-    })?;
-    run.took("moved", Some(killed.elapsed()));
-    lab.start(host)?;
     lab.until_healthy(SETTLES)?;
     check_at_most_once(lab, &mut run, workloads)?;
     Ok(run)

@@ -305,7 +305,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "keeper-gone",
-        about: "agent and keeper of a host are killed: its workloads end by the deadline and move, never two at once",
+        about: "agent and keeper of a host are killed: its singletons stop by the deadline and move, never two at once",
         short: 1,
         usual: 5,
         namespaces: true,
