@@ -17,8 +17,17 @@ const CUT_OFF: Duration = Duration::from_secs(4);
 /// A node that doesn't begin an ordered start within 15 s loses its lease.
 const WATCHED: Duration = Duration::from_secs(20);
 
-const WORKLOADS: &str = "[workload.held]\nkind = \"daemon\"\nexec.command = [\"/bin/sleep\", \"1000000\"]\n\
-                         [workload.other]\nkind = \"daemon\"\nexec.command = [\"/bin/sleep\", \"1000000\"]\n";
+/// Daemons that end with the lease.
+const WORKLOADS: &str = r#"
+[workload.held]
+kind = "daemon"
+exec.command = ["/bin/sleep", "1000000"]
+recovery.on_isolation = "stop"
+[workload.other]
+kind = "daemon"
+exec.command = ["/bin/sleep", "1000000"]
+recovery.on_isolation = "stop"
+"#;
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     in_lab(of(3), |lab| {
