@@ -1,6 +1,6 @@
 //! An authority: its certificate and private key. It signs the certificates of nodes, people and programs.
 //!
-//! Each has a name of its own, so that a client that trusts two of them finds the right one. rcgen, ring and pkcs8 do
+//! Each has a name of its own, so that a client that trusts two of them finds the right one. rcgen, aws-lc-rs and pkcs8 do
 //! the cryptography.
 
 use super::{

@@ -278,7 +278,7 @@ pub async fn client(url: &Url, ca: Option<&str>, proxy: Option<Url>) -> Result<C
     }
     set_up_tls(move || {
         // An error means that the same provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         builder.build()
     })
     .await

@@ -55,7 +55,7 @@ async fn client_config(ca: Option<&str>) -> Result<ClientConfig, SendError> {
         None => None,
     };
     set_up_tls(move || {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
         let builder = match authorities {
             Some(authorities) => {

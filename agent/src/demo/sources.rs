@@ -81,7 +81,7 @@ pub struct ServiceClient(reqwest::Client);
 impl ServiceClient {
     pub fn new() -> Result<Self, DemoError> {
         // It may already be installed, which doesn't matter. It isn't used, because nothing here uses TLS.
-        let _installed = rustls::crypto::ring::default_provider().install_default();
+        let _installed = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let client = reqwest::Client::builder()
             .no_proxy()
             .tls_certs_only([])

@@ -144,7 +144,7 @@ async fn client_address_is_known_on_a_real_connection() {
         app(&leader(&agents), false),
         std::future::pending(),
     ));
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
     let posting = client.post(format!("{base}/api/v2/alerts")).header("content-type", JSON).body(DISK_FULL);
     assert_eq!(posting.send().await.unwrap().status().as_u16(), 200);

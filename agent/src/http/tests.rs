@@ -25,7 +25,7 @@ async fn get_as(agent: &TestAgent, path: &str, accept: &str) -> (u16, String, St
         router,
         std::future::pending(),
     ));
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
     let request = client.get(url).header(ACCEPT, accept).timeout(Duration::from_secs(5));
     let answer = request.send().await.unwrap();

@@ -69,7 +69,7 @@ impl Prober {
 /// Certificates aren't verified: the target is a service of this host, whose certificate names its public address.
 pub(super) fn http_client() -> Result<Client, String> {
     // An error means that the same provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let client = Client::builder()
         .user_agent("holdfast")
         .no_proxy()

@@ -182,7 +182,7 @@ fn server_config(files: &Files) -> Result<Arc<ServerConfig>, LabError> {
     let broken = |why: String| LabError::Failed(format!("can't use {:?}: {why}", files.cert));
     let chain = CertificateDer::pem_file_iter(&files.cert).and_then(Iterator::collect);
     let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|e| broken(e.to_string()))?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .and_then(|builder| {

@@ -45,7 +45,7 @@ impl Site {
         let router = router(Arc::clone(&agent.shared), Arc::default(), Rules::default());
         let connections = Connections::new("test", 64, Box::new(|_| false));
         tokio::spawn(serve(listener, connections, Security::PlainText, router, std::future::pending()));
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let client =
             Client::builder().no_proxy().redirect(Policy::none()).tls_certs_only([]).build().unwrap();
         Self { agent, agents, client, base }

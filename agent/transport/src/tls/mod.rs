@@ -185,7 +185,7 @@ impl Loaded {
         let chain = certificates("tls.cert", &files.cert, cert)?;
         let key = PrivateKeyDer::from_pem_slice(key)
             .map_err(|e| invalid(format!("{e:?}"), "a PEM file with one private key is needed"))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(authorities);
         let roots = Arc::new(roots);
@@ -212,19 +212,19 @@ impl Loaded {
 
 /// Accepts the servers whose certificates these authorities signed.
 fn servers(roots: Arc<RootCertStore>) -> Result<Arc<Nodes>, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider).build();
     verifier.map(|verifier| Arc::new(Nodes(verifier))).map_err(|error| error.to_string())
 }
 
 fn client_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     builder.expect("the default versions are supported")
 }
 
 fn server_builder() -> Result<ConfigBuilder<ServerConfig, WantsVerifier>, rustls::Error> {
-    ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
 }
 

@@ -26,7 +26,10 @@ pub struct Pinned {
 impl Pinned {
     #[must_use]
     pub fn new(authority: &str) -> Self {
-        Self { authority: authority.to_owned(), provider: Arc::new(rustls::crypto::ring::default_provider()) }
+        Self {
+            authority: authority.to_owned(),
+            provider: Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
+        }
     }
 }
 
