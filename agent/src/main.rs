@@ -41,7 +41,8 @@ fn main() -> ExitCode {
         holdfast_systemd::SHUTDOWN_COMMAND => return holdfast_systemd::stop_for_shutdown(word(2)),
         _ => {}
     }
-    holdfast_cli::main(arguments, Entry { guard, keeper, agent, check, pause, demo: demo::main })
+    // SAFETY: no thread has been started.
+    unsafe { holdfast_cli::main(arguments, Entry { guard, keeper, agent, check, pause, demo: demo::main }) }
 }
 
 /// Must run before anything starts a thread, because a guard forks.

@@ -325,7 +325,7 @@ pub struct RecoveredCluster {
 pub trait ClusterRecovery: Send + Sync {
     fn preview(&self) -> BoxFuture<'_, Result<RecoveryPreview, String>>;
     /// `off`: the names of the lost nodes that are switched off or destroyed. The agent starts itself anew afterwards.
-    fn recover(&self, actor: String, off: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, String>>;
+    fn recover(&self, actor: Actor, off: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, String>>;
     /// A sentence if the agent of this dead node answers, so that its host can't be off.
     fn why_not_off(&self, node: NodeId) -> BoxFuture<'_, Option<String>>;
 }
@@ -366,6 +366,7 @@ pub struct Shared {
     pub start_arguments: Option<Vec<std::ffi::OsString>>,
     /// Whether `[last_resort]` is set.
     pub has_last_resort: bool,
+    pub secret_files: crate::access::secret_files::SecretFiles,
     /// `join.seeds`.
     pub seeds: Vec<String>,
     pub drills: Arc<Drills>,

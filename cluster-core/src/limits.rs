@@ -148,7 +148,7 @@ pub const AUTHORITIES_MAX: usize = 8;
 pub const CERTIFICATE_BYTES: usize = 16 * 1024;
 /// How long certificates and tokens for people and programs may last; longer is refused.
 pub const CERTIFICATE_LASTS_MAX_MS: u64 = 366 * 24 * 60 * 60 * 1_000;
-/// Tokens that exist at the same time; more are refused.
+/// Tokens that can be used at the same time; more are refused. As many that have ended are listed.
 pub const TOKENS_MAX: usize = 1_000;
 /// Nodes that may join with one token; more are refused.
 pub const TOKEN_USES_MAX: u32 = 10_000;
@@ -156,8 +156,10 @@ pub const TOKEN_USES_MAX: u32 = 10_000;
 pub const GRANTS_MAX: usize = 1_000;
 /// Names of people, programs and tokens; longer ones are refused.
 pub const ACCESS_NAME_BYTES: usize = 128;
-/// Records of the audit trail kept; at the limit the oldest is forgotten.
-pub const AUDIT_MAX: usize = 2_000;
+/// Records of the audit trail kept; at the limit, floods are thinned out first, and then the oldest are forgotten.
+pub const AUDIT_MAX: usize = 10_000;
+/// The same before feature level 3; at the limit the oldest is forgotten.
+pub const AUDIT_MAX_AT_LEVEL_2: usize = 2_000;
 
 /// Names of workloads, zones, channels, ports and label keys; longer ones are refused.
 pub const NAME_BYTES: usize = 63;

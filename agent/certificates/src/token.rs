@@ -6,7 +6,8 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use core::fmt;
 
-const PREFIX: &str = "hf1_";
+/// Every token begins with this.
+pub const PREFIX: &str = "hf1_";
 const PIN_BYTES: usize = 16;
 const ID_BYTES: usize = 4;
 const SECRET_BYTES: usize = 16;

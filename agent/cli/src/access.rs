@@ -1,6 +1,7 @@
 //! The commands `holdfast access`: roles, and what has one.
 
 use super::{
+    client::CliClient,
     error::CliError,
     session::Session,
     table::Table,
@@ -42,12 +43,16 @@ pub async fn run(session: &Session, command: AccessCommand) -> Result<u8, CliErr
             let role = role.to_wire();
             let request = GrantRoleRequest { request_id, name: name.clone(), role: role.into() };
             client.grant_role(request).await?;
-            session.done(&format!("{name} has the role {}.", role_name(role)))?;
+            session.done(&format!(
+                "{name} has the role {}.{}",
+                role_name(role),
+                without_effect(&client).await
+            ))?;
         }
         AccessCommand::Revoke { name } => {
             let role = AccessRole::Unspecified.into();
             client.grant_role(GrantRoleRequest { request_id, name: name.clone(), role }).await?;
-            session.done(&format!("{name} has no role any more."))?;
+            session.done(&format!("{name} has no role any more.{}", without_effect(&client).await))?;
         }
         AccessCommand::Enforce => {
             client.enforce_access(EnforceAccessRequest { request_id }).await?;
@@ -55,6 +60,17 @@ pub async fn run(session: &Session, command: AccessCommand) -> Result<u8, CliErr
         }
     }
     Ok(0)
+}
+
+/// A further sentence if granted roles have no effect in this cluster.
+async fn without_effect(client: &CliClient) -> &'static str {
+    match client.get_access(GetAccessRequest {}).await {
+        Ok(access) if !access.has_tls => " This has no effect, as this cluster has no TLS.",
+        Ok(access) if !access.enforced => {
+            " This has no effect yet: each certificate may do everything, until you run `holdfast access enforce`."
+        }
+        _ => "",
+    }
 }
 
 fn shown(access: &GetAccessResponse, view: RenderContext) -> String {

@@ -39,7 +39,7 @@ pub struct ClientArgs {
     /// The client certificate's private key (default: HOLDFAST_KEY, then the local agent's file)
     #[arg(long, global = true, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// A token instead of a certificate (default: HOLDFAST_TOKEN); with `agent`, it lets a new host join
+    /// A token instead of a certificate (default: HOLDFAST_TOKEN), or - to read it from standard input; with `agent`, it lets a new host join
     #[arg(long, global = true, value_name = "TOKEN")]
     pub token: Option<String>,
     /// Repeat a change whose result isn't known, with the id that the error named: it takes effect once

@@ -25,6 +25,9 @@ pub enum CliError {
     /// The request to the agent failed.
     #[error("{0}")]
     Client(#[from] ClientError),
+    /// The same, and a token that the user may have forgotten about is the probable cause.
+    #[error("{0}; the token is from the variable HOLDFAST_TOKEN: `unset HOLDFAST_TOKEN` to do without it")]
+    TokenVariable(Box<Self>),
     /// The command failed for another reason.
     #[error("{0}")]
     Failed(String),
@@ -38,6 +41,7 @@ impl CliError {
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => EXIT_USAGE,
+            Self::TokenVariable(cause) => cause.exit_code(),
             Self::Config(e) | Self::Settings(e) if e.is_usage() => EXIT_USAGE,
             Self::Settings(e) if e.may_pass() => EXIT_FAILED,
             Self::Settings(_) => EXIT_SETTINGS,

@@ -28,6 +28,7 @@ mod export;
 mod failure;
 mod failure_story;
 mod fencing;
+mod hidden_token;
 mod import;
 mod leave;
 mod ledger;
@@ -91,8 +92,11 @@ pub struct Entry {
 }
 
 /// Runs the command in `arguments`.
+///
+/// # Safety
+/// The process must have one thread, as this may change its environment.
 #[must_use]
-pub fn main(arguments: impl IntoIterator<Item = OsString>, entry: Entry) -> ExitCode {
+pub unsafe fn main(arguments: impl IntoIterator<Item = OsString>, entry: Entry) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     // Before anything else: a guard is responsible for an instance and a keeper for the lease, so no other part of this
     // program may keep them from starting.
@@ -107,7 +111,8 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, entry: Entry) -> Exit
         return exit_code(man_pages::run(Path::new(directory)).map(|()| ExitCode::SUCCESS), false);
     }
     let is_plugin = parse::command(&arguments).as_deref() == Some(plugin::COMMAND);
-    let outcome = match parse(arguments) {
+    // SAFETY: the caller promises that there is no other thread.
+    let outcome = match unsafe { hidden_token::hide(arguments) }.and_then(parse) {
         Ok(Parsed::Command(cli)) => dispatch(*cli, entry),
         Ok(Parsed::Stdout(text)) => {
             use std::io::Write as _;
@@ -175,7 +180,8 @@ fn dispatch(cli: Cli, entry: Entry) -> Result<ExitCode, CliError> {
             if let Some(id) = cli.client.request_id {
                 request_ids::begin_with(id);
             }
-            let code = runtime()?.block_on(command.run(&Session::new(cli.client)))?;
+            let session = Session::new(cli.client);
+            let code = runtime()?.block_on(command.run(&session)).map_err(|error| session.explain(error))?;
             Ok(ExitCode::from(code))
         }
     }

@@ -2,18 +2,21 @@
 
 use super::{args::ClientArgs, ca::DEFAULT_DATA_DIR, cert, error::CliError, text::RenderContext};
 use crate::{
-    client::{CliClient, ClientError},
+    client::{CONNECT_LIMIT, CliClient, ClientError},
     json,
 };
 use holdfast_certificates::{credentials::tls_files, token::Token};
 use holdfast_common::{TlsFiles, local_socket};
 use holdfast_config::{LocalAgent, with_port};
-use holdfast_transport::tls::{Tls, TlsError};
+use holdfast_transport::{
+    connector,
+    tls::{Tls, TlsError},
+};
 use serde::Serialize;
 use std::{
     future::Future,
     io::Write as _,
-    net::SocketAddr,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     path::{Path, PathBuf},
 };
 
@@ -69,6 +72,11 @@ impl Session {
         {
             return Ok(client);
         }
+        if let Some(socket) = socket_instead(&target).await
+            && let Ok(client) = CliClient::connect_locally(&socket, token).await
+        {
+            return Ok(client);
+        }
         let failed = |error: TlsError| CliError::Failed(error.to_string());
         let tls = match &target.tls {
             Trust::Nothing => None,
@@ -85,6 +93,19 @@ impl Session {
             }
         }
         Ok(client)
+    }
+
+    /// Names `HOLDFAST_TOKEN` in an error that its token may have caused.
+    pub fn explain(&self, error: CliError) -> CliError {
+        const REASONS: [&str; 5] =
+            ["BAD_TOKEN", "UNKNOWN_TOKEN", "TOKEN_EXPIRED", "WRONG_TOKEN", "ROLE_NEEDED"];
+        let may_be_cause = match &error {
+            CliError::Client(ClientError::Tls { .. }) => true,
+            CliError::Client(error) => error.reason().is_some_and(|reason| REASONS.contains(&reason)),
+            _ => false,
+        };
+        let is_from_variable = self.args.token.is_none() && variable("HOLDFAST_TOKEN").is_some();
+        if may_be_cause && is_from_variable { CliError::TokenVariable(Box::new(error)) } else { error }
     }
 
     fn target(&self) -> Result<Target, CliError> {
@@ -217,6 +238,30 @@ fn target(
     Ok(Target { socket: port.map(local_socket::path), address, tls, token })
 }
 
+/// The socket of this host's agent, if the address is that agent's and needs a certificate that this command doesn't have.
+/// Workloads get such an address in `HOLDFAST_ADDR`.
+async fn socket_instead(target: &Target) -> Option<PathBuf> {
+    if target.tls != Trust::Nothing || target.socket.is_some() {
+        return None;
+    }
+    let socket = local_socket::path(target.address.rsplit_once(':')?.1.parse().ok()?);
+    if !socket.exists() {
+        return None;
+    }
+    let found = tokio::time::timeout(CONNECT_LIMIT, tokio::net::lookup_host(&target.address)).await;
+    let is_here = found.ok()?.ok()?.any(is_own);
+    (is_here && connector::expects_tls(&target.address).await).then_some(socket)
+}
+
+/// Whether the address is one of this host's. The kernel then sends from the same one. Nothing is sent here.
+fn is_own(address: SocketAddr) -> bool {
+    let any: IpAddr =
+        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let source = UdpSocket::bind((any, 0))
+        .and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
+    address.ip().is_loopback() || source.is_ok_and(|source| source.ip() == address.ip())
+}
+
 fn token_text(args: &ClientArgs, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
     args.token.clone().or_else(|| variable("HOLDFAST_TOKEN"))
 }
@@ -230,7 +275,8 @@ fn named_trust(
     let files =
         (path(&args.ca, "HOLDFAST_CA"), path(&args.cert, "HOLDFAST_CERT"), path(&args.key, "HOLDFAST_KEY"));
     let token = token_text(args, &variable).map(|text| Token::parse(&text)).transpose();
-    let token = token.map_err(|why| CliError::Usage(format!("--token: {why}")))?;
+    let source = if args.token.is_some() { "--token" } else { "the variable HOLDFAST_TOKEN" };
+    let token = token.map_err(|why| CliError::Usage(format!("{source}: {why}")))?;
     Ok(match (files, token) {
         ((Some(ca), Some(cert), Some(key)), _) => Some(Trust::Files(TlsFiles { ca, cert, key })),
         ((Some(ca), None, None), Some(_)) => Some(Trust::Authorities(ca)),

@@ -75,7 +75,7 @@ fn request(
     let usage = |what: String| CliError::Usage(what);
     let mut matchers = Vec::new();
     for (i, text) in texts.iter().enumerate() {
-        matchers.extend(parse_matchers(text, i == 0)?);
+        matchers.extend(matchers::parse_argument(text, i == 0).map_err(usage)?);
     }
     if matchers.is_empty() {
         let what = "a silence needs at least one matcher, such as alert=NodeDead";
@@ -128,26 +128,6 @@ fn parse_time(flag: &str, text: &str, now_ms: i64) -> Result<i64, CliError> {
         CliError::Usage(format!(
             "{flag}: \"{text}\" isn't a time; write one like 2h, from now, or 2026-01-31T20:00:00+08:00"
         ))
-    })
-}
-
-/// Parses one argument: matchers in Alertmanager's syntax. The first argument can also be an alert's name alone, as in
-/// amtool.
-fn parse_matchers(text: &str, is_first: bool) -> Result<Vec<ledger::Matcher>, CliError> {
-    let text = &matchers::with_ascii_signs(text);
-    let name = text.trim();
-    let is_name = !name.is_empty() && !name.contains(|c: char| c.is_whitespace() || "={}!~,\"'`".contains(c));
-    if is_first && is_name {
-        let op = ledger::MatchOp::Equal;
-        return Ok(vec![ledger::Matcher { label: "alert".to_owned(), op, value: name.to_owned() }]);
-    }
-    if is_name {
-        let what = format!("\"{name}\" isn't a matcher; name several alerts like alert=~\"NodeDead|{name}\"");
-        return Err(CliError::Usage(what));
-    }
-    matchers::parse(text).map_err(|why| {
-        let text = text.escape_debug();
-        CliError::Usage(format!("\"{text}\" isn't a matcher: {why}"))
     })
 }
 
@@ -263,7 +243,7 @@ mod tests {
         Silence {
             id: "42".into(),
             state: state.into(),
-            matchers: parse_matchers("{alert=NodeDead, node=~\"n.*\"}", true)
+            matchers: matchers::parse_argument("{alert=NodeDead, node=~\"n.*\"}", true)
                 .unwrap()
                 .into_iter()
                 .map(to_wire)
@@ -288,13 +268,12 @@ mod tests {
             ("a==b", "a", ledger::MatchOp::Equal, "=b"),
         ] {
             let expected = ledger::Matcher { label: label.into(), op, value: value.into() };
-            assert_eq!(parse_matchers(text, true).unwrap(), [expected], "{text}");
+            assert_eq!(matchers::parse_argument(text, true).unwrap(), [expected], "{text}");
         }
-        assert_eq!(parse_matchers("a=b,c=d", false).unwrap().len(), 2);
+        assert_eq!(matchers::parse_argument("a=b,c=d", false).unwrap().len(), 2);
         for wrong in ["=x", " =x", "a!b", "alertname=\"Full", "a='b'", "Node Dead"] {
-            let message = parse_matchers(wrong, true).unwrap_err();
-            assert_eq!(message.exit_code(), 64);
-            assert!(message.to_string().contains("isn't a matcher"), "{message}");
+            let message = matchers::parse_argument(wrong, true).unwrap_err();
+            assert!(message.contains("isn't a matcher"), "{message}");
         }
     }
 

@@ -29,6 +29,8 @@ mod listen;
 mod own_address;
 #[path = "reader.rs"]
 mod reader;
+#[path = "token.rs"]
+mod token;
 #[path = "web.rs"]
 mod web;
 
@@ -85,6 +87,10 @@ pub struct AgentConfig {
     pub local_access: Option<Option<AccessRole>>,
     /// An absolute path: the file with the passphrase that encrypts the authority's key on this host. Default: none.
     pub passphrase_file: Option<PathBuf>,
+    /// The file with `join.token`, if it has one of its own.
+    pub token_file: Option<PathBuf>,
+    /// The file from which these settings were read.
+    pub file: Option<PathBuf>,
     pub logs: Logs,
     pub last_resort: LastResort,
     pub fencing: Fencing,
@@ -175,7 +181,11 @@ pub fn load_text(file: &Path, text: &str, context: &Context) -> Result<AgentConf
     let document = Document::parse(&file.display().to_string(), text)?;
     let settings = layers::from_document(file, &document)?;
     let exports = export::exports(&document.root())?;
-    Ok(AgentConfig { exports, ..merge(settings, fencing::fencing(&document.root())?, context)? })
+    Ok(AgentConfig {
+        exports,
+        file: Some(file.to_owned()),
+        ..merge(settings, fencing::fencing(&document.root())?, context)?
+    })
 }
 
 /// Adds the other layers to the settings of the file.
@@ -217,7 +227,7 @@ fn build(read: &Reader<'_>, fencing: Fencing, context: &Context) -> Result<Agent
     let insecure = read.boolean("insecure");
     let tls = tls(read)?;
     let data_dir = data_dir(read, context.dev)?;
-    let join = join(read, context.dev)?;
+    let join = join(read, context.dev, &data_dir)?;
     let cluster = read.checked("cluster", check_name)?;
     if let (Some(cluster), Some(token)) = (&cluster, &join.token)
         && *cluster != token.cluster
@@ -255,6 +265,8 @@ fn build(read: &Reader<'_>, fencing: Fencing, context: &Context) -> Result<Agent
         tls,
         local_access: local_access(read)?,
         passphrase_file: passphrase_file(read)?,
+        token_file: token::file(read).cloned(),
+        file: None,
         data_dir,
         logs: logs(read)?,
         last_resort: last_resort(read)?,
@@ -391,7 +403,7 @@ pub fn passphrase_in(file: &Path) -> Result<String, String> {
     }
 }
 
-fn join(read: &Reader<'_>, dev: bool) -> Result<Join, ConfigError> {
+fn join(read: &Reader<'_>, dev: bool, data_dir: &Path) -> Result<Join, ConfigError> {
     if dev {
         return Ok(Join { seeds: Vec::new(), expect: Some(1), token: None });
     }
@@ -416,9 +428,7 @@ fn join(read: &Reader<'_>, dev: bool) -> Result<Join, ConfigError> {
         _ if seeds.is_empty() => Some(1),
         _ => None,
     };
-    let token = read.text("join.token").map(Token::parse).transpose();
-    let token = token.map_err(|why| read.refuse("join.token", why.to_string()))?;
-    Ok(Join { seeds, expect, token })
+    Ok(Join { seeds, expect, token: token::token(read, data_dir)? })
 }
 
 /// Adds the usual port to a host without one.

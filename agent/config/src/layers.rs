@@ -2,7 +2,7 @@
 //!
 //! The module `agent` interprets the values.
 
-use super::document::{self, Document, FileError};
+use super::document::{self, Document, FileError, Section};
 use holdfast_common::nearest::{distance, nearest};
 use std::{
     collections::BTreeMap,
@@ -14,6 +14,8 @@ use std::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shape {
     Text,
+    /// A text, or in the file `{ file = "PATH" }`.
+    Secret,
     Number,
     Switch,
     List,
@@ -40,7 +42,7 @@ const KEYS: &[(&str, Shape)] = &[
     ("listen.plain_http", Shape::Switch),
     ("listen.names", Shape::List),
     ("join.expect", Shape::Number),
-    ("join.token", Shape::Text),
+    ("join.token", Shape::Secret),
     ("access.local", Shape::Text),
     ("access.passphrase_file", Shape::Text),
     ("web.public", Shape::Switch),
@@ -137,6 +139,8 @@ pub struct FlagValue {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     Text(String),
+    /// The path of a file with the text.
+    File(PathBuf),
     Number(i64),
     Switch(bool),
     List(Vec<String>),
@@ -180,7 +184,8 @@ pub fn from_document(path: &Path, document: &Document<'_>) -> Result<Settings, C
             (_, None) => continue,
         };
         let value = match shape {
-            Shape::Text => section.text(key)?.map(Value::Text),
+            Shape::Secret if section.is_table(key) => secret_file(section, key)?.map(Value::File),
+            Shape::Text | Shape::Secret => section.text(key)?.map(Value::Text),
             Shape::Number => section.number(key)?.map(Value::Number),
             Shape::Switch => section.boolean(key)?.map(Value::Switch),
             Shape::List => section.texts(key)?.map(Value::List),
@@ -193,6 +198,15 @@ pub fn from_document(path: &Path, document: &Document<'_>) -> Result<Settings, C
         }
     }
     Ok(settings)
+}
+
+fn secret_file(section: &Section<'_>, key: &str) -> Result<Option<PathBuf>, FileError> {
+    let Some(table) = section.section(key)? else { return Ok(None) };
+    table.only(&["file"], &[])?;
+    match table.text("file")?.map(PathBuf::from) {
+        Some(path) if path.is_absolute() => Ok(Some(path)),
+        _ => Err(section.bad(key, "give an absolute path, like { file = \"/etc/holdfast/token\" }")),
+    }
 }
 
 /// Reads the settings in variables. Their names are the keys in upper case: `HOLDFAST_LISTEN_GRPC`.
@@ -242,7 +256,7 @@ pub fn from_flags(flags: &[FlagValue]) -> Result<Settings, ConfigError> {
 fn parse_value(shape: Shape, text: &str) -> Result<Value, String> {
     let items = || text.split(',').map(str::trim).filter(|s| !s.is_empty());
     match shape {
-        Shape::Text => Ok(Value::Text(text.to_owned())),
+        Shape::Text | Shape::Secret => Ok(Value::Text(text.to_owned())),
         Shape::Number => match text.parse() {
             Ok(number) => Ok(Value::Number(number)),
             Err(_) => Err(format!("\"{text}\" isn't a whole number; write digits alone")),

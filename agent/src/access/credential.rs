@@ -1,21 +1,18 @@
 //! What gives a sender its role. Sessions of the dashboard last longer than a request, and end with it.
 
-use super::gate::revocation;
+use super::validity;
 use cluster_core::{
     ledger::{AccessRight, AccessRole, Ledger},
     time::WallTime,
 };
-use holdfast_certificates::holder::Holder;
+use holdfast_transport::certificate::ClientCertificate;
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Credential {
     /// A user of this host, or a cluster without access control.
     Host,
-    /// A certificate of Holdfast's own authority.
-    Certificate { holder: Holder, expires_at: WallTime },
-    /// A certificate of another authority, with these names.
-    Foreign { names: Arc<[String]>, expires_at: WallTime },
+    Certificate(Arc<ClientCertificate>),
     /// The id of a token.
     Token(String),
 }
@@ -27,11 +24,10 @@ impl Credential {
         let access = &ledger.access;
         match self {
             Self::Host => Some(given),
-            Self::Certificate { holder, expires_at } => {
-                (now < *expires_at && revocation(ledger, holder).is_none()).then_some(given)
-            }
-            Self::Foreign { expires_at, .. } if *expires_at <= now => None,
-            Self::Foreign { names, .. } => {
+            Self::Certificate(certificate) if validity::ended(certificate, ledger, now).is_some() => None,
+            Self::Certificate(certificate) if certificate.holder.is_some() => Some(given),
+            Self::Certificate(certificate) => {
+                let names = &certificate.names;
                 let is_member = ledger.nodes.values().any(|node| names.contains(&node.profile.name));
                 if !access.enforced || is_member {
                     return Some(given);
@@ -55,7 +51,7 @@ impl Credential {
 mod tests {
     use super::*;
     use cluster_core::{ids::NodeId, ledger::Token};
-    use holdfast_certificates::holder::Subject;
+    use holdfast_certificates::holder::{Holder, Subject};
 
     const ADMIN: AccessRole = AccessRole::Admin;
     const NOW: WallTime = WallTime(10);
@@ -84,9 +80,10 @@ mod tests {
     #[test]
     fn a_certificate_counts_until_it_ends_or_is_revoked() {
         let mut ledger = Ledger::default();
-        let of = |name: &str, subject| Credential::Certificate {
-            holder: Holder { name: name.into(), subject, issued_at: WallTime(5), renews: true },
-            expires_at: WallTime(20),
+        let of = |name: &str, subject| {
+            let holder = Some(Holder { name: name.into(), subject, issued_at: WallTime(5), renews: true });
+            let certificate = ClientCertificate { holder, expires_at: WallTime(20), ..Default::default() };
+            Credential::Certificate(Arc::new(certificate))
         };
         let anna = of("anna", Subject::Client(ADMIN));
         assert_eq!(anna.role(ADMIN, &ledger, NOW), Some(ADMIN));
@@ -104,8 +101,9 @@ mod tests {
     #[test]
     fn a_name_of_another_authority_has_the_role_that_is_granted_now() {
         let mut ledger = Ledger::default();
-        let names: Arc<[String]> = ["anna".to_owned()].into();
-        let credential = Credential::Foreign { names, expires_at: WallTime(20) };
+        let names = vec!["anna".to_owned()];
+        let certificate = ClientCertificate { names, expires_at: WallTime(20), ..Default::default() };
+        let credential = Credential::Certificate(Arc::new(certificate));
         assert_eq!(credential.role(ADMIN, &ledger, NOW), Some(ADMIN));
         ledger.access.enforced = true;
         assert_eq!(credential.role(ADMIN, &ledger, NOW), None);

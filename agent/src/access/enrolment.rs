@@ -7,12 +7,12 @@ use super::{
 };
 use crate::{
     run::{Replica, propose::Proposer},
-    shared::{ClusterSnapshot, Raft as _},
+    shared::{Actor, ClusterSnapshot, Raft as _},
     wire::{enrolment::enrol, peer::PeerError, refused::Refused},
 };
 use cluster_core::{
     ids::{NodeId, RequestId},
-    ledger::{AccessChange, Body, Reply},
+    ledger::{AccessChange, AccessRole, Body, Reply},
 };
 use holdfast_certificates::{authority::Order, holder::Subject, token::Token};
 use holdfast_common::clock;
@@ -71,7 +71,7 @@ impl Enrolment {
         let address = live.leader.and_then(|leader| live.address_of(leader, &self.replica.ledger));
         let address = address.ok_or_else(|| Refused::Unavailable("there is no leader now".into()))?;
         let channel = self.peers.channel(&address).map_err(|e| Refused::Unavailable(e.to_string()))?;
-        enrol(channel, &request, TIMEOUT).await.map_err(|error| match error {
+        enrol(channel, &request, Some(&sender.address), TIMEOUT).await.map_err(|error| match error {
             PeerError::Unreachable(why) | PeerError::Busy(why) => Refused::Unavailable(why),
             PeerError::Refused(why) | PeerError::Taken(why) => Refused::No(why),
         })
@@ -99,9 +99,11 @@ impl Enrolment {
             ledger.check_join_token(&token.id, node, clock::wall()).map_err(|why| Refused::No(why.message))
         })?;
         let used = AccessChange::TokenUsed { id: token.id.clone(), node, name: name.clone() };
-        let actor = format!("token:{}", token.id);
+        // A node has the rights of an admin.
+        let caller = Sender { role: Some(AccessRole::Admin), ..sender.clone() }.caller().map(Box::new);
+        let actor = Actor { name: format!("token:{}", token.id), caller, content: 0 };
         let body = Body::AccessChanged(Box::new(used));
-        match self.proposer.propose(actor.into(), RequestId(0), body).await {
+        match self.proposer.propose(actor, RequestId(0), body).await {
             Ok((_, Reply::Rejected(why))) => Err(Refused::No(why.message)),
             Ok(_) => Ok(()),
             Err(error) => Err(Refused::Unavailable(error.to_string())),

@@ -6,6 +6,7 @@ use super::{
     methods::{self, Needs},
     refusals::Refusals,
     sender::{NodeProof, Sender},
+    validity::{self, Ended},
 };
 use crate::{
     shared::ClusterSnapshot,
@@ -14,16 +15,12 @@ use crate::{
 use cluster_core::{
     ids::NodeId,
     ledger::{AccessRight, AccessRole, Ledger},
-    time::WallTime,
 };
-use holdfast_certificates::{
-    holder::{Holder, Subject},
-    token::Token,
-};
+use holdfast_certificates::{holder::Subject, token::Token};
 use holdfast_common::clock;
 use holdfast_transport::{
     certificate::ClientCertificate,
-    gate::Gate,
+    gate::{Gate, Requester},
     origin::{Origin, Proof},
 };
 use std::sync::{Arc, RwLock};
@@ -36,9 +33,6 @@ use tonic::{
 
 /// The longest name that is taken from a certificate or from another agent. Longer ones are cut off.
 const NAME_BYTES: usize = 256;
-
-/// By how much the clock of the agent that signed a certificate may be ahead.
-const AHEAD_MS: u64 = 5 * 60_000;
 
 pub struct AccessGate {
     pub node: NodeId,
@@ -62,38 +56,75 @@ enum Way {
     Nothing,
 }
 
+/// A request that may be carried out.
+struct Allowed {
+    sender: Sender,
+    way: Way,
+    needs: Needs,
+}
+
 impl Gate for AccessGate {
-    fn admit(&self, origin: &Origin, request: &mut Request<Body>) -> Result<bool, Status> {
-        let Some((method, needs)) = methods::find(request.uri().path()) else {
+    fn admit(&self, origin: &Origin, request: &mut Request<Body>) -> Result<Requester, Status> {
+        let Allowed { sender, way, needs } = self.decide(origin, request.uri().path(), request.headers())?;
+        let credential = credential(way, origin, request.headers());
+        request.extensions_mut().insert(credential);
+        request.extensions_mut().insert(sender);
+        Ok(if needs == Needs::Node { Requester::Agent } else { Requester::Client })
+    }
+
+    fn recheck(&self, origin: &Origin, path: &str, headers: &HeaderMap) -> Result<(), Status> {
+        self.decide(origin, path, headers).map(drop)
+    }
+}
+
+impl AccessGate {
+    fn decide(&self, origin: &Origin, path: &str, headers: &HeaderMap) -> Result<Allowed, Status> {
+        let Some((method, needs)) = methods::find(path) else {
             return Err(Status::unimplemented("this agent doesn't know that request"));
         };
         let refused = |name: &str, status: Status| {
             self.refusals.note(&self.address_of(origin), name, method, status.message());
             Err(status)
         };
-        let (sender, way) = match self.identify(origin, request.headers(), method) {
+        let found = self.check_certificate(origin, needs, headers);
+        let (sender, way) = match found.and_then(|()| self.identify(origin, headers, method)) {
             Ok(found) => found,
             Err(status) => return refused(shown_name(&origin.proof), status),
         };
-        let by_peer = sender.node != NodeProof::None;
         let allowed = match needs {
             Needs::Nothing => true,
             Needs::Role(role) => sender.role.is_some_and(|own| own >= role),
-            Needs::Node => by_peer,
+            Needs::Node => sender.node != NodeProof::None,
             Needs::OwnHost => self.is_own_host(&sender),
         };
         if !allowed {
             return refused(&sender.name, refusal(&sender, way, needs));
         }
-        let credential = credential(way, origin, request.headers());
-        request.extensions_mut().insert(credential);
-        request.extensions_mut().insert(sender);
-        Ok(by_peer && matches!(needs, Needs::Node))
+        Ok(Allowed { sender, way, needs })
     }
-}
 
-impl AccessGate {
-    fn read<R>(&self, f: impl FnOnce(&Ledger) -> R) -> R {
+    /// TLS has checked the certificate only when the connection was opened.
+    fn check_certificate(&self, origin: &Origin, needs: Needs, headers: &HeaderMap) -> Result<(), Status> {
+        let Proof::Certificate(certificate) = &origin.proof else { return Ok(()) };
+        // An agent may have a newer certificate by now. `sweep` closes its connection, and it opens another one.
+        let is_of_agent = || match (needs, certificate.holder.as_ref().map(|holder| &holder.subject)) {
+            (_, Some(Subject::Client(_))) | (Needs::OwnHost, _) => false,
+            (Needs::Node | Needs::Nothing, _) => true,
+            (Needs::Role(_), Some(Subject::Node(_))) => headers.contains_key(ACTOR_METADATA),
+            (Needs::Role(_), None) => {
+                headers.contains_key(ACTOR_METADATA) && self.names_member(&certificate.names)
+            }
+        };
+        match self.read(|ledger| validity::ended(certificate, ledger, clock::wall())) {
+            Some(Ended::Revoked(why)) => Err(errors::status(Code::Unauthenticated, "REVOKED", why)),
+            Some(Ended::Expired(why)) if !is_of_agent() => {
+                Err(errors::status(Code::Unauthenticated, "EXPIRED", why))
+            }
+            Some(Ended::Expired(_)) | None => Ok(()),
+        }
+    }
+
+    pub(super) fn read<R>(&self, f: impl FnOnce(&Ledger) -> R) -> R {
         f(&self.ledger.read().expect("no reader or writer of the ledger panics"))
     }
 
@@ -113,7 +144,7 @@ impl AccessGate {
                 let anyone = NodeProof::Any { names: None };
                 ("local".to_owned(), Some(AccessRole::Admin), anyone, Way::Nothing)
             }
-            Proof::Certificate(certificate) => self.of_certificate(certificate)?,
+            Proof::Certificate(certificate) => self.of_certificate(certificate),
             Proof::User(user) => {
                 let role = self.local.role(user);
                 let is_admin = role == Some(AccessRole::Admin);
@@ -145,25 +176,17 @@ impl AccessGate {
     fn of_certificate(
         &self,
         certificate: &ClientCertificate,
-    ) -> Result<(String, Option<AccessRole>, NodeProof, Way), Status> {
+    ) -> (String, Option<AccessRole>, NodeProof, Way) {
         if let Some(holder) = &certificate.holder {
-            if let Some(why) = self.read(|ledger| revocation(ledger, holder)) {
-                return Err(errors::status(Code::Unauthenticated, "REVOKED", why));
-            }
             let name = holder.name.clone();
-            // TLS has checked it, but perhaps when an earlier connection was opened. Nodes keep theirs open for long.
-            if matches!(holder.subject, Subject::Client(_)) && certificate.expires_at <= clock::wall() {
-                let why = format!("the certificate of {name} has expired; an admin can issue another one");
-                return Err(errors::status(Code::Unauthenticated, "EXPIRED", why));
-            }
-            return Ok(match holder.subject {
+            return match holder.subject {
                 // Root of its host has the certificate, and is an admin there.
                 Subject::Node(id) => {
                     let node = NodeProof::Node { id, name: name.as_str().into() };
                     (name, Some(AccessRole::Admin), node, Way::OwnCertificate)
                 }
                 Subject::Client(role) => (name, Some(role), NodeProof::None, Way::OwnCertificate),
-            });
+            };
         }
         let names: Arc<[String]> = certificate.names.clone().into();
         let name = names.first().cloned().unwrap_or_else(|| "unnamed".to_owned());
@@ -173,10 +196,10 @@ impl AccessGate {
         });
         if !enforced {
             let node = NodeProof::Any { names: Some(names) };
-            return Ok((name, Some(AccessRole::Admin), node, Way::ForeignCertificate));
+            return (name, Some(AccessRole::Admin), node, Way::ForeignCertificate);
         }
         if self.names_member(&names) {
-            return Ok((name, Some(AccessRole::Admin), NodeProof::Names(names), Way::ForeignCertificate));
+            return (name, Some(AccessRole::Admin), NodeProof::Names(names), Way::ForeignCertificate);
         }
         let role = granted.iter().filter_map(|right| match right {
             AccessRight::Role(role) => Some(*role),
@@ -184,11 +207,11 @@ impl AccessGate {
         });
         let joins = granted.contains(&AccessRight::Join);
         let node = if joins { NodeProof::Names(names.clone()) } else { NodeProof::None };
-        Ok((name, role.max(), node, Way::ForeignCertificate))
+        (name, role.max(), node, Way::ForeignCertificate)
     }
 
     /// Whether one of the names is that of a member, as far as this agent knows.
-    fn names_member(&self, names: &[String]) -> bool {
+    pub(super) fn names_member(&self, names: &[String]) -> bool {
         let is_named = |name: &str| names.iter().any(|shown| shown == name);
         is_named(&self.name)
             || self.read(|ledger| ledger.nodes.values().any(|node| is_named(&node.profile.name)))
@@ -233,7 +256,7 @@ impl AccessGate {
             NodeProof::Any { names: Some(names) } | NodeProof::Names(names) => self.names_member(names),
             NodeProof::Any { names: None } | NodeProof::Node { .. } => true,
         };
-        let text = |key: &str| headers.get(key).and_then(|value| value.to_str().ok());
+        let text = |key: &str| headers.get(key).and_then(|value| str::from_utf8(value.as_bytes()).ok());
         let Some(actor) = text(ACTOR_METADATA).filter(|_| may_forward) else { return };
         sender.name = clip(actor);
         // Agents of the first release forward no role. They accept everything themselves.
@@ -270,40 +293,8 @@ fn credential(way: Way, origin: &Origin, headers: &HeaderMap) -> Credential {
             let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
             Credential::Token(Token::parse(bearer(value)).map(|token| token.id).unwrap_or_default())
         }
-        (_, Proof::Certificate(certificate)) => {
-            let expires_at = certificate.expires_at;
-            match &certificate.holder {
-                Some(holder) => Credential::Certificate { holder: holder.clone(), expires_at },
-                None => Credential::Foreign { names: certificate.names.clone().into(), expires_at },
-            }
-        }
+        (_, Proof::Certificate(certificate)) => Credential::Certificate(certificate.clone()),
         _ => Credential::Host,
-    }
-}
-
-/// A removed node learns of its removal by these words, which agents of all versions send.
-pub const NODE_REMOVED: &str = "was removed from the cluster";
-
-/// Why a certificate doesn't count any more.
-pub fn revocation(ledger: &Ledger, holder: &Holder) -> Option<String> {
-    let name = &holder.name;
-    let access = &ledger.access;
-    // One from the future was made while a clock was ahead, and may be older than the revocation.
-    let is_before =
-        |at: &WallTime| holder.issued_at <= *at || holder.issued_at.since_ms(clock::wall()) > AHEAD_MS;
-    match holder.subject {
-        Subject::Node(id) if access.revoked_nodes.get(&id).is_some_and(is_before) => Some(format!(
-            "node {name} {NODE_REMOVED}, so its certificate doesn't count any more; to join again, it needs a new token \
-             (`holdfast token create --role node`)"
-        )),
-        Subject::Client(role) if access.revoked_names.get(name).is_some_and(is_before) => {
-            let role = role.name();
-            Some(format!(
-                "the certificate of {name} was revoked; an admin can issue another one with `holdfast cert issue --role \
-                 {role} {name}`"
-            ))
-        }
-        _ => None,
     }
 }
 
@@ -380,3 +371,7 @@ fn clip(name: &str) -> Arc<str> {
 #[cfg(test)]
 #[path = "gate_tests.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "ending_tests.rs"]
+mod ending_tests;

@@ -3,6 +3,7 @@
 use super::*;
 use crate::{access::local_socket, view::testing::TestCluster};
 use cluster_core::{ledger::Token as KnownToken, time::WallTime};
+use holdfast_certificates::holder::Holder;
 use holdfast_transport::local_user::LocalUser;
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ const LEAVE: &str = "/holdfast.internal.v1.PeerService/Leave";
 const ALL: [&str; 5] = [STATUS, DRAIN, APPLY, FOLLOW, LEAVE];
 
 /// The gate of n1 in a cluster of n1, n2 and n3.
-fn gate(others: Option<AccessRole>) -> AccessGate {
+pub(super) fn gate(others: Option<AccessRole>) -> AccessGate {
     let stage = TestCluster::healthy();
     let (_live, seen) = watch::channel(Arc::new(stage.live.clone()));
     AccessGate {
@@ -28,20 +29,22 @@ fn gate(others: Option<AccessRole>) -> AccessGate {
     }
 }
 
-fn managed(name: &str, subject: Subject) -> Proof {
+pub(super) fn managed(name: &str, subject: Subject) -> Proof {
     let holder = Holder { name: name.to_owned(), subject, issued_at: WallTime(1_000), renews: true };
     Proof::Certificate(Arc::new(ClientCertificate {
         names: vec![name.to_owned()],
         holder: Some(holder),
         expires_at: WallTime(u64::MAX),
+        ..ClientCertificate::default()
     }))
 }
 
-fn foreign(name: &str) -> Proof {
+pub(super) fn foreign(name: &str) -> Proof {
     Proof::Certificate(Arc::new(ClientCertificate {
         names: vec![name.to_owned()],
         holder: None,
         expires_at: WallTime(u64::MAX),
+        ..ClientCertificate::default()
     }))
 }
 
@@ -84,7 +87,9 @@ fn a_certificate_counts_no_longer_than_it_is_valid() {
     let (anna, n2) =
         (managed("anna", Subject::Client(AccessRole::Admin)), managed("n2", Subject::Node(NodeId(2))));
     assert!(ask(&gate, &expired(&anna), STATUS, &[]).unwrap_err().message().contains("has expired"));
-    assert_eq!(allowed(&gate, &expired(&n2)).len(), 4, "a node keeps its connections open");
+    assert_eq!(allowed(&gate, &expired(&n2)), [FOLLOW], "an agent goes on until its connection is closed");
+    assert!(ask(&gate, &expired(&n2), APPLY, &[(ACTOR_METADATA, "anna")]).is_ok(), "and forwards requests");
+    assert_eq!(allowed(&gate, &expired(&foreign("anna"))), [FOLLOW]);
 }
 
 #[test]
@@ -181,6 +186,7 @@ fn a_token_gives_its_role_and_only_agents_name_other_senders() {
         ask(&gate, &agent, APPLY, &forwarded).is_err(),
         "the agent that anna asked has no higher role for her"
     );
+    assert_eq!(&*ask(&gate, &agent, STATUS, &[(ACTOR_METADATA, "张三")]).unwrap().name, "张三");
     let person = managed("otto", Subject::Client(AccessRole::Viewer));
     let claims = [(ACTOR_METADATA, "anna"), (ROLE_METADATA, "admin")];
     assert_eq!(&*ask(&gate, &person, STATUS, &claims).unwrap().name, "otto");

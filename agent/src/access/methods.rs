@@ -168,6 +168,14 @@ pub fn find(path: &str) -> Option<(&'static str, Needs)> {
     methods.iter().find(|(name, _)| *name == method).copied()
 }
 
+/// The paths of all methods, with what they need.
+#[cfg(test)]
+pub fn all() -> impl Iterator<Item = (String, Needs)> {
+    METHODS.iter().flat_map(|(service, methods)| {
+        methods.iter().map(move |(method, needs)| (format!("/{service}/{method}"), *needs))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -186,12 +194,8 @@ mod tests {
                 known.extend(service.method.iter().map(method));
             }
         }
-        let ours = METHODS.iter().filter(|(service, _)| service.starts_with("holdfast."));
-        let listed: BTreeSet<String> = ours
-            .flat_map(|(service, methods)| {
-                methods.iter().map(move |(method, _)| format!("/{service}/{method}"))
-            })
-            .collect();
+        let listed: BTreeSet<String> =
+            all().map(|(path, _)| path).filter(|path| path.starts_with("/holdfast.")).collect();
         assert_eq!(listed, known);
         assert!(known.iter().all(|path| find(path).is_some()));
         assert_eq!(find("/holdfast.v1.WorkloadService/Nope"), None);

@@ -27,6 +27,8 @@ const ADVICE: &str = "start its agent once with a new token (`holdfast token cre
                       `holdfast agent --join HOST --token TOKEN`)";
 const TIMEOUT: Duration = Duration::from_secs(10);
 const TRY_AGAIN: Duration = Duration::from_millis(500);
+/// How long a member with a certificate waits for an answer to a new token.
+const MEMBER_WAITS: Duration = Duration::from_secs(10);
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
 /// Loads or gets the certificate. Waits until an agent of the cluster answers, if a new node has a token.
@@ -44,9 +46,11 @@ pub async fn load(
     let data_dir = &config.data_dir;
     let known = Credentials::load(data_dir)?;
     let token = new_token(config, known.as_ref());
+    let can_go_on =
+        identity.cluster_id.is_some() && (known.as_ref().is_some_and(is_valid) || signer.present().is_some());
     let credentials = match (known, token, signer.present()) {
         (Some(known), None, _) if is_valid(&known) => known,
-        (known, Some(token), authority) => match join(config, identity, token).await {
+        (known, Some(token), authority) => match join(config, identity, token, can_go_on).await {
             Ok(credentials) => credentials,
             Err(error) if identity.cluster_id.is_none() => return Err(error),
             // A token that was copied here by mistake must not stop a member.
@@ -184,14 +188,29 @@ fn pinned_authority<'t>(config: &AgentConfig, token: &'t Token) -> Result<&'t st
     let Some(authority) = &token.authority else {
         return Err(failed(format!("cluster {} has no authority of its own", token.cluster)));
     };
-    if config.join.seeds.is_empty() {
-        return Err(AgentError::Ended("a token needs --join HOST, an agent of the cluster".into()));
+    if seeds(config).is_empty() {
+        let what = "--join HOST is missing: a token needs it, or join.seeds, to find an agent of the cluster";
+        return Err(AgentError::Ended(what.into()));
     }
     Ok(authority)
 }
 
-async fn join(config: &AgentConfig, identity: &Identity, token: &Token) -> Result<Credentials, AgentError> {
-    let authority = pinned_authority(config, token)?;
+/// The agents to ask. A host that has been a member needs no seeds: it remembers other members.
+fn seeds(config: &AgentConfig) -> Vec<String> {
+    match config.join.seeds.is_empty() {
+        true => contacts::load(&config.data_dir).into_iter().collect(),
+        false => config.join.seeds.clone(),
+    }
+}
+
+/// `can_go_on`: the node can start without the token. Then it doesn't wait for long, as the other agents may wait for it.
+async fn join(
+    config: &AgentConfig,
+    identity: &Identity,
+    token: &Token,
+    can_go_on: bool,
+) -> Result<Credentials, AgentError> {
+    let (authority, seeds, begun) = (pinned_authority(config, token)?, seeds(config), Instant::now());
     let (key, public_key) = authority::new_key()?;
     let request = EnrolRequest {
         cluster_name: identity.cluster.clone(),
@@ -206,12 +225,18 @@ async fn join(config: &AgentConfig, identity: &Identity, token: &Token) -> Resul
     let mut warned: Option<Instant> = None;
     loop {
         let mut causes = Vec::new();
-        for seed in &config.join.seeds {
+        for seed in &seeds {
+            if can_go_on && begun.elapsed() >= MEMBER_WAITS {
+                let id = &token.id;
+                return Err(AgentError::Ended(format!(
+                    "token {id} isn't used, as no other agent of the cluster answers"
+                )));
+            }
             let channel = peers.channel(seed).map_err(|error| AgentError::Ended(error.to_string()))?;
-            match enrol(channel, &request, TIMEOUT + CONNECT_TIMEOUT).await {
+            match enrol(channel, &request, None, TIMEOUT + CONNECT_TIMEOUT).await {
                 Ok(signed) => {
                     // The next start may have no seeds, and the agent saves other addresses only after a while.
-                    contacts::save(&config.data_dir, config.join.seeds.iter().cloned().collect())?;
+                    contacts::save(&config.data_dir, seeds.iter().cloned().collect())?;
                     tracing::info!(
                         cluster = token.cluster,
                         "the cluster has made a certificate for this node"

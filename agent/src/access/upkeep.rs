@@ -4,7 +4,6 @@
 
 use super::{
     enrolment::{EnrolRequest, Enrolment},
-    gate::revocation,
     sender::Sender,
     signer::{Signer, trusted},
     start,
@@ -23,7 +22,7 @@ use holdfast_certificates::{
     credentials::{Credentials, is_old, tls_files},
 };
 use holdfast_common::clock;
-use holdfast_transport::{admission::Connections, tls::Tls};
+use holdfast_transport::tls::Tls;
 use std::{
     collections::BTreeSet,
     path::PathBuf,
@@ -48,7 +47,6 @@ pub struct Upkeep {
     pub signer: Arc<Signer>,
     pub enrolment: Arc<Enrolment>,
     pub live: watch::Receiver<Arc<ClusterSnapshot>>,
-    pub connections: Arc<Connections>,
     /// A sentence for `status` while something fails.
     pub trouble: watch::Sender<Option<String>>,
 }
@@ -99,20 +97,11 @@ impl Upkeep {
     fn is_affected(&self, before: &Access) -> bool {
         self.enrolment.replica.read(|ledger| {
             let now = &ledger.access;
-            now.authorities != before.authorities
-                || now.signers != before.signers
-                || now.revoked_nodes != before.revoked_nodes
-                || now.revoked_names != before.revoked_names
+            now.authorities != before.authorities || now.signers != before.signers
         })
     }
 
     async fn look(&self, access: &Access) -> Result<(), String> {
-        self.connections.close_if(|certificate| {
-            let holder = certificate.holder.as_ref();
-            holder.is_some_and(|holder| {
-                self.enrolment.replica.read(|ledger| revocation(ledger, holder).is_some())
-            })
-        });
         if access.authorities.is_empty() {
             return self.announce_authority().await;
         }
@@ -239,7 +228,7 @@ impl Upkeep {
                 live.leader.and_then(|leader| live.address_of(leader, &self.enrolment.replica.ledger));
             let address = leader.ok_or("there is no leader")?;
             let channel = self.enrolment.peers.channel(&address).map_err(|error| error.to_string())?;
-            enrol(channel, &request, TIMEOUT).await.map_err(|error| error.to_string())?
+            enrol(channel, &request, None, TIMEOUT).await.map_err(|error| error.to_string())?
         };
         self.use_credentials(start::credentials(&key, signed, &known.token)).await?;
         tracing::info!("the certificate of this node was renewed");

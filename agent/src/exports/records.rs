@@ -102,6 +102,7 @@ pub fn record(ledger: &Ledger, number: u64, event: &Event, parts: &Parts) -> Rec
     {
         fields.insert("host.name", node.clone().into());
     }
+    add_author(&mut fields, event);
     if !labels.is_empty() {
         fields.insert("labels", labels.into());
     }
@@ -116,6 +117,20 @@ pub fn record(ledger: &Ledger, number: u64, event: &Event, parts: &Parts) -> Rec
         },
         fields,
     }
+}
+
+/// The person or program that asked for a change.
+fn add_author(fields: &mut Fields, event: &Event) {
+    let [Some(actor), Some(role), Some(address)] =
+        ["actor", "role", "address"].map(|key| event.fields.get(key))
+    else {
+        return;
+    };
+    fields.extend([
+        ("user.name", actor.clone().into()),
+        ("user.roles", json!([role])),
+        ("client.address", address.clone().into()),
+    ]);
 }
 
 /// The field for the subject of an event: a node, a workload, or something else, such as the alerting configuration.

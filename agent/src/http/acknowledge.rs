@@ -4,9 +4,10 @@
 //! Mail scanners and chat programs open links by themselves, so GET changes nothing, and only POST acknowledges. There
 //! is no login: the signed link is the authorization. `notify::link` creates and checks links.
 
-use super::Agent;
+use super::{Agent, Client};
+use crate::shared::Actor;
 use axum::{
-    extract::{Path, State},
+    extract::{Path, Request, State},
     http::{
         StatusCode,
         header::{
@@ -17,7 +18,7 @@ use axum::{
 };
 use cluster_core::{
     ids::{FailureId, RequestId},
-    ledger::{Body, Failure, FailureState, Ledger, Reply, Subject},
+    ledger::{AccessRole, Body, Caller, Failure, FailureState, Ledger, Reply, Subject},
 };
 use holdfast_common::{
     clock,
@@ -50,7 +51,11 @@ pub async fn show(State(agent): State<Agent>, Path(token): Path<String>) -> Resp
 }
 
 /// Acknowledges the failure through the leader, as `holdfast failure ack` does.
-pub async fn acknowledge(State(agent): State<Agent>, Path(token): Path<String>) -> Response {
+pub async fn acknowledge(
+    State(agent): State<Agent>,
+    Path(token): Path<String>,
+    request: Request,
+) -> Response {
     let link = match read(&agent, &token) {
         Ok(link) => link,
         Err(page) => return page.into_response(),
@@ -59,10 +64,14 @@ pub async fn acknowledge(State(agent): State<Agent>, Path(token): Path<String>) 
     if agent.shared.read(|ledger| ledger.is_acknowledged(link.failure)) {
         return failure_page(&agent, &link, true).into_response();
     }
-    let (actor, body) =
-        (format!("link to {}", link.channel), Body::FailureAcknowledged { failure: link.failure });
+    let remote = request.extensions().get::<Client>().and_then(|client| client.0.remote_ip());
+    let address = remote.map_or_else(|| agent.shared.identity.name.clone(), |ip| ip.to_string());
+    let caller = Caller { role: AccessRole::Operator, address, method: "AcknowledgeFailure".to_owned() };
+    let actor =
+        Actor { name: format!("link to {}", link.channel), caller: Some(Box::new(caller)), content: 0 };
+    let body = Body::FailureAcknowledged { failure: link.failure };
     // Without a request id, as a repetition changes nothing.
-    let writing = agent.shared.raft.propose(actor.into(), RequestId(0), body);
+    let writing = agent.shared.raft.propose(actor, RequestId(0), body);
     let page = match tokio::time::timeout(LINK_WRITE_TIMEOUT, writing).await {
         Ok(Ok((_, Reply::Rejected(_)))) => gone(link.failure),
         Ok(Ok((at, _))) => {

@@ -9,12 +9,15 @@ pub mod dashboard;
 mod exports;
 mod metrics;
 pub mod posted;
+mod routes;
 mod sending;
+mod site;
 mod targets;
 #[cfg(test)]
 mod tests;
 
 pub use alerts::post_own;
+pub use site::HostNames;
 
 use crate::shared::Shared;
 use axum::{
@@ -26,15 +29,11 @@ use axum::{
     },
     middleware::{self, Next},
     response::{IntoResponse, Response},
-    routing::{get, post},
     serve::{IncomingStream, Listener},
 };
 use cluster_core::time::span_of;
 use futures::{Stream, StreamExt as _};
-use holdfast_common::limits::{
-    ALERT_BODY_BYTES, HTTP_BODY_BYTES, HTTP_PAGES, HTTP_POSTS, HTTP_PROBES, HTTP_REQUEST_TIMEOUT,
-    HTTP_SCRAPES, LEDGER_BEHIND, LOOP_STALLED_AFTER,
-};
+use holdfast_common::limits::{HTTP_BODY_BYTES, HTTP_REQUEST_TIMEOUT, LEDGER_BEHIND, LOOP_STALLED_AFTER};
 use holdfast_transport::{
     acceptor::{self, Accepted, Security},
     admission::Connections,
@@ -42,6 +41,7 @@ use holdfast_transport::{
     tls::HTTP1,
 };
 use metrics::{Pages, Scope};
+use routes::Needs;
 use sending::Sending;
 use std::{
     future::Future,
@@ -89,7 +89,7 @@ impl Pulse {
 }
 
 /// What other hosts may do.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Rules {
     /// Post alerts.
     pub alerts_from_anywhere: bool,
@@ -99,6 +99,7 @@ pub struct Rules {
     pub plain_metrics: bool,
     /// Where this server listens, if only this host reaches it.
     pub loopback: Option<SocketAddr>,
+    pub names: Arc<HostNames>,
 }
 
 #[derive(Clone)]
@@ -110,27 +111,26 @@ struct Agent {
 }
 
 pub fn router(shared: Arc<Shared>, pulse: Arc<Pulse>, rules: Rules) -> Router {
-    let agent = Agent { shared, pulse, rules, pages: Arc::default() };
-    let at_once = |n| middleware::from_fn_with_state(Arc::new(Semaphore::new(n)), bounded);
-    let probes = Router::new()
-        .route("/healthz", get(healthz))
-        .route("/readyz", get(readyz))
-        .route("/-/healthy", get(healthz))
-        .route("/-/ready", get(readyz))
-        .route_layer(at_once(HTTP_PROBES));
-    let scrapes = Router::new()
-        .route("/metrics", get(metrics))
-        .route("/v1/targets", get(targets::targets))
-        .route("/api/v2/status", get(alerts::status))
-        .route_layer(at_once(HTTP_SCRAPES));
-    let posting = post(alerts::post).layer(DefaultBodyLimit::max(ALERT_BODY_BYTES));
-    let posts = Router::new()
-        .route("/api/v2/alerts", posting)
-        .route("/ack/{token}", get(acknowledge::show).post(acknowledge::acknowledge))
-        .route_layer(at_once(HTTP_POSTS));
-    let pages = dashboard::routes().route_layer(at_once(HTTP_PAGES));
-    let all = probes.merge(scrapes).merge(posts).merge(pages);
-    let all = all.layer(middleware::from_fn_with_state(rules, check_tls));
+    let agent = Agent { shared, pulse, rules: rules.clone(), pages: Arc::default() };
+    let mut all = Router::new();
+    for (at_once, routes) in routes::groups() {
+        let mut group = Router::new();
+        for (path, needs, handler) in routes {
+            group = group.route(
+                path,
+                match needs {
+                    Needs::Place => {
+                        handler.route_layer(middleware::from_fn_with_state(agent.clone(), site::check))
+                    }
+                    Needs::Nothing | Needs::Login | Needs::Link => handler,
+                },
+            );
+        }
+        all = all.merge(
+            group.route_layer(middleware::from_fn_with_state(Arc::new(Semaphore::new(at_once)), bounded)),
+        );
+    }
+    let all = all.fallback(dashboard::unknown).layer(middleware::from_fn_with_state(rules, check_tls));
     all.layer(DefaultBodyLimit::max(HTTP_BODY_BYTES)).with_state(agent)
 }
 

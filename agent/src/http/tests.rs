@@ -6,6 +6,7 @@ use crate::{
     view::testing::TestCluster,
     wire::api::testing::{SharedLedger, TestAgent},
 };
+use holdfast_common::limits::HTTP_POSTS;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 async fn get_from(agent: &TestAgent, path: &str) -> (u16, String) {
@@ -135,5 +136,60 @@ async fn slow_posts_block_neither_probes_nor_metrics() {
         let mut answer = String::new();
         socket.read_to_string(&mut answer).await.unwrap();
         assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");
+    }
+}
+
+/// The status of a request from this host with these headers.
+async fn status_of(router: &Router, method: &str, path: &str, headers: &[(&str, &str)]) -> (u16, String) {
+    let mut request = Request::builder().method(method).uri(path).header(CONTENT_TYPE, "application/json");
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    let user = holdfast_transport::local_user::LocalUser { uid: Some(0), groups: Vec::new() };
+    let address: SocketAddr = "127.0.0.1:50000".parse().unwrap();
+    let origin = Origin { connection: 1, address: Some(address), proof: Proof::User(user) };
+    let request = request.extension(Client(origin)).extension(ConnectInfo(address));
+    let answer =
+        tower::Service::call(&mut router.clone(), request.body(axum::body::Body::from("[]")).unwrap());
+    let answer = answer.await.unwrap();
+    let location = answer.headers().get("location").map(|to| to.to_str().unwrap().to_owned());
+    (answer.status().as_u16(), location.unwrap_or_default())
+}
+
+#[tokio::test]
+async fn no_route_serves_a_page_of_another_site() {
+    let stage = TestCluster::healthy();
+    let agent = SharedLedger::of(&stage).agent(1, stage.live.clone());
+    let names = Arc::new(["https://Ops.example.com/x", "web-1.example.com:7400"].into_iter().collect());
+    let router = router(Arc::clone(&agent.shared), Arc::default(), Rules { names, ..Rules::default() });
+    let renamed = [("host", "other.example:7401"), ("origin", "http://other.example:7401")];
+    let cross_site = [("host", "127.0.0.1:7401"), ("origin", "http://other.example")];
+    for (path, needs, _) in routes::groups().into_iter().flat_map(|(_, routes)| routes) {
+        if needs == Needs::Nothing {
+            continue;
+        }
+        let path = path
+            .split('/')
+            .map(|part| if part.starts_with('{') { "1" } else { part })
+            .collect::<Vec<_>>()
+            .join("/");
+        for (method, headers) in [("GET", &renamed[..1]), ("POST", &renamed), ("POST", &cross_site)] {
+            let (status, to) = status_of(&router, method, &path, headers).await;
+            // A redirection leads to a page that is tested, too.
+            assert!(status >= 400 || to.starts_with('/'), "{method} {path} {headers:?}: {status}");
+        }
+        for host in [
+            "127.0.0.1:7401",
+            "[::1]:7401",
+            "localhost",
+            "web-1",
+            "ops.example.com",
+            "WEB-1.example.com.:7401",
+        ] {
+            for method in ["GET", "POST"].into_iter().filter(|_| needs == Needs::Place) {
+                let (status, _) = status_of(&router, method, &path, &[("host", host)]).await;
+                assert!(matches!(status, 200 | 405), "{method} {path} at {host}: {status}");
+            }
+        }
     }
 }

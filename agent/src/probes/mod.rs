@@ -16,6 +16,7 @@ mod limits;
 mod next_start;
 mod process;
 mod resolution;
+mod secret_files;
 mod thread;
 mod workloads;
 
@@ -85,6 +86,7 @@ pub const PROBES: &[Probe] = &[
     next_start::PROBE,
     process::PROBE,
     resolution::PROBE,
+    secret_files::PROBE,
     workloads::PROBE,
 ];
 

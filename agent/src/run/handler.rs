@@ -529,8 +529,17 @@ impl PeerHandler for Handler {
         })
     }
 
-    fn leave(&self, accept_loss: bool) -> BoxFuture<'_, Result<Vec<String>, Refused>> {
+    fn leave(&self, sender: Sender, accept_loss: bool) -> BoxFuture<'_, Result<Vec<String>, Refused>> {
         Box::pin(async move {
+            // First, as a node that has left can't write any more.
+            let name = &self.identity.name;
+            crate::access::audit::record(
+                self.proposer.clone(),
+                &sender,
+                name,
+                format!("{name} was told to leave"),
+            )
+            .await;
             let (answer, answered) = oneshot::channel();
             let queued = self.inputs.send(Input::Leave { answer, accept_loss }).await;
             queued.map_err(|_| Refused::Unavailable("this agent is stopping".into()))?;

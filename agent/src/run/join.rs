@@ -5,7 +5,7 @@
 
 use super::{follow::Hints, identity::ClusterMembership, input::Input, recovery::Recovery};
 use crate::{
-    access::gate::NODE_REMOVED,
+    access::validity::NODE_REMOVED,
     shared::{ClusterSnapshot, Identity},
     wire::{
         discover::{discover_all, discover_more},

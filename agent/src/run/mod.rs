@@ -52,8 +52,8 @@ pub use replica::Replica;
 
 use crate::{
     access::{
-        self, enrolment::Enrolment, gate::AccessGate, local::LocalRules, notes::Findings, signer::Signer,
-        upkeep::Upkeep,
+        self, enrolment::Enrolment, gate::AccessGate, local::LocalRules, notes::Findings,
+        secret_files::SecretFiles, signer::Signer, upkeep::Upkeep,
     },
     drill::Drills,
     exports::{self, Exports},
@@ -158,6 +158,10 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     let timing = config.profile;
     for unused in &config.unused {
         tracing::warn!("{unused}");
+    }
+    let secret_files = SecretFiles::of(&config);
+    for file in secret_files.exposed() {
+        tracing::warn!("{} {}", file.found, file.advice);
     }
     let mut dir = data_dir::DataDir::open(&mut config)?;
     let signer = Arc::new(Signer::open(&dir.path, settings::passphrase(&config)?)?);
@@ -348,6 +352,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         exe: exe.clone(),
         start_arguments: (!config.dev).then(|| std::env::args_os().skip(1).collect()),
         has_last_resort: config.last_resort.is_set(),
+        secret_files,
         seeds: config.join.seeds.clone(),
         drills: drills.clone(),
         signer: signer.clone(),
@@ -578,6 +583,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         needs_tls: tls.as_ref().is_some_and(Tls::is_managed),
         plain_metrics: config.listen.plain_http,
         loopback: Some(config.listen.http).filter(|address| address.ip().is_loopback()),
+        names: Arc::new(web::host_names(&config)),
     };
     {
         let _run_there = runtimes.requests.enter();
@@ -602,6 +608,9 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     };
     serve::local(&mut tasks, config.listen.grpc.port(), &api);
     serve::grpc(&mut tasks, grpc, tls.as_ref(), &api, connections.clone());
+    if tls.is_some() {
+        tasks.spawn_on(access::sweep::run(api.gate.clone(), connections), &api.runtimes.requests);
+    }
     if let Some(tls) = tls.filter(Tls::is_managed) {
         let upkeep = Upkeep {
             identity: identity.clone(),
@@ -611,7 +620,6 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
             signer: signer.clone(),
             enrolment,
             live: shared.live.clone(),
-            connections,
             trouble,
         };
         tasks.spawn(upkeep.run());

@@ -1,9 +1,15 @@
 //! What the HTTP server and the dashboard get from the agent's configuration.
 
-use crate::http::dashboard::{WebSettings, certificate::Certificate};
+use crate::http::{
+    HostNames,
+    dashboard::{WebSettings, certificate::Certificate},
+};
 use cluster_core::ids::NodeId;
 use holdfast_config::AgentConfig;
 use holdfast_transport::{acceptor::Security, tls::Tls};
+
+/// Further names of `/etc/hosts` are ignored.
+const LISTED_NAMES_MAX: usize = 10_000;
 
 /// Which protocols `listen.http` speaks, and the certificate of `[web]`, if there is one.
 pub fn security(config: &AgentConfig, tls: Option<&Tls>) -> (Security, Option<Certificate>) {
@@ -27,4 +33,21 @@ pub fn settings(node: NodeId, config: &AgentConfig, security: &Security) -> WebS
         host: host.to_owned(),
         url: config.web.url.clone(),
     }
+}
+
+/// The names in the agent's settings, the host's own name, and those of `/etc/hosts`.
+pub fn host_names(config: &AgentConfig) -> HostNames {
+    let (system, hosts) =
+        (rustix::system::uname(), std::fs::read_to_string("/etc/hosts").unwrap_or_default());
+    // Lists that block advertising have the names of other sites, with the address 0.0.0.0.
+    let lines = hosts.lines().filter(|line| !line.starts_with("0.0.0.0"));
+    let listed = lines.flat_map(|line| line.split('#').take(1).flat_map(str::split_whitespace).skip(1));
+    let set = [&config.name, &config.listen.advertise]
+        .into_iter()
+        .chain(&config.listen.names)
+        .chain(&config.web.url);
+    set.map(String::as_str)
+        .chain(system.nodename().to_str().ok())
+        .chain(listed.take(LISTED_NAMES_MAX))
+        .collect()
 }

@@ -3,6 +3,7 @@
 use super::timestamp;
 use cluster_core::ledger::{AuditRecord, Event, EventType};
 use holdfast_proto::v1;
+use std::collections::BTreeMap;
 
 #[must_use]
 pub fn event(event: &Event) -> v1::Event {
@@ -19,7 +20,7 @@ pub fn event(event: &Event) -> v1::Event {
 /// A change that somebody asked for, as an event.
 #[must_use]
 pub fn audit(record: &AuditRecord) -> v1::Event {
-    let AuditRecord { index, time, actor, caller, subject, summary, rejected } = record;
+    let AuditRecord { index, time, actor, caller, subject, summary, rejected, left_out } = record;
     let (method, role, address) = (&caller.method, caller.role.name(), &caller.address);
     let what = match (rejected, summary.as_str()) {
         (Some(why), _) => format!("rejected: {why}"),
@@ -33,13 +34,19 @@ pub fn audit(record: &AuditRecord) -> v1::Event {
         ("method", method),
         ("result", if rejected.is_some() { "rejected" } else { "done" }),
     ];
+    let mut fields = BTreeMap::from(fields.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let mut summary = format!("{actor} ({role}, {address}) called {method}: {what}");
+    if *left_out > 0 {
+        fields.insert("left_out".to_owned(), left_out.to_string());
+        summary += &format!("; {left_out} more such calls of that day are left out");
+    }
     v1::Event {
         index: *index,
         time: Some(timestamp(*time)),
         r#type: v1::EventType::Audit.into(),
         subject: if subject.is_empty() { method.clone() } else { subject.clone() },
-        summary: format!("{actor} ({role}, {address}) called {method}: {what}"),
-        fields: fields.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        summary,
+        fields: fields.into_iter().collect(),
     }
 }
 

@@ -99,13 +99,23 @@ pub fn play(
     request: RequestId,
     body: Body,
 ) -> (LogId, Reply) {
+    play_as(ledger, now, actor.to_owned().into(), request, body)
+}
+
+pub fn play_as(
+    ledger: &mut Ledger,
+    now: WallTime,
+    actor: crate::shared::Actor,
+    request: RequestId,
+    body: Body,
+) -> (LogId, Reply) {
     let at = LogId { term: 1, index: ledger.applied.index + 1 };
     let command = Command {
         level: FEATURE_LEVEL,
-        actor: actor.into(),
+        actor: actor.name,
         request,
         proposed_at: now,
-        caller: None,
+        caller: actor.caller,
         content: 0,
         body,
     };

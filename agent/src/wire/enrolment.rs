@@ -1,14 +1,22 @@
 //! Messages about certificates between agents.
 
-use super::peer::{PeerError, client, timed, within};
-use crate::access::{enrolment::EnrolRequest, signer::Signed};
+use super::{
+    api::ACTOR_METADATA,
+    peer::{PeerError, client, timed, within},
+};
+use crate::access::{ADDRESS_METADATA, enrolment::EnrolRequest, signer::Signed};
 use cluster_core::ids::{ClusterId, NodeId};
 use holdfast_proto::internal as pb;
 use std::time::Duration;
-use tonic::transport::Channel;
+use tonic::{metadata::MetadataValue, transport::Channel};
 
-/// Has a certificate signed for a node.
-pub async fn enrol(channel: Channel, asked: &EnrolRequest, timeout: Duration) -> Result<Signed, PeerError> {
+/// Has a certificate signed for a node. `forwarded_for`: the address of the new host, if this agent only passes it on.
+pub async fn enrol(
+    channel: Channel,
+    asked: &EnrolRequest,
+    forwarded_for: Option<&str>,
+    timeout: Duration,
+) -> Result<Signed, PeerError> {
     let request = pb::EnrolRequest {
         cluster_name: asked.cluster_name.clone(),
         token: asked.token.clone(),
@@ -18,7 +26,12 @@ pub async fn enrol(channel: Channel, asked: &EnrolRequest, timeout: Duration) ->
         public_key: asked.public_key.clone(),
         hops: asked.hops,
     };
-    let answer = within(timeout, client(channel).enrol(timed(request, timeout))).await?;
+    let mut request = timed(request, timeout);
+    if let Some(address) = forwarded_for.and_then(|address| address.parse().ok()) {
+        request.metadata_mut().insert(ACTOR_METADATA, MetadataValue::from_static("a new host"));
+        request.metadata_mut().insert(ADDRESS_METADATA, address);
+    }
+    let answer = within(timeout, client(channel).enrol(request)).await?;
     Ok(Signed { certificate: answer.certificate, authorities: answer.authorities })
 }
 

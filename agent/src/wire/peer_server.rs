@@ -146,7 +146,7 @@ pub trait PeerHandler: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<(), Refused>>;
     /// Returns the key that `from` uses to communicate with the keeper of node `to`, which must be this node.
     fn introduce(&self, cluster: ClusterId, from: NodeId, to: NodeId) -> Result<Introduction, Refused>;
-    fn leave(&self, accept_loss: bool) -> BoxFuture<'_, Result<Vec<String>, Refused>>;
+    fn leave(&self, sender: Sender, accept_loss: bool) -> BoxFuture<'_, Result<Vec<String>, Refused>>;
     /// Tries a connection. Returns how long it took, or why there is none.
     fn probe(
         &self,
@@ -465,7 +465,8 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
     }
 
     async fn leave(&self, request: Request<pb::LeaveRequest>) -> Result<Response<pb::LeaveResponse>, Status> {
-        let enable_again = self.handler.leave(request.into_inner().accept_loss).await?;
+        let sender = Sender::of(&request);
+        let enable_again = self.handler.leave(sender, request.into_inner().accept_loss).await?;
         Ok(Response::new(pb::LeaveResponse { enable_again }))
     }
 

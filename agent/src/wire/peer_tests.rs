@@ -152,7 +152,7 @@ impl PeerHandler for Answers {
     ) -> BoxFuture<'_, Result<FollowerState, Refused>> {
         unreachable!("no test calls this")
     }
-    fn leave(&self, _: bool) -> BoxFuture<'_, Result<Vec<String>, Refused>> {
+    fn leave(&self, _: Sender, _: bool) -> BoxFuture<'_, Result<Vec<String>, Refused>> {
         unreachable!("no test calls this")
     }
 }

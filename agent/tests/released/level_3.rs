@@ -3,8 +3,8 @@
 use cluster_core::{
     ids::{BootId, ClusterId, Generation, Incarnation, InstanceId, LeaseEpoch, NodeId, RequestId, SessionId},
     ledger::{
-        BackupSpec, Body, Command, DataSpec, KeepLonger, Kind, LossScope, MoveAfter, NodeProfile, Report,
-        Settings, Snapshot, WorkloadSpec,
+        AccessRole, BackupSpec, Body, Caller, Command, DataSpec, KeepLonger, Kind, LossScope, MoveAfter,
+        NodeProfile, Report, Settings, Snapshot, WorkloadSpec,
     },
     time::WallTime,
 };
@@ -53,7 +53,22 @@ pub fn commands() -> Vec<Command> {
     let cut_off = cut_off(commands.len() as u64 + 1);
     commands.extend((60_000..).step_by(1_000).zip(cut_off).map(|(at_ms, body)| command(3, 0, at_ms, body)));
 
+    commands.extend(audited());
     commands
+}
+
+/// A file with two workloads, and an action that changes nothing else. Each has a person behind it.
+fn audited() -> Vec<Command> {
+    let specs = ["a", "b"].map(|name| WorkloadSpec::new(name, Kind::Singleton, &["/bin/true"])).into();
+    let drill = Body::ActionRecorded { subject: "n1".to_owned(), summary: "a drill has begun".to_owned() };
+    let asked = |(method, body): (&str, Body)| {
+        let caller =
+            Caller { role: AccessRole::Admin, address: "10.0.0.9".to_owned(), method: method.to_owned() };
+        Command { caller: Some(Box::new(caller)), ..command(3, 0, 120_000, body) }
+    };
+    [("ApplyWorkloads", Body::WorkloadsApplied { specs, if_version: None }), ("StartDrill", drill)]
+        .map(asked)
+        .into()
 }
 
 /// An instance loses its directory and starts from a snapshot. What is missing is recorded, discarded, and outlasts the

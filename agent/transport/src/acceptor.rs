@@ -5,7 +5,6 @@
 
 use crate::{
     admission::{Accept, Admitted, Connections},
-    certificate::ClientCertificate,
     first_request::{self, Methods},
     local_user,
     origin::{Origin, Proof},
@@ -192,9 +191,11 @@ async fn establish(
         let origin = Origin { connection, address, proof };
         return Ok(Accepted { stream: Box::new(admitted), read: Bytes::new(), origin });
     };
+    // The trusted authorities may change during the handshake.
+    let tls = tls.snapshot();
     let stream = TlsAcceptor::from(tls.server(protocol)).accept(admitted).await?;
-    let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let certificate = shown.map(|der| Arc::new(ClientCertificate::of(der, tls.is_managed())));
+    let certificate =
+        stream.get_ref().1.peer_certificates().and_then(|chain| tls.read_client(chain)).map(Arc::new);
     let proof = match certificate {
         Some(certificate) => {
             connections.identified(connection, certificate.clone());

@@ -52,6 +52,14 @@ struct Open {
     closing: CancellationToken,
 }
 
+/// An open connection with a certificate.
+pub struct Certified {
+    pub number: u64,
+    pub certificate: Arc<ClientCertificate>,
+    /// Another agent uses it for the messages between agents.
+    pub by_peer: bool,
+}
+
 /// Connections that were closed or refused since the last line about them in the log.
 #[derive(Default)]
 struct Refusals {
@@ -186,13 +194,17 @@ impl Connections {
         }
     }
 
-    /// Closes the connections whose certificates don't count any more.
-    pub fn close_if(&self, is_refused: impl Fn(&ClientCertificate) -> bool) {
-        for open in self.state().open.values() {
-            if open.certificate.as_ref().is_some_and(|certificate| is_refused(certificate)) {
-                open.closing.cancel();
-            }
-        }
+    /// The connections whose clients have shown a certificate.
+    #[must_use]
+    pub fn certified(&self) -> Vec<Certified> {
+        let certified = |(number, open): (&u64, &Open)| {
+            Some(Certified {
+                number: *number,
+                certificate: open.certificate.clone()?,
+                by_peer: open.used == Use::Peer,
+            })
+        };
+        self.state().open.iter().filter_map(certified).collect()
     }
 
     /// Closes a connection.

@@ -2,6 +2,7 @@
 
 use cluster_core::time::WallTime;
 use holdfast_certificates::holder::Holder;
+use holdfast_common::clock;
 use rustls_pki_types::CertificateDer;
 use x509_parser::{extensions::GeneralName, prelude::FromDer as _};
 
@@ -12,6 +13,10 @@ pub struct ClientCertificate {
     /// Set if Holdfast's own authority signed it.
     pub holder: Option<Holder>,
     pub expires_at: WallTime,
+    /// The ids of Holdfast's authorities by which a server accepted it.
+    pub authorities: Vec<String>,
+    /// When it was shown.
+    pub shown_at: WallTime,
 }
 
 impl ClientCertificate {
@@ -38,6 +43,6 @@ impl ClientCertificate {
         names.retain(|name| !name.is_empty());
         let expires = certificate.validity().not_after.timestamp();
         let expires_at = WallTime(u64::try_from(expires).unwrap_or(0).saturating_mul(1_000));
-        Self { names, holder, expires_at }
+        Self { names, holder, expires_at, authorities: Vec::new(), shown_at: clock::wall() }
     }
 }

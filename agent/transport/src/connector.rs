@@ -18,7 +18,7 @@ use std::{
     task::{Context, Poll},
 };
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf},
     net::TcpStream,
     time::Instant,
 };
@@ -154,6 +154,18 @@ pub async fn names_of(address: &str, tls: &Tls) -> Result<Vec<String>, String> {
     };
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     Ok(chain.first().map(|der| ClientCertificate::of(der, false).names).unwrap_or_default())
+}
+
+/// Whether the agent at this address answers plain text with an alert of TLS.
+pub async fn expects_tls(address: &str) -> bool {
+    let asking = async {
+        let mut socket = TcpStream::connect(address).await?;
+        socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await?;
+        socket.shutdown().await?;
+        socket.read_u16().await
+    };
+    let answer = tokio::time::timeout(CONNECT_TIMEOUT, asking).await;
+    matches!(answer, Ok(Ok(first)) if first.to_be_bytes() == TLS_ALERT)
 }
 
 fn is_disconnect(error: &io::Error) -> bool {

@@ -60,8 +60,12 @@ impl Gate for Open {
         &self,
         _: &Origin,
         _: &mut tonic::codegen::http::Request<tonic::body::Body>,
-    ) -> Result<bool, Status> {
-        Ok(false)
+    ) -> Result<crate::gate::Requester, Status> {
+        Ok(crate::gate::Requester::Client)
+    }
+
+    fn recheck(&self, _: &Origin, _: &str, _: &tonic::codegen::http::HeaderMap) -> Result<(), Status> {
+        Ok(())
     }
 }
 

@@ -14,6 +14,7 @@ pub mod local_user;
 pub mod offload;
 pub mod origin;
 pub mod reachability;
+pub mod recheck;
 pub mod server;
 pub mod socket;
 pub mod tls;

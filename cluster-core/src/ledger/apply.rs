@@ -71,7 +71,7 @@ impl Ledger {
             Entry { at, id: self.id_offset + at.index, now: self.clock, actor: &actor, level: self.level };
         let reply = self.dispatch(&entry, &command.body).unwrap_or_else(Reply::Rejected);
         if let Some(caller) = &command.caller {
-            self.add_audit_record(&entry, caller, &reply);
+            self.audit(&entry, caller, &reply);
         }
         self.remember_reply(command, entry.id, &reply);
         self.workloads.update_index(at.index);
@@ -142,6 +142,7 @@ impl Ledger {
             }
 
             Body::AccessChanged(change) => self.access_changed(entry, change),
+            Body::ActionRecorded { subject, summary } => self.action_recorded(entry, subject, summary),
 
             Body::WorkloadsApplied { specs, if_version } => self.workloads_applied(entry, specs, *if_version),
             Body::WorkloadStopped { name } => self.workload_stopped(entry, name),

@@ -4,18 +4,18 @@ use super::{
     apply::{Entry, Outcome, reject},
     command::{Rejection, Reply},
     state::{Ledger, Node, NodeState},
-    state_access::{Access, AccessChange, AccessRight, AuditRecord, Authority, Caller, Issued, Token},
+    state_access::{Access, AccessChange, AccessRight, Authority, Issued, Token},
     state_restore::SavedAccess,
 };
 use crate::{
     ids::NodeId,
     limits::{
-        ACCESS_NAME_BYTES, AUDIT_MAX, AUTHORITIES_MAX, CERTIFICATE_BYTES, CERTIFICATE_LASTS_MAX_MS,
-        GRANTS_MAX, NUMBER_MAX, TOKEN_USES_MAX, TOKENS_MAX,
+        ACCESS_NAME_BYTES, AUTHORITIES_MAX, CERTIFICATE_BYTES, CERTIFICATE_LASTS_MAX_MS, GRANTS_MAX,
+        NUMBER_MAX, TOKEN_USES_MAX, TOKENS_MAX,
     },
     time::{WallTime, span},
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long an expired token is listed.
 const EXPIRED_TOKEN_LISTED_MS: u64 = 24 * 3_600_000;
@@ -156,10 +156,12 @@ impl Ledger {
         if token.right == AccessRight::Join && !(1..=TOKEN_USES_MAX).contains(&token.uses) {
             return Err(reject("INVALID", format!("uses: give 1 to {TOKEN_USES_MAX}")));
         }
+        let counts_only_usable = self.has_level(3);
         let tokens = &mut self.access.tokens;
         // Expired ones stay listed for a day, so that their use is refused with the reason.
         let is_listed = |old: &Token| entry.now.since_ms(old.expires_at) < EXPIRED_TOKEN_LISTED_MS;
-        if tokens.values().filter(|old| is_listed(old)).count() >= TOKENS_MAX {
+        let counts = |old: &Token| if counts_only_usable { old.is_usable(entry.now) } else { is_listed(old) };
+        if tokens.values().filter(|old| counts(old)).count() >= TOKENS_MAX {
             let message = format!("{TOKENS_MAX} tokens exist: delete some with `holdfast token delete ID`");
             return Err(reject("TOO_MANY_TOKENS", message));
         }
@@ -167,6 +169,7 @@ impl Ledger {
             return Err(reject("EXISTS", "this token exists already"));
         }
         tokens.retain(|_, old| is_listed(old));
+        forget_ended_tokens(tokens, entry.now);
         let right = match token.right {
             AccessRight::Join => format!("lets {} nodes join", token.uses),
             AccessRight::Role(role) => format!("has the role {}", role.name()),
@@ -271,29 +274,6 @@ impl Ledger {
         self.access.revoked_nodes.retain(|_, at| counts(*at));
         self.access.revoked_names.retain(|_, at| counts(*at));
     }
-
-    pub(super) fn add_audit_record(&mut self, entry: &Entry<'_>, caller: &Caller, reply: &Reply) {
-        let rejected = match reply {
-            Reply::Rejected(why) => Some(why.message.clone()),
-            _ => None,
-        };
-        let event = self.events.back().filter(|event| event.index == entry.id && rejected.is_none());
-        let (subject, summary) =
-            event.map(|event| (event.subject.clone(), event.summary.clone())).unwrap_or_default();
-        let audit = &mut self.access.audit;
-        if audit.len() >= AUDIT_MAX {
-            audit.pop_front();
-        }
-        audit.push_back(AuditRecord {
-            index: entry.id,
-            time: entry.now,
-            actor: entry.actor.to_owned(),
-            caller: caller.clone(),
-            subject,
-            summary,
-            rejected,
-        });
-    }
 }
 
 impl Access {
@@ -335,6 +315,17 @@ impl Access {
             let known = self.revoked_names.entry(name.clone()).or_default();
             *known = (*known).max(*until);
         }
+    }
+}
+
+/// Keeps the newest `TOKENS_MAX` of the tokens that can't be used any more.
+fn forget_ended_tokens(tokens: &mut BTreeMap<String, Token>, now: WallTime) {
+    let ended = tokens.iter().filter(|(_, token)| !token.is_usable(now));
+    let mut ended: Vec<(WallTime, String)> =
+        ended.map(|(id, token)| (token.created_at, id.clone())).collect();
+    ended.sort_unstable();
+    for (_, id) in ended.iter().rev().skip(TOKENS_MAX) {
+        tokens.remove(id);
     }
 }
 

@@ -257,6 +257,11 @@ pub enum Body {
 
     /// Changes who may do what. Feature level 2.
     AccessChanged(Box<AccessChange>),
+    /// Puts an action into the events and the audit trail that changes nothing else in the ledger. Feature level 3.
+    ActionRecorded {
+        subject: String,
+        summary: String,
+    },
 
     /// Creates or replaces workloads, all or none. `if_version` is allowed with one workload only: the entry is
     /// rejected if the workload is at another version.

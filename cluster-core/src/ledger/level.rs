@@ -115,6 +115,7 @@ impl Body {
             | Self::StoreTakenOver { .. }
             | Self::NodeStops { .. }
             | Self::AgentStops { .. }
+            | Self::ActionRecorded { .. }
             | Self::InstanceReported {
                 report:
                     Report::StartedFrom { .. }

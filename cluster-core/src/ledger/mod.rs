@@ -6,6 +6,7 @@ mod agent_process;
 mod apply;
 mod apply_access;
 mod apply_alert;
+mod apply_audit;
 mod apply_away;
 mod apply_backup;
 mod apply_check;

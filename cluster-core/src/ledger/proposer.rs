@@ -69,6 +69,7 @@ impl Body {
             | Self::NodeRemoved { .. }
             | Self::FailureAcknowledged { .. }
             | Self::AccessChanged(_)
+            | Self::ActionRecorded { .. }
             | Self::WorkloadsApplied { .. }
             | Self::WorkloadStopped { .. }
             | Self::WorkloadStarted { .. }

@@ -2,7 +2,7 @@
 //!
 //! Only public certificates are here, never a private key, and of a token only a hash.
 
-use super::state::is_default;
+use super::{shared::Shared, state::is_default};
 use crate::{ids::NodeId, time::WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -63,7 +63,7 @@ pub struct Access {
     pub issued: BTreeMap<String, Issued>,
     /// The latest changes that people and programs asked for, newest last.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub audit: VecDeque<AuditRecord>,
+    pub audit: Shared<VecDeque<Shared<AuditRecord>>>,
 }
 
 /// An authority that signs certificates.
@@ -125,6 +125,15 @@ pub struct Token {
     pub used_by: BTreeSet<NodeId>,
 }
 
+impl Token {
+    /// Whether it has neither expired nor been used up.
+    #[must_use]
+    pub fn is_usable(&self, now: WallTime) -> bool {
+        let is_used_up = self.right == AccessRight::Join && self.used_by.len() as u64 >= u64::from(self.uses);
+        now < self.expires_at && !is_used_up
+    }
+}
+
 /// The person or program that asked for a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
@@ -148,6 +157,9 @@ pub struct AuditRecord {
     pub summary: String,
     /// Why the ledger rejected it.
     pub rejected: Option<String>,
+    /// How many later records with the same actor, method and day are left out. Feature level 3.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub left_out: u64,
 }
 
 /// A change of [`Access`].

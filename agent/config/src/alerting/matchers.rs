@@ -66,6 +66,35 @@ pub fn parse(text: &str) -> Result<Vec<Matcher>, MatcherError> {
     }
 }
 
+/// Parses one argument of a silence. The first argument can also be an alert's name alone, as in amtool.
+///
+/// # Errors
+/// A sentence that quotes the text.
+pub fn parse_argument(text: &str, is_first: bool) -> Result<Vec<Matcher>, String> {
+    let text = &with_ascii_signs(text);
+    let name = text.trim();
+    let is_name = !name.is_empty() && !name.contains(|c: char| c.is_whitespace() || "={}!~,\"'`".contains(c));
+    if is_first && is_name {
+        return Ok(vec![Matcher { label: "alert".to_owned(), op: MatchOp::Equal, value: name.to_owned() }]);
+    }
+    if is_name {
+        return Err(format!(
+            "\"{name}\" isn't a matcher; name several alerts like alert=~\"NodeDead|{name}\""
+        ));
+    }
+    parse(text).map_err(|why| format!("\"{}\" isn't a matcher: {why}", text.escape_debug()))
+}
+
+/// Splits a line of a form at its spaces if it has several matchers as on a command line: `NodeDead node=n1`.
+#[must_use]
+pub fn split_arguments(line: &str) -> Vec<&str> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let is_whole = |(at, word): (usize, &&str)| {
+        parse_argument(word, at == 0).is_ok_and(|found| found.iter().all(|one| !one.value.is_empty()))
+    };
+    if words.iter().enumerate().all(is_whole) { words } else { vec![line] }
+}
+
 /// Replaces full-width signs by their ASCII forms, except within quotes. The places of all characters stay the same.
 #[must_use]
 pub fn with_ascii_signs(text: &str) -> String {

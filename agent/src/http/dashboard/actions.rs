@@ -1,13 +1,11 @@
 //! The actions of people who have logged in. Each is a request to the API with the person's name and role, so it is
 //! checked and recorded like one of the command line.
 
-use super::{
-    data,
-    login::see_other,
-    page,
-    visitor::{Visitor, is_same_site},
+use super::{data, login::see_other, page, visitor::Visitor};
+use crate::{
+    http::{Agent, site::is_same_site},
+    wire::api::in_process::Client,
 };
-use crate::{http::Agent, wire::api::in_process::Client};
 use axum::{
     extract::{Form, FromRequest as _, Path, Request, State},
     http::{StatusCode, Uri},
@@ -172,8 +170,9 @@ pub async fn add_silence(State(agent): State<Agent>, request: Request) -> Respon
 
 fn silence(conditions: &str, lasts: &str) -> Result<(Vec<cluster_core::ledger::Matcher>, u64), String> {
     let mut found = Vec::new();
-    for line in conditions.lines().map(str::trim).filter(|line| !line.is_empty()) {
-        found.extend(matchers::parse(line).map_err(|why| format!("{line}: {why}"))?);
+    let lines = conditions.lines().map(str::trim).filter(|line| !line.is_empty());
+    for (at, word) in lines.flat_map(matchers::split_arguments).enumerate() {
+        found.extend(matchers::parse_argument(word, at == 0)?);
     }
     Ok((found, milliseconds(lasts).map_err(|why| why.to_string())?))
 }

@@ -276,7 +276,7 @@ pub fn events(
 /// The events or the audit trail, the newest first.
 fn newest(ledger: &Ledger, is_audit: bool) -> Box<dyn Iterator<Item = v1::Event> + '_> {
     match is_audit {
-        true => Box::new(ledger.access.audit.iter().rev().map(view::audit)),
+        true => Box::new(ledger.access.audit.iter().rev().map(|record| view::audit(record))),
         false => Box::new(ledger.events.iter().rev().map(|event| view::event(event))),
     }
 }

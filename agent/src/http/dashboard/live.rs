@@ -37,14 +37,16 @@ struct Changes {
     _slot: OwnedSemaphorePermit,
 }
 
-pub async fn stream(State(agent): State<Agent>, _visitor: Visitor) -> Response {
+pub async fn stream(State(agent): State<Agent>, visitor: Visitor) -> Response {
     let Ok(slot) = Arc::clone(&agent.shared.web.streams).try_acquire_owned() else {
         return (StatusCode::SERVICE_UNAVAILABLE, "too many open pages\n").into_response();
     };
     let changes = Changes::new(&agent.shared, slot);
-    let events = stream::unfold(changes, |mut changes| async move {
+    let events = stream::unfold((changes, agent, visitor), |(mut changes, agent, visitor)| async move {
         let event = changes.next().await?;
-        Some((Ok::<_, Infallible>(Event::default().data(event)), changes))
+        // The page then asks again, and learns that its session has ended.
+        let event = Some(event).filter(|_| !visitor.has_lost_session(&agent))?;
+        Some((Ok::<_, Infallible>(Event::default().data(event)), (changes, agent, visitor)))
     });
     // nginx would otherwise hold events back until it has many.
     ([("x-accel-buffering", "no")], Sse::new(events)).into_response()

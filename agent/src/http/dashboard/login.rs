@@ -3,9 +3,9 @@
 use super::{
     page,
     sessions::SESSION_LASTS,
-    visitor::{LANGUAGE_COOKIE, Visitor, is_same_site},
+    visitor::{LANGUAGE_COOKIE, Visitor},
 };
-use crate::http::{Agent, Client};
+use crate::http::{Agent, Client, site::is_same_site};
 use axum::{
     extract::{Path, Query, Request, State},
     http::{

@@ -15,11 +15,11 @@ mod tests;
 mod visitor;
 mod web;
 
+pub(super) use reading::unknown;
 pub use web::{Web, WebSettings};
 
-use super::Agent;
+use super::routes::{Needs, Route};
 use axum::{
-    Router,
     extract::Path,
     http::{
         HeaderValue, StatusCode,
@@ -36,29 +36,29 @@ const HTML: &str = "text/html; charset=utf-8";
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-pub(super) fn routes() -> Router<Agent> {
-    Router::new()
-        .route("/", get(reading::overview))
-        .route("/failures", get(reading::failures))
-        .route("/failures/{id}", get(reading::failure))
-        .route("/nodes", get(reading::nodes))
-        .route("/nodes/{name}", get(reading::node))
-        .route("/workloads", get(reading::workloads))
-        .route("/workloads/{name}", get(reading::workload))
-        .route("/alerts", get(reading::alerts))
-        .route("/silences", get(reading::silences).post(actions::add_silence))
-        .route("/availability", get(reading::availability))
-        .route("/events", get(reading::events))
-        .route("/live", get(live::stream))
-        .route("/assets/{name}", get(asset))
-        .route("/login/{code}", get(login::show).post(login::begin))
-        .route("/logout", get(actions::back).post(login::end))
-        .route("/language/{tag}", get(login::language))
-        .route("/failures/{id}/acknowledge", get(actions::back).post(actions::acknowledge))
-        .route("/nodes/{name}/{action}", get(actions::back).post(actions::node))
-        .route("/workloads/{name}/{action}", get(actions::back).post(actions::workload))
-        .route("/silences/{id}/end", get(actions::back).post(actions::end_silence))
-        .fallback(reading::unknown)
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        ("/", Needs::Login, get(reading::overview)),
+        ("/failures", Needs::Login, get(reading::failures)),
+        ("/failures/{id}", Needs::Login, get(reading::failure)),
+        ("/nodes", Needs::Login, get(reading::nodes)),
+        ("/nodes/{name}", Needs::Login, get(reading::node)),
+        ("/workloads", Needs::Login, get(reading::workloads)),
+        ("/workloads/{name}", Needs::Login, get(reading::workload)),
+        ("/alerts", Needs::Login, get(reading::alerts)),
+        ("/silences", Needs::Login, get(reading::silences).post(actions::add_silence)),
+        ("/availability", Needs::Login, get(reading::availability)),
+        ("/events", Needs::Login, get(reading::events)),
+        ("/live", Needs::Login, get(live::stream)),
+        ("/assets/{name}", Needs::Nothing, get(asset)),
+        ("/login/{code}", Needs::Link, get(login::show).post(login::begin)),
+        ("/logout", Needs::Login, get(actions::back).post(login::end)),
+        ("/language/{tag}", Needs::Nothing, get(login::language)),
+        ("/failures/{id}/acknowledge", Needs::Login, get(actions::back).post(actions::acknowledge)),
+        ("/nodes/{name}/{action}", Needs::Login, get(actions::back).post(actions::node)),
+        ("/workloads/{name}/{action}", Needs::Login, get(actions::back).post(actions::workload)),
+        ("/silences/{id}/end", Needs::Login, get(actions::back).post(actions::end_silence)),
+    ]
 }
 
 fn page(status: StatusCode, html: String) -> Response {

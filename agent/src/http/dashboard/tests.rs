@@ -369,3 +369,27 @@ async fn the_overview_of_a_large_cluster_is_quick() {
     let limit = if cfg!(debug_assertions) { Duration::from_secs(5) } else { Duration::from_millis(200) };
     assert!(whole < limit, "{read:?} {whole:?}");
 }
+
+#[tokio::test]
+async fn an_open_page_gets_no_more_news_after_its_session() {
+    let site = Site::open().await;
+    let (cookie, _) = site.log_in(AccessRole::Viewer).await;
+    let live = site.client.get(format!("{}/live", site.base)).header("cookie", &cookie).send().await.unwrap();
+    site.agent.shared.web.sessions.end(cookie.split_once('=').unwrap().1);
+    assert_eq!(tokio::time::timeout(Duration::from_secs(20), live.text()).await.unwrap().unwrap(), "");
+}
+
+#[tokio::test]
+async fn the_form_takes_a_silence_as_the_command_line_does() {
+    let site = Site::open().await;
+    let (cookie, secret) = site.log_in(AccessRole::Operator).await;
+    for (typed, matchers) in
+        [("NodeDead", 1), ("NodeDead+node%3Dn2", 2), ("alert%3DA%0Anode+%3D+n2", 2), ("text%3Da+b", 1)]
+    {
+        let answer =
+            site.post("/silences", &cookie, &format!("secret={secret}&lasts=1h&matchers={typed}")).await;
+        assert_eq!(answer.status().as_u16(), 303, "{typed}");
+        let ledger = site.agents.ledger.read().unwrap();
+        assert_eq!(ledger.silences.values().last().unwrap().matchers.len(), matchers, "{typed}");
+    }
+}

@@ -4,14 +4,16 @@
 //! nothing is served without TLS.
 
 use super::{page, sessions::Session};
-use crate::http::{Agent, Client};
+use crate::http::{
+    Agent, Client,
+    site::{is_forwarded, is_own_host},
+};
 use axum::{
     extract::FromRequestParts,
     http::{
         HeaderMap, StatusCode,
-        header::{ACCEPT_LANGUAGE, COOKIE, HOST, ORIGIN},
+        header::{ACCEPT_LANGUAGE, COOKIE},
         request::Parts,
-        uri::Authority,
     },
     response::Response,
 };
@@ -84,12 +86,7 @@ impl Visitor {
     pub fn identify(agent: &Agent, parts: &Parts) -> Self {
         let web = &agent.shared.web;
         let cookie = cookie(&parts.headers, &web.settings.cookie()).unwrap_or_default();
-        let session = web.sessions.find(cookie).and_then(|mut session| {
-            let person = &mut session.person;
-            let role = |ledger: &Ledger| person.credential.role(person.role, ledger, clock::wall());
-            person.role = agent.shared.read(role)?;
-            Some(session)
-        });
+        let session = session(agent, cookie);
         let chosen = cookie_language(&parts.headers).or_else(|| {
             let header = parts.headers.get(ACCEPT_LANGUAGE)?.to_str().ok()?;
             Language::preferred(header)
@@ -109,6 +106,11 @@ impl Visitor {
             node: identity.name.clone(),
             has_leader: agent.shared.live.borrow().leader.is_some(),
         }
+    }
+
+    /// Whether the session with which this request began has ended since.
+    pub fn has_lost_session(&self, agent: &Agent) -> bool {
+        self.session.is_some() && session(agent, &self.cookie).is_none()
     }
 
     /// The refusal of plain text to another host.
@@ -158,34 +160,18 @@ impl FromRequestParts<Agent> for Visitor {
     }
 }
 
-/// Whether the browser used an address or `localhost`, and no name that leads here.
-fn is_own_host(headers: &HeaderMap) -> bool {
-    let authority = headers.get(HOST).and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());
-    let Some(authority) = authority else { return false };
-    let host = authority.host().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok()
-}
-
-/// Whether a proxy has forwarded the request.
-fn is_forwarded(headers: &HeaderMap) -> bool {
-    ["forwarded", "x-forwarded-for", "x-real-ip", "via"].iter().any(|name| headers.contains_key(*name))
+/// The session with this cookie, with the role that its credential gives now.
+fn session(agent: &Agent, cookie: &str) -> Option<Session> {
+    let mut session = agent.shared.web.sessions.find(cookie)?;
+    let person = &mut session.person;
+    let role = |ledger: &Ledger| person.credential.role(person.role, ledger, clock::wall());
+    person.role = agent.shared.read(role)?;
+    Some(session)
 }
 
 /// Whether the script of an open page asks. Old browsers don't tell.
 fn is_refresh(headers: &HeaderMap) -> bool {
     headers.get("sec-fetch-dest").is_some_and(|kind| kind == "empty")
-}
-
-/// Whether a form was sent by a page of this site. Old browsers don't tell; then the form's secret must do.
-pub fn is_same_site(headers: &HeaderMap) -> bool {
-    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    if let Some(site) = text("sec-fetch-site") {
-        return matches!(site, "same-origin" | "none");
-    }
-    match (text(ORIGIN.as_str()), text(HOST.as_str())) {
-        (Some(origin), Some(host)) => origin.split_once("://").is_some_and(|(_, from)| from == host),
-        _ => true,
-    }
 }
 
 fn cookie_language(headers: &HeaderMap) -> Option<Language> {
@@ -205,30 +191,6 @@ mod tests {
 
     fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
         pairs.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect()
-    }
-
-    #[test]
-    fn names_of_other_sites_are_no_own_host() {
-        for (host, is_own) in [
-            ("127.0.0.1:7401", true),
-            ("[::1]:7401", true),
-            ("localhost:7401", true),
-            ("evil.example:7401", false),
-            ("localhost.evil.example", false),
-        ] {
-            assert_eq!(is_own_host(&headers(&[("host", host)])), is_own, "{host}");
-        }
-        assert!(!is_own_host(&HeaderMap::new()));
-    }
-
-    #[test]
-    fn forms_of_other_sites_are_recognized() {
-        let host = ("host", "a:1");
-        assert!(is_same_site(&headers(&[host, ("sec-fetch-site", "same-origin")])));
-        assert!(!is_same_site(&headers(&[host, ("sec-fetch-site", "cross-site"), ("origin", "http://a:1")])));
-        assert!(is_same_site(&headers(&[host, ("origin", "http://a:1")])));
-        assert!(!is_same_site(&headers(&[host, ("origin", "http://b:1")])));
-        assert!(!is_same_site(&headers(&[host, ("origin", "null")])));
     }
 
     #[test]

@@ -11,7 +11,7 @@ mod survey;
 
 use super::{identity::ClusterMembership, input::Input, replica::Replica};
 use crate::{
-    shared::{ClusterSnapshot, Identity, RecoveredCluster, RecoveryPreview},
+    shared::{Actor, ClusterSnapshot, Identity, RecoveredCluster, RecoveryPreview},
     wire::{
         recovery::{FollowerState, RecoveryStep, ReplacedCluster, follow_recovery},
         refused::Refused,
@@ -212,7 +212,7 @@ impl Recovery {
         survey::survey(self, step).await
     }
 
-    async fn recover_as(&self, actor: String, off: Vec<String>) -> Result<RecoveredCluster, String> {
+    async fn recover_as(&self, actor: Actor, off: Vec<String>) -> Result<RecoveredCluster, String> {
         let me = self.identity.node;
         self.reserve(me)?;
         let outcome = self.recover_reserved(actor, off).await;
@@ -222,7 +222,7 @@ impl Recovery {
         outcome
     }
 
-    async fn recover_reserved(&self, actor: String, off: Vec<String>) -> Result<RecoveredCluster, String> {
+    async fn recover_reserved(&self, actor: Actor, off: Vec<String>) -> Result<RecoveredCluster, String> {
         // First without a reservation: if another node must recover the cluster, the members must be free to follow it.
         self.survey(RecoveryStep::Inspect).await?;
         let found = self.survey(RecoveryStep::Reserve).await?;
@@ -236,7 +236,8 @@ impl Recovery {
         }
         let unconfirmed = found.lost().filter(|m| !off.contains(&m.node)).map(|m| m.name.clone()).collect();
         let lead = Lead {
-            actor,
+            actor: actor.name,
+            caller: actor.caller,
             reachable: found.reachable().map(|m| m.node).collect(),
             off,
             leaderless_since: found.leaderless_since,
@@ -279,7 +280,7 @@ impl crate::shared::ClusterRecovery for Recovery {
         Box::pin(async move { Ok(self.survey(RecoveryStep::Inspect).await?.preview(&self.replica)) })
     }
 
-    fn recover(&self, actor: String, off: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, String>> {
+    fn recover(&self, actor: Actor, off: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, String>> {
         Box::pin(self.recover_as(actor, off))
     }
 

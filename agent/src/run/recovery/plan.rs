@@ -10,7 +10,7 @@ use crate::{
 };
 use cluster_core::{
     ids::{ClusterId, LogId, NodeId, RequestId},
-    ledger::{Body, Command, Death, Ledger, NodeState},
+    ledger::{Body, Caller, Command, Death, Ledger, NodeState},
     time::WallTime,
 };
 use holdfast_common::{StorageError, clock, files, recovery_files};
@@ -43,6 +43,8 @@ pub struct Plan {
 pub struct Lead {
     /// The operator.
     pub actor: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caller: Option<Box<Caller>>,
     /// The members that answered. All others are lost.
     pub reachable: BTreeSet<NodeId>,
     /// The lost nodes that are switched off or destroyed, as the operator says.
@@ -154,7 +156,7 @@ fn entry(ledger: &Ledger, me: NodeId, cluster: ClusterId, lead: &Lead, at: LogId
         actor: lead.actor.clone(),
         request: RequestId(0),
         proposed_at: clock::wall().max(ledger.clock),
-        caller: None,
+        caller: lead.caller.clone(),
         content: 0,
         body,
     })
@@ -167,6 +169,7 @@ mod tests {
     fn plan() -> Plan {
         let lead = Lead {
             actor: "ops".to_owned(),
+            caller: None,
             reachable: [NodeId(3)].into(),
             off: vec![NodeId(u64::MAX)],
             leaderless_since: WallTime(7),

@@ -123,6 +123,8 @@ impl AccessService for AccessApi {
             let name = call.sender.name.to_string();
             let order = signer::order(name, Subject::Client(role), message.public_key, RENEWED_LASTS);
             let Signed { certificate, authorities } = self.sign(order)?;
+            let name = &call.sender.name;
+            self.0.record(&call, name, format!("the certificate of {name} was renewed")).await;
             Ok(v1::RenewCertificateResponse { certificate, authorities })
         };
         let forward = |channel, request| async move { at(channel).renew_certificate(request).await };
@@ -174,6 +176,11 @@ impl AccessService for AccessApi {
     ) -> Result<Response<v1::EnforceAccessResponse>, Status> {
         self.check_caller(&Sender::of(&request))?;
         let handle = async |call: Call, _: v1::EnforceAccessRequest| {
+            if self.0.shared.read(|ledger| !ledger.access.authorities.is_empty()) {
+                let text = "there is nothing to enforce: this cluster has an authority of its own, and each certificate \
+                            has only the role that it was issued with";
+                return Err(errors::status(Code::FailedPrecondition, "OWN_AUTHORITY", text));
+            }
             self.check_certificates().await?;
             self.write(&call, AccessChange::Enforced).await?;
             Ok(v1::EnforceAccessResponse {})

@@ -69,10 +69,11 @@ impl AlertService for Alerts {
             if !self.0.shared.read(|ledger| ledger.alerting.channels.contains_key(&channel)) {
                 return Err(channel_not_found(&channel));
             }
-            let (delivered, detail) = match self.0.shared.tester.test(channel).await {
+            let (delivered, detail) = match self.0.shared.tester.test(channel.clone()).await {
                 Ok(detail) => (true, detail),
                 Err(detail) => (false, detail),
             };
+            self.0.record(&call, &channel, format!("channel {channel} was tested")).await;
             let by = self.0.shared.identity.name.clone();
             Ok(v1::TestChannelResponse { delivered, detail, by })
         };

@@ -16,6 +16,9 @@ pub trait Change: Message + Clone {
 
 macro_rules! changes {
     (with a field: $($identified:ident)* ; without: $($other:ident)* ;) => {
+        #[cfg(test)]
+        pub const NAMES: &[&str] = &[$(stringify!($identified),)* $(stringify!($other),)*];
+
         $(impl Change for v1::$identified {
             const NAME: &'static str = stringify!($identified);
 

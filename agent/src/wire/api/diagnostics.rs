@@ -23,7 +23,7 @@ use holdfast_proto::v1::{
     self, diagnostics_service_client::DiagnosticsServiceClient,
     diagnostics_service_server::DiagnosticsService,
 };
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::timeout};
 use tonic::{Code, Request, Response, Status, transport::Channel};
 
@@ -100,12 +100,15 @@ impl DiagnosticsService for Diagnostics {
         let shared = &self.0.shared;
         let name = |node| shared.read(|ledger| ledger.node_name(node));
         let faults = drill::start::node_faults(&steps, duration, name).map_err(refusal)?;
+        let nodes: BTreeSet<&str> = message.faults.iter().map(|fault| fault.node.as_str()).collect();
+        let nodes = Vec::from_iter(nodes).join(", ");
         // The report compares with a prediction in which the nodes return at the end.
         steps.extend(drill::start::returns(&faults));
         let whole = self.predict(steps).await?;
         let begun = drill::start::start(shared, faults, &forecast, whole.interruptions, message.force);
         let begun = begun.await.map_err(refusal)?;
         tracing::warn!(actor = %call.sender.name, seconds = duration.as_secs(), "a drill has begun");
+        self.0.record(&call, "drill", format!("a drill of {} has begun: {nodes}", span_of(duration))).await;
         Ok(Response::new(v1::StartDrillResponse { drill: Some(self.report(&begun, true)) }))
     }
 
@@ -131,6 +134,9 @@ impl DiagnosticsService for Diagnostics {
         let call = Call::of(&request, &self.0.shared);
         let ended = drill::start::ask(&self.0.shared, 0, DrillAction::End).await.map_err(refusal)?;
         tracing::warn!(actor = %call.sender.name, ended, "the drill was ended");
+        if ended {
+            self.0.record(&call, "drill", "the drill was ended".to_owned()).await;
+        }
         Ok(Response::new(v1::EndDrillResponse { ended }))
     }
 }

@@ -6,6 +6,7 @@ use super::{
     errors,
 };
 use crate::{
+    access::audit,
     shared::{Actor, ClusterSnapshot, Shared},
     view::View,
 };
@@ -283,6 +284,11 @@ impl Api {
             return Err(errors::status(Code::DeadlineExceeded, "TIMEOUT", text));
         }
         accepted(reply)
+    }
+
+    /// Puts an action into the audit trail that has written no entry.
+    pub async fn record(&self, call: &Call, subject: &str, summary: String) {
+        audit::record(self.shared.raft.clone(), &call.sender, subject, summary).await;
     }
 
     #[must_use]

@@ -41,11 +41,11 @@ impl LedgerService for LedgerApi {
 
     async fn save_ledger(&self, request: Request<v1::SaveLedgerRequest>) -> Result<Response<Pieces>, Status> {
         if request.get_ref().local {
-            return save(&self.0.shared).await.map(Response::new);
+            return self.save_for(&Call::of(&request, &self.0.shared)).await.map(Response::new);
         }
         let handle = async |call: Call, _: v1::SaveLedgerRequest| {
             self.0.confirm(&call).await?;
-            save(&self.0.shared).await
+            self.save_for(&call).await
         };
         let forward = |channel, request| async move {
             let answer = at(channel).save_ledger(request).await?;
@@ -103,8 +103,10 @@ impl LedgerService for LedgerApi {
         &self,
         request: Request<v1::ReadStoredLedgerRequest>,
     ) -> Result<Response<StoredPieces>, Status> {
+        let call = Call::of(&request, &self.0.shared);
         let v1::ReadStoredLedgerRequest { store, id } = request.into_inner();
         let file = Store::of(&self.0.shared, store)?.read(id.as_deref()).await?;
+        self.0.record(&call, "ledger", "a backup of a ledger was read".to_owned()).await;
         let pieces = pieces(file).map(|piece| Ok(v1::ReadStoredLedgerResponse { piece }));
         Ok(Response::new(pieces.boxed()))
     }
@@ -120,6 +122,15 @@ impl LedgerService for LedgerApi {
         };
         let forward = |channel, request| async move { at(channel).list_ledger_backups(request).await };
         self.0.through_leader(request, forward, handle).await
+    }
+}
+
+impl LedgerApi {
+    /// The copy has the secrets of workloads and channels, so the audit trail says who got it.
+    async fn save_for(&self, call: &Call) -> Result<Pieces, Status> {
+        let pieces = save(&self.0.shared).await?;
+        self.0.record(call, "ledger", "a copy of the ledger was saved".to_owned()).await;
+        Ok(pieces)
     }
 }
 

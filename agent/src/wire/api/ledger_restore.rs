@@ -179,9 +179,14 @@ mod tests {
         let grants = [("anna".to_owned(), AccessRight::Role(admin))].into();
         let access = Box::new(Access { enforced: true, grants, ..Access::default() });
         let after = Ledger { access, ..Ledger::new() };
-        let foreign = |name: &str| Credential::Foreign {
-            names: [name.to_owned()].into(),
-            expires_at: WallTime(u64::MAX),
+        let foreign = |name: &str| {
+            let (names, expires_at) = (vec![name.to_owned()], WallTime(u64::MAX));
+            let certificate = holdfast_transport::certificate::ClientCertificate {
+                names,
+                expires_at,
+                ..Default::default()
+            };
+            Credential::Certificate(certificate.into())
         };
         assert!(check_caller("anna", &foreign("anna"), admin, &after).is_ok());
         assert!(check_caller("root", &Credential::Host, admin, &after).is_ok());

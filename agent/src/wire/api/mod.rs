@@ -2,6 +2,8 @@
 //! needed.
 
 mod access;
+#[cfg(test)]
+mod access_tests;
 mod alert;
 pub mod alerting;
 mod backups;

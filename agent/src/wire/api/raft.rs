@@ -6,7 +6,10 @@ use super::{
     errors,
     leader::{Api, client},
 };
-use crate::view::{View, timestamp};
+use crate::{
+    shared::Actor,
+    view::{View, timestamp},
+};
 use cluster_core::{
     ids::NodeId,
     ledger::{Body, VoterSettings},
@@ -78,7 +81,7 @@ impl RaftService for RaftApi {
         &self,
         request: Request<v1::TransferLeaderRequest>,
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
-        let handle = async |_: Call, message: v1::TransferLeaderRequest| {
+        let handle = async |call: Call, message: v1::TransferLeaderRequest| {
             let found = self.0.with_view(|view| view.find_node(&message.node));
             let to = found.ok_or_else(|| errors::node_not_found(&message.node))?;
             let (name, online) = self.0.with_view(|view| (view.name(to), view.voters_online()));
@@ -94,6 +97,7 @@ impl RaftService for RaftApi {
             }
             if to != self.0.shared.identity.node {
                 self.0.shared.raft.transfer_leader(to).await.map_err(|e| errors::propose(&e))?;
+                self.0.record(&call, &name, format!("the lead was passed to {name}")).await;
             }
             Ok(v1::TransferLeaderResponse { leader: name })
         };
@@ -131,7 +135,11 @@ impl RaftService for RaftApi {
             return Err(errors::status(Code::FailedPrecondition, "NOT_A_VOTER", text));
         }
         match time::timeout(call.remaining(), self.0.shared.raft.take_snapshot()).await {
-            Ok(Ok(snapshot_index)) => Ok(Response::new(v1::TakeSnapshotResponse { snapshot_index })),
+            Ok(Ok(snapshot_index)) => {
+                let name = &self.0.shared.identity.name;
+                self.0.record(&call, name, format!("{name} has written a snapshot of its log")).await;
+                Ok(Response::new(v1::TakeSnapshotResponse { snapshot_index }))
+            }
             Ok(Err(e)) => Err(errors::propose(&e)),
             Err(_) => {
                 let text =
@@ -179,8 +187,12 @@ impl RaftService for RaftApi {
     ) -> Result<Response<v1::RecoverClusterResponse>, Status> {
         let call = super::call::Call::of(&request, &self.0.shared);
         let off = request.into_inner().off;
-        let done =
-            self.0.shared.recovery.recover(call.sender.name.to_string(), off).await.map_err(not_recovered)?;
+        let actor = Actor {
+            name: call.sender.name.to_string(),
+            caller: call.sender.caller().map(Box::new),
+            content: 0,
+        };
+        let done = self.0.shared.recovery.recover(actor, off).await.map_err(not_recovered)?;
         Ok(Response::new(v1::RecoverClusterResponse {
             cluster_id: done.cluster.to_string(),
             kept_in: done.kept_in.display().to_string(),

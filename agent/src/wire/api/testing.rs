@@ -9,7 +9,7 @@ use crate::{
         Actor, ClusterRecovery, ClusterSnapshot, ConfirmedRead, LogReader, ProposeError, Raft, RaftView,
         ReadError, RecoveredCluster, RecoveryPreview, Shared,
     },
-    view::testing::{TestCluster, identity, play},
+    view::testing::{TestCluster, identity, play_as},
 };
 use cluster_core::{
     ids::{LogId, NodeId, RequestId},
@@ -73,7 +73,7 @@ impl Raft for ImmediateRaft {
             let written = |ledger: &Arc<RwLock<Ledger>>| {
                 let mut ledger = ledger.write().unwrap();
                 let now = ledger.clock;
-                play(&mut ledger, now, &actor.name, request, body)
+                play_as(&mut ledger, now, actor, request, body)
             };
             if let Fault::Behind(leaders) = &self.fault {
                 let done = written(leaders);
@@ -146,7 +146,7 @@ impl ClusterRecovery for Stub {
         Box::pin(async { None })
     }
 
-    fn recover(&self, _: String, _: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, String>> {
+    fn recover(&self, _: Actor, _: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, String>> {
         Box::pin(async { Err("the cluster has a leader".into()) })
     }
 }
@@ -214,6 +214,7 @@ impl SharedLedger {
             exe: "/bin/false".into(),
             start_arguments: None,
             has_last_resort: false,
+            secret_files: Default::default(),
             seeds: Vec::new(),
             drills: Arc::default(),
             web: Arc::new(Web::new(web_settings(), Arc::new(LocalRules::new(None)))),

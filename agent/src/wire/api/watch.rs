@@ -107,9 +107,12 @@ impl Watch {
                 |event| (event.index, event.time),
                 |event| view::event(event),
             ),
-            true => {
-                batch(&ledger.access.audit, self.after, |record| (record.index, record.time), view::audit)
-            }
+            true => batch(
+                &ledger.access.audit,
+                self.after,
+                |record| (record.index, record.time),
+                |record| view::audit(record),
+            ),
         });
         // Only a client that has read before can miss events. A new one starts with the oldest event.
         let missed =

@@ -7,6 +7,8 @@ mod nodes;
 mod pinned;
 mod validity;
 
+use crate::certificate::ClientCertificate;
+use holdfast_certificates::authority::id_of;
 use holdfast_common::TlsFiles;
 use nodes::Nodes;
 use pinned::Pinned;
@@ -14,7 +16,7 @@ use rustls::{
     ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier, client::WebPkiServerVerifier,
     server::WebPkiClientVerifier,
 };
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject as _};
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, PoisonError, RwLock},
@@ -37,6 +39,8 @@ struct Loaded {
     client: Arc<ClientConfig>,
     /// `None` for a client without a certificate.
     server: Option<ServerConfig>,
+    /// The authorities whose certificates the server accepts.
+    authorities: Vec<CertificateDer<'static>>,
     validity: Validity,
 }
 
@@ -89,7 +93,8 @@ impl Tls {
         let certificate = self.server(HTTP1).cert_resolver.clone();
         let server =
             server_builder().map(|builder| builder.with_no_client_auth().with_cert_resolver(certificate));
-        Loaded { client: own.client.clone(), server: server.ok(), validity: own.validity.clone() }
+        let (client, validity) = (own.client.clone(), own.validity.clone());
+        Loaded { client, server: server.ok(), authorities: Vec::new(), validity }
     }
 
     /// Reads the files of [`Tls::for_browsers`] again. New connections use what they hold now.
@@ -121,7 +126,12 @@ impl Tls {
 
     fn anonymous(mut client: ClientConfig) -> Self {
         client.alpn_protocols = vec![HTTP2.to_vec()];
-        let loaded = Loaded { client: Arc::new(client), server: None, validity: Validity::default() };
+        let loaded = Loaded {
+            client: Arc::new(client),
+            server: None,
+            authorities: Vec::new(),
+            validity: Validity::default(),
+        };
         Self { loaded: Arc::new(RwLock::new(Arc::new(loaded))), is_managed: false }
     }
 
@@ -139,6 +149,26 @@ impl Tls {
     #[must_use]
     pub const fn is_managed(&self) -> bool {
         self.is_managed
+    }
+
+    /// A copy that doesn't follow when the files are read again.
+    #[must_use]
+    pub fn snapshot(&self) -> Self {
+        Self { loaded: Arc::new(RwLock::new(self.loaded())), is_managed: self.is_managed }
+    }
+
+    /// Reads the certificates of a client that the server has accepted. `None` if there are none.
+    #[must_use]
+    pub fn read_client(&self, chain: &[CertificateDer<'_>]) -> Option<ClientCertificate> {
+        let (own, others) = chain.split_first()?;
+        let mut certificate = ClientCertificate::of(own, self.is_managed);
+        if self.is_managed {
+            let trusted = &self.loaded().authorities;
+            // The issuer's name proves nothing: with the key of one authority, any name can be made.
+            let vouching = trusted.iter().filter(|one| trusted.len() == 1 || vouches(one, own, others));
+            certificate.authorities = vouching.map(id_of).collect();
+        }
+        Some(certificate)
     }
 
     /// The validity of the loaded certificate, even if the files have changed since.
@@ -174,7 +204,12 @@ impl Loaded {
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain.clone(), private));
         let server = server.map_err(|error| invalid(error.to_string()))?;
         let client = client_builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
-        Ok(Self { client: Arc::new(client), server: Some(server), validity: Validity::of(&chain) })
+        Ok(Self {
+            client: Arc::new(client),
+            server: Some(server),
+            authorities: Vec::new(),
+            validity: Validity::of(&chain),
+        })
     }
 
     /// Fails when the private key doesn't fit the certificate.
@@ -187,7 +222,7 @@ impl Loaded {
             .map_err(|e| invalid(format!("{e:?}"), "a PEM file with one private key is needed"))?;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(authorities);
+        roots.add_parsable_certificates(authorities.clone());
         let roots = Arc::new(roots);
         let fix = "give the private key that tls.cert was made for";
         let unusable = |cause: String| TlsError::Invalid {
@@ -206,8 +241,26 @@ impl Loaded {
         let server = server_builder()
             .and_then(|b| b.with_client_cert_verifier(clients).with_single_cert(chain.clone(), key));
         let server = server.map_err(|e| invalid(e.to_string(), fix))?;
-        Ok(Self { client: Arc::new(client), server: Some(server), validity: Validity::of(&chain) })
+        Ok(Self {
+            client: Arc::new(client),
+            server: Some(server),
+            authorities,
+            validity: Validity::of(&chain),
+        })
     }
+}
+
+/// Whether a server that trusts only this authority would accept the client.
+fn vouches(
+    authority: &CertificateDer<'_>,
+    client: &CertificateDer<'_>,
+    others: &[CertificateDer<'_>],
+) -> bool {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates([authority.clone()]);
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
+    verifier.is_ok_and(|verifier| verifier.verify_client_cert(client, others, UnixTime::now()).is_ok())
 }
 
 /// Accepts the servers whose certificates these authorities signed.

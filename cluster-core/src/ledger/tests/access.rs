@@ -1,7 +1,7 @@
 //! Authorities, tokens, roles and revoked certificates.
 
 use super::*;
-use crate::limits::{AUDIT_MAX, AUTHORITIES_MAX, NUMBER_MAX};
+use crate::limits::{AUTHORITIES_MAX, NUMBER_MAX, TOKENS_MAX};
 
 fn change(change: AccessChange) -> Body {
     Body::AccessChanged(Box::new(change))
@@ -129,30 +129,15 @@ fn a_removed_nodes_certificates_are_revoked() {
 }
 
 #[test]
-fn changes_that_people_ask_for_are_in_the_audit_trail() {
+fn only_tokens_that_can_be_used_count_for_the_limit() {
     let mut script = Script::with(&["n1"]);
-    let caller = Caller {
-        role: AccessRole::Admin,
-        address: "10.0.0.9".to_owned(),
-        method: "ApplyWorkloads".to_owned(),
-    };
-    for n in 0..=AUDIT_MAX {
-        script.index += 1;
-        let body = Body::WorkloadStopped { name: format!("w{n}") };
-        let command = Command {
-            level: FEATURE_LEVEL,
-            actor: "anna".to_owned(),
-            request: RequestId(0),
-            proposed_at: WallTime(script.now_ms),
-            caller: Some(Box::new(caller.clone())),
-            content: 0,
-            body,
-        };
-        script.ledger.apply(LogId { term: 1, index: script.index }, &command).unwrap();
+    for round in 0..3 {
+        (0..TOKENS_MAX).for_each(|n| drop(script.ok(token(&format!("t{round}-{n}"), 1))));
+        assert_eq!(script.refused(token("more", 1)), "TOO_MANY_TOKENS");
+        script.ok(used(&format!("t{round}-0"), "n7"));
+        script.ok(token(&format!("instead{round}"), 1));
+        script.now_ms += 60_000;
     }
-    let audit = &script.ledger.access.audit;
-    assert_eq!(audit.len(), AUDIT_MAX);
-    let last = audit.back().unwrap();
-    assert_eq!((last.actor.as_str(), &last.caller), ("anna", &caller));
-    assert!(last.rejected.as_ref().is_some_and(|why| why.contains(&format!("w{AUDIT_MAX}"))), "{last:?}");
+    assert!(script.ledger.access.tokens.len() <= 2 * TOKENS_MAX + 1);
+    assert_eq!(script.refused(used("t2-5", "n8")), "TOKEN_EXPIRED");
 }

@@ -6,6 +6,7 @@ mod access;
 mod alerts;
 mod arbitrary;
 mod arbitrary_leases;
+mod audit;
 mod checks;
 mod confirmed_off;
 mod exports;

@@ -33,6 +33,7 @@ pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
         report.add(run);
         report.add(check_roles(lab)?);
         report.add(check_tokens(lab, &token)?);
+        report.add(check_streams(lab)?);
         report.add(replace_authority(lab)?);
         report.add(remove_node(lab)?);
         Ok(())
@@ -176,6 +177,40 @@ fn check_tokens(lab: &Lab, used_up: &str) -> Result<Run, LabError> {
     let answer = lab.cli_without_tls(1, &["--token", reads.trim(), "access", "show"])?;
     run.check(answer.stdout.contains("You are script, with the role viewer"), || format!("{answer:?}"));
     Ok(run)
+}
+
+/// Each way in which a right ends also ends the streams that it has opened.
+fn check_streams(lab: &Lab) -> Result<Run, LabError> {
+    const FOLLOW: [&str; 2] = ["events", "--follow"];
+    let mut run = Run::new("open streams");
+    let token = lab.ask(0, &["token", "create", "--role", "viewer", "--for", "4s"])?;
+    let token = token.trim();
+    let (revoked, replaced) =
+        (issue(lab, "rita", &["--role", "viewer"])?, issue(lab, "sam", &["--role", "viewer"])?);
+    let (is_listed, ends) = std::thread::scope(|scope| {
+        let by_token = scope.spawn(|| lab.cli_without_tls(1, &[&FOLLOW[..], &["--token", token]].concat()));
+        let [by_rita, by_sam] =
+            [&revoked, &replaced].map(|files| scope.spawn(|| lab.cli_as(files, 1, &FOLLOW)));
+        std::thread::sleep(Duration::from_secs(2));
+        let is_listed = is_in_process_list(token);
+        lab.ask(0, &["cert", "revoke", "rita"])?;
+        lab.ask(0, &["ca", "replace", "--overlap", "5s"])?;
+        let ends = [by_token, by_rita, by_sam].map(|client| client.join().expect("a client doesn't panic"));
+        Ok::<_, LabError>((is_listed, ends))
+    })?;
+    run.check(!is_listed, || "the token is in the process list".to_owned());
+    for (end, why) in ends.into_iter().zip(["has expired", "was revoked", "was replaced"]) {
+        let end = end?;
+        run.check(is_refused(&end, &[why]) && !end.stdout.is_empty(), || format!("{why}: {end:?}"));
+    }
+    Ok(run)
+}
+
+fn is_in_process_list(text: &str) -> bool {
+    let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    let mut lines =
+        processes.filter_map(|process| std::fs::read_to_string(process.path().join("cmdline")).ok());
+    lines.any(|line| line.contains(text))
 }
 
 fn replace_authority(lab: &Lab) -> Result<Run, LabError> {
