@@ -41,7 +41,7 @@ pub async fn run(session: &Session, args: StatusArgs) -> Result<u8, CliError> {
         // The usual exit code of an error would mean "degraded" here.
         Err(e) if e.exit_code() == EXIT_USAGE => return Err(e),
         Err(e) => {
-            eprintln!("holdfast: {e}");
+            eprintln!("holdfast: {}", session.explain(e));
             return Ok(EXIT_NO_AGENT);
         }
     };

@@ -63,6 +63,6 @@ mod tests {
         std::fs::write(certificate, "").unwrap();
         assert_eq!(load(&named), Ok(None));
         assert!(load("{ file = 'token' }").unwrap_err().1.contains("absolute path"));
-        assert!(load("{ fiel = '/token' }").unwrap_err().1.contains("did you mean file"));
+        assert!(load("{ fiel = '/token' }").unwrap_err().1.contains("unknown key join.token.fiel"));
     }
 }

@@ -94,7 +94,7 @@ fn connections_of_nodes_are_closed_once_they_had_time_to_renew() {
     let are_closed = |at| [&node, &person].map(|open| sweep::has_ended(&gate, open, WallTime(at)));
     assert_eq!(are_closed(50_000), [false, false]);
     replace_authority(&mut gate.ledger.write().unwrap().access, WallTime(50_000));
-    assert_eq!((are_closed(50_000), are_closed(60_000)), ([false, true], [true, true]));
+    assert_eq!((are_closed(50_000), are_closed(80_000)), ([false, true], [true, true]));
 }
 
 #[test]

@@ -21,6 +21,8 @@ use std::{
 /// How long the certificate of a node is valid. It is renewed after two thirds of that time.
 pub const NODE_CERTIFICATE_LASTS: Duration = Duration::from_secs(30 * 24 * 3_600);
 
+const NODES_RENEW_WITHIN_MS: u64 = 30_000;
+
 const NEXT: &str = "next-authority.pem";
 
 pub struct Signer {
@@ -157,9 +159,18 @@ fn issuers(access: &Access, now: WallTime) -> String {
     crossed.collect::<String>() + &trusted(access, now)
 }
 
-/// The authorities whose certificates count now, in PEM.
+/// Whether the authority was replaced just now. Then agents still use their old certificates to get new ones, however
+/// short the overlap is. The gate refuses all other requests with them.
+#[must_use]
+pub fn are_nodes_renewing(access: &Access, now: WallTime) -> bool {
+    access.authorities.last().is_some_and(|newest| now.since_ms(newest.added_at) < NODES_RENEW_WITHIN_MS)
+}
+
+/// The authorities whose certificates TLS accepts now, in PEM.
 #[must_use]
 pub fn trusted(access: &Access, now: WallTime) -> String {
-    let counts = access.authorities.iter().filter(|a| a.ends_at.is_none_or(|ends_at| ends_at > now));
+    let is_renewing = are_nodes_renewing(access, now);
+    let counts =
+        access.authorities.iter().filter(|a| is_renewing || a.ends_at.is_none_or(|ends_at| ends_at > now));
     counts.map(|authority| authority.certificate.as_str()).collect()
 }

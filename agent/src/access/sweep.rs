@@ -5,6 +5,7 @@
 
 use super::{
     gate::AccessGate,
+    signer::are_nodes_renewing,
     validity::{self, Ended},
 };
 use cluster_core::{ledger::AccessRight, time::WallTime};
@@ -18,9 +19,6 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// A client's streams end with their reason between two sweeps.
 const SWEEP_EVERY: Duration = RECHECK_EVERY.saturating_mul(2);
-/// How long after `ca replace` nodes keep their connections, however short the overlap is. They need these to get their
-/// new certificates.
-const NODES_RENEW_WITHIN_MS: u64 = 10_000;
 
 /// Never returns.
 pub async fn run(gate: Arc<AccessGate>, connections: Arc<Connections>) {
@@ -45,12 +43,10 @@ pub(super) fn has_ended(gate: &AccessGate, open: &Certified, now: WallTime) -> b
         (_, Some(Ended::Revoked(_))) | (Some(Subject::Client(_)), Some(_)) => true,
         (Some(_), None) => false,
         (Some(Subject::Node(_)), Some(Ended::Expired(_))) => gate.read(|ledger| {
-            let newest = ledger.access.authorities.last();
-            let had_time =
-                newest.is_some_and(|newest| now.since_ms(newest.added_at) >= NODES_RENEW_WITHIN_MS);
             // By both clocks, so that a jump of this host's clock doesn't cut it off.
             certificate.expires_at <= now.min(ledger.clock)
-                || had_time && validity::has_lost_authority(certificate, ledger, now)
+                || !are_nodes_renewing(&ledger.access, now)
+                    && validity::has_lost_authority(certificate, ledger, now)
         }),
         // Holdfast can't renew certificates of another authority. Members stay connected when theirs expire, as the
         // cluster would stop otherwise.

@@ -155,6 +155,9 @@ async fn link_and_command_line_write_the_same() {
     failure.acknowledged_by = Some("link to chat".to_owned());
     let event = expected.events.back_mut().unwrap();
     event.fields.insert("actor".to_owned(), "link to chat".to_owned());
+    event.fields.insert("role".to_owned(), "operator".to_owned());
+    let record = expected.access.audit.back_mut().unwrap();
+    (record.actor, record.caller.role) = ("link to chat".to_owned(), AccessRole::Operator);
     expected.request_memory = Default::default();
     assert_eq!(*linked.agents.ledger.read().unwrap(), expected);
 }

@@ -141,7 +141,11 @@ async fn slow_posts_block_neither_probes_nor_metrics() {
 
 /// The status of a request from this host with these headers.
 async fn status_of(router: &Router, method: &str, path: &str, headers: &[(&str, &str)]) -> (u16, String) {
-    let mut request = Request::builder().method(method).uri(path).header(CONTENT_TYPE, "application/json");
+    let mut request = Request::builder()
+        .method(method)
+        .uri(path)
+        .header(CONTENT_TYPE, "application/json")
+        .header(ACCEPT, "text/html");
     for (name, value) in headers {
         request = request.header(*name, *value);
     }

@@ -39,7 +39,8 @@ impl Ledger {
             (name.to_owned(), Away::new(&self.workloads[name], index, placement.clone(), entry.now))
         };
         for (workload, away) in placed.map(away).collect::<Vec<_>>() {
-            let lost = HeldInstance { workload, index: away.index, generation: away.placement.generation };
+            let (index, generation) = (away.index, away.placement.generation);
+            let lost = HeldInstance { workload, index, generation, is_exclusive: away.is_exclusive };
             self.away.entry(lost.workload.clone()).or_default().push(away);
             self.end_placement(entry, &lost, death);
             self.promote_surplus(entry, &lost.workload, lost.index, node);

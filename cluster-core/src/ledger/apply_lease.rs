@@ -156,6 +156,7 @@ impl Ledger {
                 workload: name.to_owned(),
                 index,
                 generation: p.generation,
+                is_exclusive: self.has_level(3) && self.workloads[name].spec_of(p).is_exclusive(),
             })
             .collect();
         self.revocations.insert(epoch, Revocation::new(id, (entry.at, entry.now), held.clone()));

@@ -109,6 +109,7 @@ impl Ledger {
                 workload: name.to_owned(),
                 index: away.index,
                 generation: away.placement.generation,
+                is_exclusive: away.is_exclusive,
             })
             .collect();
         self.revocations.insert(epoch, Revocation::new(id, (entry.at, entry.now), held.clone()));

@@ -140,6 +140,7 @@ impl Ledger {
             workload: name.clone(),
             index: NO_INDEX,
             generation: Generation(0),
+            is_exclusive: false,
         };
         let revocation = Revocation::new(NO_NODE, (entry.at, entry.now), names.iter().map(held).collect());
         self.revocations.insert(epoch, Revocation { unconfirmed: lost.clone(), ..revocation });

@@ -2,7 +2,7 @@
 
 use super::{
     apply_recovery::NO_INDEX,
-    state::{AgentState, DeathRecord, Ledger, Node, NodeState, PastRecovery},
+    state::{AgentState, DeathRecord, HeldInstance, Ledger, Node, NodeState, PastRecovery},
     state_failure::{Failure, FailureState, Subject},
     state_spec::{Kind, WorkloadSpec},
     state_workload::{InstanceState, Placement, Slot, Update, Workload},
@@ -120,14 +120,15 @@ impl Ledger {
         let spec = &self.workloads.get(workload)?.spec;
         let singleton = spec.runs_once();
         let has_data = self.has_level(3) && spec.kind == Kind::Replicas && spec.data.is_some();
-        if !singleton && !has_data && spec.recovery.keep_on_isolation {
-            return None;
-        }
+        // The workload may have been deleted since, and applied again as one that may run twice.
+        let may_run_twice = !singleton && !has_data && spec.recovery.keep_on_isolation;
+        let excludes = |held: &HeldInstance| match may_run_twice {
+            true => held.is_exclusive && held.index == index,
+            false => singleton || held.index == index || (has_data && held.index == NO_INDEX),
+        };
         let unsafe_ones = self.revocations.iter().rev().filter(|(_, r)| r.safe_at.is_none());
         let mut blocking = unsafe_ones.filter(|(_, revocation)| {
-            revocation.held.iter().any(|h| {
-                h.workload == workload && (singleton || h.index == index || (has_data && h.index == NO_INDEX))
-            })
+            revocation.held.iter().any(|held| held.workload == workload && excludes(held))
         });
         blocking.next().map(|(epoch, _)| *epoch)
     }

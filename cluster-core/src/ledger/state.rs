@@ -433,4 +433,7 @@ pub struct HeldInstance {
     pub workload: String,
     pub index: u32,
     pub generation: Generation,
+    /// `WorkloadSpec::is_exclusive` of the version that it runs by. Feature level 3.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_exclusive: bool,
 }

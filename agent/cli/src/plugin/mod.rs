@@ -84,7 +84,7 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
 pub async fn run(session: &Session, args: CheckArgs) -> Result<u8, CliError> {
     let failed = |error: CliError| {
         let state = if is_unreachable(&error) { args.no_agent } else { State::Unknown };
-        Report::without_result(state, error.to_string())
+        Report::without_result(state, session.explain(error).to_string())
     };
     let report = match tokio::time::timeout(args.timeout, ask(session, &args.what)).await {
         Ok(result) => result.unwrap_or_else(failed),

@@ -133,10 +133,9 @@ fn a_joint_configuration_needs_both_majorities() {
 fn after_an_outage_of_the_network_a_late_node_has_time_to_return() {
     let outage = "0 lead
                   1000 n1: n2 n3 host-gone
-                  1050 => suspected n2 by n1
-                  1050 => suspected n3 by n1
                   5000 n1: n2 well
-                  5000 n2: n3 host-gone";
+                  5000 n2: n3 host-gone
+                  5050 => suspected n3 by n1 n2";
     check(3, &format!("{outage}\n9000 n1 n2: n3 well\n20000 until"));
     check(3, &format!("{outage}\n11100 => dead n3\n11200 dead n3\n20000 until"));
 }

@@ -20,6 +20,8 @@ use std::{
 const FOUNDED_WITHIN: Duration = Duration::from_secs(60);
 /// How long certificates of a replaced authority still count.
 const OVERLAP: Duration = Duration::from_secs(12);
+/// The same for the connections between agents.
+const NODES_RENEW_WITHIN: Duration = Duration::from_secs(30);
 const CLIENT_LIMIT: Duration = Duration::from_secs(20);
 
 pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
@@ -184,7 +186,7 @@ fn check_streams(lab: &Lab) -> Result<Run, LabError> {
     const FOLLOW: [&str; 2] = ["events", "--follow"];
     let mut run = Run::new("open streams");
     let token = lab.ask(0, &["token", "create", "--role", "viewer", "--for", "4s"])?;
-    let token = token.trim();
+    let (token, old) = (token.trim(), issuer(&files_of(lab, 0).cert)?);
     let (revoked, replaced) =
         (issue(lab, "rita", &["--role", "viewer"])?, issue(lab, "sam", &["--role", "viewer"])?);
     let (is_listed, ends) = std::thread::scope(|scope| {
@@ -194,9 +196,14 @@ fn check_streams(lab: &Lab) -> Result<Run, LabError> {
         std::thread::sleep(Duration::from_secs(2));
         let is_listed = is_in_process_list(token);
         lab.ask(0, &["cert", "revoke", "rita"])?;
-        lab.ask(0, &["ca", "replace", "--overlap", "5s"])?;
+        lab.ask(0, &["ca", "replace", "--overlap", "0s"])?;
         let ends = [by_token, by_rita, by_sam].map(|client| client.join().expect("a client doesn't panic"));
         Ok::<_, LabError>((is_listed, ends))
+    })?;
+    let issuers = || (0..3).map(|host| issuer(&files_of(lab, host).cert)).collect::<Result<Vec<_>, _>>();
+    wait_until("new certificates of all nodes", SETTLES, || match issuers() {
+        Ok(issuers) if !issuers.contains(&old) => Ok(()),
+        other => Err(format!("{other:?}")),
     })?;
     run.check(!is_listed, || "the token is in the process list".to_owned());
     for (end, why) in ends.into_iter().zip(["has expired", "was revoked", "was replaced"]) {
@@ -222,8 +229,8 @@ fn replace_authority(lab: &Lab) -> Result<Run, LabError> {
     let (writes, failed) = std::thread::scope(|scope| {
         let writing = scope.spawn(|| write(lab, &client, &done));
         let replaced = lab.ask(0, &["ca", "replace", "--overlap", &format!("{}s", OVERLAP.as_secs())]);
-        // Some writes follow after the old authority has ended.
-        std::thread::sleep(OVERLAP + Duration::from_secs(3));
+        // Some writes follow after the connections with old certificates were closed.
+        std::thread::sleep(NODES_RENEW_WITHIN + Duration::from_secs(6));
         done.store(true, Ordering::Relaxed);
         let written = writing.join().expect("the writer doesn't panic");
         replaced.map(|_| written)
