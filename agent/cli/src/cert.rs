@@ -69,16 +69,20 @@ pub async fn run(session: &Session, command: CertCommand) -> Result<u8, CliError
             let request =
                 RevokeCertificatesRequest { request_id: super::request_ids::next(), name: name.clone() };
             client.revoke_certificates(request).await?;
-            if !known.certificates.iter().any(|certificate| certificate.name == name) {
-                eprintln!("holdfast: no certificate of {name} is known; `holdfast access show` lists all");
-            }
             for token in known.tokens.iter().filter(|token| token.created_by == name) {
                 eprintln!(
                     "holdfast: a token that {name} created still counts: `holdfast token delete {}`",
                     token.id
                 );
             }
-            session.done(&format!("The certificates that {name} has now are refused from now on."))?;
+            if known.certificates.iter().any(|certificate| certificate.name == name) {
+                session.done(&format!("The certificates that {name} has now are refused from now on."))?;
+            } else {
+                eprintln!("holdfast: no certificate of {name} is known; `holdfast access show` lists all");
+                session.done(
+                    "No known certificate has ended. Any other one with this name is refused from now on.",
+                )?;
+            }
         }
     }
     Ok(0)

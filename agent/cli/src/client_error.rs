@@ -61,6 +61,9 @@ const fn tls_hint(cause: &ConnectError) -> &'static str {
             "; pass a certificate of the cluster's CA with --ca, --cert and --key (or HOLDFAST_CA, HOLDFAST_CERT, \
              HOLDFAST_KEY)"
         }
+        ConnectError::OwnCertificate(_) => {
+            ". A person or program gets a new certificate from an admin: `holdfast cert issue`"
+        }
         ConnectError::PlainText => "; leave out --ca, --cert and --key, and [tls] of the local agent's file",
         _ => "",
     }

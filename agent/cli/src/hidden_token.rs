@@ -4,7 +4,7 @@
 //! can read. The arguments that are left work for another start, too: a token is needed only once to join.
 
 use super::error::CliError;
-use holdfast_certificates::token::PREFIX;
+use holdfast_certificates::token::{PREFIX, Token};
 use std::{
     ffi::{OsStr, OsString},
     fs::File,
@@ -26,7 +26,9 @@ const LINE_BYTES: u64 = 4_096;
 /// # Safety
 /// The process must have one thread, as this changes its environment.
 pub unsafe fn hide(mut arguments: Vec<OsString>) -> Result<Vec<OsString>, CliError> {
-    let token = match (std::env::var_os(VARIABLE), take_token(&mut arguments)) {
+    let taken = take_token(&mut arguments);
+    refuse_other_tokens(&mut arguments)?;
+    let token = match (std::env::var_os(VARIABLE), taken) {
         (_, Some(token)) if token == STANDARD_INPUT => replace_process(&arguments, read_line()?.into()),
         (_, Some(token)) => replace_process(&arguments, token),
         (Some(passed), None) => {
@@ -55,6 +57,24 @@ fn take_token(arguments: &mut Vec<OsString>) -> Option<OsString> {
     let token = (value == STANDARD_INPUT || value.contains(PREFIX)).then(|| OsString::from(value))?;
     arguments.drain(at..=last);
     Some(token)
+}
+
+/// A token in the place of a name would be stored, and shown to every viewer. `token delete` gets its id instead.
+fn refuse_other_tokens(arguments: &mut [OsString]) -> Result<(), CliError> {
+    let deletes = arguments.windows(2).any(|words| words[0] == "token" && words[1] == "delete");
+    for word in arguments {
+        match Token::parse(&word.to_string_lossy()) {
+            Ok(token) if deletes => *word = token.id.into(),
+            Ok(token) => {
+                let id = token.id;
+                return Err(CliError::Usage(format!(
+                    "an argument is token {id}, which is a secret; give it once, after {FLAG}"
+                )));
+            }
+            Err(_) => {}
+        }
+    }
+    Ok(())
 }
 
 /// Returns only if the process can't be replaced.
@@ -92,6 +112,17 @@ fn read_line() -> Result<String, CliError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_is_no_name() {
+        let token = Token::generate("shop", None);
+        let line = |noun: &str, verb: &str| ["h", noun, verb, &token.to_text()].map(OsString::from);
+        let mut delete = line("token", "delete");
+        refuse_other_tokens(&mut delete).unwrap();
+        assert_eq!(delete[3], *token.id);
+        let refused = refuse_other_tokens(&mut line("cert", "revoke")).unwrap_err().to_string();
+        assert!(refused.contains(&token.id) && !refused.contains(PREFIX), "{refused}");
+    }
 
     #[test]
     fn the_flag_is_taken_out_wherever_it_stands() {

@@ -138,8 +138,8 @@ fn removal_warning(node: &Node) -> Option<String> {
         ""
     };
     Some(format!(
-        "{name} isn't dead. Once removed it runs nothing until its agent is started again.{vote} To take it down for a \
-         while, use `holdfast node drain {name}`."
+        "{name} isn't dead. Once removed it runs nothing until its agent is started again, with a new token if it \
+         joined with one.{vote} To take it down for a while, use `holdfast node drain {name}`."
     ))
 }
 

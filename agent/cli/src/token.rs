@@ -5,7 +5,7 @@ use super::{
     error::{CliError, EXIT_NO_AGENT},
     session::{Session, print},
     table::Table,
-    text::{RenderContext, absolute, count, or_dash, word},
+    text::{RenderContext, absolute, count, millis, or_dash, word},
 };
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_config::duration::milliseconds;
@@ -30,7 +30,7 @@ pub enum TokenCommand {
     List,
     /// Delete a token; nodes that have joined with it stay
     Delete {
-        /// The token's id, from `token list`
+        /// The token's id, from `token list`, or the token itself
         id: String,
     },
 }
@@ -153,8 +153,8 @@ fn advice(answer: &CreateTokenResponse, lasts: &str) -> String {
             count(token.uses, "node").replace("1 node ", "One node ")
         ),
         role => format!(
-            "Requests with it have the role {}: holdfast --token TOKEN status, or the header \"authorization: Bearer \
-             TOKEN\"",
+            "Requests with it have the role {}: set HOLDFAST_TOKEN, or for gRPC the header \"authorization: \
+             Bearer TOKEN\"",
             role_name(role)
         ),
     };
@@ -171,12 +171,17 @@ fn listed(tokens: &[Token], view: RenderContext) -> String {
             AccessRole::Node => format!("{} of {}", token.used, token.uses),
             _ => "-".to_owned(),
         };
+        let expires = match &token.expires_at {
+            Some(at) if millis(at) <= view.now_ms => format!("{} (expired)", absolute(at)),
+            Some(at) => absolute(at),
+            None => "-".to_owned(),
+        };
         table.row([
             or_dash(&token.id).into(),
             or_dash(&token.name).into(),
             role_name(token.role()).into(),
             used.into(),
-            token.expires_at.as_ref().map_or_else(|| "-".to_owned(), absolute).into(),
+            expires.into(),
             or_dash(&token.created_by).into(),
         ]);
     }
@@ -200,6 +205,10 @@ mod tests {
             used: 3,
             ..Token::default()
         };
+        assert!(
+            listed(std::slice::from_ref(&token), RenderContext { now_ms: 60_000, color: false })
+                .contains("(expired)")
+        );
         assert_eq!(
             listed(&[token], RenderContext { now_ms: 0, color: false }),
             "\

@@ -22,16 +22,15 @@ pub fn token(read: &Reader<'_>, data_dir: &Path) -> Result<Option<Token>, Config
         let token = read.text(KEY).map(Token::parse).transpose();
         return token.map_err(|why| read.refuse(KEY, why.to_string()));
     };
-    // The token is needed once. Afterwards its file may be deleted or emptied.
-    let has_joined = tls_files(data_dir).cert.exists();
-    match document::read(path) {
-        Ok(text) if !text.trim().is_empty() => Token::parse(&text)
-            .map(Some)
-            .map_err(|why| read.refuse(KEY, format!("{}: {why}", path.display()))),
-        _ if has_joined => Ok(None),
-        Ok(_) => Err(read.unready(KEY, format!("{} is empty; write the token into it", path.display()))),
+    let token = match document::read(path) {
+        Ok(text) if text.trim().is_empty() => {
+            Err(read.unready(KEY, format!("{} is empty; write the token into it", path.display())))
+        }
+        Ok(text) => Token::parse(&text).map_err(|why| read.refuse(KEY, format!("{}: {why}", path.display()))),
         Err(error) => Err(read.unready(KEY, error.to_string())),
-    }
+    };
+    // The token is needed once. Afterwards its file may be deleted or overwritten.
+    if tls_files(data_dir).cert.exists() { Ok(token.ok()) } else { token.map(Some) }
 }
 
 #[cfg(test)]
@@ -61,6 +60,8 @@ mod tests {
         let certificate = tls_files(&data).cert;
         std::fs::create_dir_all(certificate.parent().unwrap()).unwrap();
         std::fs::write(certificate, "").unwrap();
+        assert_eq!(load(&named), Ok(None));
+        std::fs::write(&path, "removed").unwrap();
         assert_eq!(load(&named), Ok(None));
         assert!(load("{ file = 'token' }").unwrap_err().1.contains("absolute path"));
         assert!(load("{ fiel = '/token' }").unwrap_err().1.contains("unknown key join.token.fiel"));

@@ -39,7 +39,7 @@ const SECRETS: [Secret; 8] = [
         pattern: r#"(?im)((passw(or)?d|passphrase|\bpwd|secret|token|api[_-]?key|access[_-]?key): |^\s*[\w-]*(passw(or)?d|secret|token): )(?<secret>[^\s"',;]*\d[^\s"',;]*|\S+$)"#,
     },
     Secret { words: &["://"], pattern: r"[A-Za-z][A-Za-z0-9+.-]*://[^\s/@:]*:(?<secret>[^\s/]+)@" },
-    // Keys that name their service: AWS, GitHub, GitLab, Slack, Stripe, Google, and JSON web tokens.
+    // Keys that name their service: AWS, GitHub, GitLab, Holdfast, Slack, Stripe, Google, and JSON web tokens.
     Secret {
         words: &[
             "akia",
@@ -49,13 +49,14 @@ const SECRETS: [Secret; 8] = [
             "ghs_",
             "github_pat_",
             "glpat-",
+            "hf1_",
             "xox",
             "sk_live_",
             "rk_live_",
             "aiza",
             "eyj",
         ],
-        pattern: r"\b(?<secret>(AKIA|ASIA)[A-Z0-9]{16}|gh[pousr]_[A-Za-z0-9]{30,}|github_pat_\w{30,}|glpat-[\w-]{20,}|xox[abeoprs]-[\w-]{10,}|[sr]k_live_[A-Za-z0-9]{16,}|AIza[\w-]{35}|eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]*)",
+        pattern: r"\b(?<secret>(AKIA|ASIA)[A-Z0-9]{16}|gh[pousr]_[A-Za-z0-9]{30,}|github_pat_\w{30,}|glpat-[\w-]{20,}|hf1_[\w-]{48,}|xox[abeoprs]-[\w-]{10,}|[sr]k_live_[A-Za-z0-9]{16,}|AIza[\w-]{35}|eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]*)",
     },
     Secret {
         words: &["--password ", "--token ", "--secret ", " -p "],
@@ -215,6 +216,7 @@ mod tests {
             ("sent Bearer abc123def456ghi789", "sent Bearer ***"),
             ("postgres://app:p%40ss@db1:5432/shop", "postgres://app:***@db1:5432/shop"),
             ("key AKIAIOSFODNN7EXAMPLE used", "key *** used"),
+            ("with hf1_AAAAAAAAAAAAAAAAAAAAAAAA-AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA now", "with *** now"),
             ("card 4111 1111 1111 1111 declined", "card *** declined"),
             ("card=4111111111111111", "card=***"),
             (

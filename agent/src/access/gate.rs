@@ -66,7 +66,7 @@ struct Allowed {
 impl Gate for AccessGate {
     fn admit(&self, origin: &Origin, request: &mut Request<Body>) -> Result<Requester, Status> {
         let Allowed { sender, way, needs } = self.decide(origin, request.uri().path(), request.headers())?;
-        let credential = credential(way, origin, request.headers());
+        let credential = credential(way, origin, &sender);
         request.extensions_mut().insert(credential);
         request.extensions_mut().insert(sender);
         Ok(if needs == Needs::Node { Requester::Agent } else { Requester::Client })
@@ -161,11 +161,13 @@ impl AccessGate {
             role,
             address: self.address_of(origin).into(),
             is_certified: renews(&origin.proof),
+            token: None,
             node,
             method,
         };
         if let Some(value) = headers.get(AUTHORIZATION) {
-            let (name, role) = self.of_token(value.to_str().unwrap_or_default())?;
+            let (id, name, role) = self.of_token(value.to_str().unwrap_or_default())?;
+            sender.token = Some(id.into());
             (sender.name, sender.role, sender.is_certified) = (clip(&name), Some(role), false);
             return Ok((sender, Way::Token));
         }
@@ -218,7 +220,8 @@ impl AccessGate {
             || self.live.borrow().members.values().any(|member| is_named(&member.name))
     }
 
-    fn of_token(&self, value: &str) -> Result<(String, AccessRole), Status> {
+    /// The id of the token, its name and its role.
+    fn of_token(&self, value: &str) -> Result<(String, String, AccessRole), Status> {
         let refused = |reason: &str, why: String| errors::status(Code::Unauthenticated, reason, why);
         let token = Token::parse(bearer(value)).map_err(|why| refused("BAD_TOKEN", why.to_string()))?;
         let advice = "create another one with `holdfast token create`";
@@ -240,7 +243,7 @@ impl AccessGate {
                 return Err(refused("TOKEN_EXPIRED", format!("token {} has expired; {advice}", token.id)));
             }
             match known.right {
-                AccessRight::Role(role) => Ok((known.name.clone(), role)),
+                AccessRight::Role(role) => Ok((token.id.clone(), known.name.clone(), role)),
                 AccessRight::Join => {
                     let why = format!("token {} only lets nodes join; {advice}", token.id);
                     Err(refused("WRONG_TOKEN", why))
@@ -264,6 +267,7 @@ impl AccessGate {
             sender.role = AccessRole::named(role);
         }
         sender.is_certified = text(super::CERTIFIED_METADATA).is_some();
+        sender.token = text(super::TOKEN_METADATA).map(clip);
         if let Some(address) = text(super::ADDRESS_METADATA) {
             sender.address = clip(address);
         }
@@ -287,12 +291,9 @@ fn bearer(value: &str) -> &str {
 }
 
 /// What the sender's role depends on.
-fn credential(way: Way, origin: &Origin, headers: &HeaderMap) -> Credential {
+fn credential(way: Way, origin: &Origin, sender: &Sender) -> Credential {
     match (way, &origin.proof) {
-        (Way::Token, _) => {
-            let value = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
-            Credential::Token(Token::parse(bearer(value)).map(|token| token.id).unwrap_or_default())
-        }
+        (Way::Token, _) => Credential::Token(sender.token.as_deref().unwrap_or_default().to_owned()),
         (_, Proof::Certificate(certificate)) => Credential::Certificate(certificate.clone()),
         _ => Credential::Host,
     }

@@ -27,3 +27,5 @@ pub use refusals::Refusals;
 /// Metadata keys of forwarded requests: the client's address, and whether a certificate proves its name and role.
 pub const ADDRESS_METADATA: &str = "holdfast-address";
 pub const CERTIFIED_METADATA: &str = "holdfast-certified";
+/// The same for the id of the token that the client has shown.
+pub const TOKEN_METADATA: &str = "holdfast-token-id";

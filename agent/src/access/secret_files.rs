@@ -8,14 +8,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The files that an agent's settings name. They are looked at anew each time, as people correct them while it runs.
+/// The files that an agent's settings name, with what each may hold. They are looked at anew each time, as people correct
+/// them while it runs.
 #[derive(Clone, Debug, Default)]
-pub struct SecretFiles {
-    /// It is secret only while it has a token.
-    settings: Option<PathBuf>,
-    /// With what each holds.
-    others: Vec<(PathBuf, &'static str)>,
-}
+pub struct SecretFiles(Vec<(PathBuf, &'static str)>);
 
 /// What is wrong with one file, and what to do.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,21 +27,20 @@ impl SecretFiles {
     #[must_use]
     pub fn of(config: &AgentConfig) -> Self {
         let named = [
+            (config.file.as_ref(), TOKEN),
             (config.token_file.as_ref(), TOKEN),
             (config.passphrase_file.as_ref(), "the authority's passphrase"),
             (config.tls.as_ref().map(|files| &files.key), KEY),
             (config.web.certificate.as_ref().map(|(_, key)| key), KEY),
         ];
-        let others = named.into_iter().filter_map(|(path, holds)| Some((path?.clone(), holds))).collect();
-        Self { settings: config.file.clone(), others }
+        Self(named.into_iter().filter_map(|(path, holds)| Some((path?.clone(), holds))).collect())
     }
 
     /// Blocks on the disk.
     #[must_use]
     pub fn exposed(&self) -> Vec<Exposed> {
-        let settings = self.settings.as_ref().filter(|path| has_token(path)).map(|path| (path, TOKEN));
-        let all = settings.into_iter().chain(self.others.iter().map(|(path, holds)| (path, *holds)));
-        all.filter_map(|(path, holds)| exposed(path, holds)).collect()
+        let secret = self.0.iter().filter(|(path, holds)| *holds != TOKEN || has_token(path));
+        secret.filter_map(|(path, holds)| exposed(path, holds)).collect()
     }
 }
 
@@ -78,7 +73,7 @@ mod tests {
     fn a_file_is_reported_while_it_has_a_secret_and_others_can_read_it() {
         let dir = tempfile::tempdir().unwrap();
         let (settings, key) = (dir.path().join("agent.toml"), dir.path().join("key.pem"));
-        let files = SecretFiles { settings: Some(settings.clone()), others: vec![(key.clone(), KEY)] };
+        let files = SecretFiles(vec![(settings.clone(), TOKEN), (key.clone(), KEY)]);
         let put = |path: &Path, text: &str, mode| {
             write(path, text).unwrap();
             set_permissions(path, Permissions::from_mode(mode)).unwrap();

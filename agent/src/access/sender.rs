@@ -19,6 +19,8 @@ pub struct Sender {
     pub node: NodeProof,
     /// Name and role are those of a certificate that may be renewed.
     pub is_certified: bool,
+    /// The id of the token that gives name and role.
+    pub token: Option<Arc<str>>,
     /// The method of the request, without its service.
     pub method: &'static str,
 }
@@ -73,6 +75,7 @@ impl Sender {
             address: "unknown".into(),
             node: NodeProof::None,
             is_certified: false,
+            token: None,
             method: "",
         })
     }
@@ -82,13 +85,26 @@ impl Sender {
     pub fn agent(node: NodeId, name: &str) -> Self {
         let name: Arc<str> = name.into();
         let proof = NodeProof::Node { id: node, name: name.clone() };
-        Self { name, role: None, address: "local".into(), node: proof, is_certified: false, method: "" }
+        Self {
+            name,
+            role: None,
+            address: "local".into(),
+            node: proof,
+            is_certified: false,
+            token: None,
+            method: "",
+        }
     }
 
     /// For the audit trail. `None` if an agent acts by itself.
     #[must_use]
     pub fn caller(&self) -> Option<Caller> {
-        Some(Caller { role: self.role?, address: self.address.to_string(), method: self.method.to_owned() })
+        Some(Caller {
+            role: self.role?,
+            address: self.address.to_string(),
+            method: self.method.to_owned(),
+            token: self.token.as_deref().map(str::to_owned),
+        })
     }
 }
 

@@ -66,7 +66,8 @@ pub async fn acknowledge(
     }
     let remote = request.extensions().get::<Client>().and_then(|client| client.0.remote_ip());
     let address = remote.map_or_else(|| agent.shared.identity.name.clone(), |ip| ip.to_string());
-    let caller = Caller { role: AccessRole::Operator, address, method: "AcknowledgeFailure".to_owned() };
+    let caller =
+        Caller { role: AccessRole::Operator, address, method: "AcknowledgeFailure".to_owned(), token: None };
     let actor =
         Actor { name: format!("link to {}", link.channel), caller: Some(Box::new(caller)), content: 0 };
     let body = Body::FailureAcknowledged { failure: link.failure };

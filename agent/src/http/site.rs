@@ -42,7 +42,7 @@ fn host(headers: &HeaderMap) -> Option<String> {
 /// The layer for all routes that ask for no login and have no secret in their address.
 pub(super) async fn check(State(agent): State<Agent>, request: Request, next: Next) -> Response {
     let headers = request.headers();
-    if !request.method().is_safe() && !is_same_site(headers) {
+    if !request.method().is_safe() && !is_same_site(headers, agent.shared.web.settings.url.as_deref()) {
         return text(StatusCode::FORBIDDEN, "a page of another site may not send this request\n");
     }
     // With TLS, the browser has compared the name with the certificate. Programs of other hosts may use any name.
@@ -86,12 +86,19 @@ pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
 }
 
 /// Whether a form was sent by a page of this site. Old browsers don't tell; then the form's secret must do.
-pub(super) fn is_same_site(headers: &HeaderMap) -> bool {
+///
+/// `url`: `web.url`. A proxy may have changed `Host`.
+pub(super) fn is_same_site(headers: &HeaderMap, url: Option<&str>) -> bool {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     if let Some(site) = text("sec-fetch-site") {
         return matches!(site, "same-origin" | "none");
     }
     match (text(ORIGIN.as_str()), text(HOST.as_str())) {
+        (Some(origin), _)
+            if url.is_some_and(|url| url.trim_end_matches('/').eq_ignore_ascii_case(origin)) =>
+        {
+            true
+        }
         (Some(origin), Some(host)) => origin.split_once("://").is_some_and(|(_, from)| from == host),
         _ => true,
     }
@@ -122,6 +129,8 @@ mod tests {
     #[test]
     fn forms_of_other_sites_are_recognized() {
         let host = ("host", "a:1");
+        let is_same_site = |headers: &HeaderMap| is_same_site(headers, Some("http://ops:8080/"));
+        assert!(is_same_site(&headers(&[host, ("origin", "http://ops:8080")])));
         assert!(is_same_site(&headers(&[host, ("sec-fetch-site", "same-origin")])));
         assert!(!is_same_site(&headers(&[host, ("sec-fetch-site", "cross-site"), ("origin", "http://a:1")])));
         assert!(is_same_site(&headers(&[host, ("origin", "http://a:1")])));

@@ -140,6 +140,7 @@ impl Replica {
         }
         if level < 3 {
             command.content = 0;
+            command.caller.iter_mut().for_each(|caller| caller.token = None);
         }
     }
 

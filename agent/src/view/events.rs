@@ -36,6 +36,10 @@ pub fn audit(record: &AuditRecord) -> v1::Event {
     ];
     let mut fields = BTreeMap::from(fields.map(|(key, value)| (key.to_owned(), value.to_owned())));
     let mut summary = format!("{actor} ({role}, {address}) called {method}: {what}");
+    if let Some(id) = &caller.token {
+        fields.insert("token".to_owned(), id.clone());
+        summary += &format!("; with token {id}");
+    }
     if *left_out > 0 {
         fields.insert("left_out".to_owned(), left_out.to_string());
         summary += &format!("; {left_out} more such calls of that day are left out");

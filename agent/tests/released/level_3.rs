@@ -62,8 +62,12 @@ fn audited() -> Vec<Command> {
     let specs = ["a", "b"].map(|name| WorkloadSpec::new(name, Kind::Singleton, &["/bin/true"])).into();
     let drill = Body::ActionRecorded { subject: "n1".to_owned(), summary: "a drill has begun".to_owned() };
     let asked = |(method, body): (&str, Body)| {
-        let caller =
-            Caller { role: AccessRole::Admin, address: "10.0.0.9".to_owned(), method: method.to_owned() };
+        let caller = Caller {
+            role: AccessRole::Admin,
+            address: "10.0.0.9".to_owned(),
+            method: method.to_owned(),
+            token: Some("0a1b2c3d".to_owned()),
+        };
         Command { caller: Some(Box::new(caller)), ..command(3, 0, 120_000, body) }
     };
     [("ApplyWorkloads", Body::WorkloadsApplied { specs, if_version: None }), ("StartDrill", drill)]

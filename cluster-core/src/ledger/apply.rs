@@ -69,7 +69,9 @@ impl Ledger {
         let actor = clip(&command.actor, ACTOR_BYTES);
         let entry =
             Entry { at, id: self.id_offset + at.index, now: self.clock, actor: &actor, level: self.level };
-        let reply = self.dispatch(&entry, &command.body).unwrap_or_else(Reply::Rejected);
+        let reply = self.dispatch(&entry, &command.body).unwrap_or_else(|why| {
+            Reply::Rejected(Rejection { message: self.without_tokens(why.message), ..why })
+        });
         if let Some(caller) = &command.caller {
             self.audit(&entry, caller, &reply);
         }
@@ -254,8 +256,8 @@ impl Ledger {
             index: entry.id,
             time: entry.now,
             kind,
-            subject: subject.to_owned(),
-            summary: clip(&summary.into(), SENTENCE_BYTES),
+            subject: self.without_tokens(subject.to_owned()),
+            summary: clip(&self.without_tokens(summary.into()), SENTENCE_BYTES),
             fields: fields.iter().map(|(k, v)| ((*k).to_owned(), clip(v, SENTENCE_BYTES))).collect(),
         };
         self.events.push_back(event.into());

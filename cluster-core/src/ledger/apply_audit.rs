@@ -25,6 +25,10 @@ const OLD_MS: u64 = 366 * DAY_MS;
 /// How many records are left after room was made. Making room reads all records, so it is done seldom.
 const AFTER_MAKING_ROOM: usize = AUDIT_MAX - AUDIT_MAX / 10;
 
+/// A token is this, and then at least so many characters.
+const TOKEN_PREFIX: &str = "hf1_";
+const TOKEN_CHARACTERS_MIN: usize = 48;
+
 type Trail = VecDeque<Shared<AuditRecord>>;
 
 impl Ledger {
@@ -32,6 +36,22 @@ impl Ledger {
     pub(super) fn action_recorded(&mut self, entry: &Entry<'_>, subject: &str, summary: &str) -> Outcome {
         self.operator_event(entry, &clip(subject, ACCESS_NAME_BYTES), summary.to_owned());
         Ok(Reply::Done)
+    }
+
+    /// Masks tokens that were given by mistake in the place of a name. Every viewer reads events and the audit trail.
+    pub(super) fn without_tokens(&self, text: String) -> String {
+        if !self.has_level(3) || !text.contains(TOKEN_PREFIX) {
+            return text;
+        }
+        let mut parts = text.split(TOKEN_PREFIX);
+        let first = parts.next().unwrap_or_default().to_owned();
+        parts.fold(first, |text, part| {
+            let rest = part.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "-_".contains(c));
+            match part.len() - rest.len() >= TOKEN_CHARACTERS_MIN {
+                true => format!("{text}{TOKEN_PREFIX}***{rest}"),
+                false => format!("{text}{TOKEN_PREFIX}{part}"),
+            }
+        })
     }
 
     /// Records the entry that has just been applied.
@@ -72,6 +92,7 @@ impl Ledger {
         let author = [("actor", entry.actor), ("role", role), ("address", address), ("method", method)];
         for event in self.events.range_mut(first..) {
             event.fields.extend(author.map(|(key, value)| (key.to_owned(), value.to_owned())));
+            event.fields.extend(caller.token.clone().map(|id| ("token".to_owned(), id)));
         }
     }
 }

@@ -142,6 +142,9 @@ pub struct Caller {
     pub address: String,
     /// The method of the API, such as `ApplyWorkloads`.
     pub method: String,
+    /// The id of the token that was shown. Several tokens may have one name. Feature level 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
 }
 
 /// A change that somebody asked for.

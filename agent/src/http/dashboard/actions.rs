@@ -32,7 +32,10 @@ impl Order {
         if let Some(refused) = visitor.refuse_connection(agent, &parts) {
             return Err(refused);
         }
-        let (is_same_site, path) = (is_same_site(&parts.headers), parts.uri.path().to_owned());
+        let (is_same_site, path) = (
+            is_same_site(&parts.headers, agent.shared.web.settings.url.as_deref()),
+            parts.uri.path().to_owned(),
+        );
         let form = Form::<Fields>::from_request(Request::from_parts(parts, body), agent).await;
         let fields = form.map(|Form(fields)| fields).unwrap_or_default();
         let back = pages::form_page(&path, &fields);

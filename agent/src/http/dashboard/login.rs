@@ -2,7 +2,7 @@
 
 use super::{
     page,
-    sessions::SESSION_LASTS,
+    sessions::{Person, SESSION_LASTS},
     visitor::{LANGUAGE_COOKIE, Visitor},
 };
 use crate::http::{Agent, Client, site::is_same_site};
@@ -15,6 +15,7 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
+use holdfast_common::clock;
 use holdfast_dashboard::{
     Language,
     pages::{self, Message},
@@ -31,7 +32,7 @@ pub async fn show(State(agent): State<Agent>, Path(code): Path<String>, request:
     if let Some(refused) = visitor.refuse_connection(&agent, &parts) {
         return refused;
     }
-    match agent.shared.web.sessions.invited(&code) {
+    match invited(&agent, &code) {
         Some(person) => {
             page(StatusCode::OK, pages::login(&visitor.answer_frame(), &person.name, person.role.name()))
         }
@@ -46,7 +47,11 @@ pub async fn begin(State(agent): State<Agent>, Path(code): Path<String>, request
         return refused;
     }
     let web = &agent.shared.web;
-    match is_same_site(&parts.headers).then(|| web.sessions.begin(&code)).flatten() {
+    if !is_same_site(&parts.headers, web.settings.url.as_deref()) {
+        let lines = ["The form is of another page or session: open the page again.".to_owned()];
+        return visitor.message(StatusCode::FORBIDDEN, Message::Failed, &lines);
+    }
+    match invited(&agent, &code).and_then(|_| web.sessions.begin(&code)) {
         Some(cookie) => {
             let (name, lasts) = (web.settings.cookie(), SESSION_LASTS.as_secs());
             let secure = if has_tls(&parts) { "; Secure" } else { "" };
@@ -59,6 +64,13 @@ pub async fn begin(State(agent): State<Agent>, Path(code): Path<String>, request
     }
 }
 
+/// Who a link is for. It ends with the certificate or token that made it.
+fn invited(agent: &Agent, code: &str) -> Option<Person> {
+    let person = agent.shared.web.sessions.invited(code)?;
+    let role = agent.shared.read(|ledger| person.credential.role(person.role, ledger, clock::wall()))?;
+    Some(Person { role, ..person })
+}
+
 fn has_tls(parts: &Parts) -> bool {
     let client = parts.extensions.get::<Client>();
     client.is_some_and(|client| matches!(client.0.proof, Proof::Certificate(_) | Proof::Anonymous))
@@ -67,7 +79,7 @@ fn has_tls(parts: &Parts) -> bool {
 /// Ending a session that another site's form names does no harm, but isn't what the person wants.
 pub async fn end(State(agent): State<Agent>, visitor: Visitor, request: Request) -> Response {
     let web = &agent.shared.web;
-    if is_same_site(request.headers()) {
+    if is_same_site(request.headers(), web.settings.url.as_deref()) {
         web.sessions.end(&visitor.cookie);
     }
     see_other("/", Some(&format!("{}=; Max-Age=0; Path=/; HttpOnly; SameSite=Lax", web.settings.cookie())))

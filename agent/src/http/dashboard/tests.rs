@@ -393,3 +393,12 @@ async fn the_form_takes_a_silence_as_the_command_line_does() {
         assert_eq!(ledger.silences.values().last().unwrap().matchers.len(), matchers, "{typed}");
     }
 }
+
+#[tokio::test]
+async fn a_link_ends_with_its_token() {
+    let site = Site::open().await;
+    let person =
+        Person { name: "anna".into(), role: AccessRole::Admin, credential: Credential::Token("gone".into()) };
+    let link = format!("/login/{}", site.agent.shared.web.sessions.invite(person));
+    assert_eq!((site.get(&link, &[]).await.0, site.post(&link, "", "").await.status().as_u16()), (410, 410));
+}

@@ -156,7 +156,7 @@ fn entry(ledger: &Ledger, me: NodeId, cluster: ClusterId, lead: &Lead, at: LogId
         actor: lead.actor.clone(),
         request: RequestId(0),
         proposed_at: clock::wall().max(ledger.clock),
-        caller: lead.caller.clone(),
+        caller: lead.caller.clone().filter(|_| ledger.has_level(3)),
         content: 0,
         body,
     })

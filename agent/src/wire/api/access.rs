@@ -77,7 +77,8 @@ impl AccessService for AccessApi {
         request: Request<v1::DeleteTokenRequest>,
     ) -> Result<Response<v1::DeleteTokenResponse>, Status> {
         let handle = async |call: Call, message: v1::DeleteTokenRequest| {
-            self.write(&call, AccessChange::TokenDeleted { id: message.id }).await?;
+            let id = Secret::parse(&message.id).map_or(message.id, |token| token.id);
+            self.write(&call, AccessChange::TokenDeleted { id }).await?;
             Ok(v1::DeleteTokenResponse {})
         };
         let forward = |channel, request| async move { at(channel).delete_token(request).await };

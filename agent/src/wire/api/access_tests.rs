@@ -132,4 +132,5 @@ async fn actions_without_an_entry_are_in_the_audit_trail() {
     let expected =
         [["ci", "TakeSnapshot", "n1"], ["ci", "TestChannel", "chat"], ["ci", "SaveLedger", "ledger"]];
     assert_eq!(records.collect::<Vec<_>>(), expected);
+    assert!(ledger.access.audit.iter().all(|record| record.caller.token.as_ref() == Some(&scene.token.id)));
 }

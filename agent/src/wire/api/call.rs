@@ -2,7 +2,7 @@
 
 use super::{change::new_request, errors};
 use crate::{
-    access::{ADDRESS_METADATA, CERTIFIED_METADATA, sender::Sender},
+    access::{ADDRESS_METADATA, CERTIFIED_METADATA, TOKEN_METADATA, sender::Sender},
     shared::Shared,
 };
 use cluster_core::{
@@ -108,10 +108,14 @@ impl Call {
         if let Some(cluster) = self.cluster.and_then(|cluster| cluster.to_string().parse().ok()) {
             metadata.insert(CLUSTER_METADATA, cluster);
         }
-        let Sender { name, role, address, is_certified, .. } = &self.sender;
+        let Sender { name, role, address, is_certified, token, .. } = &self.sender;
         let role = role.map(AccessRole::name).unwrap_or_default();
         let sender = [(ACTOR_METADATA, &**name), (ROLE_METADATA, role), (ADDRESS_METADATA, &**address)];
-        for (key, value) in sender.into_iter().chain(is_certified.then_some((CERTIFIED_METADATA, "yes"))) {
+        let proofs = [
+            is_certified.then_some((CERTIFIED_METADATA, "yes")),
+            token.as_deref().map(|id| (TOKEN_METADATA, id)),
+        ];
+        for (key, value) in sender.into_iter().chain(proofs.into_iter().flatten()) {
             // A name that isn't valid in a header is left out. The next agent then uses the name of this agent.
             if let Ok(value) = value.parse() {
                 metadata.insert(key, value);

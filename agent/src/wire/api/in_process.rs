@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     access::{
+        credential::Credential,
         methods::{self, Needs},
         sender::{NodeProof, Sender},
     },
@@ -40,6 +41,7 @@ impl Client {
             address: address.unwrap_or(&shared.identity.name).into(),
             node: NodeProof::None,
             is_certified: false,
+            token: None,
             method: "",
         };
         Self { api: Api { shared: Arc::clone(shared) }, sender }
@@ -47,7 +49,11 @@ impl Client {
 
     /// `address`: that of the person's browser, if it is on another host.
     pub fn person(shared: &Arc<Shared>, person: &Person, address: Option<&str>) -> Self {
-        Self::new(shared, &person.name, person.role, address)
+        let mut client = Self::new(shared, &person.name, person.role, address);
+        if let Credential::Token(id) = &person.credential {
+            client.sender.token = Some(id.as_str().into());
+        }
+        client
     }
 
     /// Only reads.

@@ -6,7 +6,12 @@ use crate::limits::{AUDIT_MAX, AUDIT_MAX_AT_LEVEL_2};
 const DAY_MS: u64 = 24 * 3_600_000;
 
 fn ask(script: &mut Script, level: u16, actor: &str, body: Body) {
-    let caller = Caller { role: AccessRole::Admin, address: "10.0.0.9".to_owned(), method: "Do".to_owned() };
+    let caller = Caller {
+        role: AccessRole::Admin,
+        address: "10.0.0.9".to_owned(),
+        method: "Do".to_owned(),
+        token: None,
+    };
     script.index += 1;
     let command = Command {
         level,
@@ -80,4 +85,14 @@ fn level_2_keeps_the_latest_records() {
         ask(&mut script, 2, "anna", Body::WorkloadStopped { name: format!("w{n}") });
     }
     assert_eq!(script.ledger.access.audit.len(), AUDIT_MAX_AT_LEVEL_2);
+}
+
+#[test]
+fn a_token_in_the_place_of_a_name_is_masked() {
+    let mut script = Script::with(&["n1"]);
+    let token = format!("hf1_{}", "aB3-_".repeat(12));
+    ask(&mut script, 3, "anna", Body::WorkloadStopped { name: token.clone() });
+    act(&mut script, "anna", &format!("hf1_web {token}."));
+    assert!(has(&script, "hf1_web hf1_***."));
+    assert!(!format!("{:?}", script.ledger).contains(&token));
 }
