@@ -32,7 +32,7 @@ use std::{
 pub(super) const TICK: Duration = Duration::from_millis(25);
 /// One of this many seeds has an outage of about the length of the long lease, and lasts that much longer.
 const LONG_OUTAGE_EVERY: u64 = 4;
-/// The most inputs that wait for a paused process. Further ones are lost.
+/// The most inputs that wait for a paused process. Further messages are lost, but no news of its own host.
 const INBOX_MAX: usize = 10_000;
 
 #[derive(Clone, Debug)]
@@ -317,7 +317,7 @@ impl World {
         let host = self.host(id);
         if !host.paused {
             self.step(id, input);
-        } else if host.inbox.len() < INBOX_MAX {
+        } else if host.inbox.len() < INBOX_MAX || !matches!(input, Input::Msg { .. }) {
             host.inbox.push_back(input);
         }
     }
