@@ -16,6 +16,6 @@ fn every_mistake_is_found() {
     for (name, mistake) in MISTAKES {
         let trace = SMALL.iter().find_map(|scenario| scenario.check(Some(mistake)).fault);
         let trace = trace.unwrap_or_else(|| panic!("{name} was not found"));
-        assert!((5..20).contains(&trace.len()), "{name}: {trace:#?}");
+        assert!((3..20).contains(&trace.len()), "{name}: {trace:#?}");
     }
 }

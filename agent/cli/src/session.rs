@@ -238,10 +238,12 @@ fn target(
     Ok(Target { socket: port.map(local_socket::path), address, tls, token })
 }
 
-/// The socket of this host's agent, if the address is that agent's and needs a certificate that this command doesn't have.
-/// Workloads get such an address in `HOLDFAST_ADDR`.
+/// The socket of this host's agent, if `HOLDFAST_ADDR` names that agent, which needs a certificate that this command
+/// doesn't have. Workloads get such an address.
 async fn socket_instead(target: &Target) -> Option<PathBuf> {
-    if target.tls != Trust::Nothing || target.socket.is_some() {
+    let is_from_variable =
+        variable("HOLDFAST_ADDR").is_some_and(|address| with_port(&address) == target.address);
+    if target.tls != Trust::Nothing || !is_from_variable {
         return None;
     }
     let socket = local_socket::path(target.address.rsplit_once(':')?.1.parse().ok()?);

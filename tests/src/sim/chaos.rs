@@ -247,7 +247,7 @@ impl World {
     fn shift(&mut self) {
         let holder = self.pick_holder();
         let all = self.voters();
-        let minority = all.len().div_ceil(2) - 1;
+        let Some(minority) = all.len().div_ceil(2).checked_sub(1) else { return };
         let mut voters: Vec<NodeId> = all.iter().copied().filter(|v| *v != holder).collect();
         let mut held_up = vec![holder];
         let mut with = usize::from(all.contains(&holder));
