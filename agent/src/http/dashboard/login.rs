@@ -64,7 +64,7 @@ pub async fn begin(State(agent): State<Agent>, Path(code): Path<String>, request
     }
 }
 
-/// Who a link is for. It ends with the certificate or token that made it.
+/// The person that a link logs in. `None` once the certificate or token that made the link has ended.
 fn invited(agent: &Agent, code: &str) -> Option<Person> {
     let person = agent.shared.web.sessions.invited(code)?;
     let role = agent.shared.read(|ledger| person.credential.role(person.role, ledger, clock::wall()))?;

@@ -126,7 +126,7 @@ impl LedgerService for LedgerApi {
 }
 
 impl LedgerApi {
-    /// The copy has the secrets of workloads and channels, so the audit trail says who got it.
+    /// The copy has the secrets of workloads and channels, so the audit trail names the caller.
     async fn save_for(&self, call: &Call) -> Result<Pieces, Status> {
         let pieces = save(&self.0.shared).await?;
         self.0.record(call, "ledger", "a copy of the ledger was saved".to_owned()).await;
