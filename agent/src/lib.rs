@@ -1,19 +1,32 @@
-//! The agent: everything with an effect outside the process, around the pure state machines of `cluster-core`.
+//! The agent: the event loop, and what feeds it and carries out its decisions. `run` puts it together with the crates
+//! below.
+//!
+//! The modules are listed from the bottom. Each imports only those before it, which the test `layers` checks.
 
-pub mod access;
-pub mod demo;
-pub mod drill;
-pub mod exports;
-pub mod host_metrics;
-pub mod http;
-pub mod keeper;
-pub mod observation;
-pub mod probes;
-pub mod recording;
-pub mod run;
-pub mod shared;
-pub mod start_pause;
 pub mod telemetry;
-pub mod view;
-pub mod wire;
-pub mod workload;
+
+pub mod start_pause;
+
+mod error;
+
+mod input;
+
+mod base;
+
+mod cluster;
+
+mod stop;
+
+mod context;
+
+mod instances;
+
+mod leader;
+
+mod peer_calls;
+
+mod event_loop;
+
+pub mod run;
+
+pub mod demo;

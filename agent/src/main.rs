@@ -3,16 +3,14 @@
 
 use holdfast::{
     demo,
-    drill::freezer,
-    run::{
-        self, End,
-        threads::{LAST_CALLS, Threads},
-    },
+    run::{self, End},
     start_pause, telemetry,
 };
 use holdfast_cli::Entry;
 use holdfast_common::{inherited, priority};
 use holdfast_config::AgentConfig;
+use holdfast_drill::freezer;
+use holdfast_node::threads::{LAST_CALLS, Threads};
 use std::{
     ffi::OsString,
     os::unix::process::CommandExt as _,

@@ -1,6 +1,6 @@
 //! The pages of the dashboard: converts messages of the public API to HTML. No I/O.
 //!
-//! `agent/src/http/dashboard` fetches the messages and serves the pages. The templates are in `templates/`, and a page
+//! `agent/http/src/dashboard` fetches the messages and serves the pages. The templates are in `templates/`, and a page
 //! works without JavaScript: `assets/live.js` only keeps it current, and `assets/times.js` shows local times.
 
 mod chart;

@@ -4,8 +4,8 @@
 //! - The keeper renews the node's lease, writes the deadline page that guards read, and answers probes of other nodes.
 //!
 //! So a crash, freeze or upgrade of the agent doesn't affect the workloads. Both are small: this crate uses neither
-//! tokio nor gRPC. `cluster_core::lease` decides how long a lease lasts, and `holdfast::workload` and
-//! `holdfast::keeper` are the agent's side.
+//! tokio nor gRPC. `cluster_core::lease` decides how long a lease lasts, and `holdfast_workload` and
+//! `holdfast_keeper` are the agent's side.
 
 pub mod cgroup;
 pub mod disk_process;

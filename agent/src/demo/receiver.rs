@@ -1,6 +1,11 @@
 //! Receives the demo's alerts by webhook, and verifies their signatures.
 
-use axum::{Router, body::Bytes, extract::State, http::HeaderMap, http::StatusCode};
+use axum::{
+    Router,
+    body::Bytes,
+    extract::State,
+    http::{HeaderMap, StatusCode},
+};
 use rand::RngExt as _;
 use serde::Deserialize;
 use standardwebhooks::Webhook;

@@ -2,11 +2,13 @@
 //!
 //! It doesn't read the ledger, which the running agent has locked, and asks no other host.
 
-use super::{AgentError, data_dir, node_file::NodeFile, recovery::plan::Plan, settings};
-use crate::access::{self, signer::Signer};
+use super::settings;
+use crate::{cluster::recovery::plan::Plan, error::AgentError};
+use holdfast_access::signer::Signer;
 use holdfast_common::{StorageError, clock};
 use holdfast_config::AgentConfig;
 use holdfast_consensus::LOG_FILE;
+use holdfast_node::{data_dir, node_file::NodeFile};
 use rustix::{
     fs::Access,
     io::Errno,
@@ -29,7 +31,7 @@ pub fn check(mut config: AgentConfig) -> Result<AgentConfig, AgentError> {
     data_dir::complete_names(&mut config, file.load()?)?;
     let identity = file.load_for(&config.name, &config.cluster)?;
     let has_authority = Signer::check(&config.data_dir, settings::passphrase(&config)?.as_deref())?;
-    access::start::check(&config, has_authority)?;
+    holdfast_access::first_certificate::check(&config, has_authority)?;
     // A recovery replaces the log at the next start.
     let is_recovering = Plan::load(&config.data_dir)?.is_some();
     let log = config.data_dir.join("raft").join(LOG_FILE);
@@ -104,8 +106,8 @@ fn open_files(pid: &str) -> Vec<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::{data_dir::DataDir, node_file::Identity};
     use holdfast_config::Context;
+    use holdfast_node::{data_dir::DataDir, node_file::StoredIdentity};
     use std::net::TcpListener;
 
     fn config(data_dir: &Path, more: &str) -> AgentConfig {
@@ -144,7 +146,7 @@ mod tests {
     fn the_identity_and_the_files_that_settings_name_are_checked() {
         let dir = tempfile::tempdir().unwrap();
         let identity = DataDir::open(&mut config(dir.path(), "")).unwrap().identity.clone();
-        NodeFile::new(dir.path()).save(&Identity { has_log: true, ..identity }).unwrap();
+        NodeFile::new(dir.path()).save(&StoredIdentity { has_log: true, ..identity }).unwrap();
         assert!(error(config(dir.path(), "")).contains("log.redb is missing"));
         fs::write(dir.path().join("raft").join(LOG_FILE), "").unwrap();
         check(config(dir.path(), "")).unwrap();

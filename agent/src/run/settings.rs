@@ -1,7 +1,6 @@
 //! What the parts of an agent get from its configuration and its stored identity.
 
-use super::{AgentError, node_file::Identity as StoredIdentity, replica::Replica};
-use crate::shared::Identity;
+use crate::error::AgentError;
 use cluster_core::{
     ids::{Incarnation, SessionId},
     ledger::Settings,
@@ -12,6 +11,7 @@ use cluster_core::{
 use holdfast_config::{AgentConfig, Listen};
 use holdfast_consensus::{Settings as RaftSettings, Store, Timings};
 use holdfast_logs::Rules;
+use holdfast_node::{Identity, node_file::StoredIdentity, replica::Replica};
 use std::{
     net::IpAddr,
     path::{Path, PathBuf},

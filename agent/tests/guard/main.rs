@@ -21,7 +21,6 @@ use cluster_core::{
     instance::{Cause, Exit, Outcome},
     time::WallTime,
 };
-use holdfast::workload::supervisor::{Adopted, SupervisorError};
 use holdfast_guard::{
     logs::{From, slot_dir},
     page::{self, DeadlinePage},
@@ -29,6 +28,7 @@ use holdfast_guard::{
     state::{self, Phase, State},
     sys,
 };
+use holdfast_workload::supervisor::{Adopted, SupervisorError};
 use rig::*;
 use std::{
     collections::BTreeMap,

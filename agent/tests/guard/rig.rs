@@ -5,12 +5,12 @@ use cluster_core::{
     ids::{BootId, Generation, InstanceId, LeaseEpoch},
     instance::{Cause, Exit, Outcome},
 };
-use holdfast::workload::supervisor::Supervisor;
 use holdfast_guard::{
     page::{self, DeadlinePage},
     spec::{Confinement, GuardEvent, GuardSpec, LogLimits, Origin},
     state::State,
 };
+use holdfast_workload::supervisor::Supervisor;
 use std::{
     collections::BTreeMap,
     fs,

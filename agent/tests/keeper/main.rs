@@ -15,7 +15,6 @@ use cluster_core::{
     membership::AgentState,
     timing::LAN,
 };
-use holdfast::keeper::handle::{Keeper, KeeperError, KeeperEvent, Setup};
 use holdfast_common::clock;
 use holdfast_guard::{
     keeper::{
@@ -25,6 +24,7 @@ use holdfast_guard::{
     },
     page::{self, PageReader},
 };
+use holdfast_keeper::handle::{Keeper, KeeperError, KeeperEvent, Setup};
 use node::*;
 use peer::*;
 use rustix::process::Signal;

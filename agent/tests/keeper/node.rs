@@ -5,7 +5,6 @@ use cluster_core::{
     lease::{Grant, Renewal, RenewalAnswer, RenewalVerdict},
     timing::LAN,
 };
-use holdfast::keeper::handle::{Keeper, KeeperEvent, Setup};
 use holdfast_common::{clock, ports::free_ports};
 use holdfast_guard::{
     keeper::{
@@ -16,6 +15,7 @@ use holdfast_guard::{
     page::PageReader,
     sys::ProcessId,
 };
+use holdfast_keeper::handle::{Keeper, KeeperEvent, Setup};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs,

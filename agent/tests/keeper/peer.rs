@@ -6,12 +6,12 @@ use cluster_core::{
     lease::{Renewal, RenewalAnswer, RenewalVerdict},
     membership::AgentState,
 };
-use holdfast::keeper::handle::KeeperEvent;
 use holdfast_guard::keeper::{
     datagram::{self, DATAGRAM_MAX, Message},
     protocol::{Route, ToAgent},
     secret::Secret,
 };
+use holdfast_keeper::handle::KeeperEvent;
 use std::{
     cell::Cell,
     net::{SocketAddr, UdpSocket},

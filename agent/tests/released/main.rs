@@ -6,8 +6,8 @@
 mod level_3;
 
 use cluster_core::{ids::LogId, ledger::Ledger};
-use holdfast::wire::codec;
 use holdfast_common::ports::free_ports;
+use holdfast_peer::codec;
 use serde_json::Value;
 use std::{
     fs,

@@ -1,6 +1,6 @@
 //! Connections of agents and clients: TLS, gRPC channels, and the server with its limits.
 //!
-//! The messages on them are in `holdfast::wire`, and those of the command line in `holdfast_cli::client`.
+//! The messages on them are in `holdfast_peer`, and those of the command line in `holdfast_cli::client`.
 
 pub mod acceptor;
 pub mod admission;

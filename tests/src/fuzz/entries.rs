@@ -7,11 +7,9 @@ use cluster_core::{
     ledger::{Body, Ledger},
     time::{Instant, WallTime},
 };
-use holdfast::{
-    shared::{ClusterSnapshot, Identity},
-    view::View,
-    wire::codec,
-};
+use holdfast_api::view::View;
+use holdfast_node::{Identity, snapshot::ClusterSnapshot};
+use holdfast_peer::codec;
 use std::{collections::BTreeSet, fs, path::Path};
 
 pub const ENTRIES: Target = Target { name: "entries", run: entries, examples: stories };

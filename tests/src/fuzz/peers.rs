@@ -15,12 +15,10 @@ use cluster_core::{
     timing::LAN,
 };
 use core::time::Duration;
-use holdfast::{
-    recording::{Recorder, summary},
-    wire::{convert, drills, findings, following, gossip, peer, recording, recovery},
-};
 use holdfast_consensus::{RaftRpc, check_payload};
+use holdfast_peer::{calls, convert, drills, findings, following, gossip, recording, recovery};
 use holdfast_proto::internal as pb;
+use holdfast_recording::{Recorder, summary};
 use prost::Message;
 use std::sync::{Arc, OnceLock};
 
@@ -133,10 +131,10 @@ pub fn gossip(data: &[u8]) {
 pub fn call(data: &[u8]) {
     let Some((kind, data)) = data.split_first() else { return };
     match kind % 12 {
-        0 => drop(pb::MeetRequest::decode(data).map(peer::meeting_from_request)),
-        1 => drop(pb::MeetResponse::decode(data).map(peer::meeting_from_answer)),
-        2 => drop(pb::PledgeRequest::decode(data).map(peer::pledge_from_request)),
-        3 => drop(pb::IntroduceResponse::decode(data).map(peer::introduction_from_wire)),
+        0 => drop(pb::MeetRequest::decode(data).map(calls::meeting_from_request)),
+        1 => drop(pb::MeetResponse::decode(data).map(calls::meeting_from_answer)),
+        2 => drop(pb::PledgeRequest::decode(data).map(calls::pledge_from_request)),
+        3 => drop(pb::IntroduceResponse::decode(data).map(calls::introduction_from_wire)),
         4 => drop(pb::Renewal::decode(data).map(|renewal| convert::renewal_from_wire(&renewal))),
         5 => drop(pb::RenewalAnswer::decode(data).map(|answer| convert::answer_from_wire(&answer))),
         6 => {

@@ -6,7 +6,7 @@ use cluster_core::{
     ledger::{AlertingConfig, Body, Ledger, LinkKey},
     time::WallTime,
 };
-use holdfast::http::posted::{news, parse};
+use holdfast_http::posted::{news, parse};
 use holdfast_notify::link::Links;
 
 pub const ALERTS: Target = Target { name: "posted_alerts", run: posted_alerts, examples: posts };

@@ -1,0 +1,111 @@
+//! `AlertService`: alerts, the alerting configuration and tests of channels. Its previews are in `preview`, its
+//! silences in `silence`.
+
+use crate::{
+    alerting,
+    call::Call,
+    errors::channel_not_found,
+    leader::{Api, alert_service},
+    page, preview,
+    read::Reading,
+    silence,
+};
+use cluster_core::ledger::{Body, LinkKey};
+use holdfast_proto::v1::{self, alert_service_server::AlertService};
+use tonic::{Request, Response, Status};
+
+pub struct Alerts(pub Api);
+
+#[tonic::async_trait]
+impl AlertService for Alerts {
+    async fn list_alerts(
+        &self,
+        request: Request<v1::ListAlertsRequest>,
+    ) -> Result<Response<v1::ListAlertsResponse>, Status> {
+        let answer = |reading: &Reading<'_>, _: &Call, message: v1::ListAlertsRequest| {
+            reading.view(|view| {
+                let ids: Vec<u64> = view.ledger.alerts.keys().copied().collect();
+                let key = |id: &u64| page::newest_first(*id);
+                let show = |id: &u64| view.alert(*id, &view.ledger.alerts[id]);
+                let page = page::paginate(ids, key, message.page_size, &message.page_token, show)?;
+                Ok(v1::ListAlertsResponse { alerts: page.items, next_page_token: page.next })
+            })
+        };
+        let forward = |channel, request| async move { alert_service(channel).list_alerts(request).await };
+        self.0.read(request, forward, answer).await
+    }
+
+    async fn apply_alerting(
+        &self,
+        request: Request<v1::ApplyAlertingRequest>,
+    ) -> Result<Response<v1::ApplyAlertingResponse>, Status> {
+        let handle = async |call: Call, message: v1::ApplyAlertingRequest| {
+            let mut config = alerting::from_wire(message)?;
+            alerting::add_traits(&mut config, self.0.backend.read(|ledger| ledger.next_level()));
+            let channels = config.channels.keys().cloned().collect();
+            let routes = u32::try_from(config.routes.len()).unwrap_or(u32::MAX);
+            // The ledger keeps the first key that it gets.
+            let link_key = config.ack_url.is_some().then(|| LinkKey(rand::random()));
+            let applied = Body::AlertingApplied { config: Box::new(config), link_key };
+            self.0.write(&call, || Ok(applied.clone())).await?;
+            Ok(v1::ApplyAlertingResponse { channels, routes })
+        };
+        let forward = |channel, request| async move { alert_service(channel).apply_alerting(request).await };
+        alerting::check_leader_level(
+            &self.0,
+            alerting::needed_level(request.get_ref()),
+            "some settings of this file's schedules or watchdog",
+        )?;
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn test_channel(
+        &self,
+        request: Request<v1::TestChannelRequest>,
+    ) -> Result<Response<v1::TestChannelResponse>, Status> {
+        let handle = async |call: Call, message: v1::TestChannelRequest| {
+            self.0.confirm(&call).await?;
+            let channel = message.channel;
+            if !self.0.backend.read(|ledger| ledger.alerting.channels.contains_key(&channel)) {
+                return Err(channel_not_found(&channel));
+            }
+            let (delivered, detail) = match self.0.backend.tester.test(channel.clone()).await {
+                Ok(detail) => (true, detail),
+                Err(detail) => (false, detail),
+            };
+            self.0.record(&call, &channel, format!("channel {channel} was tested")).await;
+            let by = self.0.backend.identity.name.clone();
+            Ok(v1::TestChannelResponse { delivered, detail, by })
+        };
+        let forward = |channel, request| async move { alert_service(channel).test_channel(request).await };
+        self.0.through_leader(request, forward, handle).await
+    }
+
+    async fn preview_channel(
+        &self,
+        request: Request<v1::PreviewChannelRequest>,
+    ) -> Result<Response<v1::PreviewChannelResponse>, Status> {
+        preview::preview(&self.0, request).await
+    }
+
+    async fn add_silence(
+        &self,
+        request: Request<v1::AddSilenceRequest>,
+    ) -> Result<Response<v1::AddSilenceResponse>, Status> {
+        silence::add(&self.0, request).await
+    }
+
+    async fn end_silence(
+        &self,
+        request: Request<v1::EndSilenceRequest>,
+    ) -> Result<Response<v1::EndSilenceResponse>, Status> {
+        silence::end(&self.0, request).await
+    }
+
+    async fn list_silences(
+        &self,
+        request: Request<v1::ListSilencesRequest>,
+    ) -> Result<Response<v1::ListSilencesResponse>, Status> {
+        silence::list(&self.0, request).await
+    }
+}

@@ -1,0 +1,211 @@
+//! gRPC errors: a canonical status code, a reason code for programs in `google.rpc.ErrorInfo`, and a message for
+//! people.
+
+use cluster_core::{
+    ids::FailureId,
+    ledger::{Cause, Rejection},
+};
+use holdfast_node::raft::ProposeError;
+use std::collections::HashMap;
+use tonic::{Code, Status, metadata::MetadataMap};
+use tonic_types::{ErrorDetails, StatusExt as _};
+
+pub use holdfast_peer::status::{DOMAIN, status};
+
+/// Metadata key: the address of the leader, if the leader couldn't answer.
+pub const LEADER_METADATA: &str = "holdfast-leader";
+
+#[must_use]
+pub fn invalid(reason: &str, message: impl Into<String>) -> Status {
+    status(Code::InvalidArgument, reason, message)
+}
+
+/// The reason of an error that Holdfast has made.
+#[must_use]
+pub fn reason(status: &Status) -> Option<String> {
+    status.get_details_error_info().map(|info| info.reason)
+}
+
+#[must_use]
+pub fn channel_not_found(name: &str) -> Status {
+    let text = format!("there is no channel \"{name}\"; `holdfast alert apply FILE` defines channels");
+    status(Code::NotFound, "CHANNEL_NOT_FOUND", text)
+}
+
+#[must_use]
+pub fn node_not_found(name: &str) -> Status {
+    let text = format!("there is no node \"{name}\"; `holdfast node list` shows all");
+    status(Code::NotFound, "NODE_NOT_FOUND", text)
+}
+
+/// The node that an operator confirms to be off isn't dead since the time that the operator saw.
+#[must_use]
+pub fn returned_meanwhile(name: &str) -> Status {
+    let text = format!("{name} has come back since its host was checked; see `holdfast node show {name}`");
+    status(Code::FailedPrecondition, "STALE", text)
+}
+
+#[must_use]
+pub fn failure_not_found(id: FailureId) -> Status {
+    let text = format!("there is no failure {id}; `holdfast failure list` shows all that are kept");
+    status(Code::NotFound, "FAILURE_NOT_FOUND", text)
+}
+
+#[must_use]
+pub fn unknown_cause(word: &str) -> Status {
+    let words = Cause::ALL.map(Cause::word).join(", ");
+    invalid("UNKNOWN_CAUSE", format!("\"{}\" isn't a cause; there are {words}", word.escape_debug()))
+}
+
+#[must_use]
+pub fn workload_not_found(name: &str) -> Status {
+    let text = format!("there is no workload \"{name}\"; `holdfast workload list` shows all");
+    status(Code::NotFound, "WORKLOAD_NOT_FOUND", text)
+}
+
+/// The leader is known, but it didn't answer.
+#[must_use]
+pub fn leader_unreachable(name: &str, address: &str, cause: &str) -> Status {
+    let text =
+        format!("the leader {name} at {address} can't be reached: {cause}; try again, or ask it directly");
+    with_leader(Code::Unavailable, "LEADER_UNREACHABLE", text, address)
+}
+
+/// The request's id belongs to an earlier request of another kind.
+#[must_use]
+pub fn reused_request_id() -> Status {
+    invalid("REUSED_REQUEST_ID", "this request id was used for another request; choose a new one")
+}
+
+/// This agent can't reach the leader, and an earlier answer of it was newer than its ledger.
+#[must_use]
+pub fn behind() -> Status {
+    let text = "this agent can't reach the leader, and what it knows by itself is older than what it has shown before; \
+                ask another agent";
+    status(Code::Unavailable, "BEHIND", text)
+}
+
+#[must_use]
+pub fn no_leader() -> Status {
+    let text = "there is no leader now; try again in a moment, and see `holdfast status`";
+    status(Code::Unavailable, "NO_LEADER", text)
+}
+
+/// Whether the request met no leader, so that nothing was done. An entry that a leader couldn't commit has another text.
+#[must_use]
+pub fn met_no_leader(status: &Status) -> bool {
+    status.message() == no_leader().message()
+}
+
+/// Whether the leader couldn't be reached, or has lost the lead. It may have carried out the request.
+#[must_use]
+pub fn is_without_leader(status: &Status) -> bool {
+    reason(status).is_some_and(|reason| matches!(&*reason, "NO_LEADER" | "LEADER_UNREACHABLE" | "STOPPING"))
+}
+
+#[must_use]
+pub fn rejection(rejection: &Rejection) -> Status {
+    status(rejection_code(&rejection.reason), &rejection.reason, rejection.message.clone())
+}
+
+/// Derives the status code from words in the reason, so that new reasons of the ledger need no entry here.
+fn rejection_code(reason: &str) -> Code {
+    let has = |words: &[&str]| words.iter().any(|word| reason.contains(word));
+    if has(&["NOT_FOUND", "UNKNOWN", "NO_SUCH"]) {
+        Code::NotFound
+    } else if has(&["EXISTS", "TAKEN", "ALREADY_FOUNDED"]) {
+        Code::AlreadyExists
+    } else if has(&["INVALID", "MALFORMED"]) {
+        Code::InvalidArgument
+    } else if has(&["TOO_MANY", "TOO_LARGE", "FULL"]) {
+        Code::ResourceExhausted
+    } else {
+        Code::FailedPrecondition
+    }
+}
+
+#[must_use]
+pub fn propose(error: &ProposeError) -> Status {
+    let text = error.to_string();
+    match error {
+        ProposeError::NoLeader { .. } => status(Code::Unavailable, "NO_LEADER", text),
+        ProposeError::Unreachable { address, .. } => {
+            with_leader(Code::Unavailable, "LEADER_UNREACHABLE", text, address)
+        }
+        ProposeError::Unwritable { .. } => status(Code::FailedPrecondition, "UPGRADE_UNFINISHED", text),
+        ProposeError::Overloaded { .. } => status(Code::ResourceExhausted, "OVERLOADED", text),
+        ProposeError::TooLarge { .. } => status(Code::ResourceExhausted, "CHANGE_TOO_LARGE", text),
+        ProposeError::Refused { .. } => status(Code::FailedPrecondition, "REFUSED", text),
+        ProposeError::Timeout(_) => status(Code::DeadlineExceeded, "TIMEOUT", text),
+        ProposeError::Stopping => status(Code::Unavailable, "STOPPING", text),
+    }
+}
+
+fn with_leader(code: Code, reason: &str, text: String, address: &str) -> Status {
+    let fields = HashMap::from([("leader".to_owned(), address.to_owned())]);
+    let details = ErrorDetails::with_error_info(reason, DOMAIN, fields);
+    let mut metadata = MetadataMap::new();
+    if let Ok(value) = address.parse() {
+        metadata.insert(LEADER_METADATA, value);
+    }
+    Status::with_error_details_and_metadata(code, text, details, metadata)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_core::ids::NodeId;
+    use std::time::Duration;
+
+    fn reason(status: &Status) -> String {
+        let info = status.get_details_error_info().expect("every error has one");
+        assert_eq!(info.domain, DOMAIN);
+        info.reason
+    }
+
+    #[test]
+    fn rejection_keeps_reason_and_message() {
+        let cases = [
+            ("NOT_FOUND", Code::NotFound),
+            ("NAME_TAKEN", Code::AlreadyExists),
+            ("INVALID", Code::InvalidArgument),
+            ("TOO_MANY_NODES", Code::ResourceExhausted),
+            ("NOT_DRAINED", Code::FailedPrecondition),
+            ("VERSION_MISMATCH", Code::FailedPrecondition),
+        ];
+        for (word, code) in cases {
+            let status = rejection(&Rejection { reason: word.into(), message: "a sentence".into() });
+            assert_eq!((status.code(), status.message()), (code, "a sentence"), "{word}");
+            assert_eq!(reason(&status), word);
+        }
+    }
+
+    #[test]
+    fn unreachable_leader_is_named() {
+        let unreachable = ProposeError::Unreachable {
+            leader: NodeId(1),
+            address: "10.0.0.1:7400".into(),
+            detail: "connection refused".into(),
+        };
+        let status = propose(&unreachable);
+        assert_eq!((status.code(), reason(&status).as_str()), (Code::Unavailable, "LEADER_UNREACHABLE"));
+        assert_eq!(status.metadata().get(LEADER_METADATA).expect("it is known"), "10.0.0.1:7400");
+        let cases = [
+            (ProposeError::NoLeader { detail: "an election".into() }, Code::Unavailable, "NO_LEADER"),
+            (ProposeError::Overloaded { limit: 3 }, Code::ResourceExhausted, "OVERLOADED"),
+            (ProposeError::Timeout(Duration::from_secs(1)), Code::DeadlineExceeded, "TIMEOUT"),
+            (ProposeError::Stopping, Code::Unavailable, "STOPPING"),
+            (
+                ProposeError::TooLarge { size_bytes: 2, limit_bytes: 1 },
+                Code::ResourceExhausted,
+                "CHANGE_TOO_LARGE",
+            ),
+            (ProposeError::Refused { detail: "no".into() }, Code::FailedPrecondition, "REFUSED"),
+        ];
+        for (error, code, word) in cases {
+            let status = propose(&error);
+            assert_eq!((status.code(), reason(&status).as_str()), (code, word));
+            assert!(status.metadata().get(LEADER_METADATA).is_none());
+        }
+    }
+}

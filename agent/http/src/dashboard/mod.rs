@@ -1,0 +1,91 @@
+//! The dashboard: pages about the cluster, and actions for people who have logged in.
+//!
+//! `holdfast_dashboard` makes the HTML. `data` reads what pages show from this agent's copy of the ledger, so any agent
+//! serves them, also without a leader. `actions` sends requests to the API, as the command line does.
+
+mod actions;
+pub mod certificate;
+mod data;
+mod live;
+mod login;
+mod reading;
+#[cfg(test)]
+mod tests;
+mod visitor;
+
+pub(super) use data::OverviewCache;
+pub(super) use reading::unknown;
+
+use crate::routes::{Needs, Route};
+use axum::{
+    extract::Path,
+    http::{
+        HeaderValue, StatusCode,
+        header::{
+            CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
+        },
+    },
+    response::{IntoResponse, Response},
+    routing::get,
+};
+
+const HTML: &str = "text/html; charset=utf-8";
+/// Nothing is loaded from elsewhere, and nothing inside the page runs.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+                      form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        ("/", Needs::Login, get(reading::overview)),
+        ("/failures", Needs::Login, get(reading::failures)),
+        ("/failures/{id}", Needs::Login, get(reading::failure)),
+        ("/nodes", Needs::Login, get(reading::nodes)),
+        ("/nodes/{name}", Needs::Login, get(reading::node)),
+        ("/workloads", Needs::Login, get(reading::workloads)),
+        ("/workloads/{name}", Needs::Login, get(reading::workload)),
+        ("/alerts", Needs::Login, get(reading::alerts)),
+        ("/silences", Needs::Login, get(reading::silences).post(actions::add_silence)),
+        ("/availability", Needs::Login, get(reading::availability)),
+        ("/events", Needs::Login, get(reading::events)),
+        ("/live", Needs::Login, get(live::stream)),
+        ("/assets/{name}", Needs::Nothing, get(asset)),
+        ("/login/{code}", Needs::Link, get(login::show).post(login::begin)),
+        ("/logout", Needs::Login, get(actions::back).post(login::end)),
+        ("/language/{tag}", Needs::Nothing, get(login::language)),
+        ("/failures/{id}/acknowledge", Needs::Login, get(actions::back).post(actions::acknowledge)),
+        ("/nodes/{name}/{action}", Needs::Login, get(actions::back).post(actions::node)),
+        ("/workloads/{name}/{action}", Needs::Login, get(actions::back).post(actions::workload)),
+        ("/silences/{id}/end", Needs::Login, get(actions::back).post(actions::end_silence)),
+    ]
+}
+
+fn page(status: StatusCode, html: String) -> Response {
+    let mut response = (status, html).into_response();
+    let headers = [
+        (CONTENT_TYPE, HTML),
+        (CACHE_CONTROL, "no-store"),
+        (REFERRER_POLICY, "same-origin"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (CONTENT_SECURITY_POLICY, POLICY),
+    ];
+    for (name, value) in headers {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Files are the same for everybody, and change with the version, which is part of their addresses.
+async fn asset(Path(name): Path<String>) -> Response {
+    match holdfast_dashboard::asset(&name) {
+        Some(asset) => {
+            let headers = [
+                (CONTENT_TYPE, asset.kind),
+                (CACHE_CONTROL, "max-age=3600"),
+                (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+                (CONTENT_SECURITY_POLICY, POLICY),
+            ];
+            (headers, asset.content).into_response()
+        }
+        None => StatusCode::NOT_FOUND.into_response(),
+    }
+}

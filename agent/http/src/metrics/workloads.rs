@@ -1,0 +1,34 @@
+//! Metrics of workloads and of the backups of their data.
+
+use super::{Labels, availability, gauges, label};
+use cluster_core::time::WallTime;
+use holdfast_api::view::View;
+use holdfast_proto::v1;
+use prometheus_client::registry::Registry;
+
+pub fn register(registry: &mut Registry, view: View<'_>, workloads: &[v1::Workload]) {
+    let each = |value: fn(&v1::Workload) -> u32| -> Vec<(Labels, u32)> {
+        workloads.iter().map(|workload| (label("workload", &workload.name), value(workload))).collect()
+    };
+    gauges(registry, "workload_instances_desired", "Instances that should run", each(|w| w.desired));
+    gauges(registry, "workload_instances_running", "Instances that run", each(|w| w.running));
+    gauges(registry, "workload_instances_healthy", "Instances that run and are healthy", each(|w| w.healthy));
+    let help = "Up-time of the workload since it was applied, without planned stops, from 0 to 1";
+    let ratios = availability(view, v1::AvailabilityBy::Workload, "workload");
+    gauges(registry, "workload_availability_ratio", help, ratios);
+    backups(registry, workloads, view.now);
+}
+
+/// Only instances with data have these.
+fn backups(registry: &mut Registry, workloads: &[v1::Workload], now: WallTime) {
+    let (mut ages, mut sizes) = (Vec::new(), Vec::new());
+    for backup in workloads.iter().flat_map(|w| &w.instances).filter_map(|i| i.backup.as_ref()) {
+        let labels: Labels = vec![("workload", backup.workload.clone()), ("index", backup.index.to_string())];
+        let taken_at = backup.taken_at.map_or(0, |at| at.seconds);
+        let now = i64::try_from(now.0 / 1_000).unwrap_or(i64::MAX);
+        ages.push((labels.clone(), (now - taken_at).max(0)));
+        sizes.push((labels, backup.size_bytes));
+    }
+    gauges(registry, "backup_age_seconds", "Age of the newest snapshot of an instance's data", ages);
+    gauges(registry, "backup_size_bytes", "Size of the newest snapshot of an instance's data", sizes);
+}

@@ -1,0 +1,95 @@
+//! What this node knows and can propose: its files, its copy of the ledger, and its way to the leader.
+//!
+//! Each subsystem of the agent gets a [`LocalNode`].
+
+pub mod contacts;
+pub mod data_dir;
+pub mod membership;
+pub mod node_file;
+pub mod propose;
+pub mod pulse;
+pub mod raft;
+pub mod read_index;
+pub mod rejoin;
+pub mod replica;
+mod rounds;
+pub mod snapshot;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod threads;
+
+use cluster_core::{
+    ids::{NodeId, SessionId},
+    ledger::{Ledger, Role},
+    timing::Timing,
+};
+use holdfast_transport::admission::{self, Connections};
+use holdfast_transport::client::Peers;
+use membership::ClusterMembership;
+use raft::Raft;
+use snapshot::ClusterSnapshot;
+use std::net::{IpAddr, SocketAddr};
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{Arc, RwLock},
+};
+use tokio::sync::watch;
+
+/// The identity of this agent, fixed for the life of its process.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    pub node: NodeId,
+    pub name: String,
+    pub cluster_name: String,
+    /// The address at which others reach it: `HOST:PORT`.
+    pub address: String,
+    /// The URL of its HTTP server, as other hosts reach it. Empty: only this host does.
+    pub http: String,
+    pub zone: String,
+    pub role: Role,
+    pub labels: BTreeMap<String, String>,
+    pub session: SessionId,
+    pub data_dir: PathBuf,
+}
+
+/// The node that this agent runs. Clones share everything that changes.
+#[derive(Clone)]
+pub struct LocalNode {
+    pub identity: Identity,
+    pub timing: Timing,
+    /// This program.
+    pub exe: PathBuf,
+    /// The cluster that this node belongs to.
+    pub membership: ClusterMembership,
+    /// The committed state as applied here. Held for microseconds at a time; never across an await.
+    pub ledger: Arc<RwLock<Ledger>>,
+    /// The index of each entry, just after it was applied here.
+    pub applied: watch::Receiver<u64>,
+    pub live: watch::Receiver<Arc<ClusterSnapshot>>,
+    pub raft: Arc<dyn Raft>,
+    /// Connections to other agents, for the agent's own work.
+    pub peers: Arc<Peers>,
+    /// The same for what clients ask, so that it doesn't share connections with heartbeats.
+    pub client_peers: Arc<Peers>,
+}
+
+impl LocalNode {
+    /// Reads the ledger. The closure must not block.
+    pub fn read<R>(&self, f: impl FnOnce(&Ledger) -> R) -> R {
+        f(&self.ledger.read().expect("no reader or writer of the ledger panics"))
+    }
+
+    /// Limits the connections to a port. Members whose addresses are host names are known as agents only after their first
+    /// request as such.
+    #[must_use]
+    pub fn connections(&self, port: &'static str, share: usize) -> Arc<Connections> {
+        let live = self.live.clone();
+        let is_peer = move |remote: IpAddr| {
+            let at =
+                |address: &str| address.parse::<SocketAddr>().is_ok_and(|a| a.ip() == remote.to_canonical());
+            live.borrow().members.values().any(|member| at(&member.address))
+        };
+        Connections::new(port, admission::limit(share), Box::new(is_peer))
+    }
+}

@@ -1,0 +1,136 @@
+//! This node as a member of its cluster: it joins or founds it, gets its ledger and its time, and recovers it.
+
+pub mod duplicate_identity;
+pub mod follow;
+pub mod join;
+pub mod recovery;
+pub mod timekeeper;
+pub mod transport;
+
+use crate::{base::Base, input::Input};
+use cluster_core::{
+    founding::{Candidate, Founding},
+    ledger::Settings,
+};
+use follow::{FeedStatus, Follower};
+use holdfast_common::clock;
+use holdfast_config::AgentConfig;
+use holdfast_node::{contacts, data_dir::DataDir};
+use join::{Joiner, SharedFounding};
+use recovery::{Recovery, Restart};
+use std::sync::{Arc, Mutex};
+use timekeeper::Timekeeper;
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinSet,
+};
+
+/// What the other parts of the agent need of the tasks of this module.
+pub struct ClusterLink {
+    /// The settings that this agent proposes if it founds the cluster.
+    pub settings: Settings,
+    pub founding: SharedFounding,
+    pub recovery: Arc<Recovery>,
+    /// What the voter reports that feeds this agent, if it has no vote.
+    pub feed: watch::Receiver<FeedStatus>,
+    /// A sentence while other agents don't accept this one.
+    pub refusal: watch::Receiver<Option<String>>,
+}
+
+pub fn start(
+    tasks: &mut JoinSet<()>,
+    base: &Base,
+    config: &AgentConfig,
+    dir: &DataDir,
+    settings: Settings,
+    restart: Arc<Restart>,
+) -> ClusterLink {
+    let Base { local, replica, consensus, .. } = base;
+    let (identity, me) = (&local.identity, local.identity.node);
+    let recovery = start_recovery(tasks, base, !config.in_memory, restart);
+    if !config.in_memory {
+        tasks.spawn(contacts::keep(dir.path.clone(), me, local.live.clone()));
+    }
+    let expect = config.join.expect.map(|e| usize::try_from(e).unwrap_or(usize::MAX));
+    let candidate =
+        Candidate { address: identity.address.clone(), zone: identity.zone.clone(), role: identity.role };
+    let founding = Founding::new(me, candidate, expect, dir.identity.pledge.clone());
+    let founding = Arc::new(tokio::sync::Mutex::new(founding));
+    let hints = Arc::new(Mutex::default());
+    let (refused, refusal) = watch::channel(None);
+    let joiner = Joiner {
+        identity: identity.clone(),
+        incarnation: base.incarnation,
+        founds: config.join.expect.is_some(),
+        seeds: if config.join.seeds.is_empty() { dir.contacts.clone() } else { config.join.seeds.clone() },
+        membership: local.membership.clone(),
+        founding: founding.clone(),
+        consensus: consensus.clone(),
+        peers: local.peers.clone(),
+        live: local.live.clone(),
+        hints: hints.clone(),
+        inputs: base.inputs.clone(),
+        settings: settings.clone(),
+        recovery: recovery.clone(),
+        refusal: refused,
+    };
+    let inputs = base.inputs.clone();
+    tasks.spawn(async move {
+        let error = joiner.run().await;
+        let _stopping = inputs.send(Input::Fatal(error.to_string())).await;
+    });
+    let (status, feed) = watch::channel(FeedStatus::default());
+    let follower = Follower {
+        me,
+        membership: local.membership.clone(),
+        replica: replica.clone(),
+        consensus: consensus.clone(),
+        peers: local.peers.clone(),
+        live: local.live.clone(),
+        status,
+        hints,
+    };
+    let inputs = base.inputs.clone();
+    tasks.spawn(async move {
+        if let Err(error) = follower.run().await {
+            let _stopping = inputs.send(Input::Fatal(error)).await;
+        }
+    });
+    let timekeeper = Timekeeper {
+        me,
+        membership: local.membership.clone(),
+        peers: local.peers.clone(),
+        live: local.live.clone(),
+        replica: replica.clone(),
+    };
+    tasks.spawn(timekeeper.run());
+    ClusterLink { settings, founding, recovery, feed, refusal }
+}
+
+fn start_recovery(
+    tasks: &mut JoinSet<()>,
+    base: &Base,
+    on_disk: bool,
+    restart: Arc<Restart>,
+) -> Arc<Recovery> {
+    let local = &base.local;
+    let recovery = Arc::new(Recovery {
+        identity: local.identity.clone(),
+        on_disk,
+        membership: local.membership.clone(),
+        consensus: base.consensus.clone(),
+        replica: base.replica.clone(),
+        peers: local.peers.clone(),
+        live: local.live.clone(),
+        inputs: base.inputs.clone(),
+        restart,
+        state: Mutex::default(),
+        old_cluster: watch::Sender::default(),
+        started_at: clock::wall(),
+        opened_at: local.read(|ledger| ledger.applied),
+        asks_back: Semaphore::new(1),
+    });
+    tasks.spawn(recovery.clone().watch_leader());
+    tasks.spawn(recovery.clone().watch_lost_nodes());
+    recovery
+}

@@ -1,0 +1,216 @@
+//! Keeps this agent on cluster time, and measures by how much the clock of its host is off.
+//!
+//! An agent asks the leader for the time now and then. The leader compares cluster time with what the voters measured.
+//!
+//! After a loss of power, a host with a wrong clock may lead before anybody has compared the clocks. Schedules, silences
+//! and tokens must not go by that clock. So time continues from the ledger's clock (`hold_time`) until the new leader has
+//! asked the other voters.
+
+use cluster_core::{
+    ids::NodeId,
+    lease::Groups,
+    ledger::{Ledger, NodeState},
+    time::WallTime,
+    time_source::{SET_BACK_MS, TOLERATED_MS, adjustment, first_time},
+};
+use holdfast_common::clock;
+use holdfast_node::{membership::ClusterMembership, replica::Replica, snapshot::ClusterSnapshot};
+use holdfast_peer::calls;
+use holdfast_transport::client::Peers;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
+use tokio::sync::watch;
+
+/// Interval of requests for the time while this host's clock is right, and while it is off.
+const ASK_EVERY: Duration = Duration::from_secs(600);
+const ASK_EVERY_WHILE_OFF: Duration = Duration::from_secs(30);
+/// Interval at which the leader compares cluster time with the voters' clocks. Schedules go by a wrong time until then.
+const COMPARE_EVERY: Duration = Duration::from_secs(5);
+/// Pause after a request without an answer, and while there is no leader.
+const ASK_AGAIN: Duration = Duration::from_secs(2);
+/// A slower answer says too little about the time.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+/// All voters have measured again this long after cluster time was moved.
+const VOTERS_MEASURE_WITHIN: Duration = Duration::from_secs(120);
+/// The published difference changes only by more than this: each change is an entry of the ledger.
+const PUBLISHED_STEP_MS: i64 = 10_000;
+
+/// Whether this process has compared its host's clock with that of others.
+static MEASURED: AtomicBool = AtomicBool::new(false);
+/// Whether this agent leads, and its time continues from the ledger's clock meanwhile.
+static HOLDS: AtomicBool = AtomicBool::new(false);
+
+/// Cluster time, for agents that compare their clocks with it. `None`: this agent doesn't know it.
+#[must_use]
+pub fn time_for_others() -> Option<WallTime> {
+    (!HOLDS.load(Ordering::Relaxed)).then(clock::wall)
+}
+
+fn set_measured() {
+    MEASURED.store(true, Ordering::Relaxed);
+    HOLDS.store(false, Ordering::Relaxed);
+}
+
+/// Sets cluster time on an agent that begins to lead. If its host's clock wasn't compared with others yet, time continues
+/// from the ledger's clock.
+pub fn hold_time(replica: &Replica, me: NodeId, voters: &Groups) {
+    if MEASURED.load(Ordering::Relaxed) {
+        return;
+    }
+    recall(replica, me);
+    let known = replica.read(|ledger| ledger.clock);
+    let is_alone = voters.iter().flatten().count() <= 1;
+    if !is_alone && known != WallTime::default() && clock::wall().since_ms(known) > SET_BACK_MS {
+        HOLDS.store(true, Ordering::Relaxed);
+        clock::set_host_ahead_ms(ahead_of(known));
+    }
+}
+
+/// Goes by the difference that this agent published before it restarted, until it measures its clock. After a loss of
+/// power a host may have forgotten the time. The ledger's clock is then right, until the voters have compared theirs.
+fn recall(replica: &Replica, me: NodeId) {
+    let (published, known) = replica.read(|ledger| {
+        let me = ledger.nodes.get(&me);
+        (me.map(|node| node.profile.clock_ahead_ms), ledger.clock)
+    });
+    publish(published.unwrap_or_default());
+    if known.since_ms(clock::wall()) > SET_BACK_MS {
+        publish(ahead_of(known));
+    }
+}
+
+/// By how much this host's clock is ahead of `time`.
+fn ahead_of(time: WallTime) -> i64 {
+    clock::host_wall_ms().saturating_sub(i64::try_from(time.0).unwrap_or(i64::MAX))
+}
+
+pub struct Timekeeper {
+    pub me: NodeId,
+    pub membership: ClusterMembership,
+    pub peers: Arc<Peers>,
+    pub live: watch::Receiver<Arc<ClusterSnapshot>>,
+    pub replica: Arc<Replica>,
+}
+
+impl Timekeeper {
+    /// Runs as long as the agent.
+    pub async fn run(self) {
+        clock::follow_host_clock();
+        // If this agent leads soon, its first entries must already have cluster time.
+        recall(&self.replica, self.me);
+        let (mut moved_at, mut live) = (None, self.live.clone());
+        loop {
+            let leader = self.live.borrow().leader;
+            let pause = match leader {
+                None => ASK_AGAIN,
+                Some(leader) if leader == self.me => {
+                    if !MEASURED.load(Ordering::Relaxed) && self.ask_voters().await {
+                        // What others have measured until now was by another time.
+                        moved_at = Some(Instant::now());
+                    }
+                    self.compare(&mut moved_at);
+                    if MEASURED.load(Ordering::Relaxed) { COMPARE_EVERY } else { ASK_AGAIN }
+                }
+                Some(leader) => match self.ask(leader).await {
+                    Some(ahead_ms) => {
+                        set_measured();
+                        publish(ahead_ms);
+                        if ahead_ms == 0 { ASK_EVERY } else { ASK_EVERY_WHILE_OFF }
+                    }
+                    None => ASK_AGAIN,
+                },
+            };
+            // A new leader may have a wrong clock. It learns that from the other agents' measurements, so they measure
+            // at once.
+            let new_leader = live.wait_for(|now| now.leader != leader);
+            if let Ok(Err(_agent_ends)) = tokio::time::timeout(pause, new_leader).await {
+                return;
+            }
+        }
+    }
+
+    /// By how much this host's clock is ahead of the leader's time. `None`: the leader gave no usable answer.
+    async fn ask(&self, leader: NodeId) -> Option<i64> {
+        let address = self.live.borrow().members.get(&leader).map(|m| m.address.clone())?;
+        let (cluster, channel) = (self.membership.cluster()?, self.peers.channel(&address).ok()?);
+        let (asked_at, before) = (Instant::now(), clock::host_wall_ms());
+        let time = calls::time(channel, cluster, leader, ANSWERS_WITHIN).await.ok()?;
+        let Some(time) = time else {
+            // An agent of the first release doesn't send its time. This agent then keeps its own. Others send it as soon
+            // as they know it.
+            let sends_time = |ledger: &Ledger| {
+                ledger.nodes.get(&leader).is_some_and(|node| node.profile.feature_level > 1)
+            };
+            return if self.replica.read(sends_time) { None } else { Some(0) };
+        };
+        let took_ms = i64::try_from(asked_at.elapsed().as_millis()).unwrap_or(i64::MAX);
+        let ahead = before + took_ms / 2 - i64::try_from(time.0).ok()?;
+        Some(if ahead.abs() <= TOLERATED_MS { 0 } else { ahead })
+    }
+
+    /// On a leader that hasn't compared its clock yet: sets cluster time to what most voters say. Returns whether enough
+    /// of them answered.
+    async fn ask_voters(&self) -> bool {
+        let (voters, host_ms) = (self.live.borrow().voters.clone(), clock::host_wall_ms());
+        let others = voters.keys().filter(|id| **id != self.me);
+        let asked = others.map(async |voter| {
+            let ahead = self.ask(*voter).await?;
+            // A time by this host's clock, which went on meanwhile.
+            Some(host_ms.saturating_sub(ahead))
+        });
+        let answers: Vec<i64> = futures::future::join_all(asked).await.into_iter().flatten().collect();
+        if (answers.len() + 1) * 2 <= voters.len() {
+            return false;
+        }
+        // This host's clock may have been known to be off before the agent restarted.
+        let known = |ledger: &Ledger| ledger.nodes.get(&self.me).map_or(0, |n| n.profile.clock_ahead_ms);
+        let own = host_ms.saturating_sub(self.replica.read(known));
+        let ahead = host_ms.saturating_sub(first_time(own, answers));
+        set_measured();
+        publish(if ahead.abs() <= TOLERATED_MS { 0 } else { ahead });
+        true
+    }
+
+    /// Moves cluster time, which this leader sets, to what most voters' clocks say.
+    fn compare(&self, moved_at: &mut Option<Instant>) {
+        let voters = self.live.borrow().voters.clone();
+        let others_measure = voters.keys().any(|id| *id != self.me);
+        if others_measure && moved_at.is_some_and(|at| at.elapsed() < VOTERS_MEASURE_WITHIN) {
+            return;
+        }
+        let mut ahead: Vec<i64> = self.replica.read(|ledger| {
+            let others = voters.keys().filter(|id| **id != self.me).filter_map(|id| ledger.nodes.get(id));
+            others.filter(|n| n.state == NodeState::Alive).map(|n| n.profile.clock_ahead_ms).collect()
+        });
+        let mine = clock::host_ahead_ms();
+        ahead.push(mine);
+        let by = adjustment(ahead);
+        if by != 0 {
+            tracing::warn!(by_ms = by, "cluster time is moved to what the clocks of most voters say");
+            *moved_at = Some(Instant::now());
+            let left = mine - by;
+            publish(if left.abs() <= TOLERATED_MS { 0 } else { left });
+        }
+    }
+}
+
+fn publish(ahead_ms: i64) {
+    let published = clock::host_ahead_ms();
+    if published == ahead_ms
+        || (ahead_ms != 0 && published != 0 && (ahead_ms - published).abs() < PUBLISHED_STEP_MS)
+    {
+        return;
+    }
+    if ahead_ms != 0 {
+        tracing::warn!(
+            ahead_ms,
+            "this host's clock differs from the cluster's time, which this agent goes by: set the clock"
+        );
+    }
+    clock::set_host_ahead_ms(ahead_ms);
+}

@@ -1,0 +1,42 @@
+//! Why an agent didn't start, or ended.
+
+use holdfast_access::first_certificate::CertificateError;
+use holdfast_certificates::authority::AuthorityError;
+use holdfast_common::{StorageError, clock};
+use holdfast_consensus::ConsensusError;
+use holdfast_keeper::handle::KeeperError;
+use holdfast_workload::supervisor::SupervisorError;
+use std::path::PathBuf;
+
+/// Each message says what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum AgentError {
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error(transparent)]
+    Consensus(#[from] ConsensusError),
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+    #[error(transparent)]
+    Authority(#[from] AuthorityError),
+    #[error(transparent)]
+    Clock(#[from] clock::NoBootId),
+    #[error(transparent)]
+    Supervisor(#[from] SupervisorError),
+    #[error(transparent)]
+    Keeper(#[from] KeeperError),
+    #[error("no UDP socket can be made to ask other nodes' keepers: {0}; raise the limit of open files")]
+    Probing(std::io::Error),
+    #[error("can't listen on {key} = \"{address}\": {cause}; stop what uses it, or choose another address")]
+    Listen { key: &'static str, address: String, cause: std::io::Error },
+    #[error(
+        "can't find this program's own file, which guards are started from: {0}; start it by its full path"
+    )]
+    Executable(std::io::Error),
+    #[error("logs.rules: {} can't be used: {why}", path.display())]
+    LogRules { path: PathBuf, why: String },
+    #[error("no thread can be started: {0}")]
+    Thread(std::io::Error),
+    #[error("{0}")]
+    Ended(String),
+}

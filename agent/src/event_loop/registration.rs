@@ -1,0 +1,267 @@
+//! This node's entry in the ledger: requests it whenever it is missing or outdated, and gives it up when the node
+//! leaves.
+
+use crate::{
+    context::Context,
+    input::Input,
+    peer_calls::handler::duplicate_error,
+    stop::{host_stop::HostStop, leave},
+};
+use cluster_core::{
+    ids::{LeaseEpoch, RequestId},
+    ledger::{self, Body, FEATURE_LEVEL, Ledger, NodeProfile, NodeState, REMOVED, RejoinReport, Reply},
+    membership::Membership,
+    time::Instant,
+};
+use holdfast_common::clock;
+use holdfast_node::{Identity, raft::Raft as _};
+use holdfast_workload::units;
+use std::{sync::Arc, time::Duration};
+use tokio::sync::oneshot;
+
+/// A `NodeUp` without an answer is proposed again after this.
+const UNANSWERED_AGAIN: Duration = Duration::from_secs(2);
+/// A `NodeUp` that was refused for now is proposed again after this.
+const REFUSED_AGAIN: Duration = Duration::from_millis(1_100);
+
+pub struct Registration {
+    context: Arc<Context>,
+    profile: NodeProfile,
+    /// Whether this agent knows that `profile` may have what only feature level 2 knows.
+    profile_is_whole: bool,
+    /// When `NodeUp` was proposed last.
+    proposed_at: Option<Instant>,
+    /// Whether the newest `NodeUp` was answered, by acceptance or refusal.
+    answered: bool,
+    /// Whether the ledger's entry for this node is up to date.
+    is_current: bool,
+    /// Why this node isn't a living member, by the leader's newest answer.
+    refused: Option<String>,
+    /// Why this agent must end.
+    fatal: Option<String>,
+    /// An operator removed this node while this process ran. This process doesn't join again.
+    removed: bool,
+    leaving: bool,
+}
+
+impl Registration {
+    pub fn new(context: Arc<Context>) -> Self {
+        Self {
+            profile: profile(&context.identity),
+            profile_is_whole: false,
+            context,
+            proposed_at: None,
+            answered: false,
+            is_current: false,
+            refused: None,
+            fatal: None,
+            removed: false,
+            leaving: false,
+        }
+    }
+
+    /// Whether nothing about this node's entry is under way.
+    pub const fn is_settled(&self) -> bool {
+        self.is_current && !self.leaving
+    }
+
+    /// Why this node isn't a living member.
+    pub const fn refused(&self) -> Option<&String> {
+        self.refused.as_ref()
+    }
+
+    /// Why this agent must end, if it must.
+    pub const fn fatal(&mut self) -> Option<String> {
+        self.fatal.take()
+    }
+
+    /// Proposes `NodeUp` whenever this node's entry in the ledger is missing or outdated.
+    pub fn update(&mut self, now: Instant, members: &Membership) {
+        let context = &self.context;
+        let me = context.me();
+        if self.leaving || context.membership.cluster().is_none() {
+            return;
+        }
+        let has_level_2 = context.replica.read(|l| l.has_level(2));
+        if has_level_2 && !self.profile_is_whole && self.answered {
+            // What the profile says from this level on decides where work may start, so it doesn't wait.
+            (self.profile_is_whole, self.proposed_at) = (true, None);
+        }
+        let again = if self.answered { REFUSED_AGAIN } else { UNANSWERED_AGAIN };
+        if self.proposed_at.is_some_and(|at| now.since(at) < again) || self.removed {
+            return;
+        }
+        if has_level_2 {
+            self.profile.clock_ahead_ms = clock::host_ahead_ms();
+            if self.profile.http != context.identity.http {
+                self.profile.http.clone_from(&context.identity.http);
+            }
+            let known = context.abilities.borrow();
+            self.profile.fence_required = context.fencing.required;
+            (self.profile.cpu_millis, self.profile.memory_bytes) = (known.cpu_millis, known.memory_bytes);
+            if self.profile.lacks != known.lacks {
+                self.profile.lacks.clone_from(&known.lacks);
+            }
+            let units = || known.units.keys().map(|unit| (unit, known.running.contains(unit)));
+            if !units().eq(self.profile.units.iter().map(|(unit, runs)| (unit, *runs))) {
+                self.profile.units = units().map(|(unit, runs)| (unit.clone(), runs)).collect();
+            }
+        }
+        let has_level_3 = context.replica.read(|l| l.has_level(3));
+        let is_current = |n: &ledger::Node| {
+            n.state == NodeState::Alive
+                && (n.long_epoch.is_long() || !has_level_3)
+                && n.epoch != LeaseEpoch(0)
+                && n.session == context.identity.session
+                && n.profile == self.profile
+        };
+        // This runs after each input, so nothing is copied while the entry is up to date.
+        let missing =
+            |l: &Ledger| (!l.nodes.get(&me).is_some_and(is_current)).then(|| l.nodes.get(&me).cloned());
+        let (founded, missing) = context.replica.read(|l| (l.cluster.is_some(), missing(l)));
+        self.is_current = missing.is_none();
+        let Some(known) = missing else { return };
+        if !founded && known.is_none() && context.live.borrow().leader.is_none() {
+            return;
+        }
+        // A dead node adds what it saw of its own outage. The leader decides by that when the node is alive again.
+        let dead = known.as_ref().is_some_and(|n| n.state == NodeState::Dead);
+        let returning = dead.then(|| self.rejoin_report(now, members));
+        let replaces = known.filter(|n| n.boot != context.boot && n.epoch != LeaseEpoch(0)).map(|n| n.epoch);
+        let body = Body::NodeUp {
+            node: me,
+            profile: self.profile.clone(),
+            boot: context.boot,
+            session: context.identity.session,
+            incarnation: members.me().incarnation,
+            replaces,
+            returning,
+        };
+        let (proposer, inputs) = (context.proposer.clone(), context.inputs.clone());
+        let actor = format!("node:{}", context.identity.name);
+        // Answers exactly once, after the proposer's own timeout at the latest.
+        tokio::spawn(async move {
+            let answer = proposer.propose(actor.into(), RequestId(rand::random()), body).await;
+            let answer = answer.map(|(_, reply)| reply).map_err(|e| e.to_string());
+            let _stopping = inputs.send(Input::Joined(answer)).await;
+        });
+        (self.proposed_at, self.answered) = (Some(now), false);
+    }
+
+    fn rejoin_report(&self, now: Instant, members: &Membership) -> RejoinReport {
+        let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
+        let silent_ms = members.silences(now).into_iter().map(ms).collect();
+        RejoinReport { silent_ms, answered: self.answered }
+    }
+
+    /// Takes the answer to `NodeUp`. Returns whether an operator has removed this node.
+    pub fn receive_answer(&mut self, answer: Result<Reply, String>) -> bool {
+        self.answered = answer.is_ok();
+        match answer {
+            Ok(Reply::Rejected(why)) if why.reason == "NAME_TAKEN" => self.fatal = Some(why.message),
+            Ok(Reply::Rejected(why)) => {
+                tracing::warn!(%why, "the cluster doesn't accept this node for now");
+                self.refused = Some(why.message);
+                if why.reason == REMOVED {
+                    self.removed = true;
+                    tokio::spawn(units::disable_all());
+                    return true;
+                }
+            }
+            Ok(_) => self.refused = None,
+            Err(error) => tracing::debug!(error, "this node's entry isn't written yet"),
+        }
+        false
+    }
+
+    /// Another agent uses this node's id. The process whose session is in the ledger stays. The other one ends.
+    pub fn duplicate_found(&mut self) {
+        let identity = &self.context.identity;
+        let settled = self.context.replica.read(|l| l.nodes.get(&identity.node).map(|n| n.session));
+        if settled.is_some_and(|session| session != identity.session) {
+            self.fatal = Some(duplicate_error(identity.node, &identity.name));
+        }
+    }
+
+    /// Ends this agent if the cluster has another timing profile. The agent would run by the profile of its file, and
+    /// would never hold a lease.
+    pub fn check_profile(&mut self, ledger: &Ledger) {
+        let mine = self.context.timing.name;
+        if let Some(theirs) = ledger.cluster.as_ref().map(|c| &c.settings.profile).filter(|p| *p != mine) {
+            self.fatal = Some(format!(
+                "this cluster was founded with profile \"{theirs}\", this agent is configured with \"{mine}\"; set \
+                 profile = \"{theirs}\""
+            ));
+        }
+    }
+
+    /// Whether the ledger shows this run of the agent. Then the copy is no older than the agent's start.
+    pub fn has_this_session(&self, ledger: &Ledger) -> bool {
+        let identity = &self.context.identity;
+        ledger.nodes.get(&identity.node).is_some_and(|n| n.session == identity.session)
+    }
+
+    /// Starts a task that takes this node out of the cluster. The event loop goes on meanwhile.
+    pub fn leave(&mut self, answer: oneshot::Sender<Result<Vec<String>, String>>, accept_loss: bool) {
+        let context = &self.context;
+        let name = context.identity.name.clone();
+        if self.leaving {
+            let _gone = answer.send(Err(format!("{name} is leaving already")));
+            return;
+        }
+        self.leaving = true;
+        let context = self.context.clone();
+        tokio::spawn(async move {
+            let mut answer = answer;
+            let outcome = tokio::select! {
+                outcome = leave::leave(
+                    &context.proposer,
+                    &context.replica,
+                    context.live.clone(),
+                    context.me(),
+                    &name,
+                    accept_loss,
+                ) => outcome,
+                // The caller has given up, and so does this task.
+                () = answer.closed() => Err("the request was cancelled".to_owned()),
+            };
+            let _stopping = context.inputs.send(Input::Left(answer, outcome)).await;
+        });
+    }
+
+    /// The node couldn't leave, and stays a member.
+    pub const fn stay(&mut self) {
+        self.leaving = false;
+    }
+
+    /// Starts a task that drains this node and stops everything on it. The event loop goes on meanwhile, and ends when
+    /// the task does.
+    pub fn stop_host(&self, is_patient: bool) {
+        let context = &self.context;
+        let stop = HostStop {
+            me: context.me(),
+            name: context.identity.name.clone(),
+            data_dir: context.identity.data_dir.clone(),
+            proposer: context.proposer.clone(),
+            replica: context.replica.clone(),
+            inputs: context.inputs.clone(),
+            is_patient,
+        };
+        tokio::spawn(stop.run());
+    }
+}
+
+/// This node's profile for the ledger.
+fn profile(id: &Identity) -> NodeProfile {
+    NodeProfile {
+        name: id.name.clone(),
+        address: id.address.clone(),
+        zone: id.zone.clone(),
+        role: id.role,
+        labels: id.labels.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        feature_level: FEATURE_LEVEL,
+        // `update` fills in the rest.
+        ..NodeProfile::default()
+    }
+}

@@ -1,0 +1,477 @@
+//! Runs the instances that are placed on this node: one slot state machine for each, their guards, and the reports to
+//! the ledger.
+//!
+//! No instance is stopped because of a ledger copy that may be old. The slots receive the desired state only once the
+//! ledger shows this session of the agent.
+
+mod care;
+mod causes;
+mod desired;
+mod ended;
+mod isolation;
+pub mod output;
+mod reporter;
+mod reports;
+mod starts;
+mod stops;
+mod stored;
+mod tasks;
+
+use cluster_core::{
+    ids::{BootId, Generation, InstanceId, LeaseEpoch},
+    instance::{Cause, Effect, Event, Outcome, Placement, Policy, Slot},
+    ledger::{self, Body, LastWords, Ledger, Restoring, WorkloadSpec},
+    time::{Instant, WallTime},
+};
+use ended::Ended;
+use holdfast_backup::Settings;
+use holdfast_guard::spec::GuardEvent;
+use holdfast_logs::Rules;
+use holdfast_node::Identity;
+use holdfast_observation::{Followed, investigator::Suspect};
+use holdfast_peer::recording::Observation;
+use holdfast_workload::{
+    abilities::Abilities,
+    backups::Backups,
+    exported::Scrapes,
+    health_checks::{HealthChecks, Process},
+    last_words,
+    preparations::Preparations,
+    supervisor::{Adopted, Supervisor},
+    unsaved_data::UnsavedData,
+};
+use serde::{Deserialize, Serialize};
+use starts::Deferred;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::Arc,
+};
+use tokio::sync::{mpsc, watch};
+
+use stored::StoredPlacements;
+pub use tasks::start;
+
+/// The most reports that wait for the ledger; further ones are dropped.
+pub const REPORTS_QUEUED: usize = 4_096;
+
+type Key = (String, u32);
+
+pub struct Parts {
+    pub identity: Identity,
+    pub boot: BootId,
+    pub supervisor: Arc<Supervisor>,
+    pub ended: Ended,
+    pub stored: StoredPlacements,
+    /// With `--dev` the instances end with the agent.
+    pub dev: bool,
+    pub reports: mpsc::Sender<Body>,
+    pub checks: HealthChecks,
+    pub backups: Backups,
+    pub preparations: Preparations,
+    pub unsaved: UnsavedData,
+    /// This program.
+    pub exe: PathBuf,
+    pub abilities: watch::Receiver<Abilities>,
+    pub rules: Arc<Rules>,
+    pub observed: watch::Receiver<Arc<Observation>>,
+    pub followed: watch::Sender<Vec<Followed>>,
+    pub scrapes: Scrapes,
+    /// Instances whose health check fails are examined.
+    pub suspects: mpsc::Sender<Suspect>,
+}
+
+/// How an instance runs. Part of the format of `stored`.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Wanted {
+    /// When its workload was created.
+    created_at: WallTime,
+    spec: WorkloadSpec,
+    /// The checks that a change has added since the instance started.
+    tried: BTreeSet<String>,
+    /// Its environment without secrets, with its ports.
+    process: Process,
+    ports: BTreeMap<String, u16>,
+    /// The snapshot that is restored first.
+    restore: Option<Restoring>,
+    /// Its data, if it has any, with what the ledger knows about it.
+    data: Option<Settings>,
+    /// If it is stopped, its successor starts here with the same data.
+    stays: bool,
+    /// When an operator ordered a snapshot of its data.
+    order: Option<WallTime>,
+}
+
+pub struct Instances {
+    identity: Identity,
+    boot: BootId,
+    supervisor: Arc<Supervisor>,
+    ended: Ended,
+    reports: mpsc::Sender<Body>,
+    slots: BTreeMap<Key, Slot>,
+    of_instance: BTreeMap<InstanceId, Key>,
+    restarts: BTreeMap<Key, (Generation, u32)>,
+    unconfined: BTreeSet<InstanceId>,
+    checks: HealthChecks,
+    backups: Backups,
+    preparations: Preparations,
+    unsaved: UnsavedData,
+    exe: PathBuf,
+    abilities: watch::Receiver<Abilities>,
+    stored: StoredPlacements,
+    /// What an earlier agent stored, until it is used or the ledger is known.
+    earlier: Option<stored::Content>,
+    dev: bool,
+    /// The feature level in force.
+    level: u16,
+    leaderless_since: Option<Instant>,
+    /// The short epoch of this node, and its slots that were away, at the last `apply_desired`.
+    standing: (LeaseEpoch, BTreeSet<Key>),
+    /// The instances whose guards freeze them without this lease.
+    may_pause: BTreeMap<InstanceId, LeaseEpoch>,
+    /// Since when each of them has had no lease.
+    paused: BTreeMap<InstanceId, Instant>,
+    /// The data directories of the instances that this agent has started.
+    data_paths: BTreeMap<InstanceId, String>,
+    /// The instances that run and aren't being stopped, with their start: those whose health is checked.
+    running: BTreeMap<InstanceId, WallTime>,
+    /// Slots that were stopped with the lease and haven't started again since.
+    cut_off: BTreeSet<Key>,
+    /// Ends that `report_never_ran` has reported, so that it reports each once.
+    reported_ends: BTreeSet<(String, u32, Generation)>,
+    deferred: Vec<Deferred>,
+    /// The end of the output of the instance whose end is being handled.
+    last_words: LastWords,
+    /// When the instance ended whose event is being handled.
+    ended_at: Option<WallTime>,
+    /// Rules for well-known messages.
+    rules: Arc<Rules>,
+    /// What this node finds out about itself.
+    observed: watch::Receiver<Arc<Observation>>,
+    /// The instances whose output and use of resources are observed.
+    followed: watch::Sender<Vec<Followed>>,
+    scrapes: Scrapes,
+    suspects: mpsc::Sender<Suspect>,
+    pids: BTreeMap<InstanceId, u32>,
+    /// The control groups in which another program runs an instance.
+    outside: BTreeMap<InstanceId, Vec<String>>,
+    /// The workloads that instances here wait for, as their output names them.
+    awaited: BTreeMap<Key, String>,
+    /// How the instances that are placed here run, from the ledger.
+    wanted: BTreeMap<Key, Wanted>,
+    lease_ms: u64,
+    /// Instances whose state file can't be read and whose slot isn't known. Each may run in any slot, so nothing starts
+    /// here until all have ended or are identified.
+    unidentified: BTreeSet<InstanceId>,
+    /// Ends that can't be reported yet, because an unidentified instance may be the one that is to end.
+    held_ends: BTreeSet<(String, u32, Generation)>,
+    /// No instance starts any more, and all are being stopped.
+    stopping: bool,
+    /// The ledger's position at the last `apply_desired`.
+    seen: Option<u64>,
+    /// When `apply_desired` looks at everything again, whatever has changed.
+    apply_all_at: Instant,
+    /// Sentences for `status` about unreadable state files, until the instance has ended.
+    unreadable: BTreeMap<InstanceId, String>,
+    /// What is left of instances whose guard has ended, while their end isn't proven.
+    unproven: BTreeMap<InstanceId, String>,
+}
+
+impl Instances {
+    /// Adopts the instances that an earlier agent of this node left running.
+    pub fn new(parts: Parts, now: Instant, adopted: Vec<Adopted>) -> Self {
+        let mut this = Self {
+            identity: parts.identity,
+            boot: parts.boot,
+            supervisor: parts.supervisor,
+            ended: parts.ended,
+            reports: parts.reports,
+            checks: parts.checks,
+            backups: parts.backups,
+            preparations: parts.preparations,
+            unsaved: parts.unsaved,
+            exe: parts.exe,
+            abilities: parts.abilities,
+            earlier: Some(parts.stored.content()),
+            stored: parts.stored,
+            dev: parts.dev,
+            level: 0,
+            leaderless_since: None,
+            standing: Default::default(),
+            may_pause: BTreeMap::new(),
+            paused: BTreeMap::new(),
+            data_paths: BTreeMap::new(),
+            slots: BTreeMap::new(),
+            of_instance: BTreeMap::new(),
+            restarts: BTreeMap::new(),
+            unconfined: BTreeSet::new(),
+            running: BTreeMap::new(),
+            cut_off: BTreeSet::new(),
+            reported_ends: BTreeSet::new(),
+            deferred: Vec::new(),
+            last_words: LastWords::default(),
+            ended_at: None,
+            rules: parts.rules,
+            observed: parts.observed,
+            followed: parts.followed,
+            scrapes: parts.scrapes,
+            suspects: parts.suspects,
+            pids: BTreeMap::new(),
+            outside: BTreeMap::new(),
+            awaited: BTreeMap::new(),
+            wanted: BTreeMap::new(),
+            lease_ms: 0,
+            unidentified: BTreeSet::new(),
+            held_ends: BTreeSet::new(),
+            stopping: false,
+            seen: None,
+            apply_all_at: now,
+            unreadable: BTreeMap::new(),
+            unproven: BTreeMap::new(),
+        };
+        for found in adopted {
+            this.adopt(now, found);
+        }
+        this
+    }
+
+    fn adopt(&mut self, now: Instant, found: Adopted) {
+        match found {
+            Adopted::Instance(spec) => {
+                tracing::info!(
+                    workload = spec.workload,
+                    instance = %spec.instance,
+                    generation = spec.generation.0,
+                    "adopted an instance"
+                );
+                let key = (spec.workload.clone(), spec.index);
+                self.of_instance.insert(spec.instance, key.clone());
+                self.outside.insert(spec.instance, spec.outside.clone());
+                self.may_pause.extend((spec.freeze_for_ms > 0).then_some((spec.instance, spec.epoch)));
+                let placement = Placement {
+                    generation: spec.generation,
+                    epoch: spec.epoch,
+                    version: spec.version,
+                    // Replaced once the ledger is known. A changed policy alone restarts nothing.
+                    restart: Policy::default(),
+                    completes: spec.completes,
+                };
+                self.step(now, key, Event::Adopted { instance: spec.instance, placement });
+            }
+            Adopted::Surplus(spec) => {
+                tracing::warn!(
+                    workload = spec.workload,
+                    instance = %spec.instance,
+                    "a second instance in one slot is stopped"
+                );
+                let _unknown = self.supervisor.kill(spec.instance);
+            }
+            Adopted::Damaged { instance, guarded, error } => {
+                let state = if guarded { "its guard runs" } else { "its guard has ended" };
+                self.unreadable.insert(instance, format!("instance {instance}: {error}; {state}"));
+                self.unidentified.insert(instance);
+                tracing::error!(%instance, guarded, %error, "the state of an instance can't be read");
+            }
+        }
+    }
+
+    /// Whether anything here needs the node's lease.
+    #[must_use]
+    pub fn need_lease(&self) -> bool {
+        !self.slots.is_empty() || !self.unidentified.is_empty()
+    }
+
+    /// Whether the ledger follows where the newest data is.
+    const fn follows_data(&self) -> bool {
+        self.level >= 3
+    }
+
+    /// Sentences for `status`.
+    #[must_use]
+    pub fn notes(&self) -> Vec<String> {
+        let unproven = self.unproven.iter().map(|(instance, left)| {
+            let slot = self.of_instance.get(instance).map_or_else(
+                || format!("instance {instance}"),
+                |(name, index)| format!("{name}/{index}"),
+            );
+            format!(
+                "{slot} can't start here: its last instance isn't proven to have ended: {left}. End these processes, or \
+                 restart the host."
+            )
+        });
+        self.unreadable.values().cloned().chain(unproven).chain(self.isolation_note()).collect()
+    }
+
+    /// Whether an instance is to start as soon as the lease and the back-off allow it.
+    #[must_use]
+    pub fn wait(&self) -> bool {
+        self.slots.values().any(Slot::waits)
+    }
+
+    /// The instances that were paused or ended with the lease and don't run again yet: the workload's name, or
+    /// `NAME/INDEX` if it has several.
+    #[must_use]
+    pub fn cut_off(&self) -> BTreeSet<String> {
+        let has_several = |key: &Key| {
+            let kind = self.wanted.get(key).map(|wanted| wanted.spec.kind);
+            kind.is_none_or(|kind| matches!(kind, ledger::Kind::Replicas | ledger::Kind::Daemon))
+        };
+        let named = |key: &Key| match has_several(key) {
+            true => format!("{}/{}", key.0, key.1),
+            false => key.0.clone(),
+        };
+        let paused = self.paused.keys().filter_map(|instance| self.of_instance.get(instance));
+        self.cut_off.iter().chain(paused).map(named).collect()
+    }
+
+    /// Assigns instances whose state file can't be read to the slots that the ledger names for them. An instance that
+    /// the ledger doesn't name is stopped, because nothing is known to need it.
+    fn identify(&mut self, now: Instant, ledger: &Ledger) {
+        for instance in core::mem::take(&mut self.unidentified) {
+            let mut placed = desired::instances_here(ledger, self.identity.node);
+            let found = placed.find(|(_, _, placement)| placement.instance == instance);
+            let found = found.map(|(name, index, placement)| ((name.to_owned(), index), placement));
+            let holds = |key: &Key| self.slots.get(key).is_some_and(Slot::holds_instance);
+            let Some((key, placement)) = found.filter(|(key, _)| !holds(key)) else {
+                self.unidentified.insert(instance);
+                if let Err(error) = self.supervisor.stop_with_default_timeout(instance) {
+                    tracing::error!(%instance, %error, "can't stop an instance");
+                }
+                continue;
+            };
+            tracing::info!(workload = key.0, index = key.1, %instance, "the ledger identifies an instance");
+            self.supervisor.identify(instance, &key.0, key.1);
+            self.of_instance.insert(instance, key.clone());
+            let placement = Placement {
+                generation: placement.generation,
+                epoch: placement.epoch,
+                version: placement.version,
+                restart: Policy::default(),
+                completes: ledger.workloads.get(&key.0).is_some_and(|workload| !workload.spec.is_service()),
+            };
+            self.step(now, key, Event::Adopted { instance, placement });
+        }
+    }
+
+    /// Handles the end of an unidentified instance. After the last one, the ends that were held are reported.
+    fn unidentified_ended(&mut self, instance: InstanceId) {
+        if self.unidentified.remove(&instance) && self.unidentified.is_empty() {
+            for (workload, index, generation) in core::mem::take(&mut self.held_ends) {
+                self.report_never_ran(&workload, index, generation);
+            }
+        }
+    }
+
+    /// Stops all instances gracefully and starts no more: this agent is about to end, and they end with it.
+    pub fn stop_all(&mut self, now: Instant) {
+        (self.stopping, self.seen) = (true, None);
+        let keys: Vec<Key> = self.slots.keys().cloned().collect();
+        for key in keys {
+            self.step(now, key, Event::Desired(None));
+        }
+        for instance in &self.unidentified {
+            if let Err(error) = self.supervisor.stop_with_default_timeout(*instance) {
+                tracing::error!(%instance, %error, "can't stop an instance");
+            }
+        }
+        self.update_care();
+    }
+
+    /// Whether all instances have ended.
+    #[must_use]
+    pub fn have_ended(&self) -> bool {
+        self.unidentified.is_empty() && !self.slots.values().any(Slot::is_guarded)
+    }
+
+    pub fn guard(&mut self, now: Instant, event: GuardEvent) {
+        match event {
+            GuardEvent::Started { instance, pid, started_at, confinement } => {
+                if !confinement.is_confined() {
+                    self.unconfined.insert(instance);
+                }
+                self.running.insert(instance, started_at);
+                self.pids.insert(instance, pid);
+                if let Some(key) = self.of_instance.get(&instance).cloned() {
+                    self.step(now, key, Event::GuardStarted { instance, pid, started_at });
+                }
+            }
+            GuardEvent::Ended { instance, outcome, confirmed, left, ended_at, last_lines } => {
+                // A paused instance has done nothing since its pause began.
+                self.ended_at = self.paused_since(now, instance).or(ended_at);
+
+                self.last_words = last_words::read(&last_lines, &outcome, &self.rules);
+                self.running.remove(&instance);
+                self.pids.remove(&instance);
+                if confirmed {
+                    self.unreadable.remove(&instance);
+                    self.unproven.remove(&instance);
+                    self.unidentified_ended(instance);
+                } else {
+                    self.note_unproven(instance, left);
+                }
+                if let Some(key) = self.of_instance.get(&instance).cloned() {
+                    if matches!(outcome, Outcome::Ran { cause: Cause::Deadline, .. }) {
+                        self.cut_off.insert(key.clone());
+                    }
+                    self.advise(now, &key, &outcome);
+                    self.step(now, key, Event::GuardEnded { instance, outcome, confirmed });
+                } else if confirmed {
+                    self.forget(instance);
+                }
+            }
+        }
+        (self.last_words, self.ended_at) = (LastWords::default(), None);
+        self.update_care();
+    }
+
+    /// Remembers for people why an instance holds its slot although its guard has ended.
+    fn note_unproven(&mut self, instance: InstanceId, left: String) {
+        let left =
+            if left.is_empty() { "nothing shows whether processes of it are left".to_owned() } else { left };
+        let (name, index) = self.of_instance.get(&instance).cloned().unwrap_or_default();
+        tracing::warn!(workload = name, index, %instance, left, "the end of an instance can't be proven");
+        self.unproven.insert(instance, left);
+    }
+
+    /// Restarts the instances whose back-off is over.
+    pub fn tick(&mut self, now: Instant) {
+        self.start_deferred(now);
+        let due = |slot: &Slot| slot.wake_at().is_some_and(|at| at <= now);
+        let keys: Vec<Key> = self.slots.iter().filter(|(_, s)| due(s)).map(|(k, _)| k.clone()).collect();
+        for key in keys {
+            self.step(now, key, Event::Tick);
+        }
+    }
+
+    fn step(&mut self, now: Instant, key: Key, event: Event) {
+        let mut effects = Vec::new();
+        let ended = &self.ended;
+        let is_new = !self.slots.contains_key(&key);
+        let slot = self.slots.entry(key.clone()).or_insert_with(|| Slot::after(ended.of(&key.0, key.1)));
+        if is_new {
+            slot.step(
+                now,
+                Event::Leaderless(self.leaderless_since.is_some()),
+                InstanceId::default(),
+                &mut effects,
+            );
+        }
+        slot.step(now, event, InstanceId(rand::random()), &mut effects);
+        for effect in effects {
+            self.apply_effect(now, &key, effect);
+        }
+    }
+
+    fn apply_effect(&mut self, now: Instant, key: &Key, effect: Effect) {
+        match effect {
+            Effect::Start { instance, placement } => self.start(now, key, instance, placement),
+            Effect::Stop { instance } => self.stop_instance(now, key, instance),
+            Effect::Forget { instance } => self.forget(instance),
+            Effect::Report(report) => self.handle_report(now, key, report),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

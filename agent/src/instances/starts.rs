@@ -1,0 +1,136 @@
+//! Starts instances: makes the specification of a guard, and waits for what this host doesn't know yet.
+
+use super::{Instances, Key, Wanted};
+use cluster_core::{
+    ids::InstanceId,
+    instance::{Event, Outcome, Placement},
+    lease::LONG_LEASE_MS,
+    time::Instant,
+};
+use holdfast_guard::spec::{GuardSpec, LogLimits, Origin, Steps};
+use holdfast_workload::{
+    drivers::{self, Host},
+    units,
+};
+use std::time::Duration;
+
+/// An agent that has just started, or sees a unit for the first time, examines the host first. A start waits for that,
+/// but not for longer.
+const EXAMINED_WITHIN: Duration = Duration::from_secs(10);
+
+/// A start that waits until the host is examined.
+pub(super) struct Deferred {
+    key: Key,
+    instance: InstanceId,
+    placement: Placement,
+    since: Instant,
+}
+
+impl Instances {
+    pub(super) fn start(&mut self, now: Instant, key: &Key, instance: InstanceId, placement: Placement) {
+        self.of_instance.insert(instance, key.clone());
+        self.cut_off.remove(key);
+        let is_examined = |wanted: &Wanted| drivers::is_examined(&wanted.spec, &self.abilities.borrow());
+        if self.wanted.get(key).is_none_or(is_examined) {
+            self.launch(now, key, instance, placement);
+        } else {
+            self.deferred.push(Deferred { key: key.clone(), instance, placement, since: now });
+        }
+    }
+
+    /// Carries out the starts for which the host is examined by now.
+    pub(super) fn start_deferred(&mut self, now: Instant) {
+        for start in core::mem::take(&mut self.deferred) {
+            let is_examined = self
+                .wanted
+                .get(&start.key)
+                .is_none_or(|wanted| drivers::is_examined(&wanted.spec, &self.abilities.borrow()));
+            if is_examined || now.since(start.since) >= EXAMINED_WITHIN {
+                self.launch(now, &start.key, start.instance, start.placement);
+            } else {
+                self.deferred.push(start);
+            }
+        }
+    }
+
+    /// Takes back a start that waits. Returns whether there was one.
+    pub(super) fn cancel_deferred(&mut self, now: Instant, instance: InstanceId) -> bool {
+        let Some(at) = self.deferred.iter().position(|start| start.instance == instance) else {
+            return false;
+        };
+        let key = self.deferred.remove(at).key;
+        let outcome = Outcome::StartFailed("it was stopped before it started".to_owned());
+        self.step(now, key, Event::GuardEnded { instance, outcome, confirmed: true });
+        true
+    }
+
+    fn launch(&mut self, now: Instant, key: &Key, instance: InstanceId, placement: Placement) {
+        let failed = match self.wanted.get(key) {
+            Some(wanted) => {
+                let spec = self.guard_spec(wanted, key.1, instance, placement);
+                if let Ok(spec) = &spec {
+                    self.outside.insert(instance, spec.outside.clone());
+                    self.may_pause.extend((spec.freeze_for_ms > 0).then_some((instance, spec.epoch)));
+                    let path = wanted.data.as_ref().map(|data| data.path.clone());
+                    self.data_paths.extend(path.map(|path| (instance, path)));
+                }
+                let started = spec.and_then(|spec| self.supervisor.start(spec).map_err(|e| e.to_string()));
+                started.err()
+            }
+            None => Some("its specification isn't known".to_owned()),
+        };
+        if let Some(reason) = failed {
+            tracing::error!(workload = key.0, index = key.1, reason, "can't start an instance");
+            let outcome = Outcome::StartFailed(reason);
+            self.step(now, key.clone(), Event::GuardEnded { instance, outcome, confirmed: true });
+        }
+    }
+
+    fn guard_spec(
+        &self,
+        Wanted { created_at, spec, process, ports, restore, data, .. }: &Wanted,
+        index: u32,
+        instance: InstanceId,
+        placement: Placement,
+    ) -> Result<GuardSpec, String> {
+        let mut guard = GuardSpec {
+            instance,
+            workload: spec.name.clone(),
+            index,
+            generation: placement.generation,
+            epoch: placement.epoch,
+            boot: self.boot,
+            version: placement.version,
+            node: self.identity.name.clone(),
+            agent_addr: self.identity.address.clone(),
+            command: spec.exec.command.clone(),
+            env: process.env.clone(),
+            user: spec.exec.user.clone(),
+            working_dir: spec.exec.working_dir.clone(),
+            stop_timeout_ms: spec.recovery.stop_timeout_ms,
+            isolation_grace_ms: spec.recovery.isolation_grace_ms,
+            lease_ms: if placement.epoch.is_long() { LONG_LEASE_MS } else { self.lease_ms },
+            logs: LogLimits::default(),
+            origin: Origin { created_at: *created_at, in_journal: units::unit_of(spec).is_some() },
+            secrets: spec.exec.secrets.clone(),
+            resources: spec.resources,
+            steps: Steps::default(),
+            outside: Vec::new(),
+            completes: placement.completes,
+            // A recovery at an earlier level doesn't revoke the leases of the nodes that are left.
+            freeze_for_ms: if placement.epoch.is_short() && self.level >= 3 {
+                spec.freeze_for_ms()
+            } else {
+                0
+            },
+            ends_with: self.dev.then(std::process::id),
+        };
+        let host = Host {
+            exe: self.exe.clone(),
+            guards: self.supervisor.dir().to_owned(),
+            abilities: self.abilities.borrow().clone(),
+        };
+        drivers::complete(&mut guard, spec, ports, &host, restore.as_ref(), data.as_ref())?;
+        Ok(guard)
+    }
+}

@@ -1,0 +1,79 @@
+//! Starts the tasks around the instances of this node: reports, health checks, backups and cleaning up.
+
+use super::{Instances, Parts, REPORTS_QUEUED, StoredPlacements, ended::Ended, output, reporter};
+use crate::{base::Base, error::AgentError, input::Input};
+use holdfast_common::{children, clock, limits::LOOP_QUEUE};
+use holdfast_logs::Rules;
+use holdfast_observation::InstanceLinks;
+use holdfast_workload::{
+    abilities::{self, Abilities},
+    backups::Backups,
+    exported::Scrapes,
+    health_checks::HealthChecks,
+    preparations::Preparations,
+    supervisor::Adopted,
+    unsaved_data::UnsavedData,
+};
+use std::sync::Arc;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
+
+/// Returns the component of the event loop, and what this host can run.
+pub fn start(
+    tasks: &mut JoinSet<()>,
+    base: &Base,
+    dev: bool,
+    rules: Arc<Rules>,
+    observer: InstanceLinks,
+    adopted: Vec<Adopted>,
+) -> Result<(Instances, watch::Receiver<Abilities>), AgentError> {
+    let (local, guards) = (&base.local, base.supervisor.dir());
+    let (ended, stored) = (Ended::open(guards)?, StoredPlacements::open(guards));
+    let (reports, queued) = mpsc::channel(REPORTS_QUEUED);
+    let (name, files) = (local.identity.name.clone(), (ended.clone(), stored.clone()));
+    tasks.spawn(reporter::run(base.proposer.clone(), name, files, base.inputs.clone(), queued));
+    tasks.spawn(output::remove_old_logs(guards.to_owned(), base.replica.clone()));
+    reap_orphans(tasks);
+    let abilities = abilities::start(tasks, local, stored.units());
+    let (checked, results) = mpsc::channel(LOOP_QUEUE);
+    base.relay(tasks, results, Input::Checked);
+    let (data_news, results) = mpsc::channel(LOOP_QUEUE);
+    base.relay(tasks, results, Input::DataNews);
+    let parts = Parts {
+        identity: local.identity.clone(),
+        boot: base.boot,
+        supervisor: base.supervisor.clone(),
+        ended,
+        stored,
+        dev,
+        checks: HealthChecks::new(checked, observer.latencies),
+        backups: Backups::new(local.exe.clone(), data_news),
+        preparations: Preparations::new(local.exe.clone(), reports.clone()),
+        unsaved: UnsavedData::new(local.exe.clone(), reports.clone()),
+        reports,
+        exe: local.exe.clone(),
+        abilities: abilities.clone(),
+        rules,
+        observed: observer.observed,
+        followed: observer.followed,
+        scrapes: Scrapes::new(observer.exported),
+        suspects: observer.suspects,
+    };
+    Ok((Instances::new(parts, clock::raw(), adopted), abilities))
+}
+
+/// Waits for orphans that have ended, such as the processes of killed guards. The kernel makes them children of this
+/// process.
+fn reap_orphans(tasks: &mut JoinSet<()>) {
+    tasks.spawn(async move {
+        let Ok(mut ended) = signal(SignalKind::child()) else { return };
+        // An agent that replaced itself has the children of the one before.
+        children::reap_orphans();
+        while ended.recv().await.is_some() {
+            children::reap_orphans();
+        }
+    });
+}

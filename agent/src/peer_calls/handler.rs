@@ -1,0 +1,580 @@
+//! Handles calls from other agents: checks each call and passes it to the state machine or task that answers it.
+
+use super::{fault::Faults, gossip_handler::GossipHandler};
+use crate::{
+    cluster::{
+        follow,
+        join::{self, SharedFounding, waiting_event},
+        recovery::Recovery,
+        timekeeper::time_for_others,
+        transport::kind_of,
+    },
+    input::Input,
+};
+use cluster_core::{
+    founding::{Effect, Event},
+    ids::{ClusterId, Incarnation, LeaseEpoch, LogId, NodeId},
+    lease::{Account, Renewal, RenewalAnswer},
+    ledger::{Body, Proposer as ProposedBy},
+    membership::{AgentState, Opinion},
+    signers,
+    time::WallTime,
+    timing::Timing,
+};
+use futures::{StreamExt as _, future::BoxFuture, stream::BoxStream};
+use holdfast_access::enrolment::Enrolment;
+use holdfast_common::{
+    clock,
+    limits::{LOOP_STALLED_AFTER, QUESTIONS_IN_FLIGHT},
+};
+use holdfast_consensus::Consensus;
+use holdfast_drill::Drills;
+use holdfast_guard::keeper::secret::{Introduction, Secret};
+use holdfast_node::{
+    Identity,
+    membership::ClusterMembership,
+    propose::Proposer,
+    pulse::Pulse,
+    raft::ProposeError,
+    replica::Replica,
+    snapshot::{ClusterSnapshot, LiveState},
+};
+use holdfast_peer::{
+    calls::{AgentDescription, DiscoveryMessage, PledgeAnswer, PledgeMessage},
+    codec,
+    drills::{DrillAction, FaultOrder},
+    enrolment::{EnrolRequest, Signed},
+    findings::SentReport,
+    following::FollowItem,
+    gossip::GossipListener,
+    read_index::ReadIndexAnswer,
+    recording::{Frame, Observation},
+    recovery::{FollowerState, RecoveryStep, ReplacedCluster},
+    refused::Refused,
+    sender::{NodeProof, Sender},
+    server::PeerHandler,
+};
+use holdfast_probes::connect;
+use holdfast_recording::Recorder;
+use std::{sync::Arc, time::Duration};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+
+/// A node that sent a heartbeat within this time is alive, so another process that uses its identity is a copy.
+const ALIVE_WITHIN: Duration = Duration::from_millis(900);
+/// The time limit of `leave`, in which everything on this node must end and start elsewhere.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(600);
+
+pub struct Handler {
+    pub identity: Identity,
+    pub incarnation: Incarnation,
+    pub membership: ClusterMembership,
+    pub founding: SharedFounding,
+    pub consensus: Consensus,
+    pub proposer: Arc<Proposer>,
+    pub replica: Arc<Replica>,
+    pub live: watch::Receiver<Arc<ClusterSnapshot>>,
+    pub inputs: mpsc::Sender<Input>,
+    /// The secret of this node's keeper.
+    pub secret: Secret,
+    pub gossip_handler: Arc<GossipHandler>,
+    pub pulse: Arc<Pulse>,
+    pub recorder: Arc<Recorder>,
+    pub questions: Semaphore,
+    pub drills: Arc<Drills>,
+    pub faults: Faults,
+    pub recovery: Arc<Recovery>,
+    pub timing: Timing,
+    pub enrolment: Arc<Enrolment>,
+}
+
+impl Handler {
+    fn check_cluster(&self, cluster: ClusterId) -> Result<(), Refused> {
+        self.gossip_handler.ours(cluster)
+    }
+
+    fn check_recipient(&self, to: NodeId) -> Result<(), Refused> {
+        let me = self.identity.node;
+        if to == me { Ok(()) } else { Err(Refused::No(format!("this is node {me}, not {to}"))) }
+    }
+
+    /// Passes a question to the event loop and returns its answer. The time limit is `answer_within`.
+    async fn ask_loop<T>(
+        &self,
+        cluster: ClusterId,
+        question: impl FnOnce(oneshot::Sender<T>) -> Input,
+    ) -> Result<T, Refused> {
+        self.check_cluster(cluster)?;
+        let Ok(_place) = self.questions.try_acquire() else {
+            return Err(Refused::Unavailable(format!("{QUESTIONS_IN_FLIGHT} questions wait already")));
+        };
+        let (answer, answered) = oneshot::channel();
+        self.queue_input(question(answer)).await?;
+        match tokio::time::timeout(self.timing.answer_within, answered).await {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(_)) => Err(Refused::Unavailable("this agent has no answer".into())),
+            Err(_) => Err(Refused::Unavailable("this agent found no answer in time".into())),
+        }
+    }
+
+    async fn queue_input(&self, input: Input) -> Result<(), Refused> {
+        let queued = self.inputs.send(input).await;
+        queued.map_err(|_| Refused::Unavailable("this agent is stopping".into()))
+    }
+
+    /// Checks the cluster of a Raft message. The first message of a cluster that this agent pledged itself to found
+    /// makes the agent join it.
+    async fn check_cluster_or_founding(&self, cluster: ClusterId, from: NodeId) -> Result<(), Refused> {
+        if self.membership.cluster().is_none() {
+            let pledged = self.membership.pledged().await;
+            let partner = pledged.is_some_and(|p| p.members.contains_key(&from));
+            if !partner {
+                return Err(Refused::Unavailable("this agent belongs to no cluster yet".into()));
+            }
+            self.membership.adopt(cluster).await.map_err(|e| Refused::Unavailable(e.to_string()))?;
+        }
+        self.check_cluster(cluster)
+    }
+
+    /// The notice for a node whose cluster id was replaced by a recovery.
+    fn notice(&self, node: NodeId, theirs: ClusterId) -> Option<Box<ReplacedCluster>> {
+        self.replica.read(|ledger| {
+            let past = ledger.recovery_from(theirs)?;
+            let left_behind = ledger.is_left_behind(node, theirs);
+            Some(Box::new(ReplacedCluster { at: past.at, on: past.on.clone(), left_behind }))
+        })
+    }
+
+    fn acquaintances(&self) -> Vec<AgentDescription> {
+        let live = self.live.borrow();
+        let known =
+            live.members.values().filter(|m| m.node != self.identity.node && m.state == LiveState::Alive);
+        known
+            .map(|m| AgentDescription {
+                node: m.node,
+                name: m.name.clone(),
+                address: m.address.clone(),
+                zone: m.zone.clone(),
+                role: m.role,
+                incarnation: m.incarnation,
+                session: m.session,
+                version: m.version.clone(),
+            })
+            .collect()
+    }
+}
+
+/// Whether another live process uses the sender's node id: this agent receives heartbeats of another session than the
+/// sender's. The session in the ledger doesn't tell, since it is that of the sender's previous process until a leader
+/// has written the new one.
+fn is_duplicate(live: &ClusterSnapshot, sender: &AgentDescription) -> bool {
+    let Some(member) = live.members.get(&sender.node) else { return false };
+    let heard = live.silences.get(&sender.node).is_some_and(|silence| *silence < ALIVE_WITHIN);
+    heard && member.agent == AgentState::Up && member.session != sender.session
+}
+
+/// The error for two live processes with one identity. It doesn't advise to empty a data directory, because that might
+/// cost a voter its vote.
+#[must_use]
+pub fn duplicate_error(node: NodeId, name: &str) -> String {
+    format!(
+        "another agent runs as node {node} ({name}), so one of the two uses a copy of the other's data_dir: stop the agent \
+         on the host that has the copy, and start it with a data_dir of its own; leave the original as it is"
+    )
+}
+
+impl Handler {
+    /// Refuses commands that an agent can't propose: those of the leader, and reports about another node. A voter that
+    /// led a moment ago passes on what others sent to it.
+    fn check_proposal(&self, sender: &Sender, command: &[u8]) -> Result<(), Refused> {
+        if matches!(sender.node, NodeProof::Any { .. }) {
+            return Ok(());
+        }
+        let command = codec::decode_command(command).map_err(|error| Refused::No(error.to_string()))?;
+        let node = match command.body.proposer() {
+            ProposedBy::Any => return Ok(()),
+            ProposedBy::Leader => return Err(Refused::No("only the leader writes such a command".into())),
+            ProposedBy::Node(node) => node,
+        };
+        let voters = self.live.borrow().voters.clone();
+        if voters.keys().any(|voter| self.check_sender(sender, *voter).is_ok()) {
+            return Ok(());
+        }
+        match &command.body {
+            Body::NodeUp { profile, .. } => sender.node.check(node, Some(&profile.name)),
+            _ => self.check_sender(sender, node),
+        }
+    }
+}
+
+impl PeerHandler for Handler {
+    fn check_sender(&self, sender: &Sender, node: NodeId) -> Result<(), Refused> {
+        let listed =
+            self.replica.read(|ledger| ledger.nodes.get(&node).map(|node| node.profile.name.clone()));
+        let name = listed.or_else(|| self.live.borrow().members.get(&node).map(|member| member.name.clone()));
+        sender.node.check(node, name.as_deref())
+    }
+
+    fn enrol(&self, sender: Sender, request: EnrolRequest) -> BoxFuture<'_, Result<Signed, Refused>> {
+        Box::pin(async move { self.enrolment.enrol(&sender, request).await })
+    }
+
+    fn authority_key(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused> {
+        self.check_cluster(cluster)?;
+        let voters = self.live.borrow().voters.keys().copied().collect();
+        self.replica.read(|ledger| {
+            if !signers::wanted(ledger, &voters).contains(&from) {
+                return Err(Refused::No("only voters get the authority's key".into()));
+            }
+            let authority = self.enrolment.signer.newest(&ledger.access);
+            let authority =
+                authority.ok_or_else(|| Refused::Unavailable("this node doesn't have the key".into()))?;
+            Ok(authority.to_pem())
+        })
+    }
+
+    fn check_request_recipient(&self, to: NodeId) -> Result<(), Refused> {
+        if to == NodeId(0) { Ok(()) } else { self.check_recipient(to) }
+    }
+
+    fn meet(&self, meeting: DiscoveryMessage) -> BoxFuture<'_, Result<DiscoveryMessage, Refused>> {
+        Box::pin(async move {
+            let cluster = self.membership.cluster();
+            let same_name = meeting.cluster_name == self.identity.cluster_name;
+            let theirs = meeting.cluster.filter(|theirs| same_name && cluster != Some(*theirs));
+            let replaced = theirs.and_then(|theirs| self.notice(meeting.sender.node, theirs));
+            if same_name && cluster.is_some() && is_duplicate(&self.live.borrow(), &meeting.sender) {
+                return Err(Refused::Taken(duplicate_error(meeting.sender.node, &meeting.sender.name)));
+            }
+            if theirs.is_some() && cluster.is_some() && replaced.is_none() {
+                let (recovery, address) = (self.recovery.clone(), meeting.sender.address.clone());
+                // Ends with the time limit of the call; there is at most one.
+                tokio::spawn(async move { recovery.ask_back(&address).await });
+            }
+            let (mut waiting, mut founds) = (Vec::new(), false);
+            if cluster.is_none() && same_name {
+                let mut founding = self.founding.lock().await;
+                if let Some(waiting_event) = waiting_event(&meeting) {
+                    founding.step(clock::raw(), waiting_event, &mut Vec::new());
+                }
+                founds = founding.founds();
+                waiting = founding.waiting().map(|(n, a)| (n, a.to_owned())).collect();
+            }
+            if same_name && cluster.is_some() && meeting.cluster.is_none_or(|c| Some(c) == cluster) {
+                let _stopping = self.inputs.send(Input::Met(Box::new(meeting))).await;
+            }
+            let (leader, voters) = {
+                let live = self.live.borrow();
+                let now_at = |id: &NodeId| live.members.get(id).map(|m| m.address.clone());
+                let place =
+                    |(id, logged): (&NodeId, &String)| (*id, now_at(id).unwrap_or_else(|| logged.clone()));
+                (live.leader, live.voters.iter().map(place).collect())
+            };
+            let mine = join::meeting(&self.identity, self.incarnation, cluster);
+            let members = self.acquaintances();
+            Ok(DiscoveryMessage { founds, members, waiting, voters, leader, replaced, ..mine })
+        })
+    }
+
+    fn pledge(
+        &self,
+        cluster_name: String,
+        word: PledgeMessage,
+    ) -> BoxFuture<'_, Result<PledgeAnswer, Refused>> {
+        Box::pin(async move {
+            let mut effects = Vec::new();
+            let mut founding = self.founding.lock().await;
+            // An agent that belongs to a cluster must not answer: it may have founded the set, and its answer could
+            // release a member.
+            if cluster_name != self.identity.cluster_name || self.membership.cluster().is_some() {
+                return Err(Refused::No("this agent doesn't found that cluster".into()));
+            }
+            let holds = matches!(word, PledgeMessage::Enquire { set, .. } if founding.holds(set));
+            match word {
+                PledgeMessage::Ask(pledge) => founding.step(clock::raw(), Event::Asked(pledge), &mut effects),
+                PledgeMessage::Release { founder, set } => {
+                    founding.step(clock::raw(), Event::Abandoned { founder, set }, &mut effects);
+                }
+                PledgeMessage::Enquire { .. } => {}
+            }
+            let (responder, pledged_to) = (self.identity.node, founding.pledged_to());
+            let mut answer = PledgeAnswer { responder, granted: false, pledged_to, holds };
+            for effect in effects {
+                match effect {
+                    // Saved while the lock is held: the next question must not overtake this one on its way to the
+                    // disk.
+                    Effect::Persist(pledge) => {
+                        let pledged = pledge.is_some();
+                        let saved = self.membership.pledge(pledge).await;
+                        saved.map_err(|e| Refused::Unavailable(e.to_string()))?;
+                        if pledged {
+                            self.consensus.prepare();
+                        }
+                    }
+                    Effect::Answer { granted, pledged_to } => {
+                        (answer.granted, answer.pledged_to) = (granted, pledged_to);
+                    }
+                    Effect::Ask { .. }
+                    | Effect::Enquire { .. }
+                    | Effect::Release { .. }
+                    | Effect::Found(_) => unreachable!("only a tick asks, releases or founds"),
+                }
+            }
+            Ok(answer)
+        })
+    }
+
+    fn gossip_listener(&self) -> Arc<dyn GossipListener> {
+        self.gossip_handler.clone()
+    }
+
+    fn ping(&self, cluster: ClusterId) -> Result<(NodeId, Option<WallTime>), Refused> {
+        self.check_cluster(cluster)?;
+        if self.pulse.age() >= LOOP_STALLED_AFTER {
+            return Err(Refused::Unavailable("this agent's event loop is stalled".into()));
+        }
+        Ok((self.identity.node, time_for_others()))
+    }
+
+    fn help(
+        &self,
+        cluster: ClusterId,
+        by: NodeId,
+        subject: NodeId,
+    ) -> BoxFuture<'_, Result<Opinion, Refused>> {
+        Box::pin(self.ask_loop(cluster, move |answer| Input::HelpAsked { by, subject, answer }))
+    }
+
+    fn report(
+        &self,
+        cluster: ClusterId,
+        from: NodeId,
+        sent: Option<SentReport>,
+        account: Option<Account>,
+    ) -> BoxFuture<'_, Result<(), Refused>> {
+        Box::pin(async move {
+            self.check_cluster(cluster)?;
+            if sent.as_ref().is_some_and(|sent| sent.report.observer != from) {
+                return Err(Refused::No("an agent can only report its own findings".into()));
+            }
+            if let Some(account) = account {
+                self.queue_input(Input::Account(from, account)).await?;
+            }
+            match sent {
+                Some(sent) => self.queue_input(Input::Report(Box::new(sent))).await,
+                None => Ok(()),
+            }
+        })
+    }
+
+    fn poll(&self, cluster: ClusterId, by: NodeId, subject: NodeId) -> BoxFuture<'_, Result<bool, Refused>> {
+        Box::pin(self.ask_loop(cluster, move |answer| Input::Polled { by, subject, answer }))
+    }
+
+    fn renew(&self, cluster: ClusterId, renewal: &Renewal) -> Result<RenewalAnswer, Refused> {
+        self.check_cluster(cluster)?;
+        let verdict = self.replica.acknowledgements().renew(clock::raw(), renewal);
+        let (session, nonce) = (renewal.session, renewal.nonce);
+        Ok(RenewalAnswer { voter: self.identity.node, session, nonce, verdict })
+    }
+
+    fn promise(
+        &self,
+        cluster: ClusterId,
+        epoch: LeaseEpoch,
+        at: LogId,
+        config: Option<LogId>,
+    ) -> Result<(NodeId, Option<Duration>), Refused> {
+        self.check_cluster(cluster)?;
+        let acknowledgements = self.replica.acknowledgements();
+        let config = config.unwrap_or_else(|| acknowledgements.voter_config());
+        Ok((self.identity.node, acknowledgements.promise(clock::raw(), epoch, at, config)))
+    }
+
+    fn raft(
+        &self,
+        cluster: ClusterId,
+        from: NodeId,
+        to: NodeId,
+        kind: u32,
+        payload: Vec<u8>,
+    ) -> BoxFuture<'_, Result<Vec<u8>, Refused>> {
+        Box::pin(async move {
+            self.check_recipient(to)?;
+            self.check_cluster_or_founding(cluster, from).await?;
+            let kind =
+                kind_of(kind).ok_or_else(|| Refused::No(format!("unknown kind of raft message {kind}")))?;
+            let answer = self.consensus.handle(kind, &payload).await;
+            answer.map_err(|e| Refused::Unavailable(e.to_string()))
+        })
+    }
+
+    fn raft_stream_ended(&self) {
+        // If the queue is full, the event loop notices the leader's silence by itself.
+        let _full = self.inputs.try_send(Input::RaftStreamEnded);
+    }
+
+    fn propose(
+        &self,
+        sender: Sender,
+        cluster: ClusterId,
+        command: Vec<u8>,
+        hops: u32,
+    ) -> BoxFuture<'_, Result<(LogId, Vec<u8>), Refused>> {
+        Box::pin(async move {
+            self.check_cluster(cluster)?;
+            self.check_proposal(&sender, &command)?;
+            self.proposer.write(command, hops).await.map_err(|error| match error {
+                ProposeError::NoLeader { .. } | ProposeError::Unreachable { .. } | ProposeError::Stopping => {
+                    Refused::Unavailable(error.to_string())
+                }
+                ProposeError::Overloaded { .. } => Refused::Busy(error.to_string()),
+                ProposeError::Timeout(_)
+                | ProposeError::TooLarge { .. }
+                | ProposeError::Refused { .. }
+                | ProposeError::Unwritable { .. } => Refused::No(error.to_string()),
+            })
+        })
+    }
+
+    fn read_index(
+        &self,
+        cluster: ClusterId,
+        known_report: u64,
+    ) -> BoxFuture<'_, Result<ReadIndexAnswer, Refused>> {
+        Box::pin(async move {
+            self.check_cluster(cluster)?;
+            let reads = &self.proposer.reads;
+            let index = reads.confirm_leader().await.map_err(|e| Refused::Unavailable(e.to_string()))?;
+            let report = reads.report();
+            // Without one, this agent was elected just now, and its event loop doesn't lead yet.
+            let report = report.ok_or_else(|| Refused::Unavailable("this agent doesn't lead yet".into()))?;
+            let report = (report.number != known_report).then_some(report);
+            let drill = self.drills.register().remaining(std::time::Instant::now());
+            Ok(ReadIndexAnswer { index, report, drill })
+        })
+    }
+
+    fn follow(&self, cluster: ClusterId) -> Result<BoxStream<'static, FollowItem>, Refused> {
+        self.check_cluster(cluster)?;
+        // A former voter may not know yet that it has no vote any more.
+        let (status, live) = (self.consensus.status(), self.live.borrow().clone());
+        let me = self.identity.node;
+        let votes = status.voters.iter().any(|(id, _)| *id == me);
+        if !votes || !(live.voters.is_empty() || live.voters.contains_key(&me)) {
+            return Err(Refused::No("this agent has no vote; follow a voter".into()));
+        }
+        Ok(follow::feed(&self.replica, self.consensus.clone()).boxed())
+    }
+
+    fn recording(&self, cluster: ClusterId, subject: NodeId) -> Result<Vec<Frame>, Refused> {
+        self.check_cluster(cluster)?;
+        Ok(self.recorder.frames_of(subject))
+    }
+
+    fn observe(
+        &self,
+        cluster: ClusterId,
+        from: NodeId,
+        observation: Observation,
+    ) -> BoxFuture<'_, Result<(), Refused>> {
+        Box::pin(async move {
+            self.check_cluster(cluster)?;
+            self.queue_input(Input::Observed(from, Box::new(observation))).await
+        })
+    }
+
+    fn introduce(&self, cluster: ClusterId, from: NodeId, to: NodeId) -> Result<Introduction, Refused> {
+        self.check_cluster(cluster)?;
+        self.check_recipient(to)?;
+        Ok(self.secret.introduce(from, self.identity.node))
+    }
+
+    fn probe(
+        &self,
+        cluster: ClusterId,
+        address: String,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<Result<Duration, String>, Refused>> {
+        Box::pin(async move {
+            self.check_cluster(cluster)?;
+            let live = self.live.borrow().clone();
+            let tried = connect::connect_for_peer(&self.replica.ledger, &live, &address, within).await;
+            tried.map_err(Refused::No)
+        })
+    }
+
+    fn confirm_drill(&self, cluster: ClusterId, drill: u64, action: DrillAction) -> Result<bool, Refused> {
+        self.check_cluster(cluster)?;
+        Ok(self.drills.register().step(std::time::Instant::now(), drill, action))
+    }
+
+    fn begin_fault(&self, cluster: ClusterId, order: FaultOrder) -> Result<(), Refused> {
+        self.check_cluster(cluster)?;
+        self.faults.begin(cluster, order)
+    }
+
+    fn follow_recovery(
+        &self,
+        cluster: ClusterId,
+        from: NodeId,
+        to: NodeId,
+        step: RecoveryStep,
+    ) -> BoxFuture<'_, Result<FollowerState, Refused>> {
+        Box::pin(async move {
+            // Another node that has the address of a lost one now doesn't count as that one.
+            if to != self.identity.node {
+                return Err(Refused::Unavailable(format!("this is node {}, not {to}", self.identity.node)));
+            }
+            self.check_cluster(cluster)?;
+            self.recovery.follow(from, step).await
+        })
+    }
+
+    fn leave(&self, sender: Sender, accept_loss: bool) -> BoxFuture<'_, Result<Vec<String>, Refused>> {
+        Box::pin(async move {
+            // First, as a node that has left can't write any more.
+            let name = &self.identity.name;
+            holdfast_access::audit::record(
+                self.proposer.clone(),
+                &sender,
+                name,
+                format!("{name} was told to leave"),
+            )
+            .await;
+            let (answer, answered) = oneshot::channel();
+            let queued = self.inputs.send(Input::Leave { answer, accept_loss }).await;
+            queued.map_err(|_| Refused::Unavailable("this agent is stopping".into()))?;
+            match tokio::time::timeout(LEAVE_TIMEOUT, answered).await {
+                Ok(Ok(done)) => done.map_err(Refused::No),
+                Ok(Err(_)) => Err(Refused::Unavailable("this agent is stopping".into())),
+                Err(_) => Err(Refused::Unavailable(format!(
+                    "what runs here hasn't ended within {} s; see `holdfast node show`",
+                    LEAVE_TIMEOUT.as_secs()
+                ))),
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_core::ids::SessionId;
+    use holdfast_node::testing::{heard, identity};
+
+    #[test]
+    fn an_agent_is_no_duplicate_of_its_previous_process() {
+        let sender = join::introduction(&identity(4), Incarnation(2));
+        let of = |session, silence_ms| {
+            let member = holdfast_node::snapshot::LiveNode { session: SessionId(session), ..heard(4) };
+            let mut live = ClusterSnapshot::default();
+            Arc::make_mut(&mut live.members).insert(NodeId(4), Arc::new(member));
+            live.silences.insert(NodeId(4), Duration::from_millis(silence_ms));
+            live
+        };
+        assert!(!is_duplicate(&of(4, 10), &sender), "these are its own heartbeats");
+        assert!(!is_duplicate(&of(9, 1_000), &sender), "the previous process is silent");
+        assert!(is_duplicate(&of(9, 10), &sender), "another process uses this node id");
+        assert!(!is_duplicate(&ClusterSnapshot::default(), &sender));
+    }
+}

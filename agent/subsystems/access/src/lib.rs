@@ -1,0 +1,86 @@
+//! Who may do what: checks every request, and keeps this node's certificate and the authority's key current.
+//!
+//! `methods` says what each request needs. `gate` finds out the sender and decides, and `sweep` closes connections
+//! whose certificates have ended. `first_certificate` loads or gets this node's
+//! certificate, and `upkeep` renews it. `signer` signs certificates on nodes that have the authority's key. The ledger
+//! holds authorities, tokens, roles and revocations.
+
+pub mod audit;
+pub mod credential;
+pub mod enrolment;
+pub mod gate;
+pub mod local;
+pub mod local_socket;
+pub mod methods;
+pub mod notes;
+mod refusals;
+pub mod secret_files;
+
+pub mod first_certificate;
+pub mod signer;
+pub mod sweep;
+mod upkeep;
+pub mod validity;
+
+pub use refusals::Refusals;
+
+use cluster_core::ledger::AccessRole;
+use enrolment::Enrolment;
+use gate::AccessGate;
+use holdfast_config::AgentConfig;
+use holdfast_node::LocalNode;
+use holdfast_transport::tls::Tls;
+use local::LocalRules;
+use notes::Findings;
+use signer::Signer;
+use std::sync::Arc;
+use tokio::{sync::watch, task::JoinSet};
+use upkeep::Upkeep;
+
+/// What the other parts of the agent need of access control.
+pub struct AccessControl {
+    pub gate: Arc<AccessGate>,
+    pub enrolment: Arc<Enrolment>,
+    pub findings: Findings,
+    /// A sentence while this node's certificate can't be renewed.
+    pub certificate_trouble: watch::Receiver<Option<String>>,
+}
+
+/// Starts to keep the certificate current, if it is of Holdfast's own authority. `local_users` is the role of this host's
+/// users that are neither root nor in the group.
+pub fn start(
+    tasks: &mut JoinSet<()>,
+    local: &LocalNode,
+    config: &AgentConfig,
+    tls: Option<&Tls>,
+    signer: &Arc<Signer>,
+    local_users: Option<AccessRole>,
+) -> AccessControl {
+    let enrolment = Arc::new(Enrolment { local: local.clone(), signer: signer.clone() });
+    let (trouble, certificate_trouble) = watch::channel(None);
+    if let Some(tls) = tls.filter(|tls| tls.is_managed()) {
+        let upkeep = Upkeep {
+            local: local.clone(),
+            hosts: first_certificate::hosts(config),
+            tls: tls.clone(),
+            signer: signer.clone(),
+            enrolment: enrolment.clone(),
+            trouble,
+        };
+        tasks.spawn(upkeep.run());
+    }
+    let gate = Arc::new(AccessGate {
+        node: local.identity.node,
+        name: local.identity.name.clone(),
+        ledger: local.ledger.clone(),
+        live: local.live.clone(),
+        local: Arc::new(LocalRules::new(local_users)),
+        is_open: config.insecure && tls.is_none(),
+        refusals: Arc::default(),
+    });
+    let findings = Findings {
+        has_foreign_tls: tls.is_some_and(|tls| !tls.is_managed()),
+        is_open_to_users: gate.local.others() == Some(AccessRole::Admin) && config.local_access.is_none(),
+    };
+    AccessControl { gate, enrolment, findings, certificate_trouble }
+}

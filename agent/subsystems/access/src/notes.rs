@@ -1,0 +1,94 @@
+//! Sentences for `status`: rights that are wider than they should be, and an authority that could be lost.
+
+use cluster_core::{
+    ledger::{Ledger, NodeState},
+    signers::SIGNERS_MIN,
+};
+
+/// How long a new authority's key may take to reach other nodes.
+const SPREADS_WITHIN_MS: u64 = 30_000;
+
+/// What the agent found at its start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Findings {
+    /// Another authority signs the certificates.
+    pub has_foreign_tls: bool,
+    /// All users of this host may do everything, because they could before the upgrade.
+    pub is_open_to_users: bool,
+}
+
+impl Findings {
+    #[must_use]
+    pub fn notes(self, name: &str, ledger: &Ledger) -> Vec<String> {
+        let access = &ledger.access;
+        let mut notes = Vec::new();
+        if self.has_foreign_tls && !access.enforced {
+            notes.push(
+                "Each certificate of the authority in [tls] may do everything: grant roles with `holdfast access grant`, and \
+                 then run `holdfast access enforce`."
+                    .to_owned(),
+            );
+        }
+        if self.is_open_to_users {
+            notes.push(format!(
+                "Each user of {name} may run commands as the agent's user, as before the upgrade: set local = \"viewer\" in \
+                 [access] of its file, or \"admin\" to keep it."
+            ));
+        }
+        let living = ledger.nodes.values().filter(|node| node.state == NodeState::Alive).count();
+        let is_alive = |node| ledger.nodes.get(node).is_some_and(|node| node.state == NodeState::Alive);
+        let signers: Vec<String> =
+            access.signers.iter().filter(|node| is_alive(node)).map(|node| ledger.node_name(*node)).collect();
+        let is_settled = access
+            .authorities
+            .last()
+            .is_some_and(|newest| ledger.clock.since_ms(newest.added_at) > SPREADS_WITHIN_MS);
+        if is_settled && signers.len() < SIGNERS_MIN.min(living) {
+            let on = if signers.is_empty() {
+                "no living node".to_owned()
+            } else {
+                format!("only {}", signers.join(", "))
+            };
+            notes.push(format!(
+                "The authority's key is on {on}: if it is lost, no certificate can be made or renewed. Start the other voters, \
+                 or make a new authority with `holdfast ca replace`."
+            ));
+        }
+        notes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_core::{ids::NodeId, ledger::Authority, time::WallTime};
+    use holdfast_node::testing::TestCluster;
+
+    #[test]
+    fn an_authority_with_one_key_is_reported_after_a_while() {
+        let mut ledger = TestCluster::healthy().ledger;
+        let notes = |ledger: &Ledger| Findings::default().notes("n1", ledger).join(" ");
+        assert_eq!(notes(&ledger), "");
+        ledger.access.authorities.push(Authority {
+            id: "a".into(),
+            certificate: String::new(),
+            cross_signed: None,
+            added_at: ledger.clock,
+            ends_at: None,
+        });
+        assert_eq!(notes(&ledger), "", "it is new");
+        ledger.clock = WallTime(ledger.clock.0 + SPREADS_WITHIN_MS + 1);
+        assert!(notes(&ledger).contains("on no living node"), "{}", notes(&ledger));
+        ledger.access.signers.insert(NodeId(2));
+        assert!(notes(&ledger).contains("on only n2"), "{}", notes(&ledger));
+        ledger.access.signers.insert(NodeId(3));
+        assert_eq!(notes(&ledger), "");
+    }
+
+    #[test]
+    fn wide_rights_are_reported() {
+        let ledger = TestCluster::healthy().ledger;
+        let findings = Findings { has_foreign_tls: true, is_open_to_users: true };
+        assert_eq!(findings.notes("n1", &ledger).len(), 2);
+    }
+}

@@ -1,0 +1,64 @@
+//! How close this agent is to its limits on open files and processes.
+
+use crate::ProbeContext;
+use crate::{Finding, Probe, thread};
+use futures::{FutureExt as _, future::BoxFuture};
+use rustix::process::{Resource, getrlimit};
+use std::{fs, path::Path, sync::Arc, time::Duration};
+
+const NAME: &str = "limits";
+/// More than this percentage in use is worth a warning.
+const USED_PERCENT: u64 = 80;
+/// An agent needs some files for each connection and each instance.
+const OPEN_FILES_MIN: u64 = 1_024;
+
+pub const PROBE: Probe =
+    Probe { name: NAME, within: Duration::from_secs(2), hangs: "/proc doesn't answer. Check `dmesg`.", run };
+
+fn run(_: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
+    async move {
+        let found = thread::run(probe).await;
+        let failed = |why| vec![Finding::failed(NAME, format!("They can't be read: {why}."), PROBE.hangs)];
+        found.unwrap_or_else(failed)
+    }
+    .boxed()
+}
+
+fn probe() -> Vec<Finding> {
+    let files = getrlimit(Resource::Nofile).current;
+    let open = fs::read_dir("/proc/self/fd").map_or(0, |files| files.count() as u64);
+    let (tasks, most) = tasks();
+    let shown =
+        |limit: Option<u64>| limit.map_or_else(|| "no limit".to_owned(), |limit| format!("{limit} allowed"));
+    let found = format!("{open} files are open ({}), and {tasks} tasks run ({}).", shown(files), shown(most));
+    let is_near = |used: u64, most: Option<u64>| most.is_some_and(|most| used * 100 > most * USED_PERCENT);
+    vec![if is_near(open, files) || files.is_some_and(|files| files < OPEN_FILES_MIN) {
+        Finding::warning(NAME, found, "Raise the limit of open files: LimitNOFILE of the agent's unit.")
+    } else if is_near(tasks, most) {
+        Finding::warning(
+            NAME,
+            found,
+            "Raise the limit of tasks: TasksMax of the agent's unit, or kernel.threads-max.",
+        )
+    } else {
+        Finding::ok(NAME, found)
+    }]
+}
+
+/// The tasks of this control group and their limit, or those of the whole host.
+fn tasks() -> (u64, Option<u64>) {
+    let number = |path: &Path| fs::read_to_string(path).ok()?.trim().parse::<u64>().ok();
+    let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    if let Some(path) = own.lines().find_map(|line| line.strip_prefix("0::/")) {
+        let group = Path::new("/sys/fs/cgroup").join(path);
+        if let (Some(tasks), Some(most)) =
+            (number(&group.join("pids.current")), number(&group.join("pids.max")))
+        {
+            return (tasks, Some(most));
+        }
+    }
+    // "0.20 0.18 0.12 1/80 11206": of 80 tasks one runs.
+    let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let all = load.split(' ').nth(3).and_then(|tasks| tasks.split_once('/')?.1.parse().ok());
+    (all.unwrap_or(0), number(Path::new("/proc/sys/kernel/threads-max")))
+}

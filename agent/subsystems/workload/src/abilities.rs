@@ -1,0 +1,157 @@
+//! What this host can run. The node publishes it, so that the cluster places no work where it couldn't start.
+
+use crate::units::{self, ADOPTED_WITHIN, Named, Place};
+use cluster_core::{
+    ids::{NodeId, SessionId},
+    ledger::{Ledger, Resources},
+    limits::{SENTENCE_BYTES, clip},
+};
+use holdfast_docker::Engine;
+use holdfast_guard::{cgroup::limits, outside};
+use holdfast_node::LocalNode;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    time::Duration,
+};
+use tokio::task::JoinSet;
+use tokio::{sync::watch, time::Instant};
+
+/// How often the host is examined again. An engine may be started or installed meanwhile.
+const EXAMINE_EVERY: Duration = Duration::from_secs(30);
+/// How often the workloads are searched for units that weren't examined yet.
+const SEARCH_EVERY: Duration = Duration::from_secs(1);
+/// How often the host is examined while a unit runs without a lease: its workload waits for a decision.
+const UNDECIDED_EVERY: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Abilities {
+    pub cpu_millis: u32,
+    pub memory_bytes: u64,
+    /// As `NodeProfile::lacks`.
+    pub lacks: BTreeMap<String, String>,
+    /// The container engine, if one fits.
+    pub docker: Option<Engine>,
+    /// The control groups of the units that workloads name, as far as they are installed here.
+    pub units: BTreeMap<String, String>,
+    /// Those of them that run without a lease.
+    pub running: BTreeSet<String>,
+}
+
+/// Examines the host until the agent ends. `stored`: the units that were last placed here. They may start before the
+/// ledger is known.
+pub fn start(tasks: &mut JoinSet<()>, local: &LocalNode, stored: Vec<String>) -> watch::Receiver<Abilities> {
+    let (found, abilities) = watch::channel(Abilities::default());
+    tasks.spawn(examine(local.clone(), stored, found));
+    abilities
+}
+
+async fn examine(local: LocalNode, stored: Vec<String>, found: watch::Sender<Abilities>) {
+    let (mut units, mut seen) = (BTreeMap::new(), Named::default());
+    let mut named = || {
+        local.read(|ledger| {
+            let me = node_of(ledger, local.identity.session);
+            let mut named = seen.update(Instant::now(), ledger, me);
+            for unit in stored.iter().filter(|_| me.is_none()) {
+                named.entry(unit.clone()).or_insert(Place::Undecided);
+            }
+            named
+        })
+    };
+    // Only those of an earlier agent: this one may be removed, too.
+    let mut disabled = holdfast_systemd::disabled();
+    let mut stops_first = false;
+    loop {
+        if !disabled.is_empty() && local.read(|ledger| node_of(ledger, local.identity.session)).is_some() {
+            units::enable_again(&mut disabled, &units).await;
+        }
+        let examined = found.borrow().units.keys().cloned().collect();
+        let abilities = measure(&units, &examined).await;
+        if !stops_first && !abilities.lacks.contains_key("systemd") {
+            stops_first = units::stop_agent_first().await;
+        }
+        let pause = if abilities.running.is_empty() { EXAMINE_EVERY } else { UNDECIDED_EVERY };
+        found.send_if_modified(|known| {
+            let changed = *known != abilities;
+            *known = abilities;
+            changed
+        });
+        // Otherwise this copy of the ledger may be older than the start of this agent.
+        if local.read(|ledger| node_of(ledger, local.identity.session)).is_some() {
+            units::release_others(&named()).await;
+        }
+        for _ in 0..pause.as_secs() / SEARCH_EVERY.as_secs() {
+            tokio::time::sleep(SEARCH_EVERY).await;
+            let now = named();
+            if now != units {
+                units = now;
+                break;
+            }
+        }
+    }
+}
+
+/// This node, once it has joined with this start of the agent.
+fn node_of(ledger: &Ledger, session: SessionId) -> Option<NodeId> {
+    ledger.nodes.iter().find(|(_, node)| node.session == session).map(|(id, _)| *id)
+}
+
+/// `examined`: the units whose results are known already.
+async fn measure(units: &BTreeMap<String, Place>, examined: &BTreeSet<String>) -> Abilities {
+    let cpus = std::thread::available_parallelism().map_or(0, |cpus| u32::try_from(cpus.get()).unwrap_or(0));
+    let memory_bytes = fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_memory(&text));
+    let mut abilities = Abilities {
+        cpu_millis: cpus.saturating_mul(1_000),
+        memory_bytes: memory_bytes.unwrap_or(0),
+        ..Abilities::default()
+    };
+    let mut lack = |what: String, why: String| drop(abilities.lacks.insert(what, clip(&why, SENTENCE_BYTES)));
+    // Files of the kernel, which don't block for long.
+    let can_end = outside::available().map_err(|error| error.to_string());
+    match holdfast_docker::engine(None).await.and_then(|engine| can_end.clone().map(|()| engine)) {
+        Ok(engine) => abilities.docker = Some(engine),
+        Err(why) => lack("docker".to_owned(), why),
+    }
+    if let Err(why) = holdfast_systemd::available(None).await.and(can_end) {
+        lack("systemd".to_owned(), why);
+    } else {
+        let adopted_by = Instant::now() + ADOPTED_WITHIN;
+        for (unit, place) in units {
+            // A guard starts only after its unit was examined.
+            let is_new = *place == Place::Adopted && !examined.contains(unit);
+            let place = if is_new { Place::Undecided } else { *place };
+            match units::take_over(unit, place, adopted_by).await {
+                Ok(found) => {
+                    abilities.units.insert(unit.clone(), found.control_group);
+                    if found.runs {
+                        abilities.running.insert(unit.clone());
+                    }
+                }
+                Err(why) => lack(format!("systemd:{unit}"), why),
+            }
+        }
+    }
+    // These start processes or write files.
+    let examined = tokio::task::spawn_blocking(|| {
+        let cpu = Resources { cpu_millis: 1_000, ..Resources::default() };
+        let memory = Resources { memory_bytes: 64 << 20, ..Resources::default() };
+        let tasks = Resources { tasks: 64, ..Resources::default() };
+        [
+            ("limits:cpu", limits::available(&cpu)),
+            ("limits:memory", limits::available(&memory)),
+            ("limits:tasks", limits::available(&tasks)),
+            ("backup", holdfast_backup::available().map(drop)),
+        ]
+    });
+    for (what, result) in examined.await.into_iter().flatten() {
+        if let Err(why) = result {
+            lack(what.to_owned(), why);
+        }
+    }
+    abilities
+}
+
+fn total_memory(meminfo: &str) -> Option<u64> {
+    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    total.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1 << 10)
+}

@@ -1,0 +1,234 @@
+//! What the guard of an instance runs, for each driver. A process of the host is the guard's child. For a container or
+//! a unit, the child is a client process that the engine or systemd works for, and the guard also kills the control
+//! group of the service.
+
+use crate::{abilities::Abilities, units};
+use cluster_core::{
+    ids::{InstanceId, LeaseEpoch},
+    ledger::{Driver, Hook, Resources, Restoring, WorkloadSpec},
+};
+use holdfast_guard::spec::{GuardSpec, Step, Steps};
+use holdfast_systemd::Permission;
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// How long downloading an image, or restoring or saving data, may take.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+/// What the drivers need to know about this host.
+pub struct Host {
+    /// This program.
+    pub exe: PathBuf,
+    pub guards: PathBuf,
+    pub abilities: Abilities,
+}
+
+/// Whether it is known by now if this host has what the workload needs.
+#[must_use]
+pub fn is_examined(spec: &WorkloadSpec, abilities: &Abilities) -> bool {
+    let lacks = |what: &str| abilities.lacks.contains_key(what);
+    match &spec.driver {
+        Driver::Exec => true,
+        Driver::Docker(_) => abilities.docker.is_some() || lacks("docker"),
+        Driver::Systemd { unit } => {
+            abilities.units.contains_key(unit) || lacks("systemd") || lacks(&format!("systemd:{unit}"))
+        }
+    }
+}
+
+/// Completes the specification of a guard, which has the workload's own command.
+///
+/// # Errors
+/// A sentence: why the instance can't run on this host.
+pub fn complete(
+    guard: &mut GuardSpec,
+    spec: &WorkloadSpec,
+    ports: &BTreeMap<String, u16>,
+    host: &Host,
+    restore: Option<&Restoring>,
+    data: Option<&holdfast_backup::Settings>,
+) -> Result<(), String> {
+    guard.steps = steps(spec);
+    let mut prepare = Vec::new();
+    match &spec.driver {
+        Driver::Exec => {}
+        Driver::Docker(_) => prepare.push(docker(guard, spec, ports, host)?),
+        Driver::Systemd { unit } => systemd(guard, unit, host, units::may_adopt(spec))?,
+    }
+    if let Some(data) = data {
+        let data = holdfast_backup::Settings {
+            generation: guard.generation,
+            stop_file: Some(stop_file(&host.guards, guard.instance)),
+            ..data.clone()
+        };
+        let (command, snapshot) = match restore {
+            None => ("restore-if-needed", None),
+            Some(Restoring::Newest) => ("restore", None),
+            Some(Restoring::Keep) => ("keep", None),
+            Some(Restoring::Snapshot(id)) => ("restore", Some(id.as_str())),
+        };
+        prepare.push(data_step("restore", command, snapshot, &data, spec, host));
+        let save = data_step("backup", "last-backup", None, &data, spec, host);
+        // The workload must be stopped for a last snapshot, and after a crash it would replace a good one.
+        guard.steps.after_stop.push(Step { only_if_asked: true, ..save });
+    }
+    guard.steps.before_start.splice(0..0, prepare);
+    Ok(())
+}
+
+fn steps(spec: &WorkloadSpec) -> Steps {
+    let step = |name: &str, hook: &Option<Hook>| -> Vec<Step> {
+        let step = hook.as_ref().map(|hook| Step {
+            name: name.to_owned(),
+            command: hook.command.clone(),
+            timeout_ms: hook.timeout_ms,
+            ..Step::default()
+        });
+        step.into_iter().collect()
+    };
+    Steps {
+        before_start: step("pre_start", &spec.hooks.pre_start),
+        after_start: step("post_start", &spec.hooks.post_start),
+        before_stop: step("pre_stop", &spec.hooks.pre_stop),
+        after_stop: step("post_stop", &spec.hooks.post_stop),
+    }
+}
+
+/// A step that runs this program, as the agent's user.
+fn own_step(name: &str, arguments: &[&str], exe: &Path) -> Step {
+    let words =
+        [exe.display().to_string()].into_iter().chain(arguments.iter().map(|word| (*word).to_owned()));
+    Step {
+        name: name.to_owned(),
+        command: words.collect(),
+        timeout_ms: u64::try_from(TRANSFER_TIMEOUT.as_millis()).expect("a day"),
+        privileged: true,
+        ..Step::default()
+    }
+}
+
+/// What a node needs to download the image of a workload, if it has one.
+///
+/// # Errors
+/// A sentence: this node has no engine.
+pub fn image_settings(
+    spec: &WorkloadSpec,
+    abilities: &Abilities,
+) -> Result<Option<holdfast_docker::Settings>, String> {
+    let Driver::Docker(docker) = &spec.driver else { return Ok(None) };
+    let engine = abilities.docker.as_ref().ok_or("no container engine was found on this node yet")?;
+    Ok(Some(holdfast_docker::Settings {
+        socket: Some(engine.socket.clone()),
+        image: docker.image.clone(),
+        pull: docker.pull,
+        ..holdfast_docker::Settings::default()
+    }))
+}
+
+/// Returns the step that downloads the image.
+fn docker(
+    guard: &mut GuardSpec,
+    spec: &WorkloadSpec,
+    ports: &BTreeMap<String, u16>,
+    host: &Host,
+) -> Result<Step, String> {
+    let Driver::Docker(docker) = &spec.driver else { unreachable!("only called for this driver") };
+    let engine = host.abilities.docker.as_ref().ok_or("no container engine was found on this node yet")?;
+    let (parent, path) = holdfast_docker::cgroup(engine, &guard.instance.to_string());
+    let inner = |(name, port): (&String, &u16)| (*port, docker.ports.get(name).copied().unwrap_or(*port));
+    let own = ["WORKLOAD", "INSTANCE", "INDEX", "NODE", "GENERATION", "ADDR"];
+    let own = own.into_iter().map(|name| format!("HOLDFAST_{name}"));
+    let settings = holdfast_docker::Settings {
+        name: format!("holdfast-{}-{}", guard.workload, guard.index),
+        command: spec.exec.command.clone(),
+        user: spec.exec.user.clone(),
+        working_dir: spec.exec.working_dir.clone(),
+        env: guard.env.keys().chain(guard.secrets.keys()).cloned().chain(own).collect(),
+        volumes: docker.volumes.clone(),
+        network: docker.network.clone(),
+        ports: ports.iter().map(inner).collect(),
+        resources: spec.resources,
+        cgroup_parent: Some(parent),
+        stop_timeout_ms: spec.recovery.stop_timeout_ms,
+        labels: [(holdfast_docker::INSTANCE_LABEL.to_owned(), guard.instance.to_string())].into(),
+        ..image_settings(spec, &host.abilities)?.expect("the driver is docker")
+    };
+    let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
+    run_client(guard, host, "docker-client", holdfast_docker::VARIABLE, text);
+    let margin = u64::try_from(holdfast_docker::STOP_MARGIN.as_millis()).unwrap_or(u64::MAX);
+    guard.stop_timeout_ms = spec.recovery.stop_timeout_ms.saturating_add(margin);
+    guard.outside = vec![path];
+    Ok(own_step("image download", &["docker-prepare"], &host.exe))
+}
+
+fn systemd(guard: &mut GuardSpec, unit: &str, host: &Host, adopt: bool) -> Result<(), String> {
+    let Some(path) = host.abilities.units.get(unit) else {
+        return Err(format!("the unit {unit} wasn't found on this node yet"));
+    };
+    let settings = holdfast_systemd::Settings {
+        unit: unit.to_owned(),
+        stop_timeout_ms: guard.stop_timeout_ms,
+        permission: Permission {
+            guards: host.guards.clone(),
+            epoch: guard.epoch,
+            boot: guard.boot,
+            lease_ms: guard.lease_ms,
+            unleased: (guard.epoch == LeaseEpoch::NONE).then_some(guard.instance),
+        },
+        adopt,
+        bus: None,
+    };
+    let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
+    run_client(guard, host, holdfast_systemd::CLIENT_COMMAND, holdfast_systemd::ENVIRONMENT, text);
+    guard.outside = vec![path.clone()];
+    Ok(())
+}
+
+/// Makes the guard run a client process with these settings, as the agent's user and without limits of its own.
+fn run_client(guard: &mut GuardSpec, host: &Host, command: &str, variable: &str, settings: String) {
+    guard.command = vec![host.exe.display().to_string(), command.to_owned()];
+    guard.env.insert(variable.to_owned(), settings);
+    (guard.user, guard.working_dir, guard.resources) = (None, None, Resources::default());
+}
+
+fn data_step(
+    name: &str,
+    command: &str,
+    snapshot: Option<&str>,
+    settings: &holdfast_backup::Settings,
+    spec: &WorkloadSpec,
+    host: &Host,
+) -> Step {
+    let mut request = serde_json::to_value(settings).expect("texts and numbers become JSON");
+    request["snapshot"] = snapshot.into();
+    Step {
+        env: [(holdfast_backup::VARIABLE.to_owned(), request.to_string())].into(),
+        inherit: store_variables(spec),
+        ..own_step(name, &["data", command], &host.exe)
+    }
+}
+
+/// The variables of the agent's environment that reading and writing snapshots needs.
+#[must_use]
+pub fn store_variables(spec: &WorkloadSpec) -> Vec<String> {
+    backup_variables(spec.data.as_ref().and_then(|data| data.backup.password.as_ref()))
+}
+
+/// As [`store_variables`], for backups with this password.
+#[must_use]
+pub fn backup_variables(password: Option<&cluster_core::ledger::Secret>) -> Vec<String> {
+    let password = password.and_then(|secret| match secret {
+        cluster_core::ledger::Secret::Env(name) => Some(name.clone()),
+        cluster_core::ledger::Secret::File(_) => None,
+    });
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    names.filter(|name| holdfast_backup::is_store_variable(name)).chain(password).collect()
+}
+
+/// The file that tells a guard whether and where to write the last snapshot. See `Settings::stop_file`.
+#[must_use]
+pub fn stop_file(guards: &Path, instance: InstanceId) -> PathBuf {
+    guards.join(format!("{instance}.stop"))
+}

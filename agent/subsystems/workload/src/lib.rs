@@ -1,0 +1,21 @@
+//! The agent's side of workloads: `supervisor` starts a guard for each instance and follows it, and `health_checks`
+//! asks the services whether they serve.
+//!
+//! `cluster_core::instance` decides what runs.
+
+pub mod abilities;
+pub mod backups;
+mod child;
+pub mod data;
+pub mod deleted_logs;
+pub mod drivers;
+mod exec_check;
+pub mod exported;
+pub mod health_checks;
+pub mod known_messages;
+pub mod last_words;
+pub mod preparations;
+mod probe;
+pub mod supervisor;
+pub mod units;
+pub mod unsaved_data;

@@ -1,0 +1,92 @@
+//! Gets this node ready for instances that are about to move here, while they still run elsewhere: downloads the image,
+//! and checks that the snapshots can be read.
+
+use crate::{
+    abilities::Abilities,
+    backups, child,
+    data::{self, Here},
+    drivers,
+};
+use cluster_core::{
+    ids::Generation,
+    ledger::{Body, Ledger, Mark, Readiness, WorkloadSpec},
+    time::WallTime,
+};
+use holdfast_backup::Settings;
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    process::Command,
+};
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+
+/// Workload, index and version, and the time of the order. The same may be ordered again.
+type Key = (String, u32, u64, WallTime);
+
+pub struct Preparations {
+    exe: PathBuf,
+    reports: mpsc::Sender<Body>,
+    running: BTreeMap<Key, AbortOnDropHandle<()>>,
+}
+
+impl Preparations {
+    #[must_use]
+    pub const fn new(exe: PathBuf, reports: mpsc::Sender<Body>) -> Self {
+        Self { exe, reports, running: BTreeMap::new() }
+    }
+
+    /// Begins what the ledger orders this node to prepare, and ends what it no longer orders.
+    pub fn update(&mut self, ledger: &Ledger, here: Here<'_>, abilities: &Abilities) {
+        let mut wanted = BTreeMap::new();
+        for (name, workload) in ledger.workloads.marked(Mark::Unsettled) {
+            for (index, slot) in &workload.slots {
+                let order = slot.preparation.as_ref();
+                if let Some(order) = order.filter(|o| o.node == here.node && o.state == Readiness::Waits) {
+                    wanted.insert((name.to_owned(), *index, order.version, order.since), workload);
+                }
+            }
+        }
+        self.running.retain(|key, _| wanted.contains_key(key));
+        for (key, workload) in wanted {
+            if self.running.contains_key(&key) {
+                continue;
+            }
+            let spec = &workload.spec;
+            let settings = data::settings(ledger, workload, spec, key.1, Generation(0), here);
+            let work = prepare(self.exe.clone(), spec.clone(), settings, abilities.clone());
+            let (reports, node, (workload, index, version, _)) =
+                (self.reports.clone(), here.node, key.clone());
+            let task = tokio::spawn(async move {
+                let error = work.await.err();
+                // If the agent is stopping, the next one does it again.
+                let _stopping = reports.send(Body::Prepared { workload, index, version, node, error }).await;
+            });
+            self.running.insert(key, AbortOnDropHandle::new(task));
+        }
+    }
+}
+
+async fn prepare(
+    exe: PathBuf,
+    spec: WorkloadSpec,
+    settings: Option<Settings>,
+    abilities: Abilities,
+) -> Result<(), String> {
+    if let Some(settings) = drivers::image_settings(&spec, &abilities)? {
+        download(&exe, &settings).await?;
+    }
+    let Some(settings) = settings else { return Ok(()) };
+    let found = backups::list(&exe, &settings, &drivers::store_variables(&spec)).await?;
+    match settings.missing_snapshot(found.iter().map(|found| found.taken_at)) {
+        Some(newest) => Err(backups::lacks(&settings, newest)),
+        None => Ok(()),
+    }
+}
+
+async fn download(exe: &Path, settings: &holdfast_docker::Settings) -> Result<(), String> {
+    let text = serde_json::to_string(settings).map_err(|error| error.to_string())?;
+    let mut prepare = Command::new(exe);
+    prepare.arg("docker-prepare").env(holdfast_docker::VARIABLE, text);
+    child::output(prepare).await.map(drop)
+}

@@ -1,0 +1,183 @@
+//! Probes a service once, as a health check asks for it.
+
+use crate::{exec_check, health_checks::Process};
+use cluster_core::{ledger::Probe, time::span_of};
+use holdfast_notify::http::{root_cause, shown};
+use reqwest::{Client, redirect::Policy};
+use std::{sync::LazyLock, time::Duration};
+use tokio::net::TcpStream;
+use tonic::transport::Endpoint;
+use tonic_health::pb::{
+    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
+};
+
+/// How much of an error page is read.
+const PAGE_BYTES: usize = 1_024;
+
+/// Makes each probe with a new connection, as a client of the service would.
+pub struct Prober {
+    /// Only made if there is an HTTP check.
+    http: LazyLock<Result<Client, String>>,
+}
+
+impl Prober {
+    #[must_use]
+    pub fn new() -> Self {
+        Self { http: LazyLock::new(http_client) }
+    }
+
+    /// Returns what the service answered.
+    ///
+    /// # Errors
+    /// The service doesn't answer within `limit`, or says that it isn't healthy.
+    pub async fn probe(&self, probe: &Probe, process: &Process, limit: Duration) -> Result<String, String> {
+        let attempt = async {
+            match probe {
+                Probe::Http(url) => self.http(url).await,
+                Probe::Tcp(address) => tcp(address).await,
+                Probe::Grpc(target) => grpc(target).await,
+                Probe::Exec(command) => exec_check::run(command, process).await,
+            }
+        };
+        let late = |_| Err(format!("no answer within {}", span_of(limit)));
+        tokio::time::timeout(limit, attempt).await.unwrap_or_else(late)
+    }
+
+    async fn http(&self, url: &str) -> Result<String, String> {
+        let client = self.http.as_ref().map_err(Clone::clone)?;
+        let answer = client.get(url).send().await;
+        let mut answer = answer.map_err(|error| root_cause(&error.without_url()))?;
+        let status = answer.status();
+        if status.as_u16() < 400 {
+            return Ok(status.to_string());
+        }
+        let mut page = Vec::new();
+        while let Ok(Some(chunk)) = answer.chunk().await {
+            page.extend_from_slice(&chunk[..chunk.len().min(PAGE_BYTES - page.len())]);
+            if page.len() == PAGE_BYTES {
+                break;
+            }
+        }
+        match shown(&String::from_utf8_lossy(&page)) {
+            // A page for browsers says no more than the status.
+            text if text.is_empty() || text.starts_with('<') => Err(status.to_string()),
+            text => Err(format!("{status}: {text}")),
+        }
+    }
+}
+
+/// Certificates aren't verified: the target is a service of this host, whose certificate names its public address.
+pub(super) fn http_client() -> Result<Client, String> {
+    // An error means that the same provider is installed already.
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let client = Client::builder()
+        .user_agent("holdfast")
+        .no_proxy()
+        .redirect(Policy::none())
+        .pool_max_idle_per_host(0)
+        .tls_certs_only([])
+        .tls_danger_accept_invalid_certs(true);
+    client.build().map_err(|error| format!("no HTTP client: {}", root_cause(&error)))
+}
+
+async fn tcp(address: &str) -> Result<String, String> {
+    let connected = TcpStream::connect(address).await;
+    connected.map(|_| "connected".to_owned()).map_err(|error| error.to_string())
+}
+
+async fn grpc(target: &str) -> Result<String, String> {
+    let (address, service) = target.split_once('/').unwrap_or((target, ""));
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| root_cause(&error))?;
+    let channel = endpoint.connect().await.map_err(|error| root_cause(&error))?;
+    let request = HealthCheckRequest { service: service.to_owned() };
+    let answer = HealthClient::new(channel).check(request).await;
+    let answer = answer.map_err(|status| format!("{:?}: {}", status.code(), shown(status.message())))?;
+    match answer.into_inner().status() {
+        ServingStatus::Serving => Ok("SERVING".to_owned()),
+        other => Err(other.as_str_name().to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::{TcpListener, TcpSocket},
+    };
+
+    const LIMIT: Duration = Duration::from_secs(5);
+
+    /// A server that gives each client this answer, or none if it is empty.
+    async fn server(answer: &'static str) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        tokio::spawn(async move {
+            let mut clients = Vec::new();
+            while let Ok((mut client, _)) = listener.accept().await {
+                let _request = client.read(&mut [0; 1_024]).await;
+                let _gone = client.write_all(answer.as_bytes()).await;
+                if answer.is_empty() {
+                    clients.push(client);
+                }
+            }
+        });
+        address
+    }
+
+    async fn http_probe(answer: &'static str, limit: Duration) -> Result<String, String> {
+        let url = format!("http://{}/health", server(answer).await);
+        Prober::new().probe(&Probe::Http(url), &Process::default(), limit).await
+    }
+
+    #[tokio::test]
+    async fn an_http_status_below_400_passes() {
+        let probe = |answer| http_probe(answer, LIMIT);
+        assert_eq!(probe("HTTP/1.1 204 No Content\r\n\r\n").await.as_deref(), Ok("204 No Content"));
+        let redirect = "HTTP/1.1 302 Found\r\nlocation: http://192.0.2.1/\r\ncontent-length: 0\r\n\r\n";
+        assert_eq!(probe(redirect).await.as_deref(), Ok("302 Found"));
+        let busy = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 8\r\n\r\nno\x1b db\r\n";
+        assert_eq!(probe(busy).await, Err("503 Service Unavailable: no  db".to_owned()));
+        let page = "HTTP/1.1 404 Not Found\r\ncontent-length: 13\r\n\r\n<html></html>";
+        assert_eq!(probe(page).await, Err("404 Not Found".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn a_service_that_hangs_fails_over_http_though_its_port_is_open() {
+        let limit = Duration::from_millis(200);
+        assert_eq!(http_probe("", limit).await, Err("no answer within 200 ms".to_owned()));
+        let open = Probe::Tcp(server("").await);
+        assert_eq!(Prober::new().probe(&open, &Process::default(), LIMIT).await.as_deref(), Ok("connected"));
+    }
+
+    #[tokio::test]
+    async fn a_closed_port_fails_every_kind_of_check() {
+        // It doesn't listen, and keeps the port from other tests.
+        let closed = TcpSocket::new_v4().unwrap();
+        closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = closed.local_addr().unwrap().to_string();
+        for probe in
+            [Probe::Http(format!("http://{address}/")), Probe::Tcp(address.clone()), Probe::Grpc(address)]
+        {
+            let why = Prober::new().probe(&probe, &Process::default(), LIMIT).await.unwrap_err();
+            assert!(why.contains("refused"), "{probe}: {why}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_grpc_service_says_whether_it_serves() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let (reporter, service) = tonic_health::server::health_reporter();
+        reporter.set_service_status("shop", tonic_health::ServingStatus::NotServing).await;
+        let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
+        tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
+        let probe = |target: String| async move {
+            Prober::new().probe(&Probe::Grpc(target), &Process::default(), LIMIT).await
+        };
+        assert_eq!(probe(address.clone()).await.as_deref(), Ok("SERVING"));
+        assert_eq!(probe(format!("{address}/shop")).await, Err("NOT_SERVING".to_owned()));
+        let unknown = probe(format!("{address}/bank")).await.unwrap_err();
+        assert!(unknown.starts_with("NotFound: "), "{unknown}");
+    }
+}
