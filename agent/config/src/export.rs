@@ -19,7 +19,7 @@ use std::{
 /// The maximum number of exports. Each has its own connections.
 const EXPORTS: usize = 16;
 /// The keys of every type.
-const COMMON: [&str; 4] = ["type", "records", "workloads", "timeout"];
+pub(super) const COMMON: [&str; 4] = ["type", "records", "workloads", "timeout"];
 
 pub(super) fn exports(root: &Section<'_>) -> Result<Vec<Export>, FileError> {
     let Some(table) = root.section("export")? else { return Ok(Vec::new()) };

@@ -9,7 +9,8 @@ use super::{
 use cluster_core::ledger::SecretRef;
 use std::{collections::BTreeMap, time::Duration};
 
-const KEYS: [&str; 7] = ["agent", "command", "options", "nodes", "timeout", "leave_off", "required"];
+pub(super) const KEYS: [&str; 7] =
+    ["agent", "command", "options", "nodes", "timeout", "leave_off", "required"];
 const TIMEOUT: Duration = Duration::from_secs(60);
 const TIMEOUTS_MS: std::ops::RangeInclusive<u64> = 1_000..=600_000;
 /// What Holdfast sets itself, so it can't be an option.
