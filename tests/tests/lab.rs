@@ -1,37 +1,43 @@
-//! Runs a short form of every lab scenario, one at a time. Scenarios that this machine can't run are ignored, with the
-//! reason. With `CI=true` a missing tool is a failure, but missing root isn't.
+//! Runs a short form of every lab scenario. Scenarios that this machine can't run are ignored, with the reason. With
+//! `CI=true` a missing tool is a failure, but missing root isn't.
 //!
-//! A scenario that fails while this machine stands still runs again, unless it broke a promise.
+//! Scenarios mostly wait, so several run side by side. One that fails beside others runs again alone, and so does one
+//! that fails while this machine stands still. One that broke a promise never runs again.
 
 use holdfast_tests::lab::{network::Missing, options::ScenarioOptions, scenario, stamp};
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use std::{
     process::ExitCode,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{Mutex, PoisonError, RwLock},
     time::{Duration, Instant},
 };
 
 const NAP: Duration = Duration::from_millis(50);
 /// If this machine stands still for longer, leases of two seconds may end, and the guards rightly kill all
 /// workloads.
-const HARMLESS_STALL_MS: u64 = 1_000;
+const HARMLESS_STALL: Duration = Duration::from_secs(1);
 /// How often a scenario that fails because of that is run again.
 const MOST_RERUNS: usize = 2;
 
-/// The longest time by which a sleeping thread woke up late during the present run.
-static STALLED_MS: AtomicU64 = AtomicU64::new(0);
+/// How many scenarios run at a time, unless `--test-threads` says otherwise.
+const SIDE_BY_SIDE: usize = 4;
+/// These measure speed or costs, or need the processors for themselves.
+const ALONE: [&str; 6] = ["causes", "detect", "idle", "many", "starved", "writes"];
+
+/// Scenarios hold it for reading, or for writing if they run alone.
+static MACHINE: RwLock<()> = RwLock::new(());
+/// When this machine last stood still for longer than is harmless.
+static STALLED_AT: Mutex<Option<Instant>> = Mutex::new(None);
 
 fn main() -> ExitCode {
     stamp::run_if_asked();
     std::thread::spawn(watch_for_stalls);
     let mut arguments = Arguments::from_args();
-    // Several clusters at once would slow each other down.
-    arguments.test_threads = Some(1);
-    let trials = scenario::ALL
-        .iter()
-        .filter(|s| s.short > 0)
-        .map(|s| Trial::ignorable_test(s.name, move || trial(s)))
-        .collect();
+    arguments.test_threads.get_or_insert(SIDE_BY_SIDE);
+    let mut scenarios: Vec<_> = scenario::ALL.iter().filter(|s| s.short > 0).collect();
+    // Those that run alone come last, so that none of the others waits for them.
+    scenarios.sort_by_key(|s| ALONE.contains(&s.name));
+    let trials = scenarios.into_iter().map(|s| Trial::ignorable_test(s.name, move || trial(s))).collect();
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
@@ -43,22 +49,35 @@ fn trial(scenario: &scenario::Scenario) -> Result<Completion, Failed> {
         Some(missing) => return Ok(Completion::ignored_with(missing)),
         None => {}
     }
-    let mut reruns = 0;
-    loop {
-        STALLED_MS.store(0, Ordering::Relaxed);
-        let options = ScenarioOptions { short: true, ..ScenarioOptions::default() };
-        let report = scenario.run(scenario.short, options);
-        let stalled_ms = STALLED_MS.load(Ordering::Relaxed);
+    let name = scenario.name;
+    let run = || scenario.run(scenario.short, ScenarioOptions { short: true, ..ScenarioOptions::default() });
+    if !ALONE.contains(&name) {
+        let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
+        let report = run();
         let problems = report.problems().join("\n");
         if problems.is_empty() {
             return Ok(Completion::Completed);
         }
-        if stalled_ms <= HARMLESS_STALL_MS || report.broke_promise || reruns == MOST_RERUNS {
+        if report.broke_promise {
+            return Err(problems.into());
+        }
+        println!("{name} runs again alone: {problems}");
+    }
+    let _alone = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
+    let mut reruns = 0;
+    loop {
+        let began = Instant::now();
+        let report = run();
+        let problems = report.problems().join("\n");
+        if problems.is_empty() {
+            return Ok(Completion::Completed);
+        }
+        let stalled = STALLED_AT.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at > began);
+        if !stalled || report.broke_promise || reruns == MOST_RERUNS {
             return Err(problems.into());
         }
         reruns += 1;
-        let name = scenario.name;
-        println!("{name} runs again, because this machine stood still for {stalled_ms} ms: {problems}");
+        println!("{name} runs again, because this machine stood still: {problems}");
     }
 }
 
@@ -66,7 +85,8 @@ fn watch_for_stalls() {
     loop {
         let began = Instant::now();
         std::thread::sleep(NAP);
-        let late = began.elapsed().saturating_sub(NAP);
-        STALLED_MS.fetch_max(u64::try_from(late.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        if began.elapsed() > NAP + HARMLESS_STALL {
+            *STALLED_AT.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        }
     }
 }
