@@ -1,6 +1,8 @@
 //! Holdfast's wire types, generated from the .proto files, and the conversion of their times.
 #![allow(clippy::all, missing_docs)]
 
+pub mod unary;
+
 /// The public API: stable names, versioned package.
 pub mod v1 {
     include!("generated/holdfast.v1.rs");

@@ -16,6 +16,27 @@ const PUBLIC: &[&str] = &[
 ];
 const INTERNAL: &[&str] = &["holdfast/internal/v1/peer.proto"];
 
+/// Makes the methods without streams use `src/unary.rs`. The code of each method begins by making its codec.
+fn share_unary_code(generated: &str) -> String {
+    const CODEC: &str = "tonic_prost::ProstCodec::default()";
+    const CALLS: [(&str, &str); 2] = [
+        ("grpc.unary(method, req)", "grpc.unary(crate::unary::EncodedMethod::of(method), req)"),
+        (
+            "self.inner.unary(req, path, codec).await",
+            "self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)",
+        ),
+    ];
+    let mut methods = generated.split(CODEC);
+    let mut code = methods.next().unwrap_or_default().to_owned();
+    for method in methods {
+        match CALLS.iter().find(|(call, _)| method.contains(call)) {
+            Some((call, shared)) => code.extend(["crate::unary::BytesCodec", &method.replace(call, shared)]),
+            None => code.extend([CODEC, method]),
+        }
+    }
+    code
+}
+
 /// Compiles the .proto files without protoc. If the result differs from the files in the repository, it replaces them,
 /// and the test fails once.
 #[test]
@@ -31,7 +52,10 @@ fn generated_code_is_current() {
     for file in fs::read_dir(fresh.path()).unwrap() {
         let file = file.unwrap();
         let kept = root.join("src/generated").join(file.file_name());
-        let new = fs::read(file.path()).unwrap();
+        let mut new = fs::read(file.path()).unwrap();
+        if kept.extension().is_some_and(|extension| extension == "rs") {
+            new = share_unary_code(str::from_utf8(&new).unwrap()).into_bytes();
+        }
         if fs::read(&kept).ok().as_ref() != Some(&new) {
             fs::write(&kept, new).unwrap();
             changed.push(file.file_name());

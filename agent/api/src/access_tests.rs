@@ -1,7 +1,6 @@
 //! Tests over real connections that streams end with their right, and that the audit trail has all changes.
 
-use crate::change;
-use crate::testing::Agents as _;
+use crate::{change, testing::Agents as _};
 use cluster_core::{
     ledger::{AccessRight, AccessRole, AlertingConfig, Body, Channel, Token as KnownToken},
     time::WallTime,
@@ -9,8 +8,7 @@ use cluster_core::{
 use futures::{StreamExt as _, stream};
 use holdfast_access::methods::{self, Needs};
 use holdfast_certificates::token::Token;
-use holdfast_node::testing::SharedLedger;
-use holdfast_node::testing::TestCluster;
+use holdfast_node::testing::{SharedLedger, TestCluster};
 use holdfast_proto::v1::{
     self, alert_service_client::AlertServiceClient, cluster_service_client::ClusterServiceClient,
     ledger_service_client::LedgerServiceClient, raft_service_client::RaftServiceClient,

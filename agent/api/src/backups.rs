@@ -13,8 +13,11 @@ use cluster_core::{
 };
 use holdfast_backup::Settings;
 use holdfast_proto::v1::{self, workload_service_client::WorkloadServiceClient};
-use holdfast_workload::data::Here;
-use holdfast_workload::{backups, data, drivers};
+use holdfast_workload::{
+    backups,
+    data::{self, Here},
+    drivers,
+};
 use std::path::Path;
 use tokio::time;
 use tonic::{Code, Status, transport::Channel};

@@ -6,9 +6,8 @@ use cluster_core::{
     ledger::AccessRole,
 };
 use holdfast_common::limits::REQUEST_TIMEOUT;
-use holdfast_peer::metadata::{ACTOR_METADATA, ROLE_METADATA};
 use holdfast_peer::{
-    metadata::{ADDRESS_METADATA, CERTIFIED_METADATA, TOKEN_METADATA},
+    metadata::{ACTOR_METADATA, ADDRESS_METADATA, CERTIFIED_METADATA, ROLE_METADATA, TOKEN_METADATA},
     sender::Sender,
 };
 use std::time::Duration;

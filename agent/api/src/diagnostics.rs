@@ -218,8 +218,7 @@ impl Diagnostics {
 mod tests {
     use super::*;
     use crate::testing::Agents as _;
-    use holdfast_node::testing::SharedLedger;
-    use holdfast_node::testing::TestCluster;
+    use holdfast_node::testing::{SharedLedger, TestCluster};
     use holdfast_transport::client::endpoint;
     use tonic_types::StatusExt as _;
 

@@ -91,8 +91,7 @@ mod tests {
         ids::NodeId,
         ledger::{AlertingConfig, Body, LinkKey, SecretRef, Setting, Severity, Subject},
     };
-    use holdfast_node::testing::SharedLedger;
-    use holdfast_node::testing::TestCluster;
+    use holdfast_node::testing::{SharedLedger, TestCluster};
     use holdfast_proto::v1::alert_service_client::AlertServiceClient;
     use holdfast_transport::client::endpoint;
     use tonic_types::StatusExt as _;

@@ -1,12 +1,9 @@
 //! Tests silences over a real connection, and requests that are refused.
 
 use super::*;
-use crate::testing::Agents as _;
-use crate::testing::TestAgent;
-use crate::testing::own_name;
+use crate::testing::{Agents as _, TestAgent, own_name};
 use cluster_core::{ids::RequestId, ledger::Severity};
-use holdfast_node::testing::SharedLedger;
-use holdfast_node::testing::TestCluster;
+use holdfast_node::testing::{SharedLedger, TestCluster};
 use holdfast_proto::v1::alert_service_client::AlertServiceClient;
 use holdfast_transport::client::endpoint;
 use tonic::transport::Channel;

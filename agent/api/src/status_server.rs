@@ -3,21 +3,18 @@
 
 use crate::cluster::Cluster;
 use futures::future::BoxFuture;
-use holdfast_proto::v1::{self, cluster_service_server::ClusterServiceServer};
-use prost::{
-    Message as _,
-    bytes::{BufMut as _, Bytes},
+use holdfast_proto::{
+    unary::{BytesCodec, EncodedMethod, decode_request},
+    v1::cluster_service_server::ClusterServiceServer,
 };
 use std::{
     convert::Infallible,
     task::{Context, Poll},
 };
 use tonic::{
-    Request, Response, Status,
     body::Body,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
     codegen::{Service, http},
-    server::{Grpc, NamedService, UnaryService},
+    server::{Grpc, NamedService},
 };
 
 const PATH: &str = "/holdfast.v1.ClusterService/GetStatus";
@@ -46,56 +43,11 @@ impl Service<http::Request<Body>> for StatusServer {
         if request.uri().path() != PATH {
             return self.others.call(request);
         }
-        let method = GetStatus(self.cluster.clone());
-        Box::pin(async move { Ok(Grpc::new(EncodedCodec).unary(method, request).await) })
-    }
-}
-
-struct GetStatus(Cluster);
-
-impl UnaryService<v1::GetStatusRequest> for GetStatus {
-    type Response = Bytes;
-    type Future = BoxFuture<'static, Result<Response<Bytes>, Status>>;
-
-    fn call(&mut self, request: Request<v1::GetStatusRequest>) -> Self::Future {
-        let cluster = self.0.clone();
-        Box::pin(async move { cluster.encoded_status(request).await })
-    }
-}
-
-/// Sends messages that are encoded already.
-struct EncodedCodec;
-
-impl Codec for EncodedCodec {
-    type Encode = Bytes;
-    type Decode = v1::GetStatusRequest;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for EncodedCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put(message);
-        Ok(())
-    }
-}
-
-impl Decoder for EncodedCodec {
-    type Item = v1::GetStatusRequest;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Self::Item>, Status> {
-        v1::GetStatusRequest::decode(buffer).map(Some).map_err(|error| Status::internal(error.to_string()))
+        let cluster = self.cluster.clone();
+        let method = EncodedMethod(Box::new(move |request| {
+            let cluster = cluster.clone();
+            Box::pin(async move { cluster.encoded_status(decode_request(request)?).await })
+        }));
+        Box::pin(async move { Ok(Grpc::new(BytesCodec).unary(method, request).await) })
     }
 }

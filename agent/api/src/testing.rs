@@ -2,17 +2,20 @@
 
 #![allow(clippy::unwrap_used)]
 
-use crate::view::View;
 use crate::{
     backend::{Backend, ClusterRecovery, LogReader, RecoveredCluster, RecoveryPreview},
     routes,
+    view::View,
     web::{Web, WebSettings},
 };
 use cluster_core::ids::NodeId;
 use futures::future::BoxFuture;
 use holdfast_access::{Refusals, gate::AccessGate, local::LocalRules, signer::Signer};
-use holdfast_node::testing::{LeaderFault, SharedLedger};
-use holdfast_node::{raft::Actor, snapshot::ClusterSnapshot, testing::TestCluster};
+use holdfast_node::{
+    raft::Actor,
+    snapshot::ClusterSnapshot,
+    testing::{LeaderFault, SharedLedger, TestCluster},
+};
 use holdfast_notify::ChannelTester;
 use holdfast_probes::ProbeContext;
 use holdfast_recording::Archive;

@@ -6,9 +6,10 @@ use cluster_core::{
     ledger::{Body, Kind, WorkloadSpec},
 };
 use futures::StreamExt as _;
-use holdfast_node::testing::LeaderFault;
-use holdfast_node::testing::SharedLedger;
-use holdfast_node::{snapshot::ClusterSnapshot, testing::TestCluster};
+use holdfast_node::{
+    snapshot::ClusterSnapshot,
+    testing::{LeaderFault, SharedLedger, TestCluster},
+};
 use holdfast_proto::{
     STALE_METADATA,
     v1::{

@@ -22,7 +22,7 @@ macro_rules! client_commands {
             /// Runs the command. Returns the exit code.
             pub async fn run(self, session: &Session) -> Result<u8, CliError> {
                 match self {
-                    $(Self::$name(arguments) => $run(session, arguments).await,)*
+                    $(Self::$name(arguments) => Box::pin($run(session, arguments)).await,)*
                 }
             }
         }

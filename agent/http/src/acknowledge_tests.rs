@@ -8,10 +8,11 @@ use cluster_core::{
     ledger::{AlertingConfig, Channel, LinkKey, Severity},
     time::WallTime,
 };
-use holdfast_api::testing::Agents as _;
-use holdfast_api::testing::TestAgent;
-use holdfast_node::testing::SharedLedger;
-use holdfast_node::{snapshot::ClusterSnapshot, testing::TestCluster};
+use holdfast_api::testing::{Agents as _, TestAgent};
+use holdfast_node::{
+    snapshot::ClusterSnapshot,
+    testing::{SharedLedger, TestCluster},
+};
 use holdfast_proto::v1::{AcknowledgeFailureRequest, failure_service_client::FailureServiceClient};
 use holdfast_transport::client::endpoint;
 use std::sync::Arc;

@@ -3,11 +3,9 @@
 use super::*;
 use crate::{Rules, router, serve};
 use axum::{Router, body::Body as Sent, http::Request};
-use holdfast_api::testing::Agents as _;
-use holdfast_api::testing::TestAgent;
+use holdfast_api::testing::{Agents as _, TestAgent};
 use holdfast_common::clock;
-use holdfast_node::testing::SharedLedger;
-use holdfast_node::testing::TestCluster;
+use holdfast_node::testing::{SharedLedger, TestCluster};
 use holdfast_transport::{acceptor::Security, admission::Connections};
 use std::sync::Arc;
 use tower::Service as _;

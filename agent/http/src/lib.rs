@@ -34,23 +34,27 @@ use axum::{
 use cluster_core::time::span_of;
 use futures::{Stream, StreamExt as _};
 use holdfast_api::backend::Backend;
-use holdfast_common::limits::{HTTP_BODY_BYTES, HTTP_REQUEST_TIMEOUT, LEDGER_BEHIND, LOOP_STALLED_AFTER};
-use holdfast_common::limits::{HTTP_DESCRIPTORS_SHARE, WEB_STREAMS};
+use holdfast_common::limits::{
+    HTTP_BODY_BYTES, HTTP_DESCRIPTORS_SHARE, HTTP_REQUEST_TIMEOUT, LEDGER_BEHIND, LOOP_STALLED_AFTER,
+    WEB_STREAMS,
+};
 use holdfast_config::AgentConfig;
 use holdfast_node::pulse::Pulse;
-use holdfast_transport::tls::Tls;
 use holdfast_transport::{
     acceptor::{self, Accepted, Security},
     admission::Connections,
     origin::{Origin, Proof},
-    tls::HTTP1,
+    tls::{HTTP1, Tls},
 };
 use metrics::{Pages, Scope};
 use routes::Needs;
 use sending::Sending;
 use std::{future::Future, io, net::SocketAddr, pin::Pin, sync::Arc};
-use tokio::{net::TcpListener, sync::Semaphore};
-use tokio::{sync::watch, task::JoinSet};
+use tokio::{
+    net::TcpListener,
+    sync::{Semaphore, watch},
+    task::JoinSet,
+};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

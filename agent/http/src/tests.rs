@@ -1,11 +1,13 @@
 //! Tests the probes and `/metrics` over a real connection.
 
 use super::*;
-use holdfast_api::testing::Agents as _;
-use holdfast_api::testing::TestAgent;
+use holdfast_api::testing::{Agents as _, TestAgent};
 use holdfast_common::limits::HTTP_POSTS;
-use holdfast_node::testing::SharedLedger;
-use holdfast_node::{snapshot::ClusterSnapshot, testing::TestCluster};
+use holdfast_node::{
+    snapshot::ClusterSnapshot,
+    testing::{SharedLedger, TestCluster},
+};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 async fn get_from(agent: &TestAgent, path: &str) -> (u16, String) {

@@ -2,6 +2,8 @@
 //!
 //! An encoding is one format byte, then MessagePack with field names. It is compact, and older readers ignore new
 //! fields. An unknown format is an error.
+//!
+//! It is in this crate, so that the program contains the large code that decodes a ledger only once.
 
 use cluster_core::ledger::{Command, Ledger, Reply};
 use holdfast_common::message_pack;

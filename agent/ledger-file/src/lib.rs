@@ -4,6 +4,8 @@
 //! file, the length of the content in bytes, and its CRC-32C in hexadecimal digits. The content is MessagePack with
 //! field names. The ledger in it has a format and a feature level of its own.
 
+pub mod codec;
+
 use cluster_core::{
     ledger::{FEATURE_LEVEL, LEDGER_FORMAT, Ledger, SavedContent},
     time::WallTime,

@@ -23,14 +23,16 @@ use cluster_core::{
     ledger::{Ledger, Role},
     timing::Timing,
 };
-use holdfast_transport::admission::{self, Connections};
-use holdfast_transport::client::Peers;
+use holdfast_transport::{
+    admission::{self, Connections},
+    client::Peers,
+};
 use membership::ClusterMembership;
 use raft::Raft;
 use snapshot::ClusterSnapshot;
-use std::net::{IpAddr, SocketAddr};
 use std::{
     collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
     path::PathBuf,
     sync::{Arc, RwLock},
 };

@@ -19,10 +19,8 @@ use cluster_core::{
 use futures::future::BoxFuture;
 use holdfast_common::limits::{LEADER_SILENT_FOR, PROPOSALS_IN_FLIGHT, REQUEST_TIMEOUT};
 use holdfast_consensus::{Consensus, ConsensusError};
-use holdfast_peer::{
-    calls::{self, PeerError},
-    codec::{self, CodecError},
-};
+use holdfast_ledger_file::codec::{self, CodecError};
+use holdfast_peer::calls::{self, PeerError};
 use holdfast_transport::client::Peers;
 use std::{borrow::Cow, sync::Arc, time::Duration};
 use tokio::{

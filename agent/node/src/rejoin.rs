@@ -12,7 +12,7 @@ use cluster_core::{
     timing::Timing,
 };
 use holdfast_common::clock;
-use holdfast_peer::codec::encode_reply;
+use holdfast_ledger_file::codec::encode_reply;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},

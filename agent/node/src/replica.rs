@@ -14,7 +14,7 @@ use cluster_core::{
 };
 use holdfast_common::{clock, limits::FEED_ENTRIES};
 use holdfast_consensus::{LogObserver, Machine};
-use holdfast_peer::codec;
+use holdfast_ledger_file::codec;
 use std::{
     collections::VecDeque,
     sync::{

@@ -3,8 +3,7 @@
 use crate::calls::{PeerError, client, timed, within};
 use cluster_core::ids::{ClusterId, NodeId};
 use holdfast_proto::internal as pb;
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 use tonic::transport::Channel;
 
 /// How long a drill lasts at most.

@@ -4,7 +4,7 @@
 //! the node.
 
 pub mod calls;
-pub mod codec;
+
 pub mod convert;
 pub mod dial;
 pub mod discover;

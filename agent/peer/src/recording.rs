@@ -3,13 +3,13 @@
 //! A metric or cause that this build doesn't know is left out: a newer agent may know more.
 
 use crate::convert::Unknown;
-use cluster_core::recovery::Facts;
 use cluster_core::{
     diagnosis::{Sign, SignKind},
     ids::{ClusterId, NodeId},
     ledger::Cause,
     limits::{SENTENCE_BYTES, clip},
     metrics::{Metric, Scope},
+    recovery::Facts,
     time::WallTime,
 };
 use holdfast_proto::internal as pb;

@@ -8,8 +8,11 @@ use cluster_core::{
     ledger::{self, Ledger, Workload, WorkloadSpec},
     time::Instant,
 };
-use holdfast_workload::data::Here;
-use holdfast_workload::{data, health_checks::Process, unsaved_data};
+use holdfast_workload::{
+    data::{self, Here},
+    health_checks::Process,
+    unsaved_data,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

@@ -19,7 +19,8 @@ use fencing::Fencing;
 use futures::StreamExt as _;
 use holdfast_common::clock;
 use holdfast_consensus::Consensus;
-use holdfast_peer::{calls, codec};
+use holdfast_ledger_file::codec;
+use holdfast_peer::calls;
 use ledger_backups::LedgerBackups;
 use std::{
     fmt::{self, Write as _},

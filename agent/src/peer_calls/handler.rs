@@ -30,6 +30,7 @@ use holdfast_common::{
 use holdfast_consensus::Consensus;
 use holdfast_drill::Drills;
 use holdfast_guard::keeper::secret::{Introduction, Secret};
+use holdfast_ledger_file::codec;
 use holdfast_node::{
     Identity,
     membership::ClusterMembership,
@@ -41,7 +42,6 @@ use holdfast_node::{
 };
 use holdfast_peer::{
     calls::{AgentDescription, DiscoveryMessage, PledgeAnswer, PledgeMessage},
-    codec,
     drills::{DrillAction, FaultOrder},
     enrolment::{EnrolRequest, Signed},
     findings::SentReport,

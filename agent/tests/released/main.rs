@@ -7,7 +7,7 @@ mod level_3;
 
 use cluster_core::{ids::LogId, ledger::Ledger};
 use holdfast_common::ports::free_ports;
-use holdfast_peer::codec;
+use holdfast_ledger_file::codec;
 use serde_json::Value;
 use std::{
     fs,

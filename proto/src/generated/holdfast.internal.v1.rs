@@ -1103,14 +1103,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Meet",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Meet"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Asks for a pledge to a founding set, releases it, or asks whether the set still counts. A pledge is durable before
         /// it is answered.
@@ -1126,14 +1126,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Pledge",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Pledge"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Heartbeats in both directions on one long-lived stream. The agent that opens it sends in the request, the other in
         /// the response.
@@ -1202,14 +1202,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Promise",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Promise"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// One Raft message.
         pub async fn raft(
@@ -1224,14 +1224,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Raft",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Raft"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// The same for the frequent messages of a leader, without the cost of a call for each. Answers come in any order and
         /// are matched by number.
@@ -1277,14 +1277,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Propose",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Propose"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Returns the entry that an agent must have applied before it answers a read. The leader answers, once a majority has
         /// confirmed that it still leads.
@@ -1303,7 +1303,7 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/ReadIndex",
             );
@@ -1312,7 +1312,7 @@ pub mod peer_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.internal.v1.PeerService", "ReadIndex"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Streams the ledger to an agent without a vote: first a snapshot, then the committed entries.
         pub async fn follow(
@@ -1355,7 +1355,7 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Introduce",
             );
@@ -1364,7 +1364,7 @@ pub mod peer_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.internal.v1.PeerService", "Introduce"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Checks that an agent answers and its main loop runs. Called over a new connection.
         pub async fn ping(
@@ -1379,14 +1379,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Ping",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Ping"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Asks another agent to try a node that the caller can't reach. It answers after it has tried.
         pub async fn help(
@@ -1401,14 +1401,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Help",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Help"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// The findings of an observer, for a voter. Repeated while there are any. A report that is older than the last one is
         /// dropped.
@@ -1424,14 +1424,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Report",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Report"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// The leader asks whether this agent receives heartbeats of a node.
         pub async fn poll(
@@ -1446,14 +1446,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Poll",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Poll"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Returns what this agent has recorded of a node: of itself, or of one whose observer it is.
         pub async fn recording(
@@ -1471,7 +1471,7 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Recording",
             );
@@ -1480,7 +1480,7 @@ pub mod peer_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.internal.v1.PeerService", "Recording"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Tells the leader what a node finds out about itself. Repeated while there is anything.
         pub async fn observe(
@@ -1498,14 +1498,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Observe",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Observe"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Asks this agent to leave the cluster for good. Returns when it has left.
         pub async fn leave(
@@ -1520,14 +1520,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Leave",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Leave"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Tries a new TCP connection to a member or to a service that the cluster runs. Other addresses are refused.
         pub async fn probe(
@@ -1542,14 +1542,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Probe",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Probe"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Registers a drill at a voter, confirms it, or ends it. A drill lasts only while a majority of the voters confirms it.
         pub async fn confirm_drill(
@@ -1567,7 +1567,7 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/ConfirmDrill",
             );
@@ -1576,7 +1576,7 @@ pub mod peer_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.internal.v1.PeerService", "ConfirmDrill"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Makes this node fall silent, or drains it, for a limited time.
         pub async fn begin_fault(
@@ -1594,7 +1594,7 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/BeginFault",
             );
@@ -1603,7 +1603,7 @@ pub mod peer_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.internal.v1.PeerService", "BeginFault"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Part of `holdfast raft recover`: the node on which it runs asks the others how new their ledger is, and has them
         /// follow it.
@@ -1622,7 +1622,7 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/FollowRecovery",
             );
@@ -1631,7 +1631,7 @@ pub mod peer_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.internal.v1.PeerService", "FollowRecovery"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Has a certificate for a node signed. A new node shows a token, and another one its present certificate.
         pub async fn enrol(
@@ -1646,14 +1646,14 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/Enrol",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.internal.v1.PeerService", "Enrol"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Returns the private key of the cluster's authority, for nodes that may have it.
         pub async fn get_authority(
@@ -1671,7 +1671,7 @@ pub mod peer_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.internal.v1.PeerService/GetAuthority",
             );
@@ -1680,7 +1680,7 @@ pub mod peer_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.internal.v1.PeerService", "GetAuthority"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
     }
 }
@@ -1974,7 +1974,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MeetSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1984,7 +1984,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2019,7 +2019,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PledgeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2029,7 +2029,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2154,7 +2154,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PromiseSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2164,7 +2164,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2197,7 +2197,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RaftSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2207,7 +2207,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2290,7 +2290,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ProposeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2300,7 +2300,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2335,7 +2335,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadIndexSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2345,7 +2345,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2426,7 +2426,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = IntroduceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2436,7 +2436,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2469,7 +2469,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PingSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2479,7 +2479,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2512,7 +2512,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HelpSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2522,7 +2522,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2557,7 +2557,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReportSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2567,7 +2567,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2600,7 +2600,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PollSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2610,7 +2610,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2645,7 +2645,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RecordingSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2655,7 +2655,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2690,7 +2690,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ObserveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2700,7 +2700,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2733,7 +2733,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LeaveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2743,7 +2743,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2776,7 +2776,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ProbeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2786,7 +2786,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2821,7 +2821,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ConfirmDrillSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2831,7 +2831,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2866,7 +2866,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = BeginFaultSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2876,7 +2876,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2911,7 +2911,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FollowRecoverySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2921,7 +2921,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2954,7 +2954,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EnrolSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2964,7 +2964,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2999,7 +2999,7 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetAuthoritySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3009,7 +3009,7 @@ pub mod peer_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

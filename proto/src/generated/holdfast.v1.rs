@@ -1880,14 +1880,14 @@ pub mod cluster_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.ClusterService/GetStatus",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.ClusterService", "GetStatus"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn list_nodes(
             &mut self,
@@ -1904,14 +1904,14 @@ pub mod cluster_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.ClusterService/ListNodes",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.ClusterService", "ListNodes"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn get_node(
             &mut self,
@@ -1928,14 +1928,14 @@ pub mod cluster_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.ClusterService/GetNode",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.ClusterService", "GetNode"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Moves the workloads off a node. Returns when the order is committed; poll GetNode until `scheduling` is drained.
         pub async fn drain_node(
@@ -1953,14 +1953,14 @@ pub mod cluster_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.ClusterService/DrainNode",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.ClusterService", "DrainNode"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn undrain_node(
             &mut self,
@@ -1977,14 +1977,14 @@ pub mod cluster_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.ClusterService/UndrainNode",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.ClusterService", "UndrainNode"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Removes a node that is gone for good from the list.
         pub async fn remove_node(
@@ -2002,14 +2002,14 @@ pub mod cluster_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.ClusterService/RemoveNode",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.ClusterService", "RemoveNode"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Confirms that the host of a dead node was switched off or destroyed after its death, so that its instances start
         /// elsewhere at once. If the host still runs, singletons may run twice.
@@ -2028,14 +2028,14 @@ pub mod cluster_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.ClusterService/ConfirmNodeOff",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.ClusterService", "ConfirmNodeOff"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Returns the last minutes of a node as it recorded them, also of a dead one: a few others keep them.
         pub async fn get_node_recording(
@@ -2053,7 +2053,7 @@ pub mod cluster_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.ClusterService/GetNodeRecording",
             );
@@ -2062,7 +2062,7 @@ pub mod cluster_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.ClusterService", "GetNodeRecording"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn watch_events(
             &mut self,
@@ -2283,7 +2283,7 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetStatusSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2293,7 +2293,7 @@ pub mod cluster_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2328,7 +2328,7 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListNodesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2338,7 +2338,7 @@ pub mod cluster_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2373,7 +2373,7 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2383,7 +2383,7 @@ pub mod cluster_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2418,7 +2418,7 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DrainNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2428,7 +2428,7 @@ pub mod cluster_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2463,7 +2463,7 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UndrainNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2473,7 +2473,7 @@ pub mod cluster_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2508,7 +2508,7 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2518,7 +2518,7 @@ pub mod cluster_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2554,7 +2554,7 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ConfirmNodeOffSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2564,7 +2564,7 @@ pub mod cluster_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2600,7 +2600,7 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetNodeRecordingSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2610,7 +2610,7 @@ pub mod cluster_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3059,7 +3059,7 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/ApplyWorkloads",
             );
@@ -3068,7 +3068,7 @@ pub mod workload_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.WorkloadService", "ApplyWorkloads"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn list_workloads(
             &mut self,
@@ -3085,14 +3085,14 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/ListWorkloads",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "ListWorkloads"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn get_workload(
             &mut self,
@@ -3109,14 +3109,14 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/GetWorkload",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "GetWorkload"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn stop_workload(
             &mut self,
@@ -3133,14 +3133,14 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/StopWorkload",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "StopWorkload"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn start_workload(
             &mut self,
@@ -3157,14 +3157,14 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/StartWorkload",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "StartWorkload"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn delete_workload(
             &mut self,
@@ -3181,7 +3181,7 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/DeleteWorkload",
             );
@@ -3190,7 +3190,7 @@ pub mod workload_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.WorkloadService", "DeleteWorkload"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Replaces the instances one at a time. Each is placed again, so that they spread over the nodes.
         pub async fn restart_workload(
@@ -3208,7 +3208,7 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/RestartWorkload",
             );
@@ -3217,7 +3217,7 @@ pub mod workload_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.WorkloadService", "RestartWorkload"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Goes back to an earlier version.
         pub async fn rollback_workload(
@@ -3235,7 +3235,7 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/RollbackWorkload",
             );
@@ -3244,7 +3244,7 @@ pub mod workload_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.WorkloadService", "RollbackWorkload"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Moves instances to another node, one at a time.
         pub async fn migrate_workload(
@@ -3262,7 +3262,7 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/MigrateWorkload",
             );
@@ -3271,7 +3271,7 @@ pub mod workload_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.WorkloadService", "MigrateWorkload"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// The snapshots of an instance's data, the newest first.
         pub async fn list_backups(
@@ -3289,14 +3289,14 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/ListBackups",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "ListBackups"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Orders a snapshot now. `Instance.backup_ordered_at` is set until it is written or has failed.
         pub async fn backup_workload(
@@ -3314,7 +3314,7 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/BackupWorkload",
             );
@@ -3323,7 +3323,7 @@ pub mod workload_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.WorkloadService", "BackupWorkload"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Stops an instance, puts a snapshot in the place of its data, and starts it again. The replaced data is kept.
         pub async fn restore_workload(
@@ -3341,7 +3341,7 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/RestoreWorkload",
             );
@@ -3350,7 +3350,7 @@ pub mod workload_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.WorkloadService", "RestoreWorkload"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Gives up data that an instance went on without. Its snapshot and its directory are removed later.
         pub async fn discard_data(
@@ -3368,14 +3368,14 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/DiscardData",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "DiscardData"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Makes the snapshots of another cluster, which is gone, those of this cluster.
         pub async fn take_over_snapshots(
@@ -3393,7 +3393,7 @@ pub mod workload_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.WorkloadService/TakeOverSnapshots",
             );
@@ -3402,7 +3402,7 @@ pub mod workload_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.WorkloadService", "TakeOverSnapshots"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Streams the output of an instance, from the node that keeps it.
         pub async fn stream_logs(
@@ -3670,7 +3670,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ApplyWorkloadsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3680,7 +3680,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3716,7 +3716,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListWorkloadsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3726,7 +3726,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3761,7 +3761,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetWorkloadSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3771,7 +3771,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3806,7 +3806,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StopWorkloadSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3816,7 +3816,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3852,7 +3852,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StartWorkloadSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3862,7 +3862,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3898,7 +3898,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteWorkloadSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3908,7 +3908,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3944,7 +3944,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RestartWorkloadSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3954,7 +3954,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3990,7 +3990,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RollbackWorkloadSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4000,7 +4000,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4036,7 +4036,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MigrateWorkloadSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4046,7 +4046,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4081,7 +4081,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListBackupsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4091,7 +4091,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4127,7 +4127,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = BackupWorkloadSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4137,7 +4137,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4173,7 +4173,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RestoreWorkloadSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4183,7 +4183,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4218,7 +4218,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DiscardDataSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4228,7 +4228,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4264,7 +4264,7 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TakeOverSnapshotsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4274,7 +4274,7 @@ pub mod workload_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4571,14 +4571,14 @@ pub mod failure_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.FailureService/ListFailures",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.FailureService", "ListFailures"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn get_failure(
             &mut self,
@@ -4595,14 +4595,14 @@ pub mod failure_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.FailureService/GetFailure",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.FailureService", "GetFailure"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn acknowledge_failure(
             &mut self,
@@ -4619,7 +4619,7 @@ pub mod failure_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.FailureService/AcknowledgeFailure",
             );
@@ -4628,7 +4628,7 @@ pub mod failure_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.FailureService", "AcknowledgeFailure"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn list_availability(
             &mut self,
@@ -4645,7 +4645,7 @@ pub mod failure_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.FailureService/ListAvailability",
             );
@@ -4654,7 +4654,7 @@ pub mod failure_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.FailureService", "ListAvailability"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
     }
 }
@@ -4806,7 +4806,7 @@ pub mod failure_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListFailuresSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4816,7 +4816,7 @@ pub mod failure_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4851,7 +4851,7 @@ pub mod failure_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetFailureSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4861,7 +4861,7 @@ pub mod failure_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4897,7 +4897,7 @@ pub mod failure_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AcknowledgeFailureSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4907,7 +4907,7 @@ pub mod failure_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4943,7 +4943,7 @@ pub mod failure_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListAvailabilitySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4953,7 +4953,7 @@ pub mod failure_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5666,14 +5666,14 @@ pub mod alert_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AlertService/ListAlerts",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AlertService", "ListAlerts"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Replaces the whole alerting configuration.
         pub async fn apply_alerting(
@@ -5691,14 +5691,14 @@ pub mod alert_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AlertService/ApplyAlerting",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AlertService", "ApplyAlerting"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Sends an alert named Test through one channel from the leader, and returns the answer of the provider.
         pub async fn test_channel(
@@ -5716,14 +5716,14 @@ pub mod alert_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AlertService/TestChannel",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AlertService", "TestChannel"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Returns the messages that a channel would be sent. Sends nothing.
         pub async fn preview_channel(
@@ -5741,14 +5741,14 @@ pub mod alert_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AlertService/PreviewChannel",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AlertService", "PreviewChannel"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Adds a silence. Matching alerts aren't sent while it lasts.
         pub async fn add_silence(
@@ -5766,14 +5766,14 @@ pub mod alert_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AlertService/AddSilence",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AlertService", "AddSilence"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Ends a silence now.
         pub async fn end_silence(
@@ -5791,14 +5791,14 @@ pub mod alert_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AlertService/EndSilence",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AlertService", "EndSilence"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn list_silences(
             &mut self,
@@ -5815,14 +5815,14 @@ pub mod alert_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AlertService/ListSilences",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AlertService", "ListSilences"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
     }
 }
@@ -6000,7 +6000,7 @@ pub mod alert_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListAlertsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6010,7 +6010,7 @@ pub mod alert_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6045,7 +6045,7 @@ pub mod alert_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ApplyAlertingSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6055,7 +6055,7 @@ pub mod alert_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6090,7 +6090,7 @@ pub mod alert_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TestChannelSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6100,7 +6100,7 @@ pub mod alert_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6135,7 +6135,7 @@ pub mod alert_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PreviewChannelSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6145,7 +6145,7 @@ pub mod alert_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6180,7 +6180,7 @@ pub mod alert_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AddSilenceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6190,7 +6190,7 @@ pub mod alert_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6225,7 +6225,7 @@ pub mod alert_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EndSilenceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6235,7 +6235,7 @@ pub mod alert_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6270,7 +6270,7 @@ pub mod alert_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListSilencesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6280,7 +6280,7 @@ pub mod alert_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6732,7 +6732,7 @@ pub mod diagnostics_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.DiagnosticsService/ExamineNode",
             );
@@ -6741,7 +6741,7 @@ pub mod diagnostics_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.DiagnosticsService", "ExamineNode"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Predicts what the cluster would do after these faults. Changes nothing.
         pub async fn simulate(
@@ -6759,14 +6759,14 @@ pub mod diagnostics_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.DiagnosticsService/Simulate",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.DiagnosticsService", "Simulate"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Begins a drill: nodes are made silent, or drained, for a limited time. Refused if no majority of the voters would be
         /// left, or if another drill is under way. Returns when it has begun.
@@ -6785,14 +6785,14 @@ pub mod diagnostics_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.DiagnosticsService/StartDrill",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.DiagnosticsService", "StartDrill"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Returns what has happened since the beginning of a drill. Only the agent that began it knows.
         pub async fn get_drill(
@@ -6810,14 +6810,14 @@ pub mod diagnostics_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.DiagnosticsService/GetDrill",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.DiagnosticsService", "GetDrill"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Ends the drill that is under way, at any agent.
         pub async fn end_drill(
@@ -6835,14 +6835,14 @@ pub mod diagnostics_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.DiagnosticsService/EndDrill",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.DiagnosticsService", "EndDrill"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
     }
 }
@@ -7008,7 +7008,7 @@ pub mod diagnostics_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExamineNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -7018,7 +7018,7 @@ pub mod diagnostics_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7053,7 +7053,7 @@ pub mod diagnostics_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SimulateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -7063,7 +7063,7 @@ pub mod diagnostics_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7099,7 +7099,7 @@ pub mod diagnostics_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StartDrillSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -7109,7 +7109,7 @@ pub mod diagnostics_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7144,7 +7144,7 @@ pub mod diagnostics_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetDrillSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -7154,7 +7154,7 @@ pub mod diagnostics_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7189,7 +7189,7 @@ pub mod diagnostics_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EndDrillSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -7199,7 +7199,7 @@ pub mod diagnostics_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7510,14 +7510,14 @@ pub mod raft_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.RaftService/GetRaftStatus",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.RaftService", "GetRaftStatus"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Takes a snapshot on the voter that answers, and removes the log entries before it.
         pub async fn take_snapshot(
@@ -7535,14 +7535,14 @@ pub mod raft_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.RaftService/TakeSnapshot",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.RaftService", "TakeSnapshot"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Makes another voter the leader. Returns once it leads.
         pub async fn transfer_leader(
@@ -7560,14 +7560,14 @@ pub mod raft_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.RaftService/TransferLeader",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.RaftService", "TransferLeader"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Sets how many voters the cluster should have, and how long a dead one keeps its vote. The leader then adds and
         /// removes voters one by one.
@@ -7586,14 +7586,14 @@ pub mod raft_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.RaftService/SetVoters",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.RaftService", "SetVoters"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Says what RecoverCluster would do on the answering node. Refused if the cluster can't or needn't be recovered there.
         pub async fn preview_recovery(
@@ -7611,14 +7611,14 @@ pub mod raft_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.RaftService/PreviewRecovery",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.RaftService", "PreviewRecovery"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Makes the answering node the only voter, after a majority of the voters was lost for good. Its agent starts itself
         /// anew after the answer.
@@ -7637,14 +7637,14 @@ pub mod raft_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.RaftService/RecoverCluster",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.RaftService", "RecoverCluster"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
     }
 }
@@ -7817,7 +7817,7 @@ pub mod raft_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetRaftStatusSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -7827,7 +7827,7 @@ pub mod raft_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7862,7 +7862,7 @@ pub mod raft_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TakeSnapshotSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -7872,7 +7872,7 @@ pub mod raft_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7907,7 +7907,7 @@ pub mod raft_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransferLeaderSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -7917,7 +7917,7 @@ pub mod raft_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7952,7 +7952,7 @@ pub mod raft_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetVotersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -7962,7 +7962,7 @@ pub mod raft_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7997,7 +7997,7 @@ pub mod raft_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PreviewRecoverySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8007,7 +8007,7 @@ pub mod raft_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8042,7 +8042,7 @@ pub mod raft_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RecoverClusterSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8052,7 +8052,7 @@ pub mod raft_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8361,7 +8361,7 @@ pub mod ledger_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.LedgerService/CancelLedgerRestore",
             );
@@ -8370,7 +8370,7 @@ pub mod ledger_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.LedgerService", "CancelLedgerRestore"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Sets up regular backups of the ledger, which the leader writes, or ends them.
         pub async fn set_ledger_backup(
@@ -8388,14 +8388,14 @@ pub mod ledger_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.LedgerService/SetLedgerBackup",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.LedgerService", "SetLedgerBackup"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// The backups of the ledger that are in the store.
         pub async fn list_ledger_backups(
@@ -8413,7 +8413,7 @@ pub mod ledger_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.LedgerService/ListLedgerBackups",
             );
@@ -8422,7 +8422,7 @@ pub mod ledger_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.LedgerService", "ListLedgerBackups"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// The backups of a ledger in any store, such as that of a lost cluster. The agent that answers reads the store, with
         /// the credentials in its environment.
@@ -8441,7 +8441,7 @@ pub mod ledger_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.LedgerService/ListStoredLedgers",
             );
@@ -8450,7 +8450,7 @@ pub mod ledger_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.LedgerService", "ListStoredLedgers"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// The content of such a backup: a file as from `SaveLedger`, in pieces.
         pub async fn read_stored_ledger(
@@ -8764,7 +8764,7 @@ pub mod ledger_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CancelLedgerRestoreSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8774,7 +8774,7 @@ pub mod ledger_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8810,7 +8810,7 @@ pub mod ledger_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetLedgerBackupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8820,7 +8820,7 @@ pub mod ledger_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8856,7 +8856,7 @@ pub mod ledger_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListLedgerBackupsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8866,7 +8866,7 @@ pub mod ledger_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8902,7 +8902,7 @@ pub mod ledger_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListStoredLedgersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8912,7 +8912,7 @@ pub mod ledger_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -9373,14 +9373,14 @@ pub mod access_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AccessService/GetAccess",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AccessService", "GetAccess"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Creates a token with which new nodes join, or with which a script or a browser sends requests.
         pub async fn create_token(
@@ -9398,14 +9398,14 @@ pub mod access_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AccessService/CreateToken",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AccessService", "CreateToken"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         pub async fn delete_token(
             &mut self,
@@ -9422,14 +9422,14 @@ pub mod access_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AccessService/DeleteToken",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AccessService", "DeleteToken"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Signs a certificate for a person or a program.
         pub async fn issue_certificate(
@@ -9447,7 +9447,7 @@ pub mod access_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AccessService/IssueCertificate",
             );
@@ -9456,7 +9456,7 @@ pub mod access_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.AccessService", "IssueCertificate"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Signs a new certificate with the name and the role of the one that the caller shows.
         pub async fn renew_certificate(
@@ -9474,7 +9474,7 @@ pub mod access_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AccessService/RenewCertificate",
             );
@@ -9483,7 +9483,7 @@ pub mod access_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.AccessService", "RenewCertificate"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Refuses the certificates that a person or a program has until now.
         pub async fn revoke_certificates(
@@ -9501,7 +9501,7 @@ pub mod access_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AccessService/RevokeCertificates",
             );
@@ -9510,7 +9510,7 @@ pub mod access_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.AccessService", "RevokeCertificates"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Gives a role to a name in certificates of another authority.
         pub async fn grant_role(
@@ -9528,14 +9528,14 @@ pub mod access_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AccessService/GrantRole",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AccessService", "GrantRole"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Ends the rights that certificates of another authority have without a grant. Refused while a member's certificate
         /// doesn't name its node.
@@ -9554,14 +9554,14 @@ pub mod access_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AccessService/EnforceAccess",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AccessService", "EnforceAccess"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Has a new authority sign certificates. The old one counts for a while longer.
         pub async fn replace_authority(
@@ -9579,7 +9579,7 @@ pub mod access_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AccessService/ReplaceAuthority",
             );
@@ -9588,7 +9588,7 @@ pub mod access_service_client {
                 .insert(
                     GrpcMethod::new("holdfast.v1.AccessService", "ReplaceAuthority"),
                 );
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
         /// Makes a link that logs the caller in to the dashboard of the agent that answers. It is good once.
         pub async fn create_web_login(
@@ -9606,14 +9606,14 @@ pub mod access_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::unary::BytesCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/holdfast.v1.AccessService/CreateWebLogin",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.AccessService", "CreateWebLogin"));
-            self.inner.unary(req, path, codec).await
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
     }
 }
@@ -9817,7 +9817,7 @@ pub mod access_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetAccessSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -9827,7 +9827,7 @@ pub mod access_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -9862,7 +9862,7 @@ pub mod access_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateTokenSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -9872,7 +9872,7 @@ pub mod access_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -9907,7 +9907,7 @@ pub mod access_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteTokenSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -9917,7 +9917,7 @@ pub mod access_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -9953,7 +9953,7 @@ pub mod access_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = IssueCertificateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -9963,7 +9963,7 @@ pub mod access_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -9999,7 +9999,7 @@ pub mod access_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RenewCertificateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10009,7 +10009,7 @@ pub mod access_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10045,7 +10045,7 @@ pub mod access_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RevokeCertificatesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10055,7 +10055,7 @@ pub mod access_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10090,7 +10090,7 @@ pub mod access_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GrantRoleSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10100,7 +10100,7 @@ pub mod access_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10135,7 +10135,7 @@ pub mod access_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EnforceAccessSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10145,7 +10145,7 @@ pub mod access_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10181,7 +10181,7 @@ pub mod access_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReplaceAuthoritySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10191,7 +10191,7 @@ pub mod access_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10227,7 +10227,7 @@ pub mod access_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateWebLoginSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10237,7 +10237,7 @@ pub mod access_service_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -9,7 +9,7 @@ use cluster_core::{
     time::{Instant, WallTime},
 };
 use core::time::Duration;
-use holdfast_peer::codec;
+use holdfast_ledger_file::codec;
 use std::sync::OnceLock;
 
 /// How often the leader decides in `lead`, and the time between.

@@ -8,8 +8,8 @@ use cluster_core::{
     time::{Instant, WallTime},
 };
 use holdfast_api::view::View;
+use holdfast_ledger_file::codec;
 use holdfast_node::{Identity, snapshot::ClusterSnapshot};
-use holdfast_peer::codec;
 use std::{collections::BTreeSet, fs, path::Path};
 
 pub const ENTRIES: Target = Target { name: "entries", run: entries, examples: stories };

@@ -9,12 +9,10 @@ use cluster_core::{
     },
     time::WallTime,
 };
-use holdfast_node::snapshot::LiveNode;
-use holdfast_node::snapshot::LiveState;
-use holdfast_node::testing::TestCluster;
-use holdfast_node::testing::heard;
-use holdfast_node::testing::node_up;
-use holdfast_node::testing::singleton;
+use holdfast_node::{
+    snapshot::{LiveNode, LiveState},
+    testing::{TestCluster, heard, node_up, singleton},
+};
 use holdfast_peer::read_index::Unreached;
 use holdfast_proto::v1::{self, Health, InstanceState, NodeState};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -7,12 +7,12 @@ use cluster_core::{
     ledger::{AccessRole, Body, FailureState, NodeState, Scheduling, Severity, Subject},
 };
 use holdfast_access::credential::Credential;
-use holdfast_api::sessions::Person;
-use holdfast_api::testing::Agents as _;
-use holdfast_api::testing::TestAgent;
+use holdfast_api::{
+    sessions::Person,
+    testing::{Agents as _, TestAgent},
+};
 use holdfast_dashboard::{Frame, Language, pages};
-use holdfast_node::testing::SharedLedger;
-use holdfast_node::testing::{TestCluster, heard, node_up, singleton};
+use holdfast_node::testing::{SharedLedger, TestCluster, heard, node_up, singleton};
 use holdfast_transport::{acceptor::Security, admission::Connections};
 use reqwest::{Client, Response, redirect::Policy};
 use rustix::time::{ClockId, clock_gettime};

@@ -76,8 +76,7 @@ fn create(backend: &Backend, recoveries: &Recoveries, scope: Scope) -> Result<Ar
 mod tests {
     use super::*;
     use holdfast_api::testing::Agents as _;
-    use holdfast_node::testing::SharedLedger;
-    use holdfast_node::testing::TestCluster;
+    use holdfast_node::testing::{SharedLedger, TestCluster};
 
     #[tokio::test]
     async fn clients_that_ask_at_once_share_a_page_and_later_ones_get_a_new_one() {

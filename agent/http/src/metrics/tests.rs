@@ -8,8 +8,7 @@ use cluster_core::{
 use holdfast_api::testing::Agents as _;
 use holdfast_export::{Export, Records};
 use holdfast_exports::Exports;
-use holdfast_node::testing::SharedLedger;
-use holdfast_node::testing::{TestCluster, identity, node_up, singleton};
+use holdfast_node::testing::{SharedLedger, TestCluster, identity, node_up, singleton};
 use rustix::time::{ClockId, clock_gettime};
 
 const RULES: &str = include_str!("../../../../deploy/prometheus/holdfast-rules.yml");

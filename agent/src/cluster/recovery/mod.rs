@@ -232,7 +232,8 @@ impl Recovery {
         let data_dir = &self.identity.data_dir;
         if found.from_copy {
             files::create_dir(&recovery_files::dir(data_dir)).map_err(|error| text(&error))?;
-            let (at, state) = self.replica.read(|l| (l.applied, holdfast_peer::codec::encode_ledger(l)));
+            let (at, state) =
+                self.replica.read(|l| (l.applied, holdfast_ledger_file::codec::encode_ledger(l)));
             write_copy(&copy_dir(data_dir), at, state).await.map_err(|error| text(&error))?;
         }
         let unconfirmed = found.lost().filter(|m| !off.contains(&m.node)).map(|m| m.name.clone()).collect();

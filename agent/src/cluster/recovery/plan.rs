@@ -11,11 +11,11 @@ use holdfast_consensus::{
     ConsensusError,
     recover::{Paths, make_only_voter, put_aside},
 };
+use holdfast_ledger_file::codec;
 use holdfast_node::{
     data_dir::DataDir,
     replica::{Replica, ReplicaMachine},
 };
-use holdfast_peer::codec;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,

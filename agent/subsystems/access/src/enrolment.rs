@@ -8,12 +8,10 @@ use cluster_core::{
 };
 use holdfast_certificates::{authority::Order, holder::Subject, token::Token};
 use holdfast_common::clock;
-use holdfast_node::LocalNode;
-use holdfast_node::raft::Actor;
-use holdfast_peer::enrolment::EnrolRequest;
+use holdfast_node::{LocalNode, raft::Actor};
 use holdfast_peer::{
     calls::PeerError,
-    enrolment::{Signed, enrol},
+    enrolment::{EnrolRequest, Signed, enrol},
     refused::Refused,
     sender::{NodeProof, Sender},
 };

@@ -2,23 +2,24 @@
 
 use crate::signer::{NODE_CERTIFICATE_LASTS, Signer};
 use cluster_core::time::span;
-use holdfast_certificates::authority::AuthorityError;
 use holdfast_certificates::{
-    authority::{self, Authority, Order},
+    authority::{self, Authority, AuthorityError, Order},
     credentials::{Credentials, DIR, tls_files},
     holder::{Holder, Subject},
     token::Token,
 };
-use holdfast_common::StorageError;
-use holdfast_common::{clock, limits::CONNECT_TIMEOUT};
+use holdfast_common::{StorageError, clock, limits::CONNECT_TIMEOUT};
 use holdfast_config::AgentConfig;
 use holdfast_node::{contacts, node_file::StoredIdentity};
 use holdfast_peer::{
     calls::PeerError,
     enrolment::{EnrolRequest, Signed, enrol},
 };
-use holdfast_transport::tls::TlsError;
-use holdfast_transport::{client::Peers, connect_error::ConnectError, tls::Tls};
+use holdfast_transport::{
+    client::Peers,
+    connect_error::ConnectError,
+    tls::{Tls, TlsError},
+};
 use std::{
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},

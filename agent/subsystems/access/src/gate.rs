@@ -14,11 +14,10 @@ use cluster_core::{
 use holdfast_certificates::{holder::Subject, token::Token};
 use holdfast_common::clock;
 use holdfast_node::snapshot::ClusterSnapshot;
-use holdfast_peer::metadata::{ADDRESS_METADATA, CERTIFIED_METADATA, TOKEN_METADATA};
-use holdfast_peer::status::status;
 use holdfast_peer::{
-    metadata::{ACTOR_METADATA, ROLE_METADATA},
+    metadata::{ACTOR_METADATA, ADDRESS_METADATA, CERTIFIED_METADATA, ROLE_METADATA, TOKEN_METADATA},
     sender::{NodeProof, Sender},
+    status::status,
 };
 use holdfast_transport::{
     certificate::ClientCertificate,

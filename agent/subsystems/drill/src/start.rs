@@ -1,7 +1,6 @@
 //! Checks a drill, registers it at the voters, and begins it on its nodes.
 
-use crate::Drills;
-use crate::{Begun, NodeFault};
+use crate::{Begun, Drills, NodeFault};
 use cluster_core::{
     ids::{ClusterId, NodeId},
     ledger::{NodeState, Scheduling},
@@ -9,8 +8,7 @@ use cluster_core::{
     time::{WallTime, span_of},
 };
 use holdfast_common::clock;
-use holdfast_node::LocalNode;
-use holdfast_node::snapshot::LiveState;
+use holdfast_node::{LocalNode, snapshot::LiveState};
 use holdfast_peer::{
     calls::PeerError,
     drills::{self, DrillAction, FaultOrder, LONGEST_DURATION},

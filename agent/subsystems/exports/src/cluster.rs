@@ -12,8 +12,8 @@ use cluster_core::{
 use holdfast_common::clock;
 use holdfast_consensus::Role;
 use holdfast_export::{Batch, Counters, Export, Reason, Record, Source};
+use holdfast_ledger_file::codec;
 use holdfast_node::replica::Replica;
-use holdfast_peer::codec;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},

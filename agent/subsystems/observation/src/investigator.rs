@@ -10,8 +10,7 @@ use cluster_core::{
     time::WallTime,
 };
 use holdfast_common::clock;
-use holdfast_probes::ProbeContext;
-use holdfast_probes::{Finding, Outcome};
+use holdfast_probes::{Finding, Outcome, ProbeContext};
 use holdfast_workload::known_messages::clause;
 use std::sync::Arc;
 use tokio::sync::mpsc;

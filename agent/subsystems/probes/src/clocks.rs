@@ -1,7 +1,6 @@
 //! Compares this host's clock with cluster time, and this agent's cluster time with that of other nodes.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe};
+use crate::{Finding, Probe, ProbeContext};
 use cluster_core::time::span;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_common::clock;

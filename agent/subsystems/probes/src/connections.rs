@@ -1,7 +1,6 @@
 //! Connects to every voter and to some neighbours, as heartbeats and Raft do.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe};
+use crate::{Finding, Probe, ProbeContext};
 use cluster_core::{ids::NodeId, ledger::NodeState, membership::DialOutcome, time::span_of};
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_peer::dial::dial;

@@ -1,7 +1,6 @@
 //! How much room the disk of `data_dir` has, for data and for new files.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe, thread};
+use crate::{Finding, Probe, ProbeContext, thread};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::{sync::Arc, time::Duration};
 

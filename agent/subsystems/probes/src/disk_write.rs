@@ -1,7 +1,6 @@
 //! Writes a small file in `data_dir`, with fsync.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe, thread};
+use crate::{Finding, Probe, ProbeContext, thread};
 use cluster_core::time::span_of;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_common::files;

@@ -1,7 +1,6 @@
 //! When each neighbour was last heard.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe};
+use crate::{Finding, Probe, ProbeContext};
 use cluster_core::time::span_of;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_node::snapshot::LiveState;

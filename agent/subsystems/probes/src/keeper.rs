@@ -1,7 +1,6 @@
 //! Whether the keeper and the guards of this node run.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe, thread};
+use crate::{Finding, Probe, ProbeContext, thread};
 use cluster_core::ledger::InstanceState;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_guard::{

@@ -1,7 +1,6 @@
 //! Whether this host can report that the cluster has lost its majority.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe};
+use crate::{Finding, Probe, ProbeContext};
 use cluster_core::ledger::{Ledger, NodeState};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::{sync::Arc, time::Duration};

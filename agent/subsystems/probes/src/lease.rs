@@ -1,7 +1,6 @@
 //! How long this node's lease lasts, as its guards read it.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe, thread};
+use crate::{Finding, Probe, ProbeContext, thread};
 use cluster_core::{
     ids::LeaseEpoch,
     ledger::{NodeState, Role},

@@ -27,8 +27,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_access::secret_files::SecretFiles;
 use holdfast_config::AgentConfig;
 use holdfast_node::LocalNode;
-use std::{ffi::OsString, ops::Deref};
-use std::{sync::Arc, time::Duration};
+use std::{ffi::OsString, ops::Deref, sync::Arc, time::Duration};
 
 /// The most time that any probe may take. A client waits longer than this.
 pub const LONGEST: Duration = Duration::from_secs(6);
@@ -189,8 +188,7 @@ pub fn summary(node: &str, found: &[Finding]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_node::testing::TestCluster;
-    use holdfast_node::testing::{LeaderFault, SharedLedger};
+    use holdfast_node::testing::{LeaderFault, SharedLedger, TestCluster};
 
     fn context(data_dir: &std::path::Path) -> Arc<ProbeContext> {
         let stage = TestCluster::healthy();

@@ -1,7 +1,6 @@
 //! How close this agent is to its limits on open files and processes.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe, thread};
+use crate::{Finding, Probe, ProbeContext, thread};
 use futures::{FutureExt as _, future::BoxFuture};
 use rustix::process::{Resource, getrlimit};
 use std::{fs, path::Path, sync::Arc, time::Duration};

@@ -1,7 +1,6 @@
 //! Whether the agent could start again: runs `holdfast agent --check` with this agent's flags and environment.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe};
+use crate::{Finding, Probe, ProbeContext};
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_guard::sys;
 use holdfast_process::Kill;

@@ -1,7 +1,6 @@
 //! Resolves the host's own name, and the names in the seed list, in members' addresses and in health checks here.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe, thread};
+use crate::{Finding, Probe, ProbeContext, thread};
 use cluster_core::{ledger::Probe as Check, time::span_of};
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_common::addresses::host_of;

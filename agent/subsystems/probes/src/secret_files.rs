@@ -1,7 +1,6 @@
 //! Whether other users of this host can read the agent's tokens and keys.
 
-use crate::ProbeContext;
-use crate::{Finding, Probe, thread};
+use crate::{Finding, Probe, ProbeContext, thread};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::{sync::Arc, time::Duration};
 

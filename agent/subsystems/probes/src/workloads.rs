@@ -1,8 +1,7 @@
 //! Whether the ports of the instances here are open, from this node and from others.
 
-use crate::ProbeContext;
 use crate::{
-    Finding, Probe,
+    Finding, Probe, ProbeContext,
     connect::{Attempt, CONNECTS_WITHIN, connect, connect_from_others, join, ports},
     lease,
 };

@@ -6,8 +6,10 @@ use cluster_core::{
     ledger::{Ledger, NodeState, Subject},
 };
 use futures::{Stream, StreamExt as _, future::ready, stream::FuturesUnordered};
-use holdfast_node::LocalNode;
-use holdfast_node::snapshot::{ClusterSnapshot, LiveState};
+use holdfast_node::{
+    LocalNode,
+    snapshot::{ClusterSnapshot, LiveState},
+};
 use holdfast_peer::{calls, recording::Frame};
 use holdfast_transport::client::Peers;
 use std::{

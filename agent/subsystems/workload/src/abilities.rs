@@ -14,8 +14,7 @@ use std::{
     fs,
     time::Duration,
 };
-use tokio::task::JoinSet;
-use tokio::{sync::watch, time::Instant};
+use tokio::{sync::watch, task::JoinSet, time::Instant};
 
 /// How often the host is examined again. An engine may be started or installed meanwhile.
 const EXAMINE_EVERY: Duration = Duration::from_secs(30);
