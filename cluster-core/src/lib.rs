@@ -27,6 +27,7 @@ pub mod needed_nodes;
 pub mod recovery;
 pub mod shutdown_turn;
 pub mod signers;
+pub mod text;
 pub mod time;
 pub mod time_source;
 pub mod timing;

@@ -121,7 +121,7 @@ mod tests {
             failure: Some(failure),
             labels: [("node".to_owned(), "n2".to_owned())].into(),
             summary: "n2 is dead".into(),
-            description: String::new(),
+            description: "".into(),
         });
     }
 

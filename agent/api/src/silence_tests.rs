@@ -23,8 +23,8 @@ async fn service() -> (SharedLedger, TestAgent, AlertServiceClient<Channel>) {
             dedup_key: format!("{name}/{node}"),
             failure: None,
             labels: [("node".to_owned(), node.to_owned())].into(),
-            summary: format!("{name} {node}"),
-            description: String::new(),
+            summary: format!("{name} {node}").into(),
+            description: "".into(),
         });
     }
     stage.play(Body::AlertEnded { dedup_key: "NodeDead/n2".into(), summary: "back".into() });
@@ -141,8 +141,8 @@ fn all_matchers_must_match_the_whole_value() {
         dedup_key: "k".into(),
         failure: None,
         labels: [("node".to_owned(), "web-1".to_owned())].into(),
-        summary: String::new(),
-        description: String::new(),
+        summary: "".into(),
+        description: "".into(),
     });
     let alert = stage.ledger.alerts.values().next().unwrap();
     let takes = |asked: &[(&str, MatchOp, &str)]| {

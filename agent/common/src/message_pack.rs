@@ -17,7 +17,18 @@ pub fn decode<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Result<T, rmp_serde::d
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cluster_core::text::{Text, catalogue::alerts};
     use serde::de::IgnoredAny;
+
+    #[test]
+    fn a_text_without_ids_has_the_bytes_of_a_string() {
+        let with_ids = alerts::RECOVERED.with(&[&"db"]);
+        let plain = Text::from(with_ids.as_str());
+        assert_eq!(rmp_serde::to_vec_named(&plain).unwrap(), rmp_serde::to_vec("db recovered").unwrap());
+        for text in [plain, with_ids] {
+            assert_eq!(decode::<Text>(&rmp_serde::to_vec_named(&text).unwrap()).unwrap(), text);
+        }
+    }
 
     #[test]
     fn deeply_nested_values_are_refused() {

@@ -1,8 +1,10 @@
 //! The languages of the dashboard. English texts are the keys of the translations in `zh.toml`.
 //!
-//! Sentences that come from the cluster, such as the evidence of a failure, have theirs in `sentences`.
+//! Sentences that come from the cluster, such as the evidence of a failure, have theirs in the crate
+//! `holdfast-language`, and so have the names of states.
 
-use crate::{format, sentences};
+use crate::format;
+use holdfast_language::{patterns, translate_word};
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -15,8 +17,6 @@ pub enum Language {
 
 #[derive(Deserialize)]
 struct Translations {
-    /// Names of states and kinds.
-    words: BTreeMap<String, String>,
     texts: BTreeMap<String, String>,
 }
 
@@ -66,7 +66,7 @@ impl Language {
     pub(crate) fn sentence(self, text: &str) -> Option<String> {
         match self {
             Self::English => None,
-            Self::Chinese => sentences::translate(text),
+            Self::Chinese => patterns::translate(text),
         }
     }
 
@@ -74,7 +74,7 @@ impl Language {
     pub(crate) fn sentence_of(self, section: &str, text: &str) -> Option<String> {
         match self {
             Self::English => None,
-            Self::Chinese => sentences::translate_of(section, text),
+            Self::Chinese => patterns::translate_of(section, text),
         }
     }
 
@@ -83,7 +83,7 @@ impl Language {
         let word = word.replace('_', " ");
         match self {
             Self::English => word,
-            Self::Chinese => CHINESE.words.get(&word).cloned().unwrap_or(word),
+            Self::Chinese => translate_word(&word).map_or(word, str::to_owned),
         }
     }
 
@@ -158,11 +158,8 @@ mod tests {
         let folders =
             ["templates", "src", "src/pages"].map(|folder| fs::read_dir(here.join(folder)).unwrap());
         let files = folders.into_iter().flatten().map(|entry| entry.unwrap().path());
-        // `sentences` has its own translations.
-        let others = ["language.rs", "sentences.rs"];
-        let is_source = |file: &PathBuf| {
-            file.extension().is_some_and(|e| e != "toml") && !others.iter().any(|other| file.ends_with(other))
-        };
+        let is_source =
+            |file: &PathBuf| file.extension().is_some_and(|e| e != "toml") && !file.ends_with("language.rs");
         let mut texts = BTreeSet::new();
         for file in files.filter(is_source) {
             let text = fs::read_to_string(&file).unwrap();
@@ -221,7 +218,7 @@ mod tests {
             SilenceState "SILENCE_STATE_" EventType "EVENT_TYPE_" AccessRole "ACCESS_ROLE_" Health "HEALTH_"
         };
         let missing: Vec<String> =
-            words.into_iter().flatten().filter(|word| !CHINESE.words.contains_key(word)).collect();
-        assert!(missing.is_empty(), "add to zh.toml: {missing:#?}");
+            words.into_iter().flatten().filter(|word| translate_word(word).is_none()).collect();
+        assert!(missing.is_empty(), "add to words.zh.toml: {missing:#?}");
     }
 }

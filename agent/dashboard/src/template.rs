@@ -47,7 +47,7 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     });
     environment.add_filter("sentence", |state: &State<'_, '_>, text: Value, section: Option<Value>| {
         let section = section.as_ref().and_then(|section| section.as_str());
-        text.as_str().map(|text| sentence(language(state), section, text)).unwrap_or_default()
+        text.as_str().map(|text| sentence(state, section, text)).unwrap_or_default()
     });
     environment.add_filter("bytes", |bytes: Value| format::bytes(&bytes));
     for (name, text) in TEMPLATES {
@@ -58,10 +58,13 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
 
 /// A sentence of the cluster, in which commands are between backquotes. `section`: that of its translation, for an event
 /// or a refusal.
-fn sentence(language: Language, section: Option<&str>, text: &str) -> Value {
-    let translated = match section {
-        Some(section) => language.sentence_of(section, text),
-        None => language.sentence(text),
+fn sentence(state: &State<'_, '_>, section: Option<&str>, text: &str) -> Value {
+    let language = language(state);
+    let stored = state.lookup("translations").and_then(|translations| translations.get_attr(text).ok());
+    let translated = match (stored.as_ref().and_then(|stored| stored.as_str()), section) {
+        (Some(stored), _) => (stored != text).then(|| stored.to_owned()),
+        (None, Some(section)) => language.sentence_of(section, text),
+        (None, None) => language.sentence(text),
     };
     if translated.is_none() && language != Language::English && !text.is_empty() {
         return Value::from_safe_string(format!("<span lang=\"en\">{}</span>", with_commands(text)));

@@ -44,7 +44,7 @@ fn scene(ack_url: Option<&str>) -> Scene {
         failure: Some(failure),
         labels: [].into(),
         summary: "n2 is dead: <b>\"counter\"</b> & more".into(),
-        description: String::new(),
+        description: "".into(),
     });
     Scene { agents: SharedLedger::of(&stage), failure }
 }

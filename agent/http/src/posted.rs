@@ -192,7 +192,7 @@ pub fn news(ledger: &Ledger, now: WallTime, posted: Vec<Posted>) -> Vec<Body> {
                 entries.push(if newest {
                     Body::PostedEnded { dedup_key, ended_at: alert.until, summary }
                 } else {
-                    Body::AlertEnded { dedup_key, summary }
+                    Body::AlertEnded { dedup_key, summary: summary.into() }
                 });
             }
             Some((_, good_until)) => {

@@ -125,6 +125,7 @@ mod tests {
             labels: BTreeMap::from([("node".into(), "n4".into())]),
             summary: "n4 is back".into(),
             description: "line\nline".into(),
+            texts: None,
             failure_id: Some(FailureId(12)),
             starts_at: WallTime(1_700_000_000_123),
             ends_at: Some(WallTime(1_700_000_009_000)),

@@ -25,6 +25,7 @@ pub mod tcp;
 mod test_server;
 mod tester;
 pub mod text;
+mod translation;
 pub mod variables;
 pub mod watchdog;
 pub mod words;
@@ -144,7 +145,8 @@ pub async fn send(channel: &Channel, telling: MessageContent, within: Duration) 
         }
     };
     let style = sender::style(channel);
-    let MessageContent { id, key, notices, open, maybe_repeated, answers, settled } = telling;
+    let MessageContent { id, key, mut notices, open, maybe_repeated, answers, settled } = telling;
+    translation::translate(&mut notices, style.language);
     let mut message = Message::new(id, key, notices, open, maybe_repeated);
     words::write(&mut message, &style, sender.room_bytes());
     sender.fit(&mut message, &style);

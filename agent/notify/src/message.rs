@@ -4,9 +4,10 @@
 
 use super::{recipients::SettledRecipients, sign};
 use cluster_core::{
-    alerting::{NOTICE_VERSION, Notice},
+    alerting::{NOTICE_VERSION, Notice, NoticeTexts},
     ids::{ClusterId, FailureId},
     ledger::{Phase, Severity},
+    text::catalogue::{alerts, general},
     time::WallTime,
 };
 use std::{cmp::Reverse, collections::BTreeMap};
@@ -148,6 +149,8 @@ impl Message {
 /// An example of a message about one alert.
 #[must_use]
 pub fn sample(status: Phase) -> Message {
+    let summary = alerts::NODE_DEAD.with(&[&"web-1", &alerts::MOVED.with(&[&"checkout", &"web-2"])]);
+    let description = alerts::LAST_SEEN.with(&[&"web-1", &general::SECONDS.with(&[&"1.1"])]);
     let notice = Notice {
         id: "1".to_owned(),
         version: NOTICE_VERSION,
@@ -160,8 +163,9 @@ pub fn sample(status: Phase) -> Message {
         leader: "web-2".to_owned(),
         term: 1,
         labels: BTreeMap::from([("node".to_owned(), "web-1".to_owned())]),
-        summary: "web-1 is dead: checkout moved to web-2".to_owned(),
-        description: "web-1 was last seen 1.1 s before it was declared.".to_owned(),
+        summary: summary.to_string(),
+        description: description.to_string(),
+        texts: Some(NoticeTexts { summary, description }),
         failure_id: Some(FailureId(1)),
         starts_at: WallTime(1_700_000_000_000),
         ends_at: (status == Phase::Resolved).then_some(WallTime(1_700_000_060_000)),
@@ -203,6 +207,7 @@ pub mod tests {
             labels: BTreeMap::from([("node".into(), format!("n{node}")), ("zone".into(), "rack-a".into())]),
             summary: format!("n{node} is dead: checkout moved to n2"),
             description: "n was last seen 1.13 s before it was declared.\nby n1 <n2> & n3".into(),
+            texts: None,
             failure_id: Some(FailureId(12)),
             starts_at: WallTime(1_700_000_000_123),
             ends_at: None,

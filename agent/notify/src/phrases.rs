@@ -1,6 +1,6 @@
 //! The phrases of the default texts, in each supported language.
 //!
-//! Summaries and descriptions of alerts come from the ledger, in English.
+//! Not here: the summaries and descriptions of alerts (`translation`).
 
 use super::{message::Language, text};
 use cluster_core::{

@@ -3,7 +3,7 @@
 
 use super::{
     message::{self, Message},
-    sender, words,
+    sender, translation, words,
 };
 use cluster_core::{
     alerting::Notice,
@@ -25,9 +25,10 @@ pub struct Preview {
 ///
 /// # Errors
 /// The channel's settings or one of its templates are invalid.
-pub fn of(channel: &Channel, notices: Vec<Notice>, now: WallTime) -> Result<Vec<Preview>, String> {
+pub fn of(channel: &Channel, mut notices: Vec<Notice>, now: WallTime) -> Result<Vec<Preview>, String> {
     let sender = sender::without_secrets(channel).map_err(|wrong| wrong.to_string())?;
     let style = sender::style(channel);
+    translation::translate(&mut notices, style.language);
     let (firing, resolved): (Vec<_>, Vec<_>) =
         notices.into_iter().partition(|notice| notice.status == Phase::Firing);
     let mut previews = Vec::new();
@@ -177,6 +178,21 @@ mod tests {
         assert!(previews[0].body.as_ref().unwrap().contains("ours: "));
         let zh = Channel { language: Some("zh".to_owned()), ..channel("slack") };
         assert!(of(&zh, sample(), NOW).unwrap()[1].title.contains("恢复"));
+    }
+
+    #[test]
+    fn every_type_sends_summaries_in_its_language() {
+        for spec in TYPES {
+            let mut zh = Channel { language: Some("zh".to_owned()), ..channel(spec.name) };
+            if let Some(params) = zh.settings.get_mut("template_params") {
+                *params = Setting::Pairs([("1".to_owned(), "{{ alerts[0].summary }}".to_owned())].into());
+            }
+            for preview in of(&zh, sample(), NOW).unwrap() {
+                assert!(preview.text.contains("checkout 已迁移到 web-2"), "{}: {}", spec.name, preview.text);
+                let all = format!("{preview:?}");
+                assert!(!all.contains("is dead") && !all.contains("last seen"), "{}: {all}", spec.name);
+            }
+        }
     }
 
     #[test]

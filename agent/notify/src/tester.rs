@@ -5,8 +5,9 @@
 
 use super::{MessageContent, SendError, channel::TYPES, send};
 use cluster_core::{
-    alerting::{NOTICE_VERSION, Notice},
+    alerting::{NOTICE_VERSION, Notice, NoticeTexts},
     ledger::{Channel, Ledger, Phase, Severity},
+    text::catalogue::{alerts, ends},
 };
 use futures::future::BoxFuture;
 use holdfast_common::clock;
@@ -58,6 +59,7 @@ impl Tester {
         let cluster = self.ledger.read().expect("no reader or writer of the ledger panics").cluster.clone();
         // Two tests in the same millisecond are different alerts, too.
         let test = format!("{}-{:04x}", now.0, rand::random::<u16>());
+        let (summary, description) = (alerts::TEST.with(&[&channel]), alerts::TEST_DETAILS.text());
         Notice {
             id: format!("test-{test}"),
             version: NOTICE_VERSION,
@@ -71,8 +73,9 @@ impl Tester {
             term: (self.term)(),
             // Alertmanager identifies an alert by its labels alone.
             labels: BTreeMap::from([("channel".to_owned(), channel.to_owned()), ("test".to_owned(), test)]),
-            summary: format!("Test of channel {channel}"),
-            description: "An operator asked for this; nothing is wrong.".to_owned(),
+            summary: summary.to_string(),
+            description: description.to_string(),
+            texts: Some(NoticeTexts { summary, description }),
             failure_id: None,
             starts_at: now,
             ends_at: None,
@@ -157,9 +160,12 @@ async fn send_resolution(
         sleep(OPEN_FOR).await;
     }
     let firing = notice.message_id();
+    let texts =
+        notice.texts.map(|texts| NoticeTexts { summary: ends::TEST_OVER.with(&[&texts.summary]), ..texts });
     let over = Notice {
         status: Phase::Resolved,
-        summary: format!("{}: over", notice.summary),
+        summary: ends::TEST_OVER.with(&[&notice.summary]).to_string(),
+        texts,
         ends_at: Some(clock::wall()),
         ..notice
     };

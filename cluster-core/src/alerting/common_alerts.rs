@@ -4,7 +4,14 @@
 //! Not here: which alerts hold (`rules`), and how alerts of different rules share a message (`groups`).
 
 use super::rules::Draft;
-use crate::{ledger::Alert, limits::SENTENCE_BYTES};
+use crate::{
+    ledger::Alert,
+    limits::SENTENCE_BYTES,
+    text::{
+        Text,
+        catalogue::{alerts, general},
+    },
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most alerts of one rule that fire separately. If more would, one common alert covers all that don't fire yet.
@@ -60,21 +67,18 @@ pub fn merge(
 fn common(drafts: Vec<(String, Draft)>) -> Option<Draft> {
     let count = drafts.len();
     let severity = drafts.iter().map(|(_, draft)| draft.severity).max()?;
-    let mut summaries = drafts.iter().map(|(_, draft)| draft.summary.as_str());
-    let named: Vec<&str> = summaries.by_ref().take(NAMED).collect();
-    let more = if count > NAMED { format!("; and {} more", count - NAMED) } else { String::new() };
-    let mut lines: Vec<&str> =
-        drafts.iter().take(DESCRIBED).map(|(_, draft)| draft.summary.as_str()).collect();
-    let rest = format!("And {} more: see `holdfast status`.", count.saturating_sub(DESCRIBED));
-    if count > DESCRIBED {
-        lines.push(&rest);
-    }
+    let summaries = |most: usize, more: Text| -> Vec<Text> {
+        let first = drafts.iter().take(most).map(|(_, draft)| draft.summary.clone());
+        first.chain((count > most).then_some(more)).collect()
+    };
+    let named = summaries(NAMED, alerts::MORE_ALERTS.with(&[&count.saturating_sub(NAMED)]));
+    let lines = summaries(DESCRIBED, alerts::MORE_IN_STATUS.with(&[&count.saturating_sub(DESCRIBED)]));
     Some(Draft {
         name: drafts.first()?.1.name,
         severity,
         failure: None,
         labels: BTreeMap::new(),
-        summary: crate::limits::clip(&format!("{count} at once: {}{more}", named.join("; ")), SENTENCE_BYTES),
-        description: lines.join("\n"),
+        summary: alerts::AT_ONCE.with(&[&count, &general::STATEMENTS.join(&named)]).clipped(SENTENCE_BYTES),
+        description: lines,
     })
 }

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     ledger::{Alert, Over, Severity},
     limits::CONDITION_BYTES,
+    text::Text,
 };
 use cel::{Context, ExecutionError, IdedExpr, Program, Value};
 use std::{
@@ -289,9 +290,9 @@ fn sample() -> Alert {
         dedup_key: "NodeDead/n1".to_owned(),
         failure: None,
         labels: labels.into(),
-        summary: String::new(),
-        resolution: String::new(),
-        description: String::new(),
+        summary: Text::default(),
+        resolution: Text::default(),
+        description: Text::default(),
         starts_at: crate::time::WallTime(0),
         ends_at: None,
         notifications: Vec::new(),

@@ -5,6 +5,7 @@
 use crate::{
     ledger::{Body, Ledger},
     limits::{SENTENCE_BYTES, clip},
+    text::catalogue::ends::EXPIRED,
     time::{Instant, WallTime},
 };
 use core::time::Duration;
@@ -14,9 +15,6 @@ use core::time::Duration;
 pub const EXPIRY_GRACE: Duration = Duration::from_secs(90);
 /// Posts that extend an alert by no more than this aren't written. So each alert lasts this much longer.
 pub const EXTENSION_WORTH_MS: u64 = 1_000;
-
-/// Appended to the summary of an expired alert.
-const UNEXTENDED: &str = ": expired, since it wasn't posted again in time";
 
 #[derive(Debug)]
 pub struct Expiry {
@@ -39,8 +37,8 @@ impl Expiry {
         let over = ledger.posted().filter(|(_, until)| until.0.saturating_add(EXTENSION_WORTH_MS) <= wall.0);
         over.map(|(alert, _)| {
             let dedup_key = alert.dedup_key.clone();
-            let what = clip(&alert.summary, SENTENCE_BYTES - UNEXTENDED.len());
-            let summary = format!("{what}{UNEXTENDED}");
+            let what = clip(&alert.summary, SENTENCE_BYTES - EXPIRED.with(&[&""]).len());
+            let summary = EXPIRED.with(&[&what]);
             (dedup_key.clone(), Body::AlertEnded { dedup_key, summary })
         })
         .collect()

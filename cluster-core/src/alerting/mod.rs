@@ -33,6 +33,7 @@ mod suppression;
 mod tests;
 mod text;
 mod text_data;
+mod text_ends;
 mod text_nodes;
 mod upkeep;
 pub mod user_rules;
@@ -44,7 +45,7 @@ pub use expression::{Comparison, Comparisons, Constant};
 pub use facts::{NODE_VARIABLES, WORKLOAD_VARIABLES};
 pub use hours::{Hours, is_time_zone};
 pub use matching::{BadExpression, Matching};
-pub use notice::{NOTICE_VERSION, Notice, message_id};
+pub use notice::{NOTICE_VERSION, Notice, NoticeTexts, message_id};
 pub use upkeep::{DISK_FILLING, DISK_HAS_ROOM};
 pub use user_rules::{RULE_LABELS_MAX, check_rule, check_rule_name};
 
@@ -192,7 +193,7 @@ impl Alerting {
             let key = (key, change);
             if !self.proposed.contains_key(&key) {
                 self.proposed.insert(key.clone(), now);
-                effects.push(Effect::Propose(body, wall));
+                effects.push(Effect::Propose(view.ledger.with_storable_texts(body), wall));
             }
             wanted.insert(key);
         }

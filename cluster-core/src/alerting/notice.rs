@@ -3,9 +3,11 @@
 //!
 //! Not here: JSON, signatures, languages (the agent's `notify`).
 
+use super::rules;
 use crate::{
     ids::{ClusterId, FailureId},
     ledger::{Alert, Ledger, Phase, Severity},
+    text::Text,
     time::WallTime,
 };
 use std::collections::BTreeMap;
@@ -30,6 +32,8 @@ pub struct Notice {
     pub labels: BTreeMap<String, String>,
     pub summary: String,
     pub description: String,
+    /// What `summary` and `description` are translated from. `None`: they are the same in every language.
+    pub texts: Option<NoticeTexts>,
     pub failure_id: Option<FailureId>,
     pub starts_at: WallTime,
     /// `None` while firing.
@@ -37,6 +41,21 @@ pub struct Notice {
     pub runbook: Option<String>,
     /// The link to acknowledge the alert's failure. The agent adds it, since it can sign it.
     pub ack_url: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NoticeTexts {
+    pub summary: Text,
+    pub description: Text,
+}
+
+impl Alert {
+    /// One of this alert's texts, for a reader that translates it. Without an id it is a literal, unless the alert is
+    /// built in: a user or another system wrote it.
+    #[must_use]
+    pub fn translatable(&self, text: &Text) -> Text {
+        if text.has_ids() || rules::is_built_in(self) { text.clone() } else { Text::literal(text) }
+    }
 }
 
 impl Notice {
@@ -61,8 +80,12 @@ impl Notice {
             leader: leader.to_owned(),
             term,
             labels: found.labels.clone(),
-            summary: summary.clone(),
-            description: found.description.clone(),
+            summary: summary.to_string(),
+            description: found.description.to_string(),
+            texts: Some(NoticeTexts {
+                summary: found.translatable(summary),
+                description: found.translatable(&found.description),
+            }),
             failure_id: found.failure,
             starts_at: found.shown_start(),
             ends_at,

@@ -4,7 +4,7 @@
 //! A failure has one alert at a time. While the failure of a node is open, its alert covers the failures of the node's
 //! workloads. Of the alerts about one instance, only the first one fires.
 //!
-//! Not here: the texts (`text`, `text_nodes`), users' rules (`user_rules`), routes, sending (`outbox`).
+//! Not here: the texts (`text` and `text_*`), users' rules (`user_rules`), routes, sending (`outbox`).
 
 mod data;
 mod outage;
@@ -12,7 +12,7 @@ mod troubles;
 mod unplaceable;
 mod workloads;
 
-use super::{channels::Channels, common_alerts, text, text_nodes, upkeep};
+use super::{channels::Channels, common_alerts, text, text_ends, text_nodes, upkeep};
 use crate::{
     diagnosis::VERDICT_WITHIN,
     ids::{FailureId, NodeId},
@@ -24,6 +24,7 @@ use crate::{
         Heard, View,
         circuit_breaker::{self, CircuitBreaker},
     },
+    text::{Text, catalogue::general},
     time::{Instant, WallTime},
     timing::{LAN, Timing},
 };
@@ -119,8 +120,9 @@ pub(super) struct Draft {
     pub severity: Severity,
     pub failure: Option<FailureId>,
     pub labels: BTreeMap<String, String>,
-    pub summary: String,
-    pub description: String,
+    pub summary: Text,
+    /// Its lines.
+    pub description: Vec<Text>,
 }
 
 /// One evaluation of all rules.
@@ -192,9 +194,8 @@ impl Rules {
         let new = common_alerts::merge(new, firing, &mut holding);
         let mut changes = Vec::new();
         for (key, alert) in firing {
-            let ours = alert.valid_until.is_none() && BUILT_IN.contains(&alert.name.as_str());
-            if ours && !holding.contains(*key) {
-                let summary = text::ended(ledger, alert);
+            if is_built_in(alert) && !holding.contains(*key) {
+                let summary = text_ends::ended(ledger, alert);
                 let key = (*key).to_owned();
                 changes.push((key.clone(), Body::AlertEnded { dedup_key: key, summary }));
             }
@@ -204,6 +205,11 @@ impl Rules {
         self.waits = waits;
         changes
     }
+}
+
+/// Whether one of these rules raised the alert. A posted alert may have the same name.
+pub(super) fn is_built_in(alert: &Alert) -> bool {
+    alert.valid_until.is_none() && BUILT_IN.contains(&alert.name.as_str())
 }
 
 /// Whether an operator has drained the node, or its host when it was told to restart. A sick node that the cluster has
@@ -220,7 +226,7 @@ fn raised(dedup_key: String, draft: Draft) -> Body {
         failure: draft.failure,
         labels: draft.labels,
         summary: draft.summary,
-        description: draft.description,
+        description: general::LINES.join(&draft.description),
     }
 }
 
@@ -329,7 +335,7 @@ impl Evaluation<'_> {
         for (key, name, node, id, failure) in due {
             let mut draft = text::node(ledger, name, node, *id, failure);
             if let Some((voters, away)) = risk.as_ref().filter(|(_, away)| away.contains(&node)) {
-                draft.description.push_str(&format!("\n{}.", text::risk(*voters, away)));
+                draft.description.push(general::FULL_STOP.with(&[&text::risk(*voters, away)]));
             }
             self.drafts.push((key, draft));
         }

@@ -1,23 +1,31 @@
 //! The texts of the built-in alerts. People read them in a hurry, so names, places and durations come first, then the
 //! evidence.
 //!
-//! Not here: when alerts fire (`rules`), and the layout of messages (the agent).
+//! Not here: when alerts fire (`rules`), the wordings (`crate::text::catalogue`),
+//! and the layout of messages (the agent).
 
-use super::{common_alerts, rules::Draft};
+use super::rules::Draft;
 use crate::{
     ids::{FailureId, NodeId},
     ledger::{
-        Action, Alert, BackupStatus, CHANNEL_FAILING, Cause, DataPlace, Failure, FailureState, Kind, Ledger,
-        NodeState, RolledBack, Severity, Slot, Subject,
+        Action, BackupStatus, CHANNEL_FAILING, Cause, DataPlace, Failure, FailureState, Kind, Ledger,
+        RolledBack, Severity, Slot, Subject,
     },
     recovery::{Unplaceable, circuit_breaker::CircuitBreaker},
-    time::{WallTime, span, span_of},
+    text::{
+        Template, Text,
+        catalogue::{
+            alerts,
+            general::{self, CLAUSES, NAMES},
+        },
+    },
+    time::WallTime,
 };
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 /// Instances that a summary names; the rest are counted. The description has more.
-pub(super) const MAX_NAMED: usize = 4;
+const MAX_NAMED: usize = 4;
 const MAX_DESCRIBED: usize = 40;
 
 pub(super) fn node(
@@ -28,16 +36,20 @@ pub(super) fn node(
     failure: &Failure,
 ) -> Draft {
     let lost: Vec<&Failure> = consequences(ledger, id).map(|(_, failure)| failure).collect();
-    let items: Vec<String> = lost.iter().map(|failure| outcome(ledger, failure)).collect();
-    let went = if items.is_empty() { "nothing had to be moved".to_owned() } else { some(&items, MAX_NAMED) };
-    let is = if rule == "LeaseLost" { "is alive but lost its lease" } else { "is dead" };
-    let mut lines = vec![format!(
-        "{} was last seen {} before it was declared.",
-        failure.name,
-        seconds(failure.declared_at.since_ms(failure.last_seen_at)),
-    )];
+    let items: Vec<Text> = lost.iter().map(|failure| outcome(ledger, failure)).collect();
+    let went = if items.is_empty() { alerts::NOTHING_MOVED.text() } else { first_items(&CLAUSES, &items) };
+    let summary = match (rule, cause(failure)) {
+        ("LeaseLost", Some(cause)) => alerts::LEASE_LOST_OF.with(&[&failure.name, cause, &went]),
+        ("LeaseLost", None) => alerts::LEASE_LOST.with(&[&failure.name, &went]),
+        (_, Some(cause)) => alerts::NODE_DEAD_OF.with(&[&failure.name, cause, &went]),
+        (_, None) => alerts::NODE_DEAD.with(&[&failure.name, &went]),
+    };
+    let mut lines = vec![
+        alerts::LAST_SEEN
+            .with(&[&failure.name, &seconds(failure.declared_at.since_ms(failure.last_seen_at))]),
+    ];
     lines.extend(lost.iter().take(MAX_DESCRIBED).map(|lost| timeline(ledger, lost)));
-    lines.extend(failure.evidence.iter().cloned());
+    lines.extend(sentences(&failure.evidence));
     let mut labels = BTreeMap::from([("node".to_owned(), failure.name.clone())]);
     if let Some(node) = ledger.nodes.get(&node).filter(|node| !node.profile.zone.is_empty()) {
         labels.insert("zone".to_owned(), node.profile.zone.clone());
@@ -48,19 +60,19 @@ pub(super) fn node(
         severity: if rule == "LeaseLost" { Severity::Warning } else { Severity::Critical },
         failure: Some(id),
         labels,
-        summary: format!("{} {is}{}: {went}", failure.name, cause(failure)),
-        description: lines.join("\n"),
+        summary,
+        description: lines,
     }
 }
 
-/// The cause in brackets, or nothing as long as it isn't known.
-fn cause(failure: &Failure) -> String {
+/// The cause, as soon as it is known.
+fn cause(failure: &Failure) -> Option<&Text> {
     let known = failure.diagnosis.as_ref().filter(|diagnosis| diagnosis.cause != Cause::Unknown);
-    known.map_or_else(String::new, |diagnosis| format!(" ({})", diagnosis.summary))
+    known.map(|diagnosis| &diagnosis.summary)
 }
 
 /// What else the diagnosis says: a label for routes, and what to do.
-fn add_cause(failure: &Failure, labels: &mut BTreeMap<String, String>, lines: &mut Vec<String>) {
+fn add_cause(failure: &Failure, labels: &mut BTreeMap<String, String>, lines: &mut Vec<Text>) {
     let Some(diagnosis) = &failure.diagnosis else { return };
     labels.insert("cause".to_owned(), diagnosis.cause.word().to_owned());
     if !diagnosis.recommended.is_empty() {
@@ -69,8 +81,8 @@ fn add_cause(failure: &Failure, labels: &mut BTreeMap<String, String>, lines: &m
 }
 
 /// What the loss of one more voter would mean.
-pub(super) fn risk(voters: usize, away: &[NodeId]) -> String {
-    format!("{} of {voters} voters are online: if one more is lost, all singletons stop", voters - away.len())
+pub(super) fn risk(voters: usize, away: &[NodeId]) -> Text {
+    alerts::QUORUM_AT_RISK.with(&[&(voters - away.len()), &voters])
 }
 
 pub(super) fn quorum(ledger: &Ledger, voters: usize, away: &[NodeId]) -> Draft {
@@ -79,13 +91,10 @@ pub(super) fn quorum(ledger: &Ledger, voters: usize, away: &[NodeId]) -> Draft {
     let mut lines = Vec::new();
     if !known.is_empty() {
         let names: Vec<String> = known.iter().map(|id| ledger.node_name(*id)).collect();
-        lines.push(format!("Away: {}. Start their agents again.", names.join(", ")));
+        lines.push(alerts::VOTERS_AWAY.with(&[&all_names(&names)]));
     }
     if !removed.is_empty() {
-        lines.push(format!(
-            "{} voters were removed or never joined: add nodes that can vote instead, and keep the others running.",
-            removed.len()
-        ));
+        lines.push(alerts::VOTERS_REMOVED.with(&[&removed.len()]));
     }
     Draft {
         name: "QuorumAtRisk",
@@ -93,7 +102,7 @@ pub(super) fn quorum(ledger: &Ledger, voters: usize, away: &[NodeId]) -> Draft {
         failure: None,
         labels: BTreeMap::new(),
         summary: risk(voters, away),
-        description: lines.join("\n"),
+        description: lines,
     }
 }
 
@@ -108,11 +117,8 @@ pub(super) fn outage(stopped: &[(&str, WallTime, WallTime)]) -> Draft {
         severity: Severity::Critical,
         failure: None,
         labels: BTreeMap::new(),
-        summary: format!(
-            "no majority of the voters ran for {}, so singletons were stopped",
-            span(ended.since_ms(began))
-        ),
-        description: format!("Stopped: {}. They start again by themselves.", some(&names, MAX_NAMED)),
+        summary: alerts::QUORUM_LOST.with(&[&Text::duration(ended.since_ms(began))]),
+        description: vec![alerts::STOPPED_INSTANCES.with(&[&first_names(&names)])],
     }
 }
 
@@ -127,39 +133,32 @@ pub(super) fn instance(
 ) -> Draft {
     let subject = instance_name(ledger, workload, index);
     let node = failed_on(rule, slot).map(|id| ledger.node_name(id));
-    let at = node.as_ref().map_or(String::new(), |node| format!(" on {node}"));
-    let why = cause(failure);
-    let summary = match (rule, failure.state) {
-        ("CrashLoop", FailureState::Unrecoverable) => {
-            format!("{subject} keeps failing and is given up{at}{why}: a person is needed")
-        }
-        ("CrashLoop", _) => format!("{subject} keeps failing{at}{why}: its restarts there are used up"),
-        _ => format!("{subject} has been down since it failed{at}{why}"),
+    let at = match (&node, cause(failure)) {
+        (Some(node), Some(cause)) => general::ON_NODE_WITH_CAUSE.with(&[node, cause]),
+        (Some(node), None) => general::ON_NODE.with(&[node]),
+        (None, Some(cause)) => general::WITH_CAUSE.with(&[cause]),
+        (None, None) => Text::default(),
     };
+    let summary = match (rule, failure.state) {
+        ("CrashLoop", FailureState::Unrecoverable) => &alerts::GIVEN_UP,
+        ("CrashLoop", _) => &alerts::CRASH_LOOP,
+        _ => &alerts::WORKLOAD_DOWN,
+    };
+    let summary = summary.with(&[&subject, &at]);
     let mut lines = if rule == "CrashLoop" {
         // This text isn't updated later, so it only says what happens in general.
-        vec![format!(
-            "Holdfast tries it on other nodes, and then again after growing delays. To try it now, run \
-             \"holdfast workload start {workload}\". \"holdfast failure show {id}\" shows its current state."
-        )]
+        vec![alerts::CRASH_LOOP_ADVICE.with(&[&workload, &id])]
     } else {
         vec![timeline(ledger, failure)]
     };
-    lines.extend(failure.evidence.iter().cloned());
+    lines.extend(sentences(&failure.evidence));
     let mut labels = BTreeMap::from([
         ("workload".to_owned(), workload.to_owned()),
         ("index".to_owned(), index.to_string()),
     ]);
     labels.extend(node.map(|node| ("node".to_owned(), node)));
     add_cause(failure, &mut labels, &mut lines);
-    Draft {
-        name: rule,
-        severity: Severity::Critical,
-        failure: Some(id),
-        labels,
-        summary,
-        description: lines.join("\n"),
-    }
+    Draft { name: rule, severity: Severity::Critical, failure: Some(id), labels, summary, description: lines }
 }
 
 /// The node on which the instance failed last. It may have moved since.
@@ -176,18 +175,21 @@ fn failed_on(rule: &str, slot: &Slot) -> Option<NodeId> {
 
 pub(super) fn unplaceable(ledger: &Ledger, workload: &str, found: &[Unplaceable]) -> Draft {
     let wanted = ledger.workloads.get(workload).map_or(0, |workload| workload.desired());
-    let items: Vec<String> = found
+    let items: Vec<Text> = found
         .iter()
         .take(MAX_DESCRIBED)
-        .map(|slot| format!("{}: {}", instance_name(ledger, workload, slot.index), slot.why))
+        .map(|slot| {
+            general::DETAIL
+                .with(&[&instance_name(ledger, workload, slot.index), &Text::from(slot.why.to_string())])
+        })
         .collect();
     Draft {
         name: "Unplaceable",
         severity: Severity::Critical,
         failure: None,
         labels: BTreeMap::from([("workload".to_owned(), workload.to_owned())]),
-        summary: format!("{workload} has no suitable node for {} of {wanted} instances", found.len()),
-        description: items.join("\n"),
+        summary: alerts::UNPLACEABLE.with(&[&workload, &found.len(), &wanted]),
+        description: items,
     }
 }
 
@@ -198,23 +200,19 @@ pub(super) fn rolled_back(workload: &str, taken_back: &RolledBack) -> Draft {
         severity: Severity::Warning,
         failure: None,
         labels: BTreeMap::from([("workload".to_owned(), workload.to_owned())]),
-        summary: format!("the change of {workload} to version {version} was taken back"),
-        description: format!(
-            "{}. The last good version runs again. \"holdfast workload history {workload}\" lists all versions.",
-            taken_back.reason
-        ),
+        summary: alerts::ROLLED_BACK.with(&[&workload, &version]),
+        description: vec![
+            alerts::ROLLED_BACK_DETAILS.with(&[&Text::from(taken_back.reason.as_str()), &workload]),
+        ],
     }
 }
 
 /// `most`: how old the newest snapshot may be.
 pub(super) fn backup_overdue(workload: &str, index: u32, backup: &BackupStatus, most: Duration) -> Draft {
-    let most = span_of(most);
     let summary = match &backup.newest {
-        Some(_) => format!("the newest snapshot of {workload} is more than {most} old"),
-        None => format!("{workload} has run for {most} without a snapshot of its data"),
+        Some(_) => alerts::SNAPSHOT_OLD.with(&[&workload, &most]),
+        None => alerts::NO_SNAPSHOT.with(&[&workload, &most]),
     };
-    let why =
-        backup.error.as_ref().map_or(String::new(), |error| format!("The last attempt failed: {error}.\n"));
     Draft {
         name: "BackupOverdue",
         severity: Severity::Warning,
@@ -224,21 +222,25 @@ pub(super) fn backup_overdue(workload: &str, index: u32, backup: &BackupStatus, 
             ("index".to_owned(), index.to_string()),
         ]),
         summary,
-        description: format!("{why}Try it with `holdfast backup now {workload} --index {index}`."),
+        description: with_last_error(backup, alerts::TRY_BACKUP.with(&[&workload, &index])),
     }
 }
 
 pub(super) fn ledger_backup_overdue(backup: &BackupStatus, most: Duration) -> Draft {
-    let why =
-        backup.error.as_ref().map_or(String::new(), |error| format!("The last attempt failed: {error}.\n"));
     Draft {
         name: "LedgerBackupOverdue",
         severity: Severity::Warning,
         failure: None,
         labels: BTreeMap::new(),
-        summary: format!("the cluster's ledger has had no new backup for {}", span_of(most)),
-        description: format!("{why}`holdfast status` shows when another attempt has failed."),
+        summary: alerts::LEDGER_BACKUP_OLD.with(&[&most]),
+        description: with_last_error(backup, alerts::LEDGER_BACKUP_ADVICE.text()),
     }
+}
+
+/// Why the last backup failed, if it did, and then the advice.
+fn with_last_error(backup: &BackupStatus, advice: Text) -> Vec<Text> {
+    let error = backup.error.as_deref().map(|error| alerts::LAST_ATTEMPT.with(&[&Text::from(error)]));
+    error.into_iter().chain([advice]).collect()
 }
 
 pub(super) fn circuit_breaker(circuit_breaker: &CircuitBreaker) -> Draft {
@@ -247,16 +249,10 @@ pub(super) fn circuit_breaker(circuit_breaker: &CircuitBreaker) -> Draft {
         severity: Severity::Critical,
         failure: None,
         labels: BTreeMap::new(),
-        summary: format!(
-            "nothing is moved: {} losses within a minute, and the limit for automatic moves is {}",
-            circuit_breaker.losses, circuit_breaker.limit
-        ),
-        description: format!(
-            "Dead: {}. Bring nodes back, or remove those that are gone for good (`holdfast node remove`). \
-             Work is moved again once {} or fewer are dead.",
-            circuit_breaker.dead.join(", "),
-            circuit_breaker.limit
-        ),
+        summary: alerts::BRAKE_ENGAGED.with(&[&circuit_breaker.losses, &circuit_breaker.limit]),
+        description: vec![
+            alerts::BRAKE_ADVICE.with(&[&all_names(&circuit_breaker.dead), &circuit_breaker.limit]),
+        ],
     }
 }
 
@@ -269,11 +265,8 @@ pub(super) fn channel(ledger: &Ledger, channel: &str, why: &str) -> Draft {
         severity: Severity::Warning,
         failure: None,
         labels: BTreeMap::from([("channel".to_owned(), channel.to_owned())]),
-        summary: format!("the channel {channel} ({kind}) doesn't deliver: {why}"),
-        description: format!(
-            "Queued messages: {waiting}. Try the channel with `holdfast alert test {channel}`. This alert \
-             ends when the channel delivers a message again."
-        ),
+        summary: alerts::CHANNEL_FAILS.with(&[&channel, &kind, &Text::from(why)]),
+        description: vec![alerts::CHANNEL_ADVICE.with(&[&waiting, &channel])],
     }
 }
 
@@ -285,102 +278,8 @@ pub(super) fn recipients(ledger: &Ledger, channel: &str, refusal: &str) -> Draft
         severity: Severity::Warning,
         failure: None,
         labels: BTreeMap::from([("channel".to_owned(), channel.to_owned())]),
-        summary: format!("the channel {channel} ({kind}) doesn't reach all its recipients: {refusal}"),
-        description: format!(
-            "Correct or remove the refused recipients in the alerting file, and apply it. Try the channel \
-             with `holdfast alert test {channel}`. This alert ends when all recipients accept a message, or \
-             when the channel's settings change."
-        ),
-    }
-}
-
-/// The summary of the end of an alert.
-pub(super) fn ended(ledger: &Ledger, alert: &Alert) -> String {
-    let label = |key: &str| alert.labels.get(key).map_or("it", String::as_str);
-    let failure = alert.failure.and_then(|id| ledger.failures.get(&id));
-    let is_wanted = match failure.map(|failure| &failure.subject) {
-        Some(Subject::Workload(name, index)) => {
-            ledger.workloads.get(name).is_some_and(|workload| workload.wants(*index))
-        }
-        _ => true,
-    };
-    // An instance in a crash loop may have failed again since. Then the duration of the first failure says little.
-    let is_latest = |failure: &&Failure| {
-        let newest = ledger.failures.values().rev().find(|other| other.subject == failure.subject);
-        newest.is_some_and(|newest| core::ptr::eq(newest, *failure))
-    };
-    let after = failure
-        .filter(is_latest)
-        .and_then(|failure| failure.recovered_at.map(|end| end.since_ms(failure.last_seen_at)))
-        .map_or(String::new(), |ms| format!(", {} after it was last well", seconds(ms)));
-    let node = ledger.nodes.values().find(|node| node.profile.name == label("node"));
-    let known = node.is_some();
-    match alert.name.as_str() {
-        _ if common_alerts::is_common(alert) => format!("the last of these alerts ended: {}", alert.summary),
-        "NodeDead" if !known => format!("{} was removed", label("node")),
-        "NodeDead" => format!("{} is back{after}", label("node")),
-        "LeaseLost" | "AgentDown" if node.is_some_and(|node| node.state == NodeState::Dead) => {
-            format!("{} is dead: another alert reports that", label("node"))
-        }
-        "LeaseLost" if !known => format!("{} was removed", label("node")),
-        "LeaseLost" => format!("{} has a lease again{after}", label("node")),
-        "AgentDown" if !known => format!("{} was removed", label("node")),
-        "AgentDown" if node.is_some_and(|node| node.state == NodeState::Alive) => {
-            format!("{}'s agent is up again", label("node"))
-        }
-        "AgentDown" => format!("{} has left", label("node")),
-        "QuorumAtRisk" => "enough voters are online again".to_owned(),
-        "QuorumLost" => "a majority of the voters has run since".to_owned(),
-        "UpdateRolledBack" => format!("{} was changed again", label("workload")),
-        "BackupOverdue" => format!("{} has a new snapshot, or doesn't run any more", label("workload")),
-        "LedgerBackupOverdue" => "the ledger has a new backup, or isn't backed up any more".to_owned(),
-        "DataLeft" => format!("{} has this data again, or it was discarded", label("workload")),
-        "DataWaits" => format!("{} doesn't wait for a decision about its data any more", label("workload")),
-        "Unplaceable" => format!("{} no longer lacks suitable nodes", label("workload")),
-        "FenceFailed" if node.is_some_and(|node| node.off.is_some()) => {
-            format!("the host of {} is off", label("node"))
-        }
-        "FenceFailed" if node.is_some_and(|node| node.state == NodeState::Dead) => {
-            format!("{} is dead: its host is being switched off", label("node"))
-        }
-        "FenceFailed" if known => format!("{} is back, or its device answers as it should", label("node")),
-        "NodeSick"
-        | "FenceFailed"
-        | "NodeSuspect"
-        | "Quarantined"
-        | "DiskFilling"
-        | "CertificateExpiring"
-        | "NodeTrouble"
-        | "Unusual"
-            if !known =>
-        {
-            format!("{} was removed", label("node"))
-        }
-        "NodeSick" => format!("{} no longer reports that it is unfit for work", label("node")),
-        "NodeSuspect" | "DiskFilling" | "CertificateExpiring" | "NodeTrouble" | "Unusual"
-            if node.is_some_and(|node| node.state != NodeState::Alive) =>
-        {
-            format!("{} is declared dead or has left", label("node"))
-        }
-        "NodeSuspect" => format!("the leader hears {} again", label("node")),
-        "DiskFilling" => format!("the disks of {} have room again", label("node")),
-        "NodeTrouble" => format!("this trouble of {} is over: {}", label("node"), alert.summary),
-        "Unusual" => format!("this value is usual again, or has stayed: {}", alert.summary),
-        "CertificateExpiring" => format!("{} has a new certificate", label("node")),
-        "Quarantined" => format!("{} is no longer quarantined", label("node")),
-        CHANNEL_FAILING if ledger.alerting.channels.contains_key(label("channel")) => {
-            format!("the channel {} delivers again", label("channel"))
-        }
-        CHANNEL_FAILING => format!("the channel {} was removed", label("channel")),
-        "RecipientRefused" if ledger.alerting.channels.contains_key(label("channel")) => {
-            format!("no recipient of the channel {} is known to refuse messages", label("channel"))
-        }
-        "RecipientRefused" => format!("the channel {} was removed", label("channel")),
-        "BrakeEngaged" => "work is moved again: workloads of dead nodes start elsewhere".to_owned(),
-        _ if is_wanted && failure.is_some_and(|failure| failure.recovered_at.is_some()) => {
-            format!("{} serves again{after}", label("workload"))
-        }
-        _ => format!("{} isn't wanted any more", label("workload")),
+        summary: alerts::RECIPIENT_REFUSED.with(&[&channel, &kind, &Text::from(refusal)]),
+        description: vec![alerts::RECIPIENT_ADVICE.with(&[&channel])],
     }
 }
 
@@ -391,21 +290,21 @@ pub(super) fn consequences(ledger: &Ledger, id: FailureId) -> impl Iterator<Item
 }
 
 /// What became of the subject of a failure, such as "counter moved to n1".
-fn outcome(ledger: &Ledger, failure: &Failure) -> String {
+fn outcome(ledger: &Ledger, failure: &Failure) -> Text {
     let subject = subject_name(ledger, failure);
     let step = failure.steps.iter().rev().find(|step| step.to.is_some());
     let went = step.and_then(|step| step.to.map(|to| (step.action, ledger.node_name(to))));
     let state =
         if serving_since(ledger, failure).is_some() { FailureState::Recovered } else { failure.state };
     match (state, went) {
-        (FailureState::Closed, _) => format!("{subject} isn't wanted any more"),
-        (FailureState::Recovered, Some((Action::Migrate, node))) => format!("{subject} moved to {node}"),
-        (FailureState::Recovered, Some((_, node))) => format!("{subject} runs again on {node}"),
-        (FailureState::Recovered, None) => format!("{subject} recovered"),
-        (FailureState::Unrecoverable, _) => format!("{subject} could not be recovered"),
-        (FailureState::Recovering, Some((_, node))) => format!("{subject} is starting on {node}"),
-        _ if waits_for_host(ledger, failure) => format!("{subject} waits for its host"),
-        _ => format!("{subject} waits to be moved"),
+        (FailureState::Closed, _) => alerts::NOT_WANTED.with(&[&subject]),
+        (FailureState::Recovered, Some((Action::Migrate, node))) => alerts::MOVED.with(&[&subject, &node]),
+        (FailureState::Recovered, Some((_, node))) => alerts::RUNS_AGAIN.with(&[&subject, &node]),
+        (FailureState::Recovered, None) => alerts::RECOVERED.with(&[&subject]),
+        (FailureState::Unrecoverable, _) => alerts::NOT_RECOVERED.with(&[&subject]),
+        (FailureState::Recovering, Some((_, node))) => alerts::STARTING.with(&[&subject, &node]),
+        _ if waits_for_host(ledger, failure) => alerts::WAITS_FOR_HOST.with(&[&subject]),
+        _ => alerts::WAITS_FOR_MOVE.with(&[&subject]),
     }
 }
 
@@ -426,19 +325,17 @@ fn serving_since(ledger: &Ledger, failure: &Failure) -> Option<WallTime> {
 }
 
 /// One line with the known times of a failure, counted from when its subject was last seen.
-fn timeline(ledger: &Ledger, failure: &Failure) -> String {
+fn timeline(ledger: &Ledger, failure: &Failure) -> Text {
     let after = |at: Option<WallTime>| at.map(|at| seconds(at.since_ms(failure.last_seen_at)));
     let times = [
-        ("declared", after(Some(failure.declared_at))),
-        ("safe to start elsewhere", after(failure.safe_at)),
-        ("started", after(failure.started_at)),
-        ("serving", after(serving_since(ledger, failure))),
+        (&alerts::DECLARED_AFTER, after(Some(failure.declared_at))),
+        (&alerts::SAFE_AFTER, after(failure.safe_at)),
+        (&alerts::STARTED_AFTER, after(failure.started_at)),
+        (&alerts::SERVING_AFTER, after(serving_since(ledger, failure))),
     ];
-    let times: Vec<String> = times
-        .into_iter()
-        .filter_map(|(what, after)| after.map(|after| format!("{what} after {after}")))
-        .collect();
-    format!("{}: {}.", outcome(ledger, failure), times.join(", "))
+    let times: Vec<Text> =
+        times.into_iter().filter_map(|(what, after)| after.map(|after| what.with(&[&after]))).collect();
+    alerts::TIMELINE.with(&[&outcome(ledger, failure), &CLAUSES.join(&times)])
 }
 
 fn subject_name(ledger: &Ledger, failure: &Failure) -> String {
@@ -456,12 +353,38 @@ pub(super) fn instance_name(ledger: &Ledger, workload: &str, index: u32) -> Stri
     }
 }
 
-pub(super) fn some(items: &[String], most: usize) -> String {
-    let named = items.iter().take(most).cloned().collect::<Vec<_>>().join(", ");
-    if items.len() > most { format!("{named}, and {} more", items.len() - most) } else { named }
+/// Lists the first items, and counts the others.
+fn first_items(separator: &Template, items: &[Text]) -> Text {
+    let named = separator.join(&items[..items.len().min(MAX_NAMED)]);
+    if items.len() > MAX_NAMED {
+        general::AND_MORE.with(&[&named, &(items.len() - MAX_NAMED)])
+    } else {
+        named
+    }
+}
+
+/// Lists the first names, and counts the others.
+pub(super) fn first_names(names: &[String]) -> Text {
+    first_items(&NAMES, &literals(names))
+}
+
+fn all_names(names: &[String]) -> Text {
+    NAMES.join(&literals(names))
+}
+
+fn literals(names: &[String]) -> Vec<Text> {
+    names.iter().map(|name| Text::literal(name)).collect()
+}
+
+/// Lines of evidence, which have no ids.
+pub(super) fn sentences(lines: &[String]) -> impl Iterator<Item = Text> {
+    lines.iter().map(|line| Text::from(line.as_str()))
 }
 
 /// Formats a duration. Below a minute it has hundredths of a second.
-pub(super) fn seconds(ms: u64) -> String {
-    if ms < 60_000 { format!("{}.{:02} s", ms / 1_000, ms % 1_000 / 10) } else { span(ms) }
+pub(super) fn seconds(ms: u64) -> Text {
+    if ms >= 60_000 {
+        return Text::duration(ms);
+    }
+    general::SECONDS.with(&[&format!("{}.{:02}", ms / 1_000, ms % 1_000 / 10)])
 }

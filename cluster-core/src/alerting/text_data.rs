@@ -4,6 +4,7 @@ use super::{rules::Draft, text::instance_name};
 use crate::{
     ids::NodeId,
     ledger::{Ledger, LeftData, Severity},
+    text::{Text, catalogue::alerts},
 };
 use std::collections::BTreeMap;
 
@@ -15,12 +16,12 @@ pub(super) fn left(ledger: &Ledger, workload: &str, index: u32, left: &LeftData)
         severity: Severity::Critical,
         failure: None,
         labels: labels(workload, index, node),
-        summary: format!("{subject} went on with older data: {}", left.describe()),
-        description: format!(
-            "To bring them back, in the place of what was written since: `holdfast backup restore {workload}{at} \
-             --snapshot {id}`.\nTo give them up: `holdfast backup discard {workload} {id}`.\nKeep {node} and its disks \
-             until `holdfast backup left {workload}` shows a snapshot that has them."
-        ),
+        summary: alerts::DATA_LEFT.with(&[&subject, &Text::from(left.describe())]),
+        description: vec![
+            alerts::RESTORE_LEFT_DATA.with(&[&format!("{workload}{at}"), &id]),
+            alerts::DISCARD_LEFT_DATA.with(&[&workload, &id]),
+            alerts::KEEP_DISKS.with(&[node, &workload]),
+        ],
     }
 }
 
@@ -32,8 +33,8 @@ pub(super) fn waits(ledger: &Ledger, workload: &str, index: u32, node: NodeId, w
         severity: Severity::Critical,
         failure: None,
         labels: labels(workload, index, &node),
-        summary: format!("{subject} doesn't run: it {why}"),
-        description: format!("It starts by itself when {node} is back."),
+        summary: alerts::DATA_WAITS.with(&[&subject, &Text::from(why)]),
+        description: vec![alerts::STARTS_WITH_NODE.with(&[&node])],
     }
 }
 

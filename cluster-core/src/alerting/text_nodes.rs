@@ -3,12 +3,16 @@
 
 use super::{
     rules::Draft,
-    text::{MAX_NAMED, instance_name, seconds, some},
+    text::{first_names, instance_name, seconds, sentences},
 };
 use crate::{
     diagnosis::{Sign, words},
     ids::NodeId,
     ledger::{AgentState, Cause, Ledger, Node, NodeState, Severity},
+    text::{
+        Text,
+        catalogue::{alerts, general},
+    },
 };
 use std::collections::BTreeMap;
 
@@ -17,33 +21,26 @@ pub(super) fn agent(ledger: &Ledger, id: NodeId, signs: &[Sign]) -> Draft {
     let name = ledger.node_name(id);
     let node = &ledger.nodes[&id];
     let is_stopped = node.agent.process.stopped;
-    let is = match node.agent.state {
-        _ if is_stopped => "was stopped",
-        AgentState::Gone => "is gone",
-        _ => "doesn't respond",
+    let summary = match node.agent.state {
+        _ if is_stopped => &alerts::AGENT_STOPPED,
+        AgentState::Gone => &alerts::AGENT_GONE,
+        _ => &alerts::AGENT_STALLED,
     };
     let placed: Vec<String> =
         ledger.placements_on(id).map(|(workload, index, _)| instance_name(ledger, workload, index)).collect();
     let works = if placed.is_empty() {
-        "nothing is placed on it".to_owned()
+        alerts::NOTHING_PLACED.text()
     } else {
-        format!("its instances keep running ({})", some(&placed, MAX_NAMED))
+        alerts::KEEP_RUNNING.with(&[&first_names(&placed)])
     };
     let timeout_ms = ledger.cluster.as_ref().map_or(0, |cluster| cluster.settings.agent_timeout_ms);
     let mut lines = vec![if is_stopped {
-        format!(
-            "Start the agent on {name} (`systemctl start holdfast`). Until then no instance there is started, restarted \
-             or checked. Its instances are moved only if its host is lost, or with `holdfast node drain {name}`."
-        )
+        alerts::START_AGENT.with(&[&name])
     } else {
-        format!(
-            "Restart the agent on {name} (`systemctl restart holdfast`). If it stays down for {} in all, {name} \
-             counts as dead, and its instances are moved.",
-            seconds(timeout_ms)
-        )
+        alerts::RESTART_AGENT.with(&[&name, &seconds(timeout_ms)])
     }];
-    lines.extend(node.agent.evidence.iter().cloned());
-    let summary = format!("{name}'s agent {is}, its host answers: {works}");
+    lines.extend(sentences(&node.agent.evidence));
+    let summary = summary.with(&[&name, &works]);
     let mut draft = draft(ledger, "AgentDown", id, summary, lines);
     // An agent that is only late may lack processor time, or wait for a disk.
     let trouble =
@@ -60,10 +57,10 @@ pub(super) fn agent(ledger: &Ledger, id: NodeId, signs: &[Sign]) -> Draft {
 /// `why`: the reason that the node reports.
 pub(super) fn sick(ledger: &Ledger, id: NodeId, why: Option<&String>) -> Draft {
     let name = ledger.node_name(id);
-    let why = why.map_or("no reason given", String::as_str);
-    let mut lines = vec![format!("{name} gets no new work while it reports that.")];
+    let why = why.map_or_else(|| alerts::NO_REASON.text(), |why| Text::from(why.as_str()));
+    let mut lines = vec![alerts::NO_NEW_WORK.with(&[&name])];
     lines.extend(placed(ledger, id));
-    draft(ledger, "NodeSick", id, format!("{name} reports that it is unfit for work: {why}"), lines)
+    draft(ledger, "NodeSick", id, alerts::NODE_SICK.with(&[&name, &why]), lines)
 }
 
 /// The host of a node isn't off, although it should be, or couldn't be switched off if the node died.
@@ -71,8 +68,8 @@ pub(super) fn fence_failed(ledger: &Ledger, id: NodeId) -> Draft {
     let name = ledger.node_name(id);
     let node = &ledger.nodes[&id];
     let why = node.fence_failure.as_ref().map_or_else(
-        || "the leader has no [fencing] for it".to_owned(),
-        |failure| format!("{}: {}", failure.by, failure.error),
+        || alerts::NO_FENCING.text(),
+        |failure| general::DETAIL.with(&[&failure.by, &Text::from(failure.error.as_str())]),
     );
     let waiting: Vec<String> = ledger
         .waiting_for(id)
@@ -80,20 +77,20 @@ pub(super) fn fence_failed(ledger: &Ledger, id: NodeId) -> Draft {
         .map(|(workload, index)| instance_name(ledger, workload, index))
         .collect();
     let (severity, effect, advice) = if ledger.must_be_fenced(id) {
-        let waits = format!("not started elsewhere until it is off: {}", some(&waiting, MAX_NAMED));
-        let advice = format!("Switch the host off by hand, and then run `holdfast node confirm-off {name}`.");
+        let waits = alerts::WAIT_FOR_FENCE.with(&[&first_names(&waiting)]);
+        let advice = alerts::SWITCH_OFF.with(&[&name]);
         (Severity::Critical, waits, advice)
     } else {
-        let advice = format!("Work of {name} doesn't wait for that. Repair the fencing before it is needed.");
-        (Severity::Warning, "its lease has ended all the same".to_owned(), advice)
+        let advice = alerts::REPAIR_FENCING.with(&[&name]);
+        (Severity::Warning, alerts::LEASE_ENDED.text(), advice)
     };
     let (effect, advice) = match node.state {
         NodeState::Alive if !ledger.must_be_fenced(id) => {
-            ("the node works".to_owned(), format!("Repair the fencing before {name} dies."))
+            (alerts::NODE_WORKS.text(), alerts::REPAIR_FENCING_EARLY.with(&[&name]))
         }
         _ => (effect, advice),
     };
-    let summary = format!("the host of {name} can't be switched off ({why}): {effect}");
+    let summary = alerts::FENCE_FAILED.with(&[&name, &why, &effect]);
     Draft { severity, ..draft(ledger, "FenceFailed", id, summary, vec![advice]) }
 }
 
@@ -103,8 +100,8 @@ pub(super) fn trouble(ledger: &Ledger, id: NodeId, sign: &Sign) -> Draft {
     let mut lines = vec![words::for_node(sign.cause, &name)];
     lines.extend(placed(ledger, id));
     let summary = match sign.cause {
-        Cause::Unknown => format!("{name} is in trouble: {}", sign.text),
-        cause => format!("{name} {}", words::of_node(cause, &sign.text)),
+        Cause::Unknown => alerts::NODE_TROUBLE.with(&[&name, &Text::from(sign.text.as_str())]),
+        cause => general::SUBJECT.with(&[&name, &words::of_node(cause, &sign.text)]),
     };
     let mut draft = draft(ledger, "NodeTrouble", id, summary, lines);
     draft.labels.insert("cause".to_owned(), sign.cause.word().to_owned());
@@ -113,11 +110,8 @@ pub(super) fn trouble(ledger: &Ledger, id: NodeId, sign: &Sign) -> Draft {
 
 pub(super) fn unusual(ledger: &Ledger, id: NodeId, sign: &Sign) -> Draft {
     let name = ledger.node_name(id);
-    let lines = vec![format!(
-        "Nothing has failed. `holdfast node recording {name}` shows its last minutes. `false_alarms_per_week` in the \
-         alerting file says how often this may be raised without a reason; 0 ends it."
-    )];
-    let summary = format!("a value of {name} is unusual: {}", sign.text);
+    let lines = vec![alerts::UNUSUAL_ADVICE.with(&[&name])];
+    let summary = alerts::UNUSUAL.with(&[&name, &Text::from(sign.text.as_str())]);
     let mut draft = draft(ledger, "Unusual", id, summary, lines);
     draft.severity = Severity::Info;
     draft.labels.insert("metric".to_owned(), sign.subject.clone());
@@ -126,65 +120,53 @@ pub(super) fn unusual(ledger: &Ledger, id: NodeId, sign: &Sign) -> Draft {
 
 pub(super) fn suspect(ledger: &Ledger, id: NodeId) -> Draft {
     let name = ledger.node_name(id);
-    let mut lines = vec![
-        "The leader doesn't hear it, but too few other nodes report the same to declare it dead. Most likely \
-         some hosts reach it and others don't."
-            .to_owned(),
-    ];
+    let mut lines = vec![alerts::SUSPECT_DETAILS.text()];
     lines.extend(placed(ledger, id));
-    let summary = format!("{name} is suspected: the leader doesn't hear it, but it isn't declared dead");
+    let summary = alerts::NODE_SUSPECT.with(&[&name]);
     draft(ledger, "NodeSuspect", id, summary, lines)
 }
 
 pub(super) fn quarantined(ledger: &Ledger, id: NodeId) -> Draft {
     let name = ledger.node_name(id);
     let evidence = ledger.nodes[&id].held_back.as_ref().map(|held| held.evidence.clone()).unwrap_or_default();
-    let why = evidence.first().map_or_else(|| "it is unstable".to_owned(), Clone::clone);
-    let mut lines = vec![format!(
-        "It gets work again once it was healthy for a while, or with `holdfast node undrain {name}`."
-    )];
-    lines.extend(evidence);
-    draft(ledger, "Quarantined", id, format!("{name} is given no work: {why}"), lines)
+    let why = evidence.first().map_or_else(|| alerts::UNSTABLE.text(), |why| Text::from(why.as_str()));
+    let mut lines = vec![alerts::QUARANTINE_ADVICE.with(&[&name])];
+    lines.extend(sentences(&evidence));
+    draft(ledger, "Quarantined", id, alerts::QUARANTINED.with(&[&name, &why]), lines)
 }
 
 /// `used`: of the fullest disk, in per mille.
 pub(super) fn disk(ledger: &Ledger, id: NodeId, used: u16) -> Draft {
     let name = ledger.node_name(id);
-    let mut lines = vec![format!(
-        "`df -h` on {name} shows which one, and so does its agent's log. Make room, or enlarge it."
-    )];
+    let mut lines = vec![alerts::DISK_ADVICE.with(&[&name])];
     lines.extend(placed(ledger, id));
-    draft(ledger, "DiskFilling", id, format!("a disk of {name} is {} % full", used / 10), lines)
+    draft(ledger, "DiskFilling", id, alerts::DISK_FILLING.with(&[&name, &(used / 10)]), lines)
 }
 
 /// `ends`: when it expires, in seconds since the epoch.
 pub(super) fn certificate(ledger: &Ledger, id: NodeId, ends: u64) -> Draft {
     let name = ledger.node_name(id);
     let at = i64::try_from(ends).ok().and_then(|ends| jiff::Timestamp::from_second(ends).ok());
-    let at = at.unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%d %H:%M UTC");
-    let lines = vec![format!(
-        "Once it has expired, new connections to and from {name}'s agent are refused, and {name} counts as \
-         lost. Put a new certificate where `[tls]` in its agent.toml says, and restart the agent. Instances \
-         on {name} keep running."
-    )];
-    draft(ledger, "CertificateExpiring", id, format!("the certificate of {name} expires on {at}"), lines)
+    let at = at.unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%d %H:%M UTC").to_string();
+    let lines = vec![alerts::CERTIFICATE_ADVICE.with(&[&name])];
+    draft(ledger, "CertificateExpiring", id, alerts::CERTIFICATE_EXPIRES.with(&[&name, &at]), lines)
 }
 
 /// A line that names the instances placed on a node, if there are any.
-fn placed(ledger: &Ledger, id: NodeId) -> Option<String> {
+fn placed(ledger: &Ledger, id: NodeId) -> Option<Text> {
     let placed: Vec<String> =
         ledger.placements_on(id).map(|(workload, index, _)| instance_name(ledger, workload, index)).collect();
-    (!placed.is_empty()).then(|| format!("Placed on it: {}.", some(&placed, MAX_NAMED)))
+    (!placed.is_empty()).then(|| alerts::PLACED.with(&[&first_names(&placed)]))
 }
 
-fn draft(ledger: &Ledger, name: &'static str, id: NodeId, summary: String, lines: Vec<String>) -> Draft {
+fn draft(ledger: &Ledger, name: &'static str, id: NodeId, summary: Text, lines: Vec<Text>) -> Draft {
     Draft {
         name,
         severity: Severity::Warning,
         failure: None,
         labels: labels(&ledger.nodes[&id]),
         summary,
-        description: lines.join("\n"),
+        description: lines,
     }
 }
 

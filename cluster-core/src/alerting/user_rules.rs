@@ -13,6 +13,7 @@ use crate::{
     ledger::{Alert, Body, Ledger, Over, Rule},
     limits::{LABELS_MAX, SENTENCE_BYTES, clip},
     recovery::View,
+    text::catalogue::ends,
     time::Instant,
 };
 use core::time::Duration;
@@ -271,11 +272,11 @@ impl UserRules {
         let subject = subject.map_or("it", String::as_str);
         let listed = ledger.node_by_name(subject).is_some() || ledger.workloads.contains_key(subject);
         let summary = if !self.rules.iter().any(|rule| rule.name == alert.name) {
-            format!("the rule {} was removed: it no longer covers {subject}", alert.name)
+            ends::RULE_REMOVED.with(&[&alert.name, &subject])
         } else if !listed {
-            format!("{subject} was removed")
+            ends::REMOVED.with(&[&subject])
         } else {
-            format!("{} no longer holds: {subject}", alert.name)
+            ends::RULE_OVER.with(&[&alert.name, &subject])
         };
         Body::AlertEnded { dedup_key: key.to_owned(), summary }
     }
@@ -323,7 +324,7 @@ fn raised(ledger: &Ledger, rule: &Rule, about: &About, subject: &str, dedup_key:
         dedup_key,
         failure: None,
         labels,
-        summary: format!("{text}: {subject}"),
-        description: rule.description.clone(),
+        summary: format!("{text}: {subject}").into(),
+        description: rule.description.as_str().into(),
     }
 }

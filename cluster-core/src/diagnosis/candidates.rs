@@ -2,6 +2,7 @@
 
 use crate::{
     ledger::{Cause, Diagnosis},
+    text::{Text, catalogue::causes},
     time::WallTime,
 };
 use std::collections::BTreeMap;
@@ -23,15 +24,15 @@ pub struct Candidate {
     /// When it began.
     pub since: WallTime,
     /// As `Diagnosis::summary`.
-    pub summary: String,
+    pub summary: Text,
 }
 
 #[derive(Debug, Default)]
 pub struct Candidates(Vec<Candidate>);
 
 impl Candidates {
-    pub fn add(&mut self, cause: Cause, confidence: u8, since: WallTime, summary: impl Into<String>) {
-        self.0.push(Candidate { cause, confidence, since, summary: summary.into() });
+    pub fn add(&mut self, cause: Cause, confidence: u8, since: WallTime, summary: Text) {
+        self.0.push(Candidate { cause, confidence, since, summary });
     }
 
     /// The likeliest cause, and the others with their confidence. `None` if no cause is likely enough.
@@ -74,8 +75,8 @@ impl Diagnosis {
         Self {
             cause: Cause::Unknown,
             confidence: 0,
-            summary: "failed, and the evidence shows no cause".to_owned(),
-            recommended: String::new(),
+            summary: causes::UNKNOWN.text(),
+            recommended: Text::default(),
             normal: String::new(),
             story: Vec::new(),
             others: Vec::new(),

@@ -117,8 +117,8 @@ impl Diagnoser {
             case.proposed = Some(now);
             case.verdicts += 1;
             case.returned = failure.ran_on.is_some();
-            effects
-                .push(Effect::Propose(Body::FailureDiagnosed { failure: id, diagnosis: Box::new(verdict) }));
+            let body = Body::FailureDiagnosed { failure: id, diagnosis: Box::new(verdict) };
+            effects.push(Effect::Propose(ledger.with_storable_texts(body)));
         }
         let kept: BTreeSet<FailureId> =
             ledger.failures.keys().rev().take(FAILURES_LOOKED_AT).copied().collect();

@@ -9,21 +9,22 @@ use super::{
 use crate::{
     ids::{FailureId, NodeId},
     ledger::{Action, Cause, Clue, Diagnosis, Exit, Failure, Ledger, Method, Slot, Subject, Workload},
+    text::{
+        Text,
+        catalogue::{advice, causes, general},
+    },
     time::WallTime,
 };
 
 /// The kernel's message about a process that it killed comes within this time.
 const KILLED_WITHIN_MS: u64 = 10_000;
 
-/// Added to the advice if an instance has never been healthy with its settings.
-const STARTS_SLOWLY: &str = " If it only needs longer to start, raise `start_period`.";
-
 /// An instance that was lost with its node: it failed for the same reason.
 fn of_cause(evidence: Evidence<'_>, id: FailureId) -> Option<Diagnosis> {
     let failure = evidence.ledger.failures.get(&id)?;
     let known = failure.diagnosis.as_deref().cloned();
     let diagnosis = known.unwrap_or_else(|| super::diagnose(evidence, id, failure));
-    let summary = format!("was lost with {}, which {}", failure.name, diagnosis.summary);
+    let summary = causes::LOST_WITH_NODE.with(&[&failure.name, &diagnosis.summary]);
     Some(Diagnosis { summary, ..diagnosis })
 }
 
@@ -62,9 +63,10 @@ pub fn diagnose(evidence: Evidence<'_>, failure: &Failure, name: &str, index: u3
         // The program says so itself, and nothing killed it.
         let at_own_limit = !is_killed(failure.exit)
             && failure.words.clue.as_ref().is_some_and(|clue| clue.cause == Cause::OutOfMemory);
-        let advice = words::for_instance(cause, name, &on, workload, at_own_limit);
+        let first = words::for_instance(cause, name, &on, workload, at_own_limit);
+        // It has never been healthy with its settings.
         let is_slow = cause == Cause::BadConfiguration && failure.method == Method::HealthCheck;
-        if is_slow { advice + STARTS_SLOWLY } else { advice }
+        if is_slow { general::SENTENCES.join(&[first, advice::RAISE_START_PERIOD.text()]) } else { first }
     })
 }
 
@@ -99,12 +101,17 @@ impl Case<'_> {
     fn add_lease_end(&self, found: &mut Candidates, end: &LeaseEnd) {
         let since = self.failed_at();
         match end {
-            LeaseEnd::VotersRestarted { cause, confidence, why, .. } => {
-                found.add(*cause, *confidence, since, format!("had to stop: {why}"));
+            LeaseEnd::VotersRestarted { cause, confidence, names, .. } => {
+                let summary = if *cause == Cause::HostLost {
+                    &causes::STOPPED_UNTIL_HOST
+                } else {
+                    &causes::STOPPED_UNTIL_AGENT
+                };
+                found.add(*cause, *confidence, since, summary.with(&[names]));
             }
             LeaseEnd::OnlyVoter => node::add_late_agent(found, since),
             LeaseEnd::Unreached { all_ran } => {
-                let summary = "had to stop: its node reached no majority of the voters";
+                let summary = causes::STOPPED_WITHOUT_MAJORITY.text();
                 found.add(Cause::Partitioned, if *all_ran { 88 } else { 70 }, since, summary);
             }
         }
@@ -122,36 +129,38 @@ impl Case<'_> {
                 Cause::WorkloadHung,
                 confidence,
                 since,
-                format!("runs, but doesn't serve: {why}"),
+                causes::NOT_SERVING.with(&[&Text::from(why)]),
             );
         }
         // Who is killed from outside doesn't say why.
         let is_asked = matches!(failure.exit, Some(Exit::Signal(1 | 2 | 15)));
-        let line = self.last_line().filter(|_| !is_asked && !is_killed(failure.exit));
-        let said = line.map_or_else(String::new, |line| format!(": {line}"));
+        let line = self.last_line().filter(|_| !is_asked && !is_killed(failure.exit)).map(Text::from);
         match failure.exit {
             Some(Exit::NeverRan) => {
                 let why = failure.evidence.last().map_or("", String::as_str);
                 // The evidence begins with how it ended.
                 let why = why.strip_prefix("couldn't be started: ").unwrap_or(why);
-                found.add(Cause::BadConfiguration, 85, since, format!("can't be started: {why}"));
+                found.add(Cause::BadConfiguration, 85, since, causes::NOT_STARTED.with(&[&Text::from(why)]));
             }
             Some(Exit::Signal(number)) => {
                 let confidence = if number == 9 { 70 } else { 90 };
-                let summary = format!("crashed: killed by {}{said}", words::signal(number));
+                let summary = words::killed(number, line.as_ref());
                 found.add(Cause::WorkloadCrashed, confidence, since, summary);
             }
             Some(Exit::Code(code)) => {
-                let confidence = match said.is_empty() {
+                let confidence = match line.is_none() {
                     _ if is_killed(failure.exit) => 70,
                     true => 75,
                     false => 82,
                 };
-                let summary = format!("ended with exit code {code}{said}");
+                let summary = match &line {
+                    Some(line) => causes::EXITED_WITH_OUTPUT.with(&[&code, line]),
+                    None => causes::EXITED.with(&[&code]),
+                };
                 found.add(Cause::WorkloadCrashed, confidence, since, summary);
             }
             None if failure.method == Method::Exit => {
-                found.add(Cause::WorkloadCrashed, 60, since, "ended without being asked to");
+                found.add(Cause::WorkloadCrashed, 60, since, causes::ENDED_UNASKED.text());
             }
             None => {}
         }
@@ -178,7 +187,7 @@ impl Case<'_> {
         let check = evidence.first().filter(|_| self.failure.method == Method::HealthCheck);
         let why = check.map(String::as_str).or_else(|| self.last_line());
         let why = why.or(evidence.last().map(String::as_str)).unwrap_or("it ends");
-        let summary = format!("fails since version {} was applied: {why}", update.version);
+        let summary = causes::FAILS_SINCE_VERSION.with(&[&update.version, &Text::from(why)]);
         found.add(Cause::BadConfiguration, confidence, update.since, summary);
     }
 
@@ -200,7 +209,7 @@ impl Case<'_> {
         let is_clue =
             |sign: &&Sign| sign.cause != Cause::Unknown && !(refused && sign.cause == Cause::WorkloadHung);
         for sign in recorded.iter().filter(noted).filter(is_clue) {
-            found.add(sign.cause, sign.weight, sign.at, sign.text.clone());
+            found.add(sign.cause, sign.weight, sign.at, sign.text.as_str().into());
         }
         for sign in node::signs_before(self.recording, at) {
             let weight = sign.weight_at(at);
@@ -226,27 +235,31 @@ impl Case<'_> {
     fn add_clue(&self, found: &mut Candidates, clue: &Clue) {
         let since = self.failed_at();
         if clue.cause != Cause::DependencyDown {
-            return found.add(clue.cause, clue.confidence, since, format!("failed: {}", clue.summary));
+            return found.add(
+                clue.cause,
+                clue.confidence,
+                since,
+                causes::FAILED.with(&[&Text::from(clue.summary.as_str())]),
+            );
         }
         let needed = clue.target.as_deref().and_then(|target| self.ledger.workload_at(target, self.name));
         let failed = needed.and_then(|needed| self.failed_first(needed));
         match (needed, failed) {
             (Some(needed), Some((id, at))) => {
-                let summary = format!("can't reach {needed}, which failed first (failure {id})");
+                let summary = causes::DEPENDENCY_FAILED.with(&[&needed, &id]);
                 found.add(Cause::DependencyDown, 95, at, summary);
             }
             (Some(needed), None) if self.ledger.workloads.get(needed).is_some_and(|w| w.stopped) => {
-                let summary = format!("can't reach {needed}, which is stopped");
+                let summary = causes::DEPENDENCY_STOPPED.with(&[&needed]);
                 found.add(Cause::DependencyDown, 95, since, summary);
             }
             _ => match clue.target.as_deref().and_then(|target| self.lost_host(target)) {
                 Some((id, failure)) => {
-                    let summary =
-                        format!("can't reach {}, which was lost first (failure {id})", failure.name);
+                    let summary = causes::DEPENDENCY_LOST.with(&[&failure.name, &id]);
                     found.add(Cause::DependencyDown, 95, failure.last_seen_at, summary);
                 }
                 None => {
-                    let summary = format!("can't reach what it needs: {}", clue.summary);
+                    let summary = causes::DEPENDENCY_DOWN.with(&[&Text::from(clue.summary.as_str())]);
                     found.add(Cause::DependencyDown, clue.confidence, since, summary);
                 }
             },

@@ -6,6 +6,7 @@ use crate::{
     ids::NodeId,
     lease::is_majority,
     ledger::{AgentRestart, AgentState, Cause, Failure, Ledger, NodeState},
+    text::Text,
 };
 use std::collections::BTreeSet;
 
@@ -15,8 +16,9 @@ const JOIN_WITHIN_MS: u64 = 3_000;
 /// What the voters' agents did when a lease ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaseEnd {
-    /// A majority was missing until agents were started again. `why` names them.
-    VotersRestarted { cause: Cause, confidence: u8, why: String, first: NodeId },
+    /// A majority was missing until agents were started again. `names` lists their nodes. The cause is
+    /// `HostLost` if all their hosts had started anew.
+    VotersRestarted { cause: Cause, confidence: u8, names: Text, first: NodeId },
     /// The node is the only voter, so no network is involved. Its agent may have been frozen or starved.
     OnlyVoter,
     /// As far as is known, a majority ran. `all_ran`: no voter is known to have been away.
@@ -36,14 +38,11 @@ pub fn explain(evidence: Evidence<'_>, failure: &Failure, node: Option<NodeId>) 
     };
     let names: Vec<String> = restarts.iter().map(|(id, _)| ledger.node_name(*id)).collect();
     let names = words::list(&names.iter().map(String::as_str).collect::<Vec<_>>());
-    let (cause, why) = if restarts.iter().all(|(_, restart)| restart.with_host) {
-        (Cause::HostLost, format!("no lease was renewed until the host of {names} had started anew"))
-    } else {
-        (Cause::AgentCrashed, format!("no lease was renewed until the agent of {names} was started again"))
-    };
+    let with_hosts = restarts.iter().all(|(_, restart)| restart.with_host);
+    let cause = if with_hosts { Cause::HostLost } else { Cause::AgentCrashed };
     // The agent of another node may have been restarted while the network was cut.
     let confidence = if is_only_voter { 92 } else { 80 };
-    LeaseEnd::VotersRestarted { cause, confidence, why, first: *first }
+    LeaseEnd::VotersRestarted { cause, confidence, names, first: *first }
 }
 
 /// The restart of the node's agent, if the new one joined between the last renewal and the report of the failure.

@@ -12,6 +12,7 @@ use super::{
 use crate::{
     ids::{FailureId, NodeId},
     ledger::{AgentState, Cause, Diagnosis, Failure, Method, Moment, NodeState, Subject},
+    text::{Text, catalogue::causes},
     time::{WallTime, span},
 };
 
@@ -27,7 +28,7 @@ pub fn diagnose(evidence: Evidence<'_>, id: FailureId, failure: &Failure, node: 
     let mut found = Candidates::default();
     let seen = failure.last_seen_at;
     if failure.evidence.iter().any(|line| line == super::DRILL) {
-        found.add(Cause::Planned, 98, seen, "fell silent for a drill");
+        found.add(Cause::Planned, 98, seen, causes::DRILL.text());
         return finish(found, recording, failure.declared_at, None, |cause| {
             words::for_node(cause, &failure.name)
         });
@@ -89,23 +90,28 @@ fn add_silence(
     let (ledger, seen) = (evidence.ledger, failure.last_seen_at);
     let listed = ledger.nodes.get(&node);
     if let Some(drained) = listed.filter(|n| n.scheduling.is_drained()) {
-        found.add(Cause::Planned, 85, seen, "went away while it was drained");
+        found.add(Cause::Planned, 85, seen, causes::DRAINED.text());
         if drained.agent.process.stopped && failure.method == Method::Lease {
             return;
         }
     }
     if failure.method == Method::Lease && listed.is_none_or(|n| n.state != NodeState::Dead) {
         if listed.is_some_and(|n| n.agent.state == AgentState::Gone) {
-            let summary = "lost its agent and its lease, while its host answered";
+            let summary = causes::LOST_AGENT_AND_LEASE.text();
             return found.add(Cause::AgentCrashed, 90, seen, summary);
         }
         return match lease_end::explain(evidence, failure, Some(node)) {
-            LeaseEnd::VotersRestarted { cause, confidence, why, .. } => {
-                found.add(cause, confidence, seen, format!("lost its lease: {why}"));
+            LeaseEnd::VotersRestarted { cause, confidence, names, .. } => {
+                let summary = if cause == Cause::HostLost {
+                    &causes::NO_LEASE_UNTIL_HOST
+                } else {
+                    &causes::NO_LEASE_UNTIL_AGENT
+                };
+                found.add(cause, confidence, seen, summary.with(&[&names]));
             }
             LeaseEnd::OnlyVoter => add_late_agent(found, seen),
             LeaseEnd::Unreached { .. } => {
-                let summary = "reached no majority of the voters, though it still answered";
+                let summary = causes::REACHED_NO_MAJORITY.text();
                 found.add(Cause::Partitioned, 70, seen, summary);
             }
         };
@@ -113,13 +119,13 @@ fn add_silence(
     let known = failure.diagnosis.as_ref().map(|known| known.cause);
     match failure.ran_on {
         Some(true) if known == Some(Cause::AgentCrashed) => {
-            return found.add(Cause::AgentCrashed, 92, seen, "lost its agent, while its host ran on");
+            return found.add(Cause::AgentCrashed, 92, seen, causes::LOST_AGENT_ONLY.text());
         }
         Some(true) => {
-            let summary = "was cut off from the others: its host ran all the time";
+            let summary = causes::CUT_OFF_ONLY.text();
             return found.add(Cause::Partitioned, 92, seen, summary);
         }
-        Some(false) => return found.add(Cause::HostLost, 85, seen, "went down: its host has started anew"),
+        Some(false) => return found.add(Cause::HostLost, 85, seen, causes::HOST_RESTARTED.text()),
         None => {}
     }
     // A node whose agent was stopped in order dies only with its host.
@@ -128,9 +134,10 @@ fn add_silence(
         .map(|n| n.agent.state)
         .filter(|state| *state != AgentState::Up);
     if let Some(state) = agent.filter(|_| failure.declared_at.since_ms(seen) > 10_000) {
-        let away = span(failure.declared_at.since_ms(seen));
-        let is = if state == AgentState::Gone { "was gone" } else { "didn't answer" };
-        let summary = format!("lost its agent: its host answered, but the agent {is} for {away}");
+        let away = Text::duration(failure.declared_at.since_ms(seen));
+        let summary =
+            if state == AgentState::Gone { &causes::AGENT_GONE_FOR } else { &causes::AGENT_STALLED_FOR };
+        let summary = summary.with(&[&away]);
         return found.add(Cause::AgentCrashed, 90, seen, summary);
     }
     let others = ledger.failures.iter().filter(|(other, f)| {
@@ -140,15 +147,15 @@ fn add_silence(
     let together: Vec<&str> = others.map(|(_, f)| f.name.as_str()).collect();
     if !together.is_empty() {
         let names = words::list(&together);
-        let summary = format!("fell silent together with {names}: most likely their network is cut");
+        let summary = causes::SILENT_TOGETHER.with(&[&names]);
         return found.add(Cause::Partitioned, 70, seen, summary);
     }
     let signs = recording.map_or(&[][..], |recording| &recording.signs);
     let hint = signs.iter().rev().find(|sign| sign.cause != Cause::Unknown && sign.precedes(seen));
     let (confidence, summary) = match (recording.is_some_and(|recording| recording.reaches(seen)), hint) {
-        (true, None) => (75, "vanished without a warning, and all was well until then".to_owned()),
-        (true, Some(sign)) => (75, format!("vanished. Shortly before, this was noticed: {}", sign.text)),
-        (false, _) => (60, "vanished without a warning".to_owned()),
+        (true, None) => (75, causes::VANISHED_WHILE_WELL.text()),
+        (true, Some(sign)) => (75, causes::VANISHED_AFTER_SIGN.with(&[&Text::from(sign.text.as_str())])),
+        (false, _) => (60, causes::VANISHED.text()),
     };
     found.add(Cause::HostLost, confidence, seen, summary);
 }
@@ -160,7 +167,7 @@ pub fn finish(
     recording: Option<&Recording>,
     failed_at: WallTime,
     instance: Option<&str>,
-    recommended: impl Fn(Cause) -> String,
+    recommended: impl Fn(Cause) -> Text,
 ) -> Diagnosis {
     let (best, others) = found.rank();
     let begins = WallTime(failed_at.0.saturating_sub(STORY_MS));

@@ -1,72 +1,56 @@
 //! The texts of a diagnosis: what happened, and what a person can do.
 
-use crate::ledger::{Cause, Workload};
+use crate::{
+    ledger::{Cause, Workload},
+    text::{
+        Text,
+        catalogue::{advice, causes, general},
+    },
+};
 
 /// What happened to a node, as the rest of a sentence that begins with its name. `detail` is the text of the sign.
-pub fn of_node(cause: Cause, detail: &str) -> String {
+pub fn of_node(cause: Cause, detail: &str) -> Text {
     let what = match cause {
-        Cause::OutOfMemory => "ran out of memory",
-        Cause::DiskFull => "ran out of disk space",
-        Cause::DiskFailing => "has a failing disk",
-        Cause::DiskSlow => "has a disk that hardly answers",
-        Cause::HardwareFailing => "has failing hardware",
-        Cause::CpuStarved => "got hardly any processor time",
-        Cause::Overloaded => "has reached a limit",
-        Cause::NetworkLossy => "lost many packets",
-        Cause::Partitioned => "was cut off from the others",
-        Cause::ClockJump => "had a clock that jumped",
-        Cause::AgentCrashed => "lost its agent",
-        Cause::Planned => "was shut down",
-        _ => "failed",
+        Cause::OutOfMemory => &causes::OUT_OF_MEMORY,
+        Cause::DiskFull => &causes::DISK_FULL,
+        Cause::DiskFailing => &causes::DISK_FAILING,
+        Cause::DiskSlow => &causes::DISK_SLOW,
+        Cause::HardwareFailing => &causes::HARDWARE_FAILING,
+        Cause::CpuStarved => &causes::CPU_STARVED,
+        Cause::Overloaded => &causes::OVERLOADED,
+        Cause::NetworkLossy => &causes::NETWORK_LOSSY,
+        Cause::Partitioned => &causes::PARTITIONED,
+        Cause::ClockJump => &causes::CLOCK_JUMP,
+        Cause::AgentCrashed => &causes::LOST_AGENT,
+        Cause::Planned => &causes::SHUT_DOWN,
+        _ => &causes::FAILED,
     };
-    format!("{what}: {detail}")
+    what.with(&[&Text::from(detail)])
 }
 
 /// What to do about a node.
-pub fn for_node(cause: Cause, name: &str) -> String {
+pub fn for_node(cause: Cause, name: &str) -> Text {
     match cause {
-        Cause::HostLost => format!(
-            "Look at the power, the console and the network cable of {name}. `holdfast node recording {name}` shows its \
-             last minutes."
-        ),
-        Cause::Partitioned => {
-            format!("Check the network between {name} and the others: cables, switch, firewall.")
-        }
-        Cause::AgentCrashed => format!(
-            "Start the agent on {name} (`systemctl restart holdfast`), and read its log (`journalctl -u holdfast`)."
-        ),
-        Cause::OutOfMemory => format!(
-            "Limit the memory of what grew (`resources.memory`), or give {name} more of it or less work."
-        ),
-        Cause::DiskFull => format!("Make room on {name}: `df -h` shows which disk, `du -x` what fills it."),
-        Cause::DiskFailing => format!("Save what is on the disk of {name}, and replace it."),
-        Cause::DiskSlow => {
-            format!("Find what keeps the disk of {name} busy (`iostat -x 1`), or check the disk.")
-        }
-        Cause::HardwareFailing => {
-            format!("Check the memory and the cooling of {name}, and move its work away.")
-        }
-        Cause::CpuStarved => {
-            format!("Find what uses the processors of {name} (`top`), or give it less work.")
-        }
-        Cause::Overloaded => {
-            format!("Raise the limit that was reached, or find out what on {name} uses so much.")
-        }
-        Cause::NetworkLossy => {
-            format!("Check the cable, the switch port and the network card of {name} (`ip -s link`).")
-        }
-        Cause::ClockJump => format!("Check the time service of {name} (`timedatectl`, `chronyc tracking`)."),
-        Cause::Planned => "Nothing: it was asked to end.".to_owned(),
-        _ => format!("`holdfast node recording {name}` shows its last minutes."),
+        Cause::HostLost => advice::CHECK_HOST.with(&[&name]),
+        Cause::Partitioned => advice::CHECK_NETWORK.with(&[&name]),
+        Cause::AgentCrashed => advice::RESTART_AGENT.with(&[&name]),
+        Cause::OutOfMemory => advice::LIMIT_MEMORY.with(&[&name]),
+        Cause::DiskFull => advice::MAKE_ROOM.with(&[&name]),
+        Cause::DiskFailing => advice::REPLACE_DISK.with(&[&name]),
+        Cause::DiskSlow => advice::CHECK_DISK.with(&[&name]),
+        Cause::HardwareFailing => advice::CHECK_HARDWARE.with(&[&name]),
+        Cause::CpuStarved => advice::CHECK_PROCESSORS.with(&[&name]),
+        Cause::Overloaded => advice::RAISE_HOST_LIMIT.with(&[&name]),
+        Cause::NetworkLossy => advice::CHECK_CABLE.with(&[&name]),
+        Cause::ClockJump => advice::CHECK_CLOCK.with(&[&name]),
+        Cause::Planned => advice::NOTHING.text(),
+        _ => advice::SEE_RECORDING.with(&[&name]),
     }
 }
 
 /// What to do if leases ended because the agent of this voter didn't run.
-pub fn for_restarted_voter(name: &str) -> String {
-    format!(
-        "Find out why the agent of {name} ended (`journalctl -u holdfast`). Leases last only while the agents of a \
-         majority of the voters run: `holdfast raft status` lists them."
-    )
+pub fn for_restarted_voter(name: &str) -> Text {
+    advice::CHECK_VOTER.with(&[&name])
 }
 
 /// What to do about an instance of a workload. `at_own_limit`: it ran out of the memory that it allows itself.
@@ -76,45 +60,35 @@ pub fn for_instance(
     node: &str,
     known: Option<&Workload>,
     at_own_limit: bool,
-) -> String {
+) -> Text {
     let is_limited = known.is_some_and(|known| known.spec.resources.memory_bytes > 0);
     let has_earlier = known.is_some_and(|known| known.good_version != 0);
     match cause {
-        Cause::OutOfMemory if is_limited => format!(
-            "Find out why {workload} needs more memory than its limit, or raise the limit (`resources.memory`)."
-        ),
-        Cause::OutOfMemory if at_own_limit => format!(
-            "Raise the limit that {workload} has for itself (such as `-Xmx` or `ulimit -v`), or find out why it needs more \
-             memory."
-        ),
-        Cause::Overloaded => format!(
-            "Raise the limit that its output names, or find out why {workload} needs so many: open files, threads or \
-             connections."
-        ),
-        Cause::WorkloadCrashed => {
-            format!("Read its output: `holdfast workload logs {workload}`.")
-        }
-        Cause::WorkloadHung => format!(
-            "Find out what it waits for before it is restarted (a stack trace, `holdfast workload logs {workload}`)."
-        ),
-        Cause::BadConfiguration if has_earlier => format!(
-            "Correct the settings and apply them again. If the change wasn't taken back by itself, \
-             `holdfast workload rollback {workload}` does it."
-        ),
-        Cause::BadConfiguration => "Correct the settings, and apply them again.".to_owned(),
-        Cause::DependencyDown => {
-            format!("Repair what {workload} needs. It is started again once that answers.")
-        }
-        Cause::Partitioned => format!(
-            "Keep a majority of the voters running: `holdfast raft status` lists them. If they all ran, check the network \
-             between {node} and them."
-        ),
+        Cause::OutOfMemory if is_limited => advice::RAISE_MEMORY_LIMIT.with(&[&workload]),
+        Cause::OutOfMemory if at_own_limit => advice::RAISE_OWN_MEMORY_LIMIT.with(&[&workload]),
+        Cause::Overloaded => advice::RAISE_NAMED_LIMIT.with(&[&workload]),
+        Cause::WorkloadCrashed => advice::READ_OUTPUT.with(&[&workload]),
+        Cause::WorkloadHung => advice::FIND_WAIT.with(&[&workload]),
+        Cause::BadConfiguration if has_earlier => advice::ROLL_BACK.with(&[&workload]),
+        Cause::BadConfiguration => advice::CORRECT_SETTINGS.text(),
+        Cause::DependencyDown => advice::REPAIR_DEPENDENCY.with(&[&workload]),
+        Cause::Partitioned => advice::KEEP_MAJORITY.with(&[&node]),
         cause => for_node(cause, node),
     }
 }
 
+/// An instance was killed by this signal. `line`: what it wrote last.
+pub fn killed(signal: i32, line: Option<&Text>) -> Text {
+    match (signal_name(signal), line) {
+        (Some(name), Some(line)) => causes::KILLED_BY_NAMED_WITH_OUTPUT.with(&[&signal, &name, line]),
+        (Some(name), None) => causes::KILLED_BY_NAMED.with(&[&signal, &name]),
+        (None, Some(line)) => causes::KILLED_WITH_OUTPUT.with(&[&signal, line]),
+        (None, None) => causes::KILLED.with(&[&signal]),
+    }
+}
+
 /// The usual name of a signal.
-pub fn signal(number: i32) -> String {
+fn signal_name(number: i32) -> Option<&'static str> {
     let name = match number {
         1 => "SIGHUP",
         2 => "SIGINT",
@@ -132,14 +106,15 @@ pub fn signal(number: i32) -> String {
         24 => "SIGXCPU",
         25 => "SIGXFSZ",
         31 => "SIGSYS",
-        _ => return format!("signal {number}"),
+        _ => return None,
     };
-    format!("signal {number} ({name})")
+    Some(name)
 }
 
 /// Names the first of them, and counts the others.
-pub fn list(names: &[&str]) -> String {
+pub fn list(names: &[&str]) -> Text {
     const NAMED: usize = 4;
-    let named = names.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
-    if names.len() > NAMED { format!("{named} and {} more", names.len() - NAMED) } else { named }
+    let named: Vec<Text> = names.iter().take(NAMED).map(|name| Text::literal(name)).collect();
+    let named = general::NAMES.join(&named);
+    if names.len() > NAMED { general::AND_MORE_NAMES.with(&[&named, &(names.len() - NAMED)]) } else { named }
 }

@@ -11,9 +11,8 @@ use super::{
     validate, validate_alerting,
 };
 use crate::{
-    limits::{
-        ALERTS_MAX, DESCRIPTION_BYTES, FAILURE_ALERTS_MAX, NAME_BYTES, SENTENCE_BYTES, VALUE_BYTES, clip,
-    },
+    limits::{ALERTS_MAX, DESCRIPTION_BYTES, FAILURE_ALERTS_MAX, NAME_BYTES, SENTENCE_BYTES, VALUE_BYTES},
+    text::Text,
     time::WallTime,
 };
 use std::collections::BTreeSet;
@@ -75,9 +74,9 @@ impl Ledger {
             dedup_key: dedup_key.clone(),
             failure: *failure,
             labels: labels.clone(),
-            summary: clip(summary, SENTENCE_BYTES),
-            resolution: String::new(),
-            description: clip(description, DESCRIPTION_BYTES),
+            summary: summary.clipped(SENTENCE_BYTES),
+            resolution: Text::default(),
+            description: description.clipped(DESCRIPTION_BYTES),
             starts_at: entry.now,
             ends_at: None,
             notifications: Vec::new(),
@@ -193,13 +192,13 @@ impl Ledger {
             && !(unnotified && self.clock.since_ms(ends_at) < UNNOTIFIED_KEPT_MS)
     }
 
-    pub(super) fn alert_ended(&mut self, entry: &Entry<'_>, dedup_key: &str, summary: &str) -> Outcome {
+    pub(super) fn alert_ended(&mut self, entry: &Entry<'_>, dedup_key: &str, summary: &Text) -> Outcome {
         let id = self.unended_alert(dedup_key);
         let Some(alert) = id.and_then(|id| self.alerts.get_mut(&id)) else {
             return Err(reject("NOT_FOUND", format!("no alert is firing for {dedup_key}")));
         };
         alert.ends_at = Some(entry.now);
-        alert.resolution = clip(summary, SENTENCE_BYTES);
+        alert.resolution = summary.clipped(SENTENCE_BYTES);
         let name = alert.name.clone();
         let fields = [("alert", id.unwrap_or_default().to_string()), ("dedup_key", dedup_key.to_owned())];
         self.event(entry, EventType::AlertResolved, &name, self.event_text(&name, summary), &fields);

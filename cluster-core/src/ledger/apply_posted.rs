@@ -14,6 +14,7 @@ use crate::{
     limits::{
         DESCRIPTION_BYTES, POSTED_ALERTS_MAX, POSTED_AT_ONCE_MAX, POSTED_LASTS_MAX_MS, SENTENCE_BYTES, clip,
     },
+    text::Text,
     time::WallTime,
 };
 use std::collections::BTreeMap;
@@ -73,9 +74,9 @@ impl Ledger {
             dedup_key: dedup_key.clone(),
             failure: None,
             labels: labels.clone(),
-            summary: clip(summary, SENTENCE_BYTES),
-            resolution: String::new(),
-            description: clip(description, DESCRIPTION_BYTES),
+            summary: clip(summary, SENTENCE_BYTES).into(),
+            resolution: Text::default(),
+            description: clip(description, DESCRIPTION_BYTES).into(),
             starts_at: entry.now,
             ends_at: None,
             notifications: Vec::new(),
@@ -127,7 +128,7 @@ impl Ledger {
             return Err(reject("OUTDATED_END", format!("{dedup_key} fires since a later time")));
         }
         let id = self.unended_alert(dedup_key);
-        let reply = self.alert_ended(entry, dedup_key, summary)?;
+        let reply = self.alert_ended(entry, dedup_key, &summary.into())?;
         if let Some(alert) = id.and_then(|id| self.alerts.get_mut(&id)) {
             alert.posted_ended_at = Some(ended_at);
         }

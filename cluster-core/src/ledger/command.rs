@@ -19,6 +19,7 @@ use crate::{
         BootId, ClusterId, FailureId, Generation, Incarnation, InstanceId, LeaseEpoch, NodeId, RequestId,
         SessionId,
     },
+    text::Text,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -417,12 +418,12 @@ pub enum Body {
         dedup_key: String,
         failure: Option<FailureId>,
         labels: BTreeMap<String, String>,
-        summary: String,
-        description: String,
+        summary: Text,
+        description: Text,
     },
     AlertEnded {
         dedup_key: String,
-        summary: String,
+        summary: Text,
     },
     /// Raises an alert that another system evaluates. It ends at `valid_until`, unless that system extends it before.
     /// Its key begins with `POSTED_PREFIX`.

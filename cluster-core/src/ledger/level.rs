@@ -65,6 +65,22 @@ impl Ledger {
         Err(reject("UPGRADE_UNFINISHED", message))
     }
 
+    /// Removes the ids from the texts of an entry, unless level 3 is in force.
+    #[must_use]
+    pub fn with_storable_texts(&self, mut body: Body) -> Body {
+        match &mut body {
+            _ if self.has_level(3) => {}
+            Body::AlertRaised { summary, description, .. } => {
+                summary.remove_ids();
+                description.remove_ids();
+            }
+            Body::AlertEnded { summary, .. } => summary.remove_ids(),
+            Body::FailureDiagnosed { diagnosis, .. } => diagnosis.remove_text_ids(),
+            _ => {}
+        }
+        body
+    }
+
     /// Formats a duration for a text that the ledger keeps. Level 1 writes milliseconds.
     pub(super) fn span(&self, ms: u64) -> String {
         if self.has_level(2) { span(ms) } else { format!("{ms} ms") }
@@ -124,6 +140,13 @@ impl Body {
                     | Report::SnapshotFound { .. },
                 ..
             } => 3,
+            Self::AlertRaised { summary, description, .. } if summary.has_ids() || description.has_ids() => 3,
+            Self::AlertEnded { summary, .. } if summary.has_ids() => 3,
+            Self::FailureDiagnosed { diagnosis, .. }
+                if diagnosis.summary.has_ids() || diagnosis.recommended.has_ids() =>
+            {
+                3
+            }
             Self::Placed { epoch, .. } if !epoch.is_short() => 3,
             Self::WorkloadsApplied { specs, .. } if !specs.iter().all(WorkloadSpec::is_of_level_2) => 3,
             Self::LedgerRestoreBegun { origin, .. } if !origin.ids.is_empty() => 3,

@@ -119,7 +119,7 @@ impl Alert {
     fn end_with_cluster(&mut self, at: WallTime) {
         if self.ends_at.is_none() {
             self.ends_at = Some(at);
-            RESTORED.clone_into(&mut self.resolution);
+            self.resolution = RESTORED.into();
         }
         for notification in &mut self.notifications {
             let delivered = notification.may_be_delivered();
@@ -170,6 +170,14 @@ impl SavedContent {
                 .slots
                 .values_mut()
                 .for_each(|slot| (slot.backup, slot.data, slot.left) = (None, None, Vec::new()));
+        }
+        for alert in self.alerts.values_mut() {
+            alert.summary.remove_ids();
+            alert.resolution.remove_ids();
+            alert.description.remove_ids();
+        }
+        for diagnosis in self.failures.values_mut().filter_map(|failure| failure.diagnosis.as_mut()) {
+            diagnosis.remove_text_ids();
         }
     }
 

@@ -5,6 +5,7 @@ use super::{command::Phase, state::is_default};
 use crate::{
     ids::{FailureId, NodeId},
     limits::CHANNEL_FAILURES_MAX,
+    text::Text,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -41,10 +42,10 @@ pub struct Alert {
     pub dedup_key: String,
     pub failure: Option<FailureId>,
     pub labels: BTreeMap<String, String>,
-    pub summary: String,
+    pub summary: Text,
     /// Summary of the end; empty while the alert fires.
-    pub resolution: String,
-    pub description: String,
+    pub resolution: Text,
+    pub description: Text,
     pub starts_at: WallTime,
     pub ends_at: Option<WallTime>,
     pub notifications: Vec<Notification>,

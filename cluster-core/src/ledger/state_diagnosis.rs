@@ -3,6 +3,7 @@
 use super::state::is_default;
 use crate::{
     limits::{LAST_LINES_MAX, SENTENCE_BYTES, STORY_MAX, clip},
+    text::Text,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -154,9 +155,9 @@ pub struct Diagnosis {
     /// In percent. 0 if the cause isn't known.
     pub confidence: u8,
     /// What happened, as the rest of a sentence that begins with the subject's name: "ran out of memory: …".
-    pub summary: String,
+    pub summary: Text,
     /// What a person can do.
-    pub recommended: String,
+    pub recommended: Text,
     /// How the node was before the first change. Empty if that isn't known.
     #[serde(default, skip_serializing_if = "is_default")]
     pub normal: String,
@@ -177,14 +178,19 @@ impl Diagnosis {
         self.confidence >= Self::CONFIDENT
     }
 
+    pub(super) fn remove_text_ids(&mut self) {
+        self.summary.remove_ids();
+        self.recommended.remove_ids();
+    }
+
     pub(super) fn clipped(&self) -> Self {
         let clip = |text: &str| clip(text, SENTENCE_BYTES / 2);
         let moment = |moment: &Moment| Moment { at: moment.at, text: clip(&moment.text) };
         Self {
             cause: self.cause,
             confidence: self.confidence.min(100),
-            summary: clip(&self.summary),
-            recommended: clip(&self.recommended),
+            summary: self.summary.clipped(SENTENCE_BYTES / 2),
+            recommended: self.recommended.clipped(SENTENCE_BYTES / 2),
             normal: clip(&self.normal),
             // The last moments tell most.
             story: self.story.iter().skip(self.story.len().saturating_sub(STORY_MAX)).map(moment).collect(),

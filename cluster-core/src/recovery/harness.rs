@@ -293,9 +293,8 @@ impl Play {
             Body::Evicted { workload, index, reason, .. } => {
                 self.record(format!("evicted {workload}/{index}: {reason}"));
             }
-            Body::AlertRaised { summary, name, .. } | Body::AlertPosted { summary, name, .. } => {
-                self.record(format!("alert {name}: {summary}"))
-            }
+            Body::AlertRaised { summary, name, .. } => self.record(format!("alert {name}: {summary}")),
+            Body::AlertPosted { summary, name, .. } => self.record(format!("alert {name}: {summary}")),
             Body::AlertEnded { summary, .. } => self.record(format!("ended: {summary}")),
             _ => {}
         }

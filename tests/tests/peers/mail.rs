@@ -37,7 +37,7 @@ pub fn both_kinds_of_tls() -> Result<Completion, Failed> {
         // Postfix records that the mail came with a login and over TLS.
         check_tls_and_login(&first)?;
 
-        check_header(&second, "subject", "[告警] 测试 Test: Test of channel late (lab)")?;
+        check_header(&second, "subject", "[告警] 测试 Test: 渠道 late 的测试 (lab)")?;
         check_part(&second, "text/plain", "开始于")?;
         check_part(&second, "text/html", "<b>严重</b>")?;
         check_tls_and_login(&second)

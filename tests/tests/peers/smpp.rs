@@ -43,7 +43,7 @@ pub fn accepts_texts() -> Result<Completion, Failed> {
     trouble::end(&lab)?;
     wait_for_text(&smsc, "(RESOLVED) CrashLoop: checkout serves again", GSM)?;
     lab.ask(0, &["alert", "test", "chinese"])?;
-    wait_for_text(&smsc, "[告警] 测试 Test: Test of channel chinese (lab)\n", UCS2)?;
+    wait_for_text(&smsc, "[告警] 测试 Test: 渠道 chinese 的测试 (lab)\n", UCS2)?;
     for sm in smsc.taken()? {
         let expected = json!([5, 0, 1, 1]);
         let actual =

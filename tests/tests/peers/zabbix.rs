@@ -45,7 +45,7 @@ pub fn stores_the_value() -> Result<Completion, Failed> {
     // The test sends a firing and a resolved message.
     check(kept.len() == 2 && kept[0]["key_"] == "holdfast.alert", || format!("{kept:?}"))?;
     let value = kept[0]["value"].as_str().unwrap_or_default();
-    let title = "[告警] 测试 Test: Test of channel good (lab)\n";
+    let title = "[告警] 测试 Test: 渠道 good 的测试 (lab)\n";
     check(value.starts_with(title) && value.contains("开始于"), || format!("\"{value}\" was kept"))?;
     let clock = kept[0]["clock"].as_u64().unwrap_or_default();
     check(clock.abs_diff(asked_at) <= 20, || format!("sent at {asked_at}, kept as of {clock}"))?;

@@ -27,11 +27,11 @@ impl View<'_> {
             dedup_key: alert.dedup_key.clone(),
             failure_id: alert.failure.map(|id| id.0),
             labels: alert.labels.clone().into_iter().collect(),
-            summary: alert.summary.clone(),
+            summary: alert.summary.to_string(),
             starts_at: Some(timestamp(alert.shown_start())),
             ends_at: alert.ends_at.map(timestamp),
             notifications: alert.notifications.iter().map(|n| self.notification(n)).collect(),
-            description: alert.description.clone(),
+            description: alert.description.to_string(),
         }
     }
 

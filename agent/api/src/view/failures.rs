@@ -6,6 +6,7 @@ use cluster_core::{
     ids::FailureId,
     ledger::{Action, Cause, Diagnosis, Failure, FailureState, Method, Moment, Step, Subject},
     recovery::slot_needs::{self, Need},
+    text::catalogue::causes,
     time::WallTime,
 };
 use holdfast_proto::v1;
@@ -63,7 +64,7 @@ impl View<'_> {
         let first = failure.caused_by.and_then(|first| self.ledger.failures.get(&first)).unwrap_or(failure);
         if first.diagnosis.is_none() && self.now.since_ms(first.declared_at) < JUDGED_WITHIN_MS {
             // Without the evidence that the leader is fetching, the likeliest cause is often a wrong one.
-            let summary = "failed just now, and its cause is being looked for".to_owned();
+            let summary = causes::NOT_JUDGED_YET.text();
             return Diagnosis { summary, ..Diagnosis::unknown() };
         }
         let voters = &self.live.voter_groups;
@@ -83,7 +84,7 @@ impl View<'_> {
             confidence: f64::from(found.confidence) / 100.0,
             summary: format!("{} {}", failure.name, found.summary),
             evidence: failure.evidence.clone(),
-            recommended: found.recommended,
+            recommended: found.recommended.to_string(),
             normal: found.normal,
             story: found.story.iter().map(moment).collect(),
             others: found.others.iter().map(other).collect(),

@@ -255,8 +255,8 @@ fn failing_channels_are_reported_with_their_latest_error() {
             dedup_key: key.to_owned(),
             failure: None,
             labels: BTreeMap::new(),
-            summary: "full".to_owned(),
-            description: String::new(),
+            summary: "full".into(),
+            description: "".into(),
         });
         let alert = stage.ledger.applied.index;
         refused(&mut stage, alert, "hook", true, &format!("busy with {key}"));

@@ -23,6 +23,7 @@ fn frame(language: Language, path: &str) -> Frame<'_> {
         notice: Some(&NOTICE),
         has_leader: true,
         is_live: true,
+        texts: &[],
     }
 }
 
@@ -326,6 +327,24 @@ fn the_overview_says_what_is_wrong_and_what_to_do() {
     assert!(overview(&frame(Language::English, "/"), &healthy, &[], &[]).contains("There is no leader"));
     healthy.health = v1::Health::Degraded.into();
     assert!(overview(&frame(Language::English, "/"), &healthy, &[], &[]).contains("No leader is known yet."));
+}
+
+#[test]
+fn stored_texts_are_translated_by_their_ids_and_those_of_users_stay() {
+    use cluster_core::text::{
+        Text,
+        catalogue::{alerts as templates, general},
+    };
+    let lines = [templates::TEST_DETAILS.text(), templates::TEST.with(&[&"<b>"])];
+    let texts = [Text::literal("n2 is back"), general::LINES.join(&lines)];
+    let alert =
+        v1::Alert { summary: texts[0].to_string(), description: texts[1].to_string(), ..alert_of("7") };
+    let shown = [AttendedAlert { alert, ..AttendedAlert::default() }];
+    let page = alerts(&Frame { texts: &texts, ..frame(Language::Chinese, "/alerts") }, &shown);
+    assert!(page.contains("<span lang=\"en\">n2 is back</span>"), "{page}");
+    assert!(page.contains("<li>渠道 &lt;b&gt; 的测试</li>"), "{page}");
+    let page = alerts(&Frame { texts: &texts, ..frame(Language::English, "/alerts") }, &shown);
+    assert!(page.contains("<li>Test of channel &lt;b&gt;</li>"), "{page}");
 }
 
 #[test]

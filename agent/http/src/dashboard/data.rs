@@ -6,6 +6,7 @@ use cluster_core::{
     ids::{FailureId, NodeId},
     ledger::{Alert, Failure, Ledger, Matcher, NodeState, Scheduling, Subject},
     recovery::placement::is_candidate,
+    text::{Text, catalogue::general},
     time::WallTime,
 };
 use holdfast_api::{
@@ -129,6 +130,31 @@ fn attended(view: &View<'_>, id: u64, alert: &Alert, silences: &[(v1::Silence, M
         acknowledged_by: failure.and_then(|failure| failure.acknowledged_by.clone()),
         silence: silence.map(|(silence, _)| silence.clone()),
     }
+}
+
+/// The stored form of the sentences in these failures and alerts, if the page translates them.
+pub fn texts(
+    backend: &Backend,
+    language: Language,
+    failures: &[v1::Failure],
+    alerts: &[&v1::Alert],
+) -> Vec<Text> {
+    let mut texts = Vec::new();
+    if language == Language::English {
+        return texts;
+    }
+    read(backend, |view| {
+        for id in failures.iter().map(|failure| FailureId(failure.id)) {
+            let Some(failure) = view.ledger.failures.get(&id) else { continue };
+            let found = view.cause_of(id, failure);
+            texts.extend([general::SUBJECT.with(&[&failure.name, &found.summary]), found.recommended]);
+        }
+        for id in alerts.iter().filter_map(|alert| alert.id.parse::<u64>().ok()) {
+            let Some(alert) = view.ledger.alerts.get(&id) else { continue };
+            texts.extend([alert.translatable(&alert.summary), alert.translatable(&alert.description)]);
+        }
+    });
+    texts
 }
 
 /// The failures of a page, the newest first, and whether there are more.

@@ -71,7 +71,14 @@ pub async fn overview(State(agent): State<Agent>, request: Request) -> Response 
     };
     show(&agent, visitor, move |backend, frame| {
         let found = overview.get(backend);
-        Some(pages::overview(frame, &found.status, &found.failures, &found.alerts))
+        let alerts: Vec<_> = found.alerts.iter().map(|shown| &shown.alert).collect();
+        let texts = data::texts(backend, frame.language, &found.failures, &alerts);
+        Some(pages::overview(
+            &Frame { texts: &texts, ..*frame },
+            &found.status,
+            &found.failures,
+            &found.alerts,
+        ))
     })
     .await
 }
@@ -80,7 +87,8 @@ pub async fn failures(State(agent): State<Agent>, visitor: Visitor, Query(query)
     let (only_open, number) = (query.contains_key("open"), page_number(&query));
     show(&agent, visitor, move |backend, frame| {
         let (failures, more) = data::failures(backend, only_open, number);
-        Some(pages::failures(frame, &failures, only_open, number, more))
+        let texts = data::texts(backend, frame.language, &failures, &[]);
+        Some(pages::failures(&Frame { texts: &texts, ..*frame }, &failures, only_open, number, more))
     })
     .await
 }
@@ -91,9 +99,16 @@ pub async fn failure(State(agent): State<Agent>, visitor: Visitor, Path(id): Pat
         Some(node) => Some(recording(&agent.backend, node).await),
         None => None,
     };
-    show(&agent, visitor, move |_, frame| {
+    show(&agent, visitor, move |backend, frame| {
         let found = found?;
-        Some(pages::failure(frame, &found.failure, &found.alerts, recording.as_ref()))
+        let alerts: Vec<_> = found.alerts.iter().collect();
+        let texts = data::texts(backend, frame.language, std::slice::from_ref(&found.failure), &alerts);
+        Some(pages::failure(
+            &Frame { texts: &texts, ..*frame },
+            &found.failure,
+            &found.alerts,
+            recording.as_ref(),
+        ))
     })
     .await
 }
@@ -121,10 +136,11 @@ pub async fn node(State(agent): State<Agent>, visitor: Visitor, Path(name): Path
         Some(found) => recording(&agent.backend, found.id).await,
         None => GetNodeRecordingResponse::default(),
     };
-    show(&agent, visitor, move |_, frame| {
+    show(&agent, visitor, move |backend, frame| {
         let found = found?;
+        let texts = data::texts(backend, frame.language, &found.failures, &[]);
         Some(pages::node(
-            frame,
+            &Frame { texts: &texts, ..*frame },
             &NodePage {
                 node: &found.node,
                 failures: &found.failures,
@@ -162,8 +178,9 @@ pub async fn workload(
         }
         None => Err(String::new()),
     };
-    show(&agent, visitor, move |_, frame| {
+    show(&agent, visitor, move |backend, frame| {
         let found = found?;
+        let texts = data::texts(backend, frame.language, &found.failures, &[]);
         let page = WorkloadPage {
             workload: &found.workload,
             failures: &found.failures,
@@ -171,13 +188,19 @@ pub async fn workload(
             index,
             output: output.as_deref().map_err(String::as_str),
         };
-        Some(pages::workload(frame, &page))
+        Some(pages::workload(&Frame { texts: &texts, ..*frame }, &page))
     })
     .await
 }
 
 pub async fn alerts(State(agent): State<Agent>, visitor: Visitor) -> Response {
-    show(&agent, visitor, |backend, frame| Some(pages::alerts(frame, &data::alerts(backend)))).await
+    show(&agent, visitor, |backend, frame| {
+        let found = data::alerts(backend);
+        let alerts: Vec<_> = found.iter().map(|shown| &shown.alert).collect();
+        let texts = data::texts(backend, frame.language, &[], &alerts);
+        Some(pages::alerts(&Frame { texts: &texts, ..*frame }, &found))
+    })
+    .await
 }
 
 /// Links to this page may suggest what to type.

@@ -285,7 +285,7 @@ async fn alerts_say_who_takes_care_of_them() {
         failure: Some(failure),
         labels: [("node".to_owned(), "n2".to_owned())].into(),
         summary: "n2 is dead".into(),
-        description: String::new(),
+        description: "".into(),
     });
     let site = Site::of(&stage).await;
     let (_, before) = site.get("/alerts", &[]).await;
@@ -360,6 +360,7 @@ async fn the_overview_of_a_large_cluster_is_quick() {
         notice: None,
         has_leader: true,
         is_live: true,
+        texts: &[],
     };
     let page = pages::overview(&frame, &found.status, &found.failures, &found.alerts);
     let whole = cpu_time() - before;

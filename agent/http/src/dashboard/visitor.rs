@@ -63,6 +63,7 @@ impl Visitor {
             notice: self.notice.as_ref(),
             has_leader: self.has_leader,
             is_live: true,
+            texts: &[],
         }
     }
 

@@ -181,7 +181,7 @@ fn add_alert(fields: &mut Fields, alert: &Alert) {
         fields.insert("event.end", time_text(end));
     }
     if !alert.description.is_empty() {
-        fields.insert("event.reason", alert.description.clone().into());
+        fields.insert("event.reason", alert.description.as_str().into());
     }
     for (label, field) in [("node", "host.name"), ("workload", "service.name")] {
         if let Some(name) = alert.labels.get(label) {

@@ -17,8 +17,8 @@ fn raise(play: &mut Play, key: &str, severity: Severity) {
         dedup_key: key.to_owned(),
         failure: None,
         labels: BTreeMap::new(),
-        summary: key.to_owned(),
-        description: String::new(),
+        summary: key.into(),
+        description: "".into(),
     });
 }
 

@@ -15,6 +15,7 @@ mod posted;
 mod rules;
 mod sending;
 mod suppression;
+mod texts;
 
 use super::*;
 use crate::{
@@ -177,8 +178,8 @@ fn alerts_of_other_rules_arent_changed() {
         dedup_key: "TooWarm/n1".to_owned(),
         failure: None,
         labels: BTreeMap::new(),
-        summary: "n1 is too warm".to_owned(),
-        description: String::new(),
+        summary: "n1 is too warm".into(),
+        description: "".into(),
     });
     play.run(5_000);
     assert_eq!((play.told.len(), play.count("ended")), (1, 0));

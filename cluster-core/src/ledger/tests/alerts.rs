@@ -27,13 +27,13 @@ pub(super) fn raised(key: &str) -> Body {
         dedup_key: key.to_owned(),
         failure: None,
         labels: [].into(),
-        summary: "n1 is dead".to_owned(),
-        description: String::new(),
+        summary: "n1 is dead".into(),
+        description: "".into(),
     }
 }
 
 pub(super) fn ended(key: &str) -> Body {
-    Body::AlertEnded { dedup_key: key.to_owned(), summary: "n1 is back".to_owned() }
+    Body::AlertEnded { dedup_key: key.to_owned(), summary: "n1 is back".into() }
 }
 
 #[test]

@@ -359,11 +359,11 @@ pub(super) fn proposal(ledger: &Ledger, random_command: &RandomCommand) -> Body 
             dedup_key: format!("key {key}"),
             failure: ledger.failures.keys().next().copied(),
             labels: [].into(),
-            summary: String::new(),
-            description: String::new(),
+            summary: "".into(),
+            description: "".into(),
         },
         RandomCommand::End { key } => {
-            Body::AlertEnded { dedup_key: format!("key {key}"), summary: String::new() }
+            Body::AlertEnded { dedup_key: format!("key {key}"), summary: "".into() }
         }
         RandomCommand::Post { key, lasts_ms } => Body::AlertPosted {
             name: "Test".to_owned(),

@@ -50,8 +50,8 @@ fn shop() -> Script {
         dedup_key: "NodeDead/n1".to_owned(),
         failure: Some(node),
         labels: [].into(),
-        summary: "n1 is dead".to_owned(),
-        description: String::new(),
+        summary: "n1 is dead".into(),
+        description: "".into(),
     };
     script.ok(alert);
     let alert = *script.ledger.alerts.keys().next_back().unwrap();

@@ -12,13 +12,13 @@ impl Play {
             dedup_key: key.to_owned(),
             failure: None,
             labels: labels.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),
-            summary: key.to_owned(),
-            description: String::new(),
+            summary: key.into(),
+            description: "".into(),
         });
     }
 
     pub fn end(&mut self, key: &str) {
-        self.commit(Body::AlertEnded { dedup_key: key.to_owned(), summary: format!("{key} is over") });
+        self.commit(Body::AlertEnded { dedup_key: key.to_owned(), summary: format!("{key} is over").into() });
     }
 
     /// What `channel` received, without its name.

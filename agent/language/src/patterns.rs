@@ -1,5 +1,6 @@
-//! Translates what the cluster says, such as reasons, causes and advice. The cluster says it in English, with names and
-//! numbers in it, so a sentence is compared with the patterns in `sentences.zh.toml` and in `sentences/`.
+//! Translates English sentences that have no id: those that the ledger stores below feature level 3, and those that
+//! aren't in the catalogue, such as reasons and events. A sentence has names and numbers in it, so it is compared with
+//! patterns. They are those in `patterns/`, and the templates of the catalogue.
 //!
 //! In a translation, `{0}` stands for a value as it is, and `{0*}` for one that is translated in turn. `{0 place}` is
 //! compared with the patterns of the section `place` first, and `{0 only ends}` with no others, as it may be the output of
@@ -7,18 +8,18 @@
 //! of programs stay as they are. A value at the beginning of a sentence is one word, unless it is translated, or called
 //! `{0 names}` in the English text. Others are one word if the English text has `{0#}`.
 
-use crate::{Language, format};
+use crate::{catalogue, translate_measure, translate_word};
 use std::{collections::BTreeMap, sync::LazyLock};
 
 /// Sections whose patterns fit too many texts. Only texts and values that ask for them are compared with them.
 const ASKED: [&str; 3] = ["events", "place", "refusals"];
 const FILES: [&str; 3] = [
-    include_str!("sentences.zh.toml"),
-    include_str!("sentences/reasons.zh.toml"),
-    include_str!("sentences/logs.zh.toml"),
+    include_str!("patterns/sentences.zh.toml"),
+    include_str!("patterns/reasons.zh.toml"),
+    include_str!("patterns/logs.zh.toml"),
 ];
 /// The section of what follows the name of a node or workload that has failed.
-const CAUSES: &str = "diagnosis";
+pub(crate) const CAUSES: &str = "diagnosis";
 /// The deepest value in a value that is translated.
 const DEPTH: usize = 5;
 /// Longer lists aren't translated, as each item is compared with all patterns.
@@ -29,6 +30,8 @@ const SEPARATORS: [(&str, &str); 3] = [("; ", "；"), (", ", "，"), (" and ", "
 struct Pattern {
     /// The text before, between and after the values.
     literals: Vec<&'static str>,
+    /// For each value, its number in the translation. A sentence may have the same value twice.
+    numbers: Vec<usize>,
     /// For each value, whether it is one word.
     is_word: Vec<bool>,
     /// How much of a matching sentence isn't in values. The pattern with the highest rank counts.
@@ -42,23 +45,30 @@ static CHINESE: LazyLock<Sections> = LazyLock::new(|| {
     let read = |file| -> BTreeMap<String, BTreeMap<String, String>> {
         toml::from_str(file).expect("the sentences are valid")
     };
-    let pattern = |(english, chinese): (String, String)| {
-        let is_wrapped = english.starts_with("{0}") && chinese.contains("{0*}");
-        let placeholders = english.split('{').skip(1).map(|text| text.split('}').next().unwrap_or_default());
-        let mut is_word: Vec<bool> = placeholders.map(|placeholder| placeholder.ends_with('#')).collect();
-        if english.starts_with("{0}") && !is_wrapped {
-            is_word[0] = true;
-        }
-        let literals = literals(english.leak());
-        let length: usize = literals.iter().map(|literal| literal.len()).sum();
-        // What is around a whole sentence comes first.
-        let rank = (is_wrapped, length);
-        Pattern { literals, is_word, rank, translation: chinese.leak() }
-    };
-    let patterns = |sentences: BTreeMap<String, String>| sentences.into_iter().map(pattern).collect();
-    let sections = FILES.into_iter().flat_map(read);
-    sections.map(|(section, sentences)| (section, patterns(sentences))).collect()
+    let mut sections = Sections::new();
+    for (section, sentences) in FILES.into_iter().flat_map(read) {
+        let patterns =
+            sentences.into_iter().map(|(english, chinese)| Pattern::new(english.leak(), chinese.leak()));
+        sections.entry(section).or_default().extend(patterns);
+    }
+    for (section, translations) in catalogue::WITH_PATTERN {
+        // Sentences are compared without their full stop.
+        let patterns = translations.iter().map(|(template, chinese)| {
+            Pattern::new(template.english.trim_end_matches('.'), chinese.trim_end_matches('。'))
+        });
+        sections.entry(section.to_owned()).or_default().extend(patterns);
+    }
+    sections
 });
+
+/// The text before the first placeholder, the number and the mark in it, and the text after it.
+pub(crate) fn split_at_value(template: &str) -> Option<(&str, usize, &str, &str)> {
+    let (before, rest) = template.split_once('{')?;
+    let (placeholder, after) = rest.split_once('}')?;
+    let mark = placeholder.trim_start_matches(|c: char| c.is_ascii_digit());
+    let number = placeholder[..placeholder.len() - mark.len()].parse().ok()?;
+    Some((before, number, mark.trim_start(), after))
+}
 
 /// `a {0} b` becomes `a ` and ` b`.
 fn literals(mut text: &str) -> Vec<&str> {
@@ -72,6 +82,23 @@ fn literals(mut text: &str) -> Vec<&str> {
 }
 
 impl Pattern {
+    fn new(english: &'static str, translation: &'static str) -> Self {
+        let is_wrapped = english.starts_with("{0}") && translation.contains("{0*}");
+        let (mut numbers, mut is_word, mut rest) = (Vec::new(), Vec::new(), english);
+        while let Some((_, number, mark, after)) = split_at_value(rest) {
+            numbers.push(number);
+            is_word.push(mark == "#");
+            rest = after;
+        }
+        if english.starts_with("{0}") && !is_wrapped {
+            is_word[0] = true;
+        }
+        let literals = literals(english);
+        let length: usize = literals.iter().map(|literal| literal.len()).sum();
+        // What is around a whole sentence comes first.
+        Self { literals, numbers, is_word, rank: (is_wrapped, length), translation }
+    }
+
     /// The values of a text that fits.
     fn values<'t>(&self, text: &'t str) -> Option<Vec<&'t str>> {
         let (first, others) = self.literals.split_first()?;
@@ -102,20 +129,20 @@ impl Pattern {
 
     fn fill(&self, values: &[&str], depth: usize) -> String {
         let (mut out, mut rest) = (String::new(), self.translation);
-        while let Some((before, after)) = rest.split_once('{') {
-            let (placeholder, after) = after.split_once('}').expect("a placeholder ends");
-            let digits = placeholder.trim_end_matches(|c: char| !c.is_ascii_digit());
-            let value = digits.parse::<usize>().ok().and_then(|number| values.get(number)).unwrap_or(&"");
-            let by = |section| translate_by(section, value, depth + 1);
-            let all = || translate_part(value, depth + 1).or_else(|| format::in_chinese(value));
-            let kind = placeholder[digits.len()..].trim_start();
+        while let Some((before, number, kind, after)) = split_at_value(rest) {
+            let position = self.numbers.iter().position(|known| *known == number);
+            let value = position.and_then(|position| values.get(position)).unwrap_or(&"");
+            let all = || translate_part(value, depth + 1).or_else(|| translate_measure(value));
             let translated = match (kind, kind.strip_prefix("only ")) {
-                ("", _) => format::in_chinese(value),
+                ("", _) => translate_measure(value),
                 ("*", _) => all(),
-                ("word", _) => Some(Language::Chinese.word(value)),
+                ("word", _) => {
+                    let word = value.replace('_', " ");
+                    Some(translate_word(&word).map_or(word, str::to_owned))
+                }
                 ("list", _) => Some(value.replace(", ", " ").replace(' ', "、")),
-                (_, Some(sections)) => sections.split(' ').find_map(by),
-                (section, None) => by(section).or_else(all),
+                (_, Some(sections)) => translate_only(sections, value, depth + 1),
+                (section, None) => translate_by(section, value, depth + 1).or_else(all),
             };
             out.push_str(before);
             out.push_str(translated.as_deref().unwrap_or(value));
@@ -127,6 +154,7 @@ impl Pattern {
 
 /// The Chinese form of a text of the cluster, or `None` if none of it is known. Its lines and sentences are translated
 /// one by one.
+#[must_use]
 pub fn translate(text: &str) -> Option<String> {
     if let Some(whole) = translate_part(text, 0) {
         return Some(whole);
@@ -152,6 +180,7 @@ pub fn translate(text: &str) -> Option<String> {
 }
 
 /// As [`translate`], for an event or a refusal: the patterns of its section come first.
+#[must_use]
 pub fn translate_of(section: &str, text: &str) -> Option<String> {
     translate_by(section, text, 0).or_else(|| translate(text))
 }
@@ -214,6 +243,11 @@ fn translate_sentence(text: &str, depth: usize) -> Option<String> {
         }
         (whole, _) => whole.map(|(pattern, values)| pattern.fill(&values, depth)),
     }
+}
+
+/// Translates with the patterns of these sections only. Spaces separate their names.
+pub(crate) fn translate_only(sections: &str, text: &str, depth: usize) -> Option<String> {
+    sections.split(' ').find_map(|section| translate_by(section, text, depth))
 }
 
 fn translate_by(section: &str, text: &str, depth: usize) -> Option<String> {

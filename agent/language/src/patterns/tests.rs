@@ -312,6 +312,7 @@ const SOURCES: &[&str] = &[
     "cluster-core/src/alerting/outbox.rs",
     "cluster-core/src/alerting/text.rs",
     "cluster-core/src/alerting/text_data.rs",
+    "cluster-core/src/alerting/text_ends.rs",
     "cluster-core/src/alerting/text_nodes.rs",
     "cluster-core/src/cut_detector/verdict.rs",
     "cluster-core/src/diagnosis/candidates.rs",

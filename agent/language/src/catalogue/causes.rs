@@ -1,0 +1,58 @@
+//! Causes of failures. Each is the rest of a sentence that begins with the name of a node or an instance.
+
+use super::Translation;
+use cluster_core::text::catalogue::causes::*;
+
+pub static WITH_PATTERN: &[Translation] = translations! {
+    NOT_JUDGED_YET "刚刚发生故障，正在查找原因"
+    UNKNOWN "发生故障，看不出原因"
+    DRILL "正在演练失联"
+    DRAINED "在排空期间离开"
+    LOST_AGENT_AND_LEASE "代理停止，失去租约，但主机仍有响应"
+    REACHED_NO_MAJORITY "仍有响应，但连不上多数投票节点"
+    LOST_AGENT_ONLY "代理停止，但主机一直在运行"
+    CUT_OFF_ONLY "与其他节点断开连接：它的主机一直在运行"
+    HOST_RESTARTED "主机曾宕机，现已重新启动"
+    AGENT_GONE_FOR "代理已停止 {0}，但主机仍有响应"
+    AGENT_STALLED_FOR "代理已 {0}没有响应，但主机仍有响应"
+    SILENT_TOGETHER "与 {0} 同时失联：很可能是它们的网络中断"
+    VANISHED_WHILE_WELL "突然失联，此前一切正常"
+    VANISHED_AFTER_SIGN "突然失联，不久前发现：{0*}"
+    VANISHED "突然失联，没有任何征兆"
+    OUT_OF_MEMORY "内存不足：{0*}"
+    DISK_FULL "磁盘空间已满：{0*}"
+    DISK_FAILING "磁盘有故障：{0*}"
+    DISK_SLOW "磁盘几乎没有响应：{0*}"
+    HARDWARE_FAILING "硬件有故障：{0*}"
+    CPU_STARVED "几乎得不到处理器时间：{0*}"
+    OVERLOADED "达到上限：{0*}"
+    NETWORK_LOSSY "大量丢包：{0*}"
+    PARTITIONED "与其他节点断开连接：{0*}"
+    CLOCK_JUMP "时钟发生跳变：{0*}"
+    LOST_AGENT "代理停止：{0*}"
+    SHUT_DOWN "已关机：{0*}"
+    FAILED "失败：{0*}"
+    LOST_WITH_NODE "因 {0} 故障而中断：{1*}"
+    NOT_SERVING "在运行，但不提供服务：{0*}"
+    STOPPED_WITHOUT_MAJORITY "被迫停止：它的节点连不上多数投票节点"
+    STOPPED_UNTIL_AGENT "被迫停止：在 {0} 的代理重新启动之前，租约无法续期"
+    STOPPED_UNTIL_HOST "被迫停止：在 {0} 的主机重新启动之前，租约无法续期"
+    NO_LEASE_UNTIL_AGENT "失去租约：在 {0} 的代理重新启动之前，租约无法续期"
+    NO_LEASE_UNTIL_HOST "失去租约：在 {0} 的主机重新启动之前，租约无法续期"
+    NOT_STARTED "无法启动：{0*}"
+    EXITED "以退出码 {0} 退出"
+    EXITED_WITH_OUTPUT "以退出码 {0} 退出：{1 only ends}"
+    ENDED_UNASKED "自行退出"
+    FAILS_SINCE_VERSION "更新到版本 {0} 后一直失败：{1 only ends}"
+    DEPENDENCY_FAILED "连不上 {0}，它先发生了故障（故障 {1}）"
+    DEPENDENCY_STOPPED "连不上 {0}，它已停止"
+    DEPENDENCY_LOST "连不上 {0}，它先失联了（故障 {1}）"
+    DEPENDENCY_DOWN "连不上依赖的服务：{0*}"
+};
+
+pub static BY_ID_ONLY: &[Translation] = translations! {
+    KILLED "被信号 {0} 终止"
+    KILLED_WITH_OUTPUT "被信号 {0} 终止：{1 only ends}"
+    KILLED_BY_NAMED "被信号 {0}（{1}）终止"
+    KILLED_BY_NAMED_WITH_OUTPUT "被信号 {0}（{1}）终止：{2 only ends}"
+};
