@@ -3,7 +3,7 @@
 
 use cluster_core::{
     ids::FailureId,
-    ledger::{Cause, Rejection},
+    ledger::{Cause, Rejection, RejectionReason},
 };
 use holdfast_node::raft::ProposeError;
 use std::collections::HashMap;
@@ -105,22 +105,26 @@ pub fn is_without_leader(status: &Status) -> bool {
 
 #[must_use]
 pub fn rejection(rejection: &Rejection) -> Status {
-    status(rejection_code(&rejection.reason), &rejection.reason, rejection.message.clone())
+    status(rejection_code(&rejection.reason), rejection.reason.as_str(), rejection.message.clone())
 }
 
-/// Derives the status code from words in the reason, so that new reasons of the ledger need no entry here.
-fn rejection_code(reason: &str) -> Code {
-    let has = |words: &[&str]| words.iter().any(|word| reason.contains(word));
-    if has(&["NOT_FOUND", "UNKNOWN", "NO_SUCH"]) {
-        Code::NotFound
-    } else if has(&["EXISTS", "TAKEN", "ALREADY_FOUNDED"]) {
-        Code::AlreadyExists
-    } else if has(&["INVALID", "MALFORMED"]) {
-        Code::InvalidArgument
-    } else if has(&["TOO_MANY", "TOO_LARGE", "FULL"]) {
-        Code::ResourceExhausted
-    } else {
-        Code::FailedPrecondition
+const fn rejection_code(reason: &RejectionReason) -> Code {
+    use RejectionReason::*;
+    match reason {
+        NotFound | NotFounded | UnknownToken => Code::NotFound,
+        AlreadyFounded | Exists | NameTaken | PortTaken => Code::AlreadyExists,
+        Invalid | InvalidVoters => Code::InvalidArgument,
+        TooLarge | TooManyAlerts | TooManyCertificates | TooManyGrants | TooManyInstances
+        | TooManyMessages | TooManyNodes | TooManyRecoveries | TooManyRestores | TooManyRevocations
+        | TooManySilences | TooManyTokens | TooManyWorkloads | WorkloadsTooLarge => Code::ResourceExhausted,
+        AlreadyPlaced | AlreadyTold | AttemptsUsedUp | DataElsewhere | Duplicate | Ended | EpochMismatch
+        | GoesOn | Held | KindChange | NeverTold | NoFreePort | NodeIsWitness | NodeNotAlive
+        | NodeNotEligible | NotAlive | NotConfirmed | NotDead | NotDrained | NotEmpty | NotFailed
+        | NotFenced | NotHeldBack | NotRevoked | NotSafe | NotSaved | NotWanted | Outdated | OutdatedEnd
+        | Over | Removed | RestoreUnfinished | ReusedRequestId | Stale | TokenExpired | TokenUsedUp
+        | TooEarly | Unchanged | UpgradeUnfinished | VersionMismatch | WrongToken | Other(_) => {
+            Code::FailedPrecondition
+        }
     }
 }
 
@@ -166,15 +170,16 @@ mod tests {
     #[test]
     fn rejection_keeps_reason_and_message() {
         let cases = [
-            ("NOT_FOUND", Code::NotFound),
-            ("NAME_TAKEN", Code::AlreadyExists),
-            ("INVALID", Code::InvalidArgument),
-            ("TOO_MANY_NODES", Code::ResourceExhausted),
-            ("NOT_DRAINED", Code::FailedPrecondition),
-            ("VERSION_MISMATCH", Code::FailedPrecondition),
+            (RejectionReason::NotFound, "NOT_FOUND", Code::NotFound),
+            (RejectionReason::NameTaken, "NAME_TAKEN", Code::AlreadyExists),
+            (RejectionReason::Invalid, "INVALID", Code::InvalidArgument),
+            (RejectionReason::TooManyNodes, "TOO_MANY_NODES", Code::ResourceExhausted),
+            (RejectionReason::NotDrained, "NOT_DRAINED", Code::FailedPrecondition),
+            (RejectionReason::VersionMismatch, "VERSION_MISMATCH", Code::FailedPrecondition),
+            (RejectionReason::Other("LATER".into()), "LATER", Code::FailedPrecondition),
         ];
-        for (word, code) in cases {
-            let status = rejection(&Rejection { reason: word.into(), message: "a sentence".into() });
+        for (why, word, code) in cases {
+            let status = rejection(&Rejection { reason: why, message: "a sentence".into() });
             assert_eq!((status.code(), status.message()), (code, "a sentence"), "{word}");
             assert_eq!(reason(&status), word);
         }

@@ -13,7 +13,7 @@ use axum::{
 };
 use cluster_core::{
     ids::RequestId,
-    ledger::{Body, Reply},
+    ledger::{Body, RejectionReason, Reply},
     time::WallTime,
 };
 use futures::{StreamExt as _, stream};
@@ -109,10 +109,13 @@ async fn write_entries(backend: &Backend, entries: Vec<Body>) -> Result<(), Refu
 
 fn check_outcome(outcome: Result<Reply, ProposeError>) -> Result<(), Refused> {
     match outcome {
-        Ok(Reply::Rejected(why)) => match why.reason.as_str() {
+        Ok(Reply::Rejected(why)) => match why.reason {
             // Another agent got the same post, and was faster.
-            "DUPLICATE" | "NOT_FOUND" | "OVER" | "OUTDATED_END" => Ok(()),
-            "TOO_MANY_ALERTS" => Err((StatusCode::TOO_MANY_REQUESTS, why.message)),
+            RejectionReason::Duplicate
+            | RejectionReason::NotFound
+            | RejectionReason::Over
+            | RejectionReason::OutdatedEnd => Ok(()),
+            RejectionReason::TooManyAlerts => Err((StatusCode::TOO_MANY_REQUESTS, why.message)),
             _ => Err((StatusCode::BAD_REQUEST, why.message)),
         },
         Ok(_) => Ok(()),

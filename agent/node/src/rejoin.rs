@@ -6,7 +6,7 @@
 use crate::replica::Replica;
 use cluster_core::{
     ids::{NodeId, SessionId},
-    ledger::{Body, NodeState, Rejection, RejoinReport, Reply},
+    ledger::{Body, NodeState, Rejection, RejectionReason, RejoinReport, Reply},
     recovery::rejoin::{Rejoin, RejoinDelay, RejoinRequest},
     time::{Instant, WallTime},
     timing::Timing,
@@ -67,7 +67,7 @@ impl RejoinCheck {
         let held = self.check_return(clock::raw(), &ask)?;
         let (unheard, silent) = (ask.unheard, ask.silences);
         tracing::info!(%node, why = %held, ?unheard, ?silent, "a returned dead node must wait");
-        let rejection = Rejection { reason: "HELD".into(), message: held.to_string() };
+        let rejection = Rejection { reason: RejectionReason::Held, message: held.to_string() };
         Some(encode_reply(&Reply::Rejected(rejection)))
     }
 

@@ -9,7 +9,9 @@ use crate::{
 };
 use cluster_core::{
     ids::{LeaseEpoch, RequestId},
-    ledger::{self, Body, FEATURE_LEVEL, Ledger, NodeProfile, NodeState, REMOVED, RejoinReport, Reply},
+    ledger::{
+        self, Body, FEATURE_LEVEL, Ledger, NodeProfile, NodeState, RejectionReason, RejoinReport, Reply,
+    },
     membership::Membership,
     time::Instant,
 };
@@ -158,11 +160,13 @@ impl Registration {
     pub fn receive_answer(&mut self, answer: Result<Reply, String>) -> bool {
         self.answered = answer.is_ok();
         match answer {
-            Ok(Reply::Rejected(why)) if why.reason == "NAME_TAKEN" => self.fatal = Some(why.message),
+            Ok(Reply::Rejected(why)) if why.reason == RejectionReason::NameTaken => {
+                self.fatal = Some(why.message)
+            }
             Ok(Reply::Rejected(why)) => {
                 tracing::warn!(%why, "the cluster doesn't accept this node for now");
                 self.refused = Some(why.message);
-                if why.reason == REMOVED {
+                if why.reason == RejectionReason::Removed {
                     self.removed = true;
                     tokio::spawn(units::disable_all());
                     return true;

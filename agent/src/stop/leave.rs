@@ -3,7 +3,7 @@
 
 use cluster_core::{
     ids::{NodeId, RequestId},
-    ledger::{Body, Ledger, LossScope, NodeState, Reply, Scheduling, Slot},
+    ledger::{Body, Ledger, LossScope, NodeState, RejectionReason, Reply, Scheduling, Slot},
     time::WallTime,
 };
 use holdfast_node::{propose::Proposer, raft::Raft as _, replica::Replica, snapshot::ClusterSnapshot};
@@ -11,8 +11,6 @@ use holdfast_workload::units;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-/// The reason of the ledger's refusal for a node that isn't listed.
-const NOT_FOUND: &str = "NOT_FOUND";
 /// Pause between two attempts to write the last entry.
 const TRY_AGAIN: Duration = Duration::from_millis(200);
 
@@ -53,7 +51,9 @@ pub async fn leave(
     });
     match write(Body::NodeDraining { node: me }).await {
         // An operator has removed it. Only the agent still has to end.
-        Ok((_, Reply::Rejected(why))) if why.reason == NOT_FOUND => return Ok(give_units_back().await),
+        Ok((_, Reply::Rejected(why))) if why.reason == RejectionReason::NotFound => {
+            return Ok(give_units_back().await);
+        }
         Ok((_, Reply::Rejected(why))) => return Err(why.message),
         Ok(_) => {}
         Err(error) => return Err(error.to_string()),

@@ -4,6 +4,7 @@
 use super::{
     apply::{Entry, Outcome, reject},
     command::Reply,
+    rejection::RejectionReason,
     state::{Ledger, NodeState, is_default},
 };
 use crate::{
@@ -50,7 +51,7 @@ impl Ledger {
     pub(super) fn agent_stops(&mut self, entry: &Entry<'_>, id: NodeId, session: SessionId) -> Outcome {
         let name = self.listed(id)?.profile.name.clone();
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.session == session) else {
-            return Err(reject("STALE", format!("node {name} began a new life since")));
+            return Err(reject(RejectionReason::Stale, format!("node {name} began a new life since")));
         };
         node.agent.process.stopped = true;
         self.operator_event(entry, &name, format!("the agent of {name} was stopped in order"));

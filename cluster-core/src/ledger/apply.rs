@@ -5,7 +5,8 @@
 //! (apply_clock.rs), the position, the feature level and the remembered requests.
 
 use super::{
-    command::{Body, Command, FEATURE_LEVEL, Rejection, Reply},
+    command::{Body, Command, FEATURE_LEVEL, Reply},
+    rejection::{Rejection, RejectionReason},
     state::{Cluster, Ledger, Settings},
     state_failure::{Event, EventType},
 };
@@ -41,8 +42,8 @@ pub(super) struct Entry<'a> {
 pub(super) type Outcome = Result<Reply, Rejection>;
 
 /// A rejection; `reason` is for programs, `message` for people.
-pub(super) fn reject(reason: &str, message: impl Into<String>) -> Rejection {
-    Rejection { reason: reason.to_owned(), message: clip(&message.into(), SENTENCE_BYTES) }
+pub(super) fn reject(reason: RejectionReason, message: impl Into<String>) -> Rejection {
+    Rejection { reason, message: clip(&message.into(), SENTENCE_BYTES) }
 }
 
 impl Ledger {
@@ -219,7 +220,7 @@ impl Ledger {
     fn founded(&mut self, entry: &Entry<'_>, id: ClusterId, name: &str, settings: &Settings) -> Outcome {
         if let Some(cluster) = &self.cluster {
             let message = format!("cluster \"{}\" ({}) is founded already", cluster.name, cluster.id);
-            return Err(reject("ALREADY_FOUNDED", message));
+            return Err(reject(RejectionReason::AlreadyFounded, message));
         }
         super::validate::founding(name, settings)?;
         let settings = settings.clone();

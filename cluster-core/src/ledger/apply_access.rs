@@ -2,7 +2,8 @@
 
 use super::{
     apply::{Entry, Outcome, reject},
-    command::{Rejection, Reply},
+    command::Reply,
+    rejection::{Rejection, RejectionReason},
     state::{Ledger, Node, NodeState},
     state_access::{Access, AccessChange, AccessRight, Authority, Issued, Token},
     state_restore::SavedAccess,
@@ -79,7 +80,7 @@ impl Ledger {
         if others >= GRANTS_MAX {
             let message =
                 format!("{GRANTS_MAX} people have certificates: revoke some with `holdfast cert revoke`");
-            return Err(reject("TOO_MANY_CERTIFICATES", message));
+            return Err(reject(RejectionReason::TooManyCertificates, message));
         }
         known.retain(|_, issued| counts(issued));
         known.insert(name.to_owned(), issued);
@@ -102,7 +103,7 @@ impl Ledger {
     ) -> Outcome {
         let bytes = certificate.len() + cross_signed.map_or(0, String::len);
         if bytes > CERTIFICATE_BYTES {
-            return Err(reject("TOO_LARGE", "the authority's certificate is too large"));
+            return Err(reject(RejectionReason::TooLarge, "the authority's certificate is too large"));
         }
         let access = &mut *self.access;
         if access.authorities.iter().any(|known| known.id == id) {
@@ -141,7 +142,7 @@ impl Ledger {
 
     fn signer_changed(&mut self, node: NodeId, authority: &str, has_key: bool) -> Outcome {
         if self.access.authorities.last().is_none_or(|newest| newest.id != authority) {
-            return Err(reject("STALE", "another authority signs now"));
+            return Err(reject(RejectionReason::Stale, "another authority signs now"));
         }
         self.listed(node)?;
         if has_key {
@@ -154,7 +155,7 @@ impl Ledger {
 
     fn token_created(&mut self, entry: &Entry<'_>, id: &str, token: Token) -> Outcome {
         if token.right == AccessRight::Join && !(1..=TOKEN_USES_MAX).contains(&token.uses) {
-            return Err(reject("INVALID", format!("uses: give 1 to {TOKEN_USES_MAX}")));
+            return Err(reject(RejectionReason::Invalid, format!("uses: give 1 to {TOKEN_USES_MAX}")));
         }
         let counts_only_usable = self.has_level(3);
         let tokens = &mut self.access.tokens;
@@ -163,10 +164,10 @@ impl Ledger {
         let counts = |old: &Token| if counts_only_usable { old.is_usable(entry.now) } else { is_listed(old) };
         if tokens.values().filter(|old| counts(old)).count() >= TOKENS_MAX {
             let message = format!("{TOKENS_MAX} tokens exist: delete some with `holdfast token delete ID`");
-            return Err(reject("TOO_MANY_TOKENS", message));
+            return Err(reject(RejectionReason::TooManyTokens, message));
         }
         if tokens.contains_key(id) {
-            return Err(reject("EXISTS", "this token exists already"));
+            return Err(reject(RejectionReason::Exists, "this token exists already"));
         }
         tokens.retain(|_, old| is_listed(old));
         forget_ended_tokens(tokens, entry.now);
@@ -183,7 +184,10 @@ impl Ledger {
 
     fn token_deleted(&mut self, entry: &Entry<'_>, id: &str) -> Outcome {
         let Some(token) = self.access.tokens.remove(id) else {
-            return Err(reject("NOT_FOUND", format!("there is no token {id}: see `holdfast token list`")));
+            return Err(reject(
+                RejectionReason::NotFound,
+                format!("there is no token {id}: see `holdfast token list`"),
+            ));
         };
         self.operator_event(entry, "access", format!("token {id} ({}) was deleted", token.name));
         Ok(Reply::Done)
@@ -197,7 +201,7 @@ impl Ledger {
                 "another host of the cluster is named {name} (node {other}): give this one another name, or, if the \
                  other is gone for good, run `holdfast node remove {name}`"
             );
-            return Err(reject("NAME_TAKEN", message));
+            return Err(reject(RejectionReason::NameTaken, message));
         }
         if let Some(token) = self.access.tokens.get_mut(id) {
             token.used_by.insert(node);
@@ -219,20 +223,23 @@ impl Ledger {
         let Some(token) = self.access.tokens.get(id) else {
             let message =
                 format!("this cluster has no token {id}: it was deleted or has long expired; {advice}");
-            return Err(reject("UNKNOWN_TOKEN", message));
+            return Err(reject(RejectionReason::UnknownToken, message));
         };
         if token.right != AccessRight::Join {
             let message = format!("token {id} ({}) isn't for nodes; {advice}", token.name);
-            return Err(reject("WRONG_TOKEN", message));
+            return Err(reject(RejectionReason::WrongToken, message));
         }
         if token.expires_at <= now {
             let ago = span(now.since_ms(token.expires_at).max(1_000));
-            return Err(reject("TOKEN_EXPIRED", format!("token {id} expired {ago} ago; {advice}")));
+            return Err(reject(
+                RejectionReason::TokenExpired,
+                format!("token {id} expired {ago} ago; {advice}"),
+            ));
         }
         let used = token.used_by.len();
         if !token.used_by.contains(&node) && used >= usize::try_from(token.uses).unwrap_or(usize::MAX) {
             let message = format!("token {id} was used by {used} nodes, as many as it is for; {advice}");
-            return Err(reject("TOKEN_USED_UP", message));
+            return Err(reject(RejectionReason::TokenUsedUp, message));
         }
         Ok(())
     }
@@ -241,7 +248,10 @@ impl Ledger {
         check_name(name)?;
         let grants = &mut self.access.grants;
         if right.is_some() && grants.len() >= GRANTS_MAX && !grants.contains_key(name) {
-            return Err(reject("TOO_MANY_GRANTS", format!("{GRANTS_MAX} names have a role: take some away")));
+            return Err(reject(
+                RejectionReason::TooManyGrants,
+                format!("{GRANTS_MAX} names have a role: take some away"),
+            ));
         }
         let summary = match right {
             Some(right) => {
@@ -249,7 +259,10 @@ impl Ledger {
                 format!("{name} has the role {}", right.name())
             }
             None if grants.remove(name).is_none() => {
-                return Err(reject("NOT_FOUND", format!("{name} has no role: see `holdfast access show`")));
+                return Err(reject(
+                    RejectionReason::NotFound,
+                    format!("{name} has no role: see `holdfast access show`"),
+                ));
             }
             None => format!("{name} has no role any more"),
         };
@@ -332,7 +345,10 @@ fn forget_ended_tokens(tokens: &mut BTreeMap<String, Token>, now: WallTime) {
 /// Checks the names and the number of rights of a saved cluster.
 pub(super) fn check_saved(access: &SavedAccess) -> Result<(), Rejection> {
     if access.grants.len() > GRANTS_MAX {
-        return Err(reject("TOO_MANY_GRANTS", format!("more than {GRANTS_MAX} names have a role")));
+        return Err(reject(
+            RejectionReason::TooManyGrants,
+            format!("more than {GRANTS_MAX} names have a role"),
+        ));
     }
     access.grants.keys().chain(access.revoked_names.keys()).try_for_each(|name| check_name(name))
 }
@@ -340,14 +356,17 @@ pub(super) fn check_saved(access: &SavedAccess) -> Result<(), Rejection> {
 fn check_name(name: &str) -> Result<(), Rejection> {
     if name.is_empty() || name.len() > ACCESS_NAME_BYTES || name.chars().any(char::is_control) {
         let message = format!("a name has 1 to {ACCESS_NAME_BYTES} bytes, without control characters");
-        return Err(reject("INVALID", message));
+        return Err(reject(RejectionReason::Invalid, message));
     }
     Ok(())
 }
 
 fn check_lifetime(lasts_ms: u64) -> Result<(), Rejection> {
     if lasts_ms == 0 || lasts_ms > CERTIFICATE_LASTS_MAX_MS {
-        return Err(reject("INVALID", format!("give a time of at most {}", span(CERTIFICATE_LASTS_MAX_MS))));
+        return Err(reject(
+            RejectionReason::Invalid,
+            format!("give a time of at most {}", span(CERTIFICATE_LASTS_MAX_MS)),
+        ));
     }
     Ok(())
 }

@@ -3,7 +3,8 @@
 
 use super::{
     apply::{Entry, Outcome, reject},
-    command::{Body, Phase, Rejection, Reply},
+    command::{Body, Phase, Reply},
+    rejection::{Rejection, RejectionReason},
     state::Ledger,
     state_alert::{Alert, Notification, NotificationState},
     state_alerting::{AlertingConfig, LinkKey, Route},
@@ -99,10 +100,13 @@ impl Ledger {
         let (name, dedup_key) = (&alert.name, &alert.dedup_key);
         validate::labels(&alert.labels)?;
         if name.len() > NAME_BYTES || dedup_key.is_empty() || dedup_key.len() > VALUE_BYTES {
-            return Err(reject("INVALID", "an alert's name or its dedup_key is too long, or it has none"));
+            return Err(reject(
+                RejectionReason::Invalid,
+                "an alert's name or its dedup_key is too long, or it has none",
+            ));
         }
         if let Some(id) = self.unended_alert(dedup_key) {
-            return Err(reject("DUPLICATE", format!("alert {id} is firing for {dedup_key}")));
+            return Err(reject(RejectionReason::Duplicate, format!("alert {id} is firing for {dedup_key}")));
         }
         self.make_room_for_alert()?;
         let id = entry.id;
@@ -156,7 +160,7 @@ impl Ledger {
         }
         let Some(id) = self.replaceable_alert() else {
             let message = format!("{ALERTS_MAX} alerts are firing or unsent: no more can be raised");
-            return Err(reject("TOO_MANY_ALERTS", message));
+            return Err(reject(RejectionReason::TooManyAlerts, message));
         };
         self.alerts.remove(&id);
         Ok(())
@@ -195,7 +199,7 @@ impl Ledger {
     pub(super) fn alert_ended(&mut self, entry: &Entry<'_>, dedup_key: &str, summary: &Text) -> Outcome {
         let id = self.unended_alert(dedup_key);
         let Some(alert) = id.and_then(|id| self.alerts.get_mut(&id)) else {
-            return Err(reject("NOT_FOUND", format!("no alert is firing for {dedup_key}")));
+            return Err(reject(RejectionReason::NotFound, format!("no alert is firing for {dedup_key}")));
         };
         alert.ends_at = Some(entry.now);
         alert.resolution = summary.clipped(SENTENCE_BYTES);

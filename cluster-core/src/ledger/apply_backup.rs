@@ -4,7 +4,8 @@
 use super::{
     apply::{Entry, Outcome, reject},
     apply_instance::ReportedInstance,
-    command::{Rejection, Reply},
+    command::Reply,
+    rejection::{Rejection, RejectionReason},
     state::{Ledger, Node},
     state_backup::{BackupStatus, Restoring, Snapshot},
     state_workload::Slot,
@@ -22,7 +23,7 @@ impl Ledger {
         if let Some(away) = unsaved.filter(|newest| !self.nodes.get(&newest.node).is_some_and(Node::is_there))
         {
             let message = format!("the newest data of {name} is on {}, which is away", away.node_name);
-            return Err(reject("NOT_WANTED", message));
+            return Err(reject(RejectionReason::NotWanted, message));
         }
         let is_unsaved = unsaved.is_some();
         let slot = self.slot_with_data(name, index)?;
@@ -30,7 +31,7 @@ impl Ledger {
             let message = format!(
                 "instance {index} of {name} doesn't run: its last snapshot was written when it was stopped"
             );
-            return Err(reject("NOT_WANTED", message));
+            return Err(reject(RejectionReason::NotWanted, message));
         }
         slot.backup.get_or_insert_default().ordered_at = Some(entry.now);
         // The leader orders one before each move.
@@ -53,7 +54,7 @@ impl Ledger {
         let newest = slot.backup.as_ref().and_then(|backup| backup.newest.as_ref());
         let Some(id) = snapshot.or(newest.map(|newest| newest.id.as_str())).map(str::to_owned) else {
             let message = format!("instance {index} of {name} has no snapshot yet");
-            return Err(reject("NOT_FOUND", message));
+            return Err(reject(RejectionReason::NotFound, message));
         };
         let id = clip(&id, SENTENCE_BYTES);
         slot.restoring = Some(Restoring::Snapshot(id.clone()));
@@ -68,11 +69,14 @@ impl Ledger {
     pub(super) fn slot_with_data(&mut self, name: &str, index: u32) -> Result<&mut Slot, Rejection> {
         let workload = self.workload_mut(name)?;
         if workload.spec.data.is_none() {
-            return Err(reject("INVALID", format!("{name} has no data: its file has no section data")));
+            return Err(reject(
+                RejectionReason::Invalid,
+                format!("{name} has no data: its file has no section data"),
+            ));
         }
         let desired = workload.desired();
         let missing = || format!("{name} has {desired} instances, none with index {index}");
-        workload.slots.get_mut(&index).ok_or_else(|| reject("NOT_FOUND", missing()))
+        workload.slots.get_mut(&index).ok_or_else(|| reject(RejectionReason::NotFound, missing()))
     }
 
     pub(super) fn apply_backed_up(

@@ -3,7 +3,8 @@
 
 use super::{
     apply::{Entry, Outcome, reject},
-    command::{Rejection, Reply},
+    command::Reply,
+    rejection::{Rejection, RejectionReason},
     state::{ConfirmedOff, DeathRecord, FenceFailure, Ledger, Node, NodeState, Revocation},
     state_failure::{Action, EventType, Step},
     workloads::Mark,
@@ -61,20 +62,20 @@ impl Ledger {
             (NodeState::Dead, Some(death)) => death,
             (NodeState::Left, _) => {
                 let message = format!("{name} left the cluster before, so nothing waits for it");
-                return Err(reject("NOT_DEAD", message));
+                return Err(reject(RejectionReason::NotDead, message));
             }
             _ => {
                 let message = format!(
                     "{name} isn't dead: the cluster declares a lost node dead within seconds, and only then its host \
                      can be confirmed off. To take a node down that works, run `holdfast node drain {name}`"
                 );
-                return Err(reject("NOT_DEAD", message));
+                return Err(reject(RejectionReason::NotDead, message));
             }
         };
         if death.epoch != epoch {
             let message =
                 format!("{name} came back and died again meanwhile: check once more that it is off");
-            return Err(reject("STALE", message));
+            return Err(reject(RejectionReason::Stale, message));
         }
         Ok(name)
     }
@@ -96,7 +97,7 @@ impl Ledger {
         };
         let (by, error) = (clip(by, ACTOR_BYTES), clip(error, SENTENCE_BYTES));
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.off.is_none()) else {
-            return Err(reject("STALE", format!("the host of {name} is off")));
+            return Err(reject(RejectionReason::Stale, format!("the host of {name} is off")));
         };
         let before = node.fence_failure.take();
         let since = before.as_ref().map_or(entry.now, |before| before.since);
@@ -117,7 +118,7 @@ impl Ledger {
                 node.fence_failure = None;
                 Ok(Reply::Done)
             }
-            None => Err(reject("STALE", "the node isn't alive any more")),
+            None => Err(reject(RejectionReason::Stale, "the node isn't alive any more")),
         }
     }
 
@@ -152,7 +153,7 @@ impl Ledger {
 
     pub(super) fn node_ran_on(&mut self, id: NodeId) -> Outcome {
         if !self.is_back(id) {
-            return Err(reject("STALE", "the node isn't alive any more"));
+            return Err(reject(RejectionReason::Stale, "the node isn't alive any more"));
         }
         self.fence_is_needless(id);
         Ok(Reply::Done)

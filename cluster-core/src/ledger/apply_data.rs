@@ -5,7 +5,8 @@
 use super::{
     apply::{Entry, Outcome, reject},
     apply_instance::ReportedInstance,
-    command::{Body, Rejection, Reply},
+    command::{Body, Reply},
+    rejection::{Rejection, RejectionReason},
     state::Ledger,
     state_backup::{DataRole, LeftData, NewestData, Snapshot},
     state_failure::EventType,
@@ -233,7 +234,7 @@ impl Ledger {
         let Body::DataSaved { workload: name, index, node, generation, snapshot, error } = body else {
             unreachable!("dispatched by its variant")
         };
-        let stale = || reject("STALE", format!("{name} {index} has other data by now"));
+        let stale = || reject(RejectionReason::Stale, format!("{name} {index} has other data by now"));
         let store = self.store_of(name);
         let slot = self.slot_mut(name, *index).ok_or_else(stale)?;
         let error = error.as_ref().map(|error| clip(error, SENTENCE_BYTES));
@@ -306,6 +307,6 @@ impl Ledger {
             "the newest data of {name} is only on {node}, as its last snapshot failed: try `holdfast backup now {name}`, \
              or give the data up with `holdfast leave --accept-loss`"
         );
-        Err(reject("NOT_SAVED", message))
+        Err(reject(RejectionReason::NotSaved, message))
     }
 }

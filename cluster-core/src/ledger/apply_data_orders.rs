@@ -5,6 +5,7 @@ use super::{
     apply::{Entry, Outcome, reject},
     command::{LossScope, Reply},
     data_place::DataPlace,
+    rejection::RejectionReason,
     state::{Ledger, Node},
     state_backup::LossAccepted,
     state_failure::EventType,
@@ -50,7 +51,9 @@ impl Ledger {
             slot.discarded.push(generation);
             Some(slot.left.remove(at))
         });
-        let none = || reject("NOT_FOUND", format!("{name} {index} has no such data that was left behind"));
+        let none = || {
+            reject(RejectionReason::NotFound, format!("{name} {index} has no such data that was left behind"))
+        };
         let found = found.ok_or_else(none)?;
         let summary = format!("data of {name} that was left on {} is discarded", found.node_name);
         self.operator_event(entry, name, summary);
@@ -152,7 +155,7 @@ impl Ledger {
         let runs = slot.placement.as_ref().is_some_and(|placement| placement.state == InstanceState::Running);
         if !runs && slot.data.as_ref().is_none_or(|newest| newest.saved) {
             let message = format!("instance {index} of {name} doesn't run: start it first");
-            return Err(reject("NOT_WANTED", message));
+            return Err(reject(RejectionReason::NotWanted, message));
         }
         slot.backup.iter_mut().for_each(|backup| backup.newest = None);
         self.operator_event(entry, name, format!("the snapshots of {name} begin anew"));
@@ -161,7 +164,10 @@ impl Ledger {
 
     pub(super) fn store_taken_over(&mut self, entry: &Entry<'_>, cluster: ClusterId) -> Outcome {
         if self.cluster.as_ref().is_some_and(|own| own.id == cluster) || self.former_ids.contains(&cluster) {
-            return Err(reject("UNCHANGED", "the snapshots of this id belong to this cluster already"));
+            return Err(reject(
+                RejectionReason::Unchanged,
+                "the snapshots of this id belong to this cluster already",
+            ));
         }
         self.add_former_id(cluster);
         self.operator_event(entry, "ledger", format!("the snapshots of cluster {cluster} are taken over"));

@@ -5,6 +5,7 @@ use super::{
     apply::{Outcome, reject},
     apply_instance::ReportedInstance,
     command::Reply,
+    rejection::RejectionReason,
     state::{Ledger, NodeState},
     state_diagnosis::{Diagnosis, LastWords},
     state_workload::Exit,
@@ -16,7 +17,10 @@ impl Ledger {
         let failure = self.failure_mut(id)?;
         let diagnosis = Box::new(diagnosis.clipped());
         if failure.diagnosis.as_ref() == Some(&diagnosis) {
-            return Err(reject("DUPLICATE", format!("failure {id} has this diagnosis already")));
+            return Err(reject(
+                RejectionReason::Duplicate,
+                format!("failure {id} has this diagnosis already"),
+            ));
         }
         failure.diagnosis = Some(diagnosis);
         Ok(Reply::Done)

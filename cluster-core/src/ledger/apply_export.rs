@@ -3,6 +3,7 @@
 use super::{
     apply::{Outcome, reject},
     command::Reply,
+    rejection::RejectionReason,
     state::Ledger,
     state_failure::Event,
 };
@@ -27,7 +28,10 @@ impl Ledger {
     /// Positions only grow: an entry of an earlier leader may come late.
     pub(super) fn exports_advanced(&mut self, next: &BTreeMap<String, u64>) -> Outcome {
         if next.keys().any(|name| name.is_empty() || name.len() > NAME_BYTES) {
-            return Err(reject("INVALID", format!("the name of an export has 1 to {NAME_BYTES} bytes")));
+            return Err(reject(
+                RejectionReason::Invalid,
+                format!("the name of an export has 1 to {NAME_BYTES} bytes"),
+            ));
         }
         let end = self.next_event();
         for (name, next) in next {

@@ -3,7 +3,8 @@
 
 use super::{
     apply::{Entry, Outcome, reject},
-    command::{Rejection, Reply},
+    command::Reply,
+    rejection::{Rejection, RejectionReason},
     state::{DeathRecord, Ledger},
     state_backup::Restoring,
     state_diagnosis::LastWords,
@@ -78,12 +79,12 @@ impl Ledger {
     ) -> Outcome {
         if let Some(cause) = caused_by.filter(|id| !self.failures.contains_key(id)) {
             return Err(reject(
-                "NOT_FOUND",
+                RejectionReason::NotFound,
                 format!("there is no failure {cause} that could have caused another"),
             ));
         }
         if let Some(open) = self.failure_of(subject) {
-            return Err(reject("DUPLICATE", format!("failure {open} is about the same")));
+            return Err(reject(RejectionReason::Duplicate, format!("failure {open} is about the same")));
         }
         let (name, death, caused_by) = match subject {
             Subject::Node(id) => self.node_failure(*id).map(|(name, death)| (name, death, caused_by))?,
@@ -118,14 +119,16 @@ impl Ledger {
     fn node_failure(&self, id: NodeId) -> Result<(String, DeathRecord), Rejection> {
         let node = self.listed(id)?;
         let name = &node.profile.name;
-        let not_failed =
-            || reject("NOT_FAILED", format!("node {name} is neither dead nor without its lease"));
+        let not_failed = || {
+            reject(RejectionReason::NotFailed, format!("node {name} is neither dead nor without its lease"))
+        };
         Ok((name.clone(), node.death.clone().ok_or_else(not_failed)?))
     }
 
     fn lost_placement(&self, name: &str, index: u32) -> Result<(NodeId, DeathRecord), Rejection> {
         let lost = self.slot(name, index).and_then(|slot| slot.lost.as_ref());
-        let not_failed = || reject("NOT_FAILED", format!("{name} {index} didn't lose its place"));
+        let not_failed =
+            || reject(RejectionReason::NotFailed, format!("{name} {index} didn't lose its place"));
         lost.map(|lost| (lost.node, lost.death.clone())).ok_or_else(not_failed)
     }
 
@@ -277,7 +280,7 @@ impl Ledger {
     pub(super) fn failure_recovered(&mut self, entry: &Entry<'_>, id: FailureId) -> Outcome {
         let Some(started_at) = self.runs_again_since(id) else {
             return Err(reject(
-                "STALE",
+                RejectionReason::Stale,
                 format!("what failure {id} is about doesn't run, or the failure ended"),
             ));
         };
@@ -331,7 +334,8 @@ impl Ledger {
     }
 
     pub(super) fn failure_mut(&mut self, id: FailureId) -> Result<&mut Failure, Rejection> {
-        let unknown = || reject("NOT_FOUND", format!("there is no failure {id}, or it is too long ago"));
+        let unknown =
+            || reject(RejectionReason::NotFound, format!("there is no failure {id}, or it is too long ago"));
         self.failures.get_mut(&id).ok_or_else(unknown)
     }
 
@@ -354,7 +358,7 @@ impl Ledger {
     ) -> Outcome {
         let failure = self.failure_mut(id)?;
         if !failure.is_open() {
-            return Err(reject("STALE", format!("failure {id} isn't open any more")));
+            return Err(reject(RejectionReason::Stale, format!("failure {id} isn't open any more")));
         }
         let subject = failure.subject.clone();
         self.begin_step(entry, id, Action::Page, None, None);

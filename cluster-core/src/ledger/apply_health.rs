@@ -6,6 +6,7 @@
 use super::{
     apply::{Entry, Outcome, reject},
     command::{Body, Reply},
+    rejection::RejectionReason,
     state::{AgentState, AgentStatus, HeldBack, Ledger, NodeState, Scheduling},
     state_failure::EventType,
 };
@@ -19,13 +20,19 @@ impl Ledger {
         let node = self.listed(*id)?;
         let name = node.profile.name.clone();
         if node.state != NodeState::Alive {
-            return Err(reject("NOT_ALIVE", format!("node {name} isn't alive, and so isn't its agent")));
+            return Err(reject(
+                RejectionReason::NotAlive,
+                format!("node {name} isn't alive, and so isn't its agent"),
+            ));
         }
         if *incarnation < node.incarnation {
-            return Err(reject("STALE", format!("node {name} began a new life since")));
+            return Err(reject(RejectionReason::Stale, format!("node {name} began a new life since")));
         }
         if *state == node.agent.state {
-            return Err(reject("DUPLICATE", format!("node {name}: its agent is known to be so")));
+            return Err(reject(
+                RejectionReason::Duplicate,
+                format!("node {name}: its agent is known to be so"),
+            ));
         }
         if *state == AgentState::Up {
             self.mark_agent_up(entry, *id);
@@ -79,7 +86,10 @@ impl Ledger {
         let node = self.listed(id)?;
         let name = node.profile.name.clone();
         if node.state == NodeState::Left || node.scheduling != Scheduling::Eligible {
-            return Err(reject("NODE_NOT_ELIGIBLE", format!("node {name} is given no work already")));
+            return Err(reject(
+                RejectionReason::NodeNotEligible,
+                format!("node {name} is given no work already"),
+            ));
         }
         let evidence = clip_evidence(evidence);
         let is = if drain { "is drained" } else { "is quarantined" };
@@ -99,7 +109,10 @@ impl Ledger {
         let node = self.listed(id)?;
         let name = node.profile.name.clone();
         if node.held_back.is_none() {
-            return Err(reject("NOT_HELD_BACK", format!("node {name} isn't held back by the cluster")));
+            return Err(reject(
+                RejectionReason::NotHeldBack,
+                format!("node {name} isn't held back by the cluster"),
+            ));
         }
         self.set_scheduling(id, Scheduling::Eligible);
         // From level 3 on the losses stay, for `status`. After a whole quarantine they are too old to count.

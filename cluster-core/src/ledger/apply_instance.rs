@@ -5,6 +5,7 @@ use super::{
     apply::{Entry, Outcome, reject},
     apply_recovery::NO_NODE,
     command::Reply,
+    rejection::RejectionReason,
     report::Report,
     state::{Ledger, Revocation},
     state_failure::{Action, EventType, Method},
@@ -65,7 +66,7 @@ impl Ledger {
         if !placement.is_some_and(|p| p.node == node && p.generation == generation) {
             let (on, message) = (self.node_name(node), "isn't what is placed there now");
             return Err(reject(
-                "STALE",
+                RejectionReason::Stale,
                 format!("generation {generation} of {workload} {index} on {on} {message}"),
             ));
         }

@@ -5,6 +5,7 @@ use super::{
     apply::{Entry, Outcome, reject},
     apply_recovery::NO_NODE,
     command::{Death, Promise, Reply},
+    rejection::RejectionReason,
     state::{AgentState, DeathRecord, HeldInstance, Ledger, Node, NodeState, Revocation},
     state_failure::{EventType, FailureState, Method},
     state_spec::Kind,
@@ -60,7 +61,7 @@ impl Ledger {
         if died {
             Ok(Reply::Done)
         } else {
-            Err(reject("STALE", "none of these nodes is alive under that epoch"))
+            Err(reject(RejectionReason::Stale, "none of these nodes is alive under that epoch"))
         }
     }
 
@@ -120,7 +121,10 @@ impl Ledger {
         evidence: &[String],
     ) -> Outcome {
         if !self.is_current(id, epoch) {
-            return Err(reject("STALE", format!("epoch {epoch} isn't that of node {}", self.node_name(id))));
+            return Err(reject(
+                RejectionReason::Stale,
+                format!("epoch {epoch} isn't that of node {}", self.node_name(id)),
+            ));
         }
         let seen = last_seen_at.min(entry.now);
         let record = DeathRecord {
@@ -252,16 +256,16 @@ impl Ledger {
         promises: &[Promise],
     ) -> Outcome {
         let Some(revocation) = self.revocations.get_mut(&epoch) else {
-            return Err(reject("NOT_REVOKED", format!("epoch {epoch} isn't one that ended")));
+            return Err(reject(RejectionReason::NotRevoked, format!("epoch {epoch} isn't one that ended")));
         };
         if revocation.safe_at.is_some() {
-            return Err(reject("DUPLICATE", format!("epoch {epoch} is known to be safe")));
+            return Err(reject(RejectionReason::Duplicate, format!("epoch {epoch} is known to be safe")));
         }
         if !revocation.unconfirmed.is_empty() {
-            return Err(reject("NOT_CONFIRMED", "some lost nodes aren't confirmed to be off"));
+            return Err(reject(RejectionReason::NotConfirmed, "some lost nodes aren't confirmed to be off"));
         }
         if revocation.needs_fence {
-            return Err(reject("NOT_FENCED", "the host isn't confirmed to be off"));
+            return Err(reject(RejectionReason::NotFenced, "the host isn't confirmed to be off"));
         }
         revocation.promises = promises.iter().copied().take(PROMISES_MAX).collect();
         self.mark_epoch_safe(entry, epoch);

@@ -2,7 +2,8 @@
 
 use super::{
     apply::{Entry, Outcome, reject},
-    command::{Rejection, Reply},
+    command::Reply,
+    rejection::{Rejection, RejectionReason},
     state::Ledger,
     state_backup::{BackupStatus, LedgerBackup, Snapshot},
     state_spec::BackupSpec,
@@ -44,6 +45,6 @@ impl Ledger {
 
     fn ledger_backup_status(&mut self) -> Result<&mut BackupStatus, Rejection> {
         let backup = self.backup.as_mut().map(|backup| &mut backup.status);
-        backup.ok_or_else(|| reject("NOT_WANTED", "the ledger isn't backed up any more"))
+        backup.ok_or_else(|| reject(RejectionReason::NotWanted, "the ledger isn't backed up any more"))
     }
 }

@@ -4,6 +4,7 @@
 use super::{
     apply::{Entry, Outcome, reject},
     command::Reply,
+    rejection::RejectionReason,
     state::{DeathRecord, HeldInstance, Ledger, Node, Revocation},
     state_failure::{EventType, Method},
 };
@@ -40,7 +41,10 @@ impl Ledger {
         let is_placed = self.placements_on(id).any(|(_, _, placement)| placement.epoch == epoch);
         let node = self.with_long_lease_only(id, epoch).filter(|_| is_placed);
         let Some(death) = node.and_then(|node| node.death.as_mut()) else {
-            return Err(reject("STALE", "the node is back, or nothing is placed under that epoch"));
+            return Err(reject(
+                RejectionReason::Stale,
+                "the node is back, or nothing is placed under that epoch",
+            ));
         };
         death.last_seen_at = last_seen_at.max(death.last_seen_at).min(entry.now);
         (death.suspected_at, death.declared_at) = (death.last_seen_at, entry.now);
@@ -51,7 +55,7 @@ impl Ledger {
 
     pub(super) fn host_renews(&mut self, entry: &Entry<'_>, id: NodeId, epoch: LeaseEpoch) -> Outcome {
         if self.with_long_lease_only(id, epoch).is_none() {
-            return Err(reject("STALE", "the node is back, or doesn't hold that epoch"));
+            return Err(reject(RejectionReason::Stale, "the node is back, or doesn't hold that epoch"));
         }
         let wanted = self
             .away_on(id)
@@ -76,7 +80,7 @@ impl Ledger {
         let is_used = is_current || self.away_on(id).any(|(_, away)| away.placement.epoch == epoch);
         if !epoch.is_long() || !is_used || self.revocations.contains_key(&epoch) {
             return Err(reject(
-                "STALE",
+                RejectionReason::Stale,
                 format!("epoch {epoch} isn't a long lease of node {}", self.node_name(id)),
             ));
         }

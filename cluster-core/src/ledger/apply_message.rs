@@ -10,7 +10,8 @@
 
 use super::{
     apply::{Entry, Outcome, reject},
-    command::{Body, Phase, Rejection, Reply, SendOutcome},
+    command::{Body, Phase, Reply, SendOutcome},
+    rejection::{Rejection, RejectionReason},
     state::Ledger,
     state_alert::{
         Alert, CHANNEL_FAILING, ChannelState, Intent, Message, Notification, NotificationState, Why,
@@ -35,18 +36,24 @@ impl Ledger {
         why: Why,
     ) -> Outcome {
         if !self.alerting.channels.contains_key(channel) {
-            return Err(reject("NOT_FOUND", format!("there is no channel \"{channel}\"")));
+            return Err(reject(RejectionReason::NotFound, format!("there is no channel \"{channel}\"")));
         }
         let once: BTreeSet<u64> = told.iter().map(|(alert, _)| *alert).collect();
         if !(1..=MESSAGE_ALERTS_MAX).contains(&told.len()) || once.len() < told.len() {
             let message = format!("a message tells 1 to {MESSAGE_ALERTS_MAX} alerts, each once");
-            return Err(reject("INVALID", message));
+            return Err(reject(RejectionReason::Invalid, message));
         }
         if !self.alerts.contains_key(&incident) {
-            return Err(reject("NOT_FOUND", format!("there is no alert {incident} to name an incident")));
+            return Err(reject(
+                RejectionReason::NotFound,
+                format!("there is no alert {incident} to name an incident"),
+            ));
         }
         if self.messages.len() >= MESSAGES_MAX {
-            return Err(reject("TOO_MANY_MESSAGES", format!("{MESSAGES_MAX} messages wait to be sent")));
+            return Err(reject(
+                RejectionReason::TooManyMessages,
+                format!("{MESSAGES_MAX} messages wait to be sent"),
+            ));
         }
         for (alert, phase) in told {
             self.check_notification(*alert, *phase, channel, why)?;
@@ -57,41 +64,48 @@ impl Ledger {
 
     /// Checks that `channel` may be notified of this phase of the alert now.
     fn check_notification(&self, id: u64, phase: Phase, channel: &str, why: Why) -> Result<(), Rejection> {
-        let alert =
-            self.alerts.get(&id).ok_or_else(|| reject("NOT_FOUND", format!("there is no alert {id}")))?;
+        let alert = self
+            .alerts
+            .get(&id)
+            .ok_or_else(|| reject(RejectionReason::NotFound, format!("there is no alert {id}")))?;
         let no = |reason, what: &str| Err(reject(reason, format!("alert {id} on {channel}: {what}")));
         if alert.is_about(channel) {
-            return Err(reject("INVALID", format!("alert {id} says that {channel} itself fails")));
+            return Err(reject(
+                RejectionReason::Invalid,
+                format!("alert {id} says that {channel} itself fails"),
+            ));
         }
         let firing = alert.told(channel, Phase::Firing);
         if phase == Phase::Resolved && alert.is_continued(channel) {
-            return no("GOES_ON", "it fires again, and its end isn't told");
+            return no(RejectionReason::GoesOn, "it fires again, and its end isn't told");
         }
         let end_failed = |n: &Notification| n.state == NotificationState::Failed && !n.may_be_delivered();
         match (phase, why) {
             (Phase::Firing, Why::Repeat { of }) => match firing {
                 Some(n) if n.is_settled() && n.message <= of && alert.ends_at.is_none() => Ok(()),
-                _ => no("STALE", "there is nothing to repeat, or it was repeated"),
+                _ => no(RejectionReason::Stale, "there is nothing to repeat, or it was repeated"),
             },
-            (Phase::Firing, _) if firing.is_some() => no("ALREADY_TOLD", "that it fires is told"),
+            (Phase::Firing, _) if firing.is_some() => {
+                no(RejectionReason::AlreadyTold, "that it fires is told")
+            }
             (Phase::Firing, _) if self.has_level(2) && alert.ends_at.is_some() => {
-                no("OVER", "it doesn't fire any more")
+                no(RejectionReason::Over, "it doesn't fire any more")
             }
             (Phase::Firing, _) => Ok(()),
-            (Phase::Resolved, _) if alert.ends_at.is_none() => no("INVALID", "it still fires"),
+            (Phase::Resolved, _) if alert.ends_at.is_none() => no(RejectionReason::Invalid, "it still fires"),
             (Phase::Resolved, _)
                 if alert
                     .told(channel, Phase::Resolved)
                     .is_some_and(|end| !(self.has_level(2) && end_failed(end))) =>
             {
-                no("ALREADY_TOLD", "that it is over is told")
+                no(RejectionReason::AlreadyTold, "that it is over is told")
             }
             // The failover channel needn't have been notified that the alert fires: the failed channel was.
             (Phase::Resolved, Why::Failover) => Ok(()),
             (Phase::Resolved, _) => match firing {
-                Some(n) if !n.is_settled() => no("TOO_EARLY", "that it fires comes first"),
+                Some(n) if !n.is_settled() => no(RejectionReason::TooEarly, "that it fires comes first"),
                 Some(n) if n.may_be_delivered() => Ok(()),
-                _ => no("NEVER_TOLD", "nobody there heard that it fired"),
+                _ => no(RejectionReason::NeverTold, "nobody there heard that it fired"),
             },
         }
     }
@@ -147,7 +161,7 @@ impl Ledger {
         if *send_within_ms > SEND_WITHIN_MAX_MS {
             let message =
                 format!("an intent of {send_within_ms} ms reaches too far: {SEND_WITHIN_MAX_MS} ms at most");
-            return Err(reject("INVALID", message));
+            return Err(reject(RejectionReason::Invalid, message));
         }
         let message = self.messages.get(id).ok_or_else(|| unknown(*id))?;
         // Other alerts of the incident may have changed while the message waited.
@@ -155,13 +169,16 @@ impl Ledger {
         let message = self.messages.get_mut(id).ok_or_else(|| unknown(*id))?;
         if *attempt != message.attempts + 1 {
             let tried = message.attempts;
-            return Err(reject("STALE", format!("message {id}: {tried} attempts were made by now")));
+            return Err(reject(
+                RejectionReason::Stale,
+                format!("message {id}: {tried} attempts were made by now"),
+            ));
         }
         if *attempt > NOTIFICATION_ATTEMPTS_MAX {
             let text = format!(
                 "message {id}: all {NOTIFICATION_ATTEMPTS_MAX} attempts are used up; say that the last failed"
             );
-            return Err(reject("ATTEMPTS_USED_UP", text));
+            return Err(reject(RejectionReason::AttemptsUsedUp, text));
         }
         let channel = self.alerting.channels.get(&message.channel);
         if message.intent.is_some() {
@@ -187,7 +204,10 @@ impl Ledger {
         };
         let message = self.messages.get_mut(id).ok_or_else(|| unknown(*id))?;
         if message.intent.is_none_or(|intent| intent.attempt != *attempt) {
-            return Err(reject("STALE", format!("message {id}: attempt {attempt} isn't under way")));
+            return Err(reject(
+                RejectionReason::Stale,
+                format!("message {id}: attempt {attempt} isn't under way"),
+            ));
         }
         message.intent = None;
         let told = message.told.clone();
@@ -420,7 +440,7 @@ fn for_each_notification(
 }
 
 fn unknown(message: u64) -> Rejection {
-    reject("NOT_FOUND", format!("there is no message {message} to be sent (any more)"))
+    reject(RejectionReason::NotFound, format!("there is no message {message} to be sent (any more)"))
 }
 
 fn new_notification(channel: &str, phase: Phase) -> Notification {

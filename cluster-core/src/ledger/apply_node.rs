@@ -2,7 +2,8 @@
 
 use super::{
     apply::{Entry, Outcome, reject},
-    command::{Body, Rejection, Reply},
+    command::{Body, Reply},
+    rejection::{Rejection, RejectionReason},
     state::{AgentStatus, DeathRecord, Ledger, Node, NodeProfile, NodeState, Scheduling},
     state_failure::{EventType, Method},
     validate,
@@ -15,12 +16,10 @@ use crate::{
 use std::collections::BTreeSet;
 
 const NONE: LeaseEpoch = LeaseEpoch(0);
-/// Why an agent is rejected whose node was removed while the agent ran.
-pub const REMOVED: &str = "REMOVED";
 
 impl Ledger {
     pub(super) fn listed(&self, node: NodeId) -> Result<&Node, Rejection> {
-        let unknown = || reject("NOT_FOUND", format!("node {node} isn't listed"));
+        let unknown = || reject(RejectionReason::NotFound, format!("node {node} isn't listed"));
         self.nodes.get(&node).ok_or_else(unknown)
     }
 
@@ -40,7 +39,7 @@ impl Ledger {
                 "node {}: it names {named} as the epoch to replace, but that is {expected}",
                 profile.name
             );
-            return Err(reject("EPOCH_MISMATCH", message));
+            return Err(reject(RejectionReason::EpochMismatch, message));
         }
         if self.nodes.get(node).is_some_and(|known| known.boot != *boot) {
             self.end_leases(entry, *node, &host_restarted(entry, ends.unwrap_or(NONE)));
@@ -146,7 +145,7 @@ impl Ledger {
             "{name} was removed from the cluster while its agent ran: stop the agent on {name} for good, or start it \
              again to have {name} back"
         );
-        Err(reject(REMOVED, message))
+        Err(reject(RejectionReason::Removed, message))
     }
 
     /// Rejects a new node id under a listed name: the host may be a clone, or was reinstalled. Also rejects new nodes
@@ -161,7 +160,7 @@ impl Ledger {
                 "the name {name} belongs to node {other}: give node {node} another name, or, if {other} is gone \
                  for good, run `holdfast node remove {name}`"
             );
-            return Err(reject("NAME_TAKEN", message));
+            return Err(reject(RejectionReason::NameTaken, message));
         }
         self.check_room_for_node(node)
     }
@@ -177,7 +176,7 @@ impl Ledger {
     pub(super) fn check_room_for_node(&self, node: NodeId) -> Result<(), Rejection> {
         if !self.nodes.contains_key(&node) && self.nodes.len() >= NODES_MAX {
             let message = format!("{NODES_MAX} nodes are listed, the most there may be: remove some first");
-            return Err(reject("TOO_MANY_NODES", message));
+            return Err(reject(RejectionReason::TooManyNodes, message));
         }
         Ok(())
     }
@@ -269,7 +268,10 @@ impl Ledger {
             return Ok(node);
         }
         let (name, holds) = (&node.profile.name, node.epoch);
-        Err(reject("EPOCH_MISMATCH", format!("node {name} holds epoch {holds}, not {epoch}: ask again")))
+        Err(reject(
+            RejectionReason::EpochMismatch,
+            format!("node {name} holds epoch {holds}, not {epoch}: ask again"),
+        ))
     }
 
     /// A node leaves for good. Nothing is placed on it, so nothing waits for its epoch and no revocation is kept.
@@ -278,7 +280,7 @@ impl Ledger {
         let name = node.profile.name.clone();
         if node.state != NodeState::Alive {
             return Err(reject(
-                "NOT_ALIVE",
+                RejectionReason::NotAlive,
                 format!("node {name} isn't alive: it can be removed, not leave"),
             ));
         }
@@ -287,7 +289,7 @@ impl Ledger {
             let message = format!(
                 "{placed} instances are still placed on {name}: run `holdfast node drain {name}` first"
             );
-            return Err(reject("NOT_DRAINED", message));
+            return Err(reject(RejectionReason::NotDrained, message));
         }
         self.check_saved(id, &name)?;
         let failure = self.nodes.get(&id).and_then(|node| node.failure);
@@ -321,21 +323,21 @@ impl Ledger {
                 "{name} was lost before the cluster was recovered, and may still run workloads: once it is off, run \
                  `holdfast node confirm-off {name}`, then remove it"
             );
-            return Err(reject("NOT_CONFIRMED", message));
+            return Err(reject(RejectionReason::NotConfirmed, message));
         }
         if self.must_be_fenced(id) {
             let message = format!(
                 "{name} must be off before its singletons start elsewhere (`fencing.required`): once it is off, run \
                  `holdfast node confirm-off {name}`, then remove it"
             );
-            return Err(reject("NOT_CONFIRMED", message));
+            return Err(reject(RejectionReason::NotConfirmed, message));
         }
         if self.runs_exclusive_without_lease(id) {
             let message = format!(
                 "{name} may run a workload that moves only once its host is off (move_after = \"confirmed\"): once it \
          is off, run `holdfast node confirm-off {name}`, then remove it"
             );
-            return Err(reject("NOT_CONFIRMED", message));
+            return Err(reject(RejectionReason::NotConfirmed, message));
         }
         let evidence = vec![format!("{} removed the node {name}", entry.actor)];
         self.end_leases(entry, id, &DeathRecord::now(entry.now, Method::Operator, epoch, evidence));
@@ -367,7 +369,7 @@ impl Ledger {
         let due: BTreeSet<NodeId> = self.forgettable(entry.now).collect();
         let due: BTreeSet<NodeId> = ids.iter().copied().filter(|id| due.contains(id)).collect();
         if due.is_empty() {
-            return Err(reject("STALE", "none of these nodes has been gone for a day"));
+            return Err(reject(RejectionReason::Stale, "none of these nodes has been gone for a day"));
         }
         for id in due {
             let Some(failure) = self.nodes.get(&id).map(|node| node.failure) else { continue };

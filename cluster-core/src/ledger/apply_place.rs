@@ -3,8 +3,9 @@
 
 use super::{
     apply::{Entry, Outcome, reject},
-    command::{Body, Rejection, Reply},
+    command::{Body, Reply},
     data_place::DataPlace,
+    rejection::{Rejection, RejectionReason},
     state::{Ledger, NodeState, Role, Scheduling},
     state_backup::{DataRole, Restoring},
     state_spec::{Driver, Kind},
@@ -55,12 +56,12 @@ impl Ledger {
         let data_role = self.data_role(name, index, has_data);
         if let Some(blocking) = self.blocking_epoch(name, index) {
             let message = format!("{name} may still run under epoch {blocking}, which isn't safe yet");
-            return Err(reject("NOT_SAFE", message));
+            return Err(reject(RejectionReason::NotSafe, message));
         }
         if self.revocations.len() >= REVOCATIONS_MAX {
             let message =
                 format!("{REVOCATIONS_MAX} epochs ended and aren't safe: nothing is placed until some are");
-            return Err(reject("TOO_MANY_REVOCATIONS", message));
+            return Err(reject(RejectionReason::TooManyRevocations, message));
         }
         let generation = self.generation.next().max(Generation::floor(self.recoveries));
         let ports =
@@ -113,27 +114,30 @@ impl Ledger {
 
     fn check_slot(&self, name: &str, index: u32, version: u64) -> Result<(), Rejection> {
         let Some(workload) = self.workloads.get(name) else {
-            return Err(reject("NOT_FOUND", format!("there is no workload {name}")));
+            return Err(reject(RejectionReason::NotFound, format!("there is no workload {name}")));
         };
         if workload.stopped || workload.deleted {
-            return Err(reject("NOT_WANTED", format!("{name} is stopped or deleted")));
+            return Err(reject(RejectionReason::NotWanted, format!("{name} is stopped or deleted")));
         }
         if workload.version != version {
             let current = workload.version;
-            return Err(reject("VERSION_MISMATCH", format!("{name} is at version {current}, not {version}")));
+            return Err(reject(
+                RejectionReason::VersionMismatch,
+                format!("{name} is at version {current}, not {version}"),
+            ));
         }
         let slot = workload.slots.get(&index).filter(|slot| workload.wants(index) && !slot.idle);
         let Some(slot) = slot else {
             let desired = workload.desired();
             return Err(reject(
-                "NOT_WANTED",
+                RejectionReason::NotWanted,
                 format!("{name} has {desired} instances, none with index {index}"),
             ));
         };
         if let Some(placement) = &slot.placement {
             let (on, generation) = (self.node_name(placement.node), placement.generation);
             let message = format!("{name} {index} is placed on {on} (generation {generation})");
-            return Err(reject("ALREADY_PLACED", message));
+            return Err(reject(RejectionReason::AlreadyPlaced, message));
         }
         Ok(())
     }
@@ -141,10 +145,13 @@ impl Ledger {
     /// Checks that the instance has the lease that it needs, and that none is away that it must wait for.
     fn check_away(&self, name: &str, index: u32, epoch: LeaseEpoch) -> Result<(), Rejection> {
         if epoch == LeaseEpoch::NONE && self.workloads[name].spec.lease() != LeaseKind::None {
-            return Err(reject("EPOCH_MISMATCH", format!("{name} needs a lease")));
+            return Err(reject(RejectionReason::EpochMismatch, format!("{name} needs a lease")));
         }
         let Some((other, away)) = self.blocking_away(name, index) else { return Ok(()) };
-        Err(reject("NOT_SAFE", format!("{other} may still run on {}", self.node_name(away.placement.node))))
+        Err(reject(
+            RejectionReason::NotSafe,
+            format!("{other} may still run on {}", self.node_name(away.placement.node)),
+        ))
     }
 
     /// Checks that no newer data is elsewhere. Returns whether the newest data is on this node, and only there.
@@ -160,7 +167,7 @@ impl Ledger {
             DataPlace::AfterLoss { node, .. } => node,
         };
         let message = format!("{name} {index} has newer data on {}", self.node_name(has_it));
-        Err(reject("DATA_ELSEWHERE", message))
+        Err(reject(RejectionReason::DataElsewhere, message))
     }
 
     fn data_role(&self, name: &str, index: u32, has_data: bool) -> DataRole {
@@ -178,16 +185,16 @@ impl Ledger {
         let node = self.listed(id)?;
         let name = &node.profile.name;
         if node.state != NodeState::Alive {
-            return Err(reject("NODE_NOT_ALIVE", format!("node {name} isn't alive")));
+            return Err(reject(RejectionReason::NodeNotAlive, format!("node {name} isn't alive")));
         }
         if node.scheduling != Scheduling::Eligible && !has_data {
             let quarantined = node.scheduling == Scheduling::Quarantined;
             let is = if quarantined { "is quarantined" } else { "is being drained" };
-            return Err(reject("NODE_NOT_ELIGIBLE", format!("node {name} {is}")));
+            return Err(reject(RejectionReason::NodeNotEligible, format!("node {name} {is}")));
         }
         if node.profile.role == Role::Witness {
             return Err(reject(
-                "NODE_IS_WITNESS",
+                RejectionReason::NodeIsWitness,
                 format!("node {name} is a witness: it votes and runs nothing"),
             ));
         }
@@ -195,7 +202,10 @@ impl Ledger {
             node.epoch_of(LeaseKind::of(epoch)) == Some(epoch) && (epoch.is_short() || self.has_level(3));
         if !holds_it || self.revocations.contains_key(&epoch) {
             let holds = node.epoch;
-            return Err(reject("EPOCH_MISMATCH", format!("node {name} holds epoch {holds}, not {epoch}")));
+            return Err(reject(
+                RejectionReason::EpochMismatch,
+                format!("node {name} holds epoch {holds}, not {epoch}"),
+            ));
         }
         Ok(())
     }
@@ -214,10 +224,13 @@ impl Ledger {
         let level_3 = self.has_level(3);
         let workload = self.workload_mut(name)?;
         if workload.stopped {
-            return Err(reject("NOT_WANTED", format!("{name} is stopped: start it first")));
+            return Err(reject(RejectionReason::NotWanted, format!("{name} is stopped: start it first")));
         }
         if workload.spec.kind == Kind::Daemon {
-            return Err(reject("INVALID", format!("{name} runs once on each node, so it can't move")));
+            return Err(reject(
+                RejectionReason::Invalid,
+                format!("{name} runs once on each node, so it can't move"),
+            ));
         }
         let mut moves = false;
         for (at, slot) in &mut workload.slots {
@@ -242,7 +255,7 @@ impl Ledger {
                 Some(to) if is_placed => format!("{what} runs on {} already", self.node_name(to)),
                 _ => format!("{what} isn't placed anywhere"),
             };
-            return Err(reject("UNCHANGED", why));
+            return Err(reject(RejectionReason::Unchanged, why));
         }
         let where_to = to.map_or("another node".to_owned(), |to| self.node_name(to));
         self.operator_event(entry, name, format!("{name} is moved to {where_to}"));
@@ -260,7 +273,10 @@ impl Ledger {
         let slot = self.workloads.get_mut(name).and_then(|w| w.slots.get_mut(index));
         let is_this = |slot: &&mut Slot| slot.placement.as_ref().is_some_and(|p| p.generation == *generation);
         let Some(slot) = slot.filter(is_this) else {
-            return Err(reject("STALE", format!("{name} {index} isn't placed with generation {generation}")));
+            return Err(reject(
+                RejectionReason::Stale,
+                format!("{name} {index} isn't placed with generation {generation}"),
+            ));
         };
         if let Some(placement) = &mut slot.placement {
             placement.stays = *stays && placement.evicted.is_none();

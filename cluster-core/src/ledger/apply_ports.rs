@@ -2,7 +2,7 @@
 
 use super::{
     apply::reject,
-    command::Rejection,
+    rejection::{Rejection, RejectionReason},
     state::Ledger,
     state_workload::{Placement, Workload},
 };
@@ -42,7 +42,7 @@ impl Ledger {
                         "port {number} of {} is taken by {other} {index} ({port})",
                         self.node_name(node)
                     );
-                    return Err(reject("PORT_TAKEN", message));
+                    return Err(reject(RejectionReason::PortTaken, message));
                 }
                 taken.insert(*number);
             }
@@ -61,7 +61,10 @@ impl Ledger {
         for (port, number) in &workload.spec.ports {
             let number = match number {
                 0 => free.next().ok_or_else(|| {
-                    reject("NO_FREE_PORT", format!("{} has no free port to assign", self.node_name(node)))
+                    reject(
+                        RejectionReason::NoFreePort,
+                        format!("{} has no free port to assign", self.node_name(node)),
+                    )
                 })?,
                 fixed => *fixed,
             };

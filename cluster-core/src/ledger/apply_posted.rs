@@ -6,7 +6,8 @@
 
 use super::{
     apply::{Entry, Outcome, reject},
-    command::{Body, Rejection, Reply},
+    command::{Body, Reply},
+    rejection::{Rejection, RejectionReason},
     state::Ledger,
     state_alert::Alert,
 };
@@ -39,7 +40,7 @@ impl Ledger {
     fn check_room_for_posted(&self) -> Result<(), Rejection> {
         if self.posted().count() >= POSTED_ALERTS_MAX {
             let message = format!("{POSTED_ALERTS_MAX} posted alerts are firing: no more can be raised");
-            return Err(reject("TOO_MANY_ALERTS", message));
+            return Err(reject(RejectionReason::TooManyAlerts, message));
         }
         Ok(())
     }
@@ -62,10 +63,13 @@ impl Ledger {
         if !dedup_key.starts_with(POSTED_PREFIX) {
             let message =
                 format!("\"{dedup_key}\" can't be a posted alert's key: it begins with {POSTED_PREFIX}");
-            return Err(reject("INVALID", message));
+            return Err(reject(RejectionReason::Invalid, message));
         }
         if *valid_until <= entry.now {
-            return Err(reject("OVER", format!("{name} is over already: it was good until {valid_until:?}")));
+            return Err(reject(
+                RejectionReason::Over,
+                format!("{name} is over already: it was good until {valid_until:?}"),
+            ));
         }
         self.check_room_for_posted()?;
         let alert = Alert {
@@ -93,7 +97,7 @@ impl Ledger {
     pub(super) fn alerts_extended(&mut self, entry: &Entry<'_>, until: &[(String, WallTime)]) -> Outcome {
         if until.len() > POSTED_AT_ONCE_MAX {
             let message = format!("{} alerts are too many; extend {POSTED_AT_ONCE_MAX} at once", until.len());
-            return Err(reject("INVALID", message));
+            return Err(reject(RejectionReason::Invalid, message));
         }
         let until: BTreeMap<&str, WallTime> =
             until.iter().map(|(key, until)| (key.as_str(), *until)).collect();
@@ -113,7 +117,7 @@ impl Ledger {
         if extended {
             Ok(Reply::Done)
         } else {
-            Err(reject("NOT_FOUND", "none of these alerts fires for less long"))
+            Err(reject(RejectionReason::NotFound, "none of these alerts fires for less long"))
         }
     }
 
@@ -125,7 +129,10 @@ impl Ledger {
         summary: &str,
     ) -> Outcome {
         if self.is_outdated_end(dedup_key, ended_at) {
-            return Err(reject("OUTDATED_END", format!("{dedup_key} fires since a later time")));
+            return Err(reject(
+                RejectionReason::OutdatedEnd,
+                format!("{dedup_key} fires since a later time"),
+            ));
         }
         let id = self.unended_alert(dedup_key);
         let reply = self.alert_ended(entry, dedup_key, &summary.into())?;

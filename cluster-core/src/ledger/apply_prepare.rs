@@ -4,6 +4,7 @@
 use super::{
     apply::{Entry, Outcome, reject},
     command::Reply,
+    rejection::RejectionReason,
     state::Ledger,
     state_workload::{Preparation, Readiness},
 };
@@ -27,7 +28,7 @@ impl Ledger {
         let slot = workload.slots.get_mut(&index).filter(|_| version == current);
         let Some(slot) = slot else {
             let message = format!("{name} {index} is at version {current}, not {version}");
-            return Err(reject("VERSION_MISMATCH", message));
+            return Err(reject(RejectionReason::VersionMismatch, message));
         };
         let (since, state) = (entry.now, Readiness::Waits);
         slot.preparation = Some(Preparation { node, version, since, state });
@@ -45,7 +46,7 @@ impl Ledger {
         let slot = self.slot_mut(name, index);
         let order = slot.and_then(|slot| slot.preparation.as_mut());
         let Some(order) = order.filter(|order| order.node == node && order.version == version) else {
-            return Err(reject("STALE", format!("{name} {index} isn't being prepared there")));
+            return Err(reject(RejectionReason::Stale, format!("{name} {index} isn't being prepared there")));
         };
         order.state = match error {
             Some(why) => Readiness::Failed(clip(why, SENTENCE_BYTES)),

@@ -9,6 +9,7 @@
 use super::{
     apply::{Entry, Outcome, reject},
     command::{Death, Reply},
+    rejection::RejectionReason,
     state::{DeathRecord, HeldInstance, Ledger, NodeState, PastRecovery, Revocation},
     state_failure::Method,
     state_spec::WorkloadSpec,
@@ -51,11 +52,11 @@ impl Ledger {
         lost_minority: bool,
     ) -> Outcome {
         let Some(cluster) = &mut self.cluster else {
-            return Err(reject("NOT_FOUNDED", "there is no cluster to recover"));
+            return Err(reject(RejectionReason::NotFounded, "there is no cluster to recover"));
         };
         if self.recoveries >= RECOVERIES_MAX {
             let message = format!("the cluster was recovered {RECOVERIES_MAX} times, the most there may be");
-            return Err(reject("TOO_MANY_RECOVERIES", message));
+            return Err(reject(RejectionReason::TooManyRecoveries, message));
         }
         let replaced = core::mem::replace(&mut cluster.id, id);
         let cluster_name = cluster.name.clone();

@@ -5,7 +5,8 @@
 use super::{
     apply::{Entry, Outcome, reject},
     apply_access,
-    command::{Rejection, Reply},
+    command::Reply,
+    rejection::{Rejection, RejectionReason},
     shared::Shared,
     state::Ledger,
     state_alerting::{AlertingConfig, LinkKey},
@@ -28,7 +29,7 @@ impl Ledger {
         let recoveries = origin.recoveries.max(self.recoveries).saturating_add(1);
         if highest_id > NUMBER_MAX || recoveries > Generation::RECOVERIES_MAX {
             let message = "the saved ledger was restored too often: no higher ids or generations are left";
-            return Err(reject("TOO_MANY_RESTORES", message));
+            return Err(reject(RejectionReason::TooManyRestores, message));
         }
         let (origin, content) = (origin.clone(), SavedContent::default());
         let summary = format!("the ledger of cluster {} is being restored", origin.cluster);
@@ -43,7 +44,7 @@ impl Ledger {
             return Ok(Reply::Done);
         }
         if part > next {
-            return Err(reject("INVALID", format!("part {next} of the restore is missing")));
+            return Err(reject(RejectionReason::Invalid, format!("part {next} of the restore is missing")));
         }
         let lease_ms = self.cluster.as_ref().map_or(0, |cluster| cluster.settings.lease_ms);
         for workload in content.workloads.values() {
@@ -77,7 +78,7 @@ impl Ledger {
         if arrived != parts {
             let message =
                 format!("{arrived} of {parts} parts of the restore have arrived: repeat the restore");
-            return Err(reject("INVALID", message));
+            return Err(reject(RejectionReason::Invalid, message));
         }
         let Some(restore) = self.restore.take() else { unreachable!("check_restore found it") };
         let LedgerRestore { origin, content, .. } = *restore;
@@ -98,7 +99,7 @@ impl Ledger {
 
     pub(super) fn restore_cancelled(&mut self, entry: &Entry<'_>, id: Option<u64>) -> Outcome {
         let Some(restore) = self.restore.take_if(|restore| id.is_none_or(|id| restore.id == id)) else {
-            return Err(reject("NOT_FOUND", "no restore of the ledger is under way"));
+            return Err(reject(RejectionReason::NotFound, "no restore of the ledger is under way"));
         };
         let summary = format!("the restore of the ledger of cluster {} was given up", restore.origin.cluster);
         self.operator_event(entry, "ledger", summary);
@@ -116,7 +117,7 @@ impl Ledger {
              it up with `holdfast raft snapshot restore --cancel`",
             restore.origin.cluster
         );
-        Err(reject("RESTORE_UNFINISHED", message))
+        Err(reject(RejectionReason::RestoreUnfinished, message))
     }
 
     /// Checks that the cluster has nothing that a restored ledger would replace.
@@ -125,7 +126,10 @@ impl Ledger {
     /// The cluster was never founded, or has workloads or an alerting configuration.
     pub fn check_empty(&self) -> Result<(), Rejection> {
         let Some(cluster) = &self.cluster else {
-            return Err(reject("NOT_FOUNDED", "this cluster isn't founded yet: try again shortly"));
+            return Err(reject(
+                RejectionReason::NotFounded,
+                "this cluster isn't founded yet: try again shortly",
+            ));
         };
         let name = &cluster.name;
         let advice = "a saved ledger can only be restored into a new cluster";
@@ -133,21 +137,22 @@ impl Ledger {
             let count = self.workloads.len();
             let message =
                 format!("cluster {name} isn't empty: it has {count} workloads, such as {workload}; {advice}");
-            return Err(reject("NOT_EMPTY", message));
+            return Err(reject(RejectionReason::NotEmpty, message));
         }
         if self.alerting != AlertingConfig::default() {
             let message = format!(
                 "cluster {name} isn't empty: it has an alerting configuration; {advice}. To use this one, apply an \
                  empty alerting file first"
             );
-            return Err(reject("NOT_EMPTY", message));
+            return Err(reject(RejectionReason::NotEmpty, message));
         }
         Ok(())
     }
 
     fn check_restore(&self, id: u64) -> Result<&LedgerRestore, Rejection> {
         let restore = self.restore.as_deref().filter(|restore| restore.id == id);
-        let gone = || reject("STALE", "this restore was given up, or another one has replaced it");
+        let gone =
+            || reject(RejectionReason::Stale, "this restore was given up, or another one has replaced it");
         restore.ok_or_else(gone)
     }
 

@@ -4,6 +4,7 @@ use super::{
     apply::{Entry, Outcome, reject},
     apply_instance::ReportedInstance,
     command::Reply,
+    rejection::RejectionReason,
     state::Ledger,
     state_failure::EventType,
     state_workload::InstanceState,
@@ -16,10 +17,13 @@ impl Ledger {
         // The leader may have proposed it just before the clock was set back.
         let is_early = at.since_ms(entry.now) > SET_BACK_MS;
         if workload.stopped || at <= workload.scheduled_through || is_early {
-            return Err(reject("STALE", format!("the run of {name} that was due isn't any more")));
+            return Err(reject(
+                RejectionReason::Stale,
+                format!("the run of {name} that was due isn't any more"),
+            ));
         }
         let Some(schedule) = workload.spec.schedule.clone() else {
-            return Err(reject("INVALID", format!("workload {name} has no schedule")));
+            return Err(reject(RejectionReason::Invalid, format!("workload {name} has no schedule")));
         };
         workload.scheduled_through = at;
         if at == workload.last_run_due {

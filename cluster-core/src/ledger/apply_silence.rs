@@ -3,6 +3,7 @@
 use super::{
     apply::{Entry, Outcome, reject},
     command::{Phase, Reply},
+    rejection::RejectionReason,
     state::Ledger,
     state_alert::{NotificationState, Silence},
     validate_alerting,
@@ -17,13 +18,16 @@ impl Ledger {
         validate_alerting::silence(silence)?;
         self.forget_old_silences();
         if silence.ends_at <= entry.now {
-            return Err(reject("INVALID", "the silence is over already"));
+            return Err(reject(RejectionReason::Invalid, "the silence is over already"));
         }
         if self.silences.len() >= SILENCES_MAX && self.has_level(2) {
             self.forget_first_ended_silence(entry.now);
         }
         if self.silences.len() >= SILENCES_MAX {
-            return Err(reject("TOO_MANY_SILENCES", format!("{SILENCES_MAX} silences are listed: end some")));
+            return Err(reject(
+                RejectionReason::TooManySilences,
+                format!("{SILENCES_MAX} silences are listed: end some"),
+            ));
         }
         let mut silence = Silence { is_ended: false, ..silence.clone() };
         if silence.author.is_empty() {
@@ -47,9 +51,10 @@ impl Ledger {
         self.forget_old_silences();
         let has_level_3 = self.has_level(3);
         let silence = self.silences.get_mut(&id);
-        let silence = silence.ok_or_else(|| reject("NOT_FOUND", format!("there is no silence {id}")))?;
+        let silence =
+            silence.ok_or_else(|| reject(RejectionReason::NotFound, format!("there is no silence {id}")))?;
         if silence.ends_at <= entry.now {
-            return Err(reject("ENDED", format!("silence {id} is over already")));
+            return Err(reject(RejectionReason::Ended, format!("silence {id} is over already")));
         }
         silence.ends_at = entry.now;
         silence.is_ended = has_level_3;
@@ -74,7 +79,7 @@ impl Ledger {
     pub(super) fn alerts_muted(&mut self, alerts: &[u64], channels: &[String], reason: &str) -> Outcome {
         if alerts.len() > MESSAGE_ALERTS_MAX || channels.len() > CHANNELS_MAX {
             let message = format!("at most {MESSAGE_ALERTS_MAX} alerts on {CHANNELS_MAX} channels at once");
-            return Err(reject("INVALID", message));
+            return Err(reject(RejectionReason::Invalid, message));
         }
         let reason = clip(reason, SENTENCE_BYTES);
         let mut changed = false;
@@ -101,7 +106,7 @@ impl Ledger {
         if changed {
             Ok(Reply::Done)
         } else {
-            Err(reject("UNCHANGED", "nothing here is untold, or all is muted so"))
+            Err(reject(RejectionReason::Unchanged, "nothing here is untold, or all is muted so"))
         }
     }
 }

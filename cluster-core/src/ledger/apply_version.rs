@@ -7,6 +7,7 @@
 use super::{
     apply::{Entry, Outcome, reject},
     command::{FailedUpdate, Reply},
+    rejection::RejectionReason,
     state::Ledger,
     state_failure::EventType,
     state_spec::{Kind, WorkloadSpec},
@@ -87,7 +88,10 @@ impl Ledger {
         if let Some(failed) = failed
             && workload.update.is_none_or(|update| update.version != failed.version)
         {
-            return Err(reject("STALE", format!("version {} of {name} isn't being applied", failed.version)));
+            return Err(reject(
+                RejectionReason::Stale,
+                format!("version {} of {name} isn't being applied", failed.version),
+            ));
         }
         let Some(found) = workload.earlier(to) else {
             let message = match to {
@@ -96,12 +100,12 @@ impl Ledger {
                 }
                 None => format!("{name} has no earlier version"),
             };
-            return Err(reject("NOT_FOUND", message));
+            return Err(reject(RejectionReason::NotFound, message));
         };
         if !workload.differs(found) {
             let message =
                 format!("{name} is at version {current}, which is the same as version {}", found.version);
-            return Err(reject("UNCHANGED", message));
+            return Err(reject(RejectionReason::Unchanged, message));
         }
         let (version, spec) = (found.version, found.spec.as_deref().expect("it differs").clone());
         let note = match failed {
@@ -130,7 +134,10 @@ impl Ledger {
     pub(super) fn update_finished(&mut self, entry: &Entry<'_>, name: &str, version: u64) -> Outcome {
         let workload = self.workload_mut(name)?;
         if workload.update.take_if(|update| update.version == version).is_none() {
-            return Err(reject("STALE", format!("version {version} of {name} isn't being applied")));
+            return Err(reject(
+                RejectionReason::Stale,
+                format!("version {version} of {name} isn't being applied"),
+            ));
         }
         let summary = format!("all instances of {name} are healthy in version {version}");
         let fields = [("version", version.to_string())];

@@ -4,6 +4,7 @@
 use super::{
     apply::{Entry, Outcome, reject},
     command::Reply,
+    rejection::RejectionReason,
     state::{Ledger, VoterSettings},
     state_failure::EventType,
 };
@@ -17,16 +18,19 @@ impl Ledger {
     pub(super) fn voters_set(&mut self, entry: &Entry<'_>, voters: VoterSettings) -> Outcome {
         let VoterSettings { count, timeout_ms } = voters;
         if count % 2 == 0 || count > 7 {
-            return Err(reject("INVALID_VOTERS", format!("{count} voters can't be: 1, 3, 5 or 7")));
+            return Err(reject(
+                RejectionReason::InvalidVoters,
+                format!("{count} voters can't be: 1, 3, 5 or 7"),
+            ));
         }
         if !(TIMEOUT_MIN_MS..=TIMEOUT_MAX_MS).contains(&timeout_ms) {
             let (min, max) = (span(TIMEOUT_MIN_MS), span(TIMEOUT_MAX_MS));
             let message =
                 format!("a dead voter can't keep its vote for {}: {min} to {max}", span(timeout_ms));
-            return Err(reject("INVALID_VOTERS", message));
+            return Err(reject(RejectionReason::InvalidVoters, message));
         }
         let Some(cluster) = &mut self.cluster else {
-            return Err(reject("NOT_FOUNDED", "the cluster isn't founded yet".to_owned()));
+            return Err(reject(RejectionReason::NotFounded, "the cluster isn't founded yet".to_owned()));
         };
         cluster.voters = Some(voters);
         let name = cluster.name.clone();

@@ -3,7 +3,8 @@
 
 use super::{
     apply::{Entry, Outcome, reject},
-    command::{Rejection, Reply},
+    command::Reply,
+    rejection::{Rejection, RejectionReason},
     state::Ledger,
     state_failure::FailureState,
     state_spec::{Driver, Kind, Secret, WorkloadSpec},
@@ -41,20 +42,20 @@ impl Ledger {
             validate::spec(spec, lease_ms, self.level, |ms| self.span(ms))?;
             let name = &spec.name;
             if !names.insert(name) {
-                return Err(reject("INVALID", format!("workload {name} is there twice")));
+                return Err(reject(RejectionReason::Invalid, format!("workload {name} is there twice")));
             }
             let Some(known) = self.workloads.get(name) else { continue };
             if known.spec.kind != spec.kind {
                 let message = format!(
                     "workload {name} is of another kind: delete it, wait until it is gone, apply again"
                 );
-                return Err(reject("KIND_CHANGE", message));
+                return Err(reject(RejectionReason::KindChange, message));
             }
         }
         let new = names.iter().filter(|name| !self.workloads.contains_key(name)).count();
         if self.workloads.len() + new > WORKLOADS_MAX {
             return Err(reject(
-                "TOO_MANY_WORKLOADS",
+                RejectionReason::TooManyWorkloads,
                 format!("there may be {WORKLOADS_MAX} workloads at most"),
             ));
         }
@@ -62,7 +63,10 @@ impl Ledger {
         let kept = self.workloads.sizes().slots - replaced;
         let asked: usize = specs.iter().map(|spec| self.slots_with(spec)).sum();
         if kept + asked > SLOTS_MAX {
-            return Err(reject("TOO_MANY_INSTANCES", format!("there may be {SLOTS_MAX} instances at most")));
+            return Err(reject(
+                RejectionReason::TooManyInstances,
+                format!("there may be {SLOTS_MAX} instances at most"),
+            ));
         }
         if self.has_level(2) { self.check_specs_bytes(specs) } else { Ok(()) }
     }
@@ -85,7 +89,7 @@ impl Ledger {
             "the specifications of all workloads would have {after} bytes together, and {SPECS_BYTES} are the most: \
              delete workloads, or move long commands and environments into files on the hosts"
         );
-        Err(reject("WORKLOADS_TOO_LARGE", message))
+        Err(reject(RejectionReason::WorkloadsTooLarge, message))
     }
 
     /// Number of slots that the workload would have, including surplus ones that are still in use.
@@ -99,7 +103,7 @@ impl Ledger {
         let Some(wanted) = if_version else { return Ok(()) };
         let [spec] = specs else {
             let message = "a version can be asked for with one workload only: apply them one by one";
-            return Err(reject("INVALID", message));
+            return Err(reject(RejectionReason::Invalid, message));
         };
         let known = self.workloads.get(&spec.name).filter(|workload| !workload.deleted);
         let current = known.map_or(0, |workload| workload.version);
@@ -110,7 +114,7 @@ impl Ledger {
         let message = format!(
             "workload {name} is at version {current}, not {wanted}: look at it again (`holdfast workload show {name}`)"
         );
-        Err(reject("VERSION_MISMATCH", message))
+        Err(reject(RejectionReason::VersionMismatch, message))
     }
 
     /// Retries the unrecoverable instances of a workload, because an operator changed its specification or asks for a
@@ -193,7 +197,7 @@ impl Ledger {
 
     pub(super) fn workload_mut(&mut self, name: &str) -> Result<&mut Workload, Rejection> {
         let known = self.workloads.get_mut(name).filter(|workload| !workload.deleted);
-        known.ok_or_else(|| reject("NOT_FOUND", format!("there is no workload {name}")))
+        known.ok_or_else(|| reject(RejectionReason::NotFound, format!("there is no workload {name}")))
     }
 
     /// Stops a workload. Its placements stay until their nodes confirm that the instances have ended.
@@ -247,7 +251,7 @@ impl Ledger {
         let workload = self.workload_mut(name)?;
         if workload.stopped {
             let message = format!("{name} is stopped: run it again with `holdfast workload start {name}`");
-            return Err(reject("NOT_WANTED", message));
+            return Err(reject(RejectionReason::NotWanted, message));
         }
         workload.restart_through = newest;
         self.start_failed(entry, name);

@@ -3,6 +3,7 @@
 //! A command contains everything that `apply` needs, including the time and random values.
 
 use super::{
+    rejection::Rejection,
     report::Report,
     state::{AgentState, NodeProfile, Settings, VoterSettings},
     state_access::{AccessChange, Caller},
@@ -623,14 +624,6 @@ pub enum Reply {
     /// Names and versions of the workloads, in the order given; unchanged ones keep their version.
     Versions(Vec<(String, u64)>),
     Rejected(Rejection),
-}
-
-/// Why a command was rejected. `reason` is an UPPER_SNAKE word for programs, `message` a sentence for people.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("{message}")]
-pub struct Rejection {
-    pub reason: String,
-    pub message: String,
 }
 
 impl Body {

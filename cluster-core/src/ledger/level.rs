@@ -7,7 +7,8 @@
 
 use super::{
     apply::reject,
-    command::{Body, FEATURE_LEVEL, Rejection, SendOutcome},
+    command::{Body, FEATURE_LEVEL, SendOutcome},
+    rejection::{Rejection, RejectionReason},
     report::Report,
     state::{Ledger, NodeProfile, NodeState},
     state_spec::{KeepLonger, WorkloadSpec},
@@ -62,7 +63,7 @@ impl Ledger {
                 names.join(" ")
             ),
         };
-        Err(reject("UPGRADE_UNFINISHED", message))
+        Err(reject(RejectionReason::UpgradeUnfinished, message))
     }
 
     /// Removes the ids from the texts of an entry, unless level 3 is in force.
@@ -109,7 +110,7 @@ impl Ledger {
              already: install the version that the other nodes run",
             profile.feature_level
         );
-        Err(reject("OUTDATED", message))
+        Err(reject(RejectionReason::Outdated, message))
     }
 }
 

@@ -5,7 +5,8 @@
 
 use super::{
     apply::reject,
-    command::{Command, Rejection, Reply, is_unknown},
+    command::{Command, Reply, is_unknown},
+    rejection::{Rejection, RejectionReason},
     state::Ledger,
 };
 use crate::{
@@ -54,13 +55,16 @@ impl RequestMemory {
     }
 }
 
+// `size` decides which requests the ledger forgets, so all releases must compute the same size.
+const _: () = assert!(size_of::<Reply>() == 2 * size_of::<String>());
+
 /// About how much memory a reply takes.
 fn size(reply: &Reply) -> usize {
     let texts = match reply {
         Reply::Versions(versions) => {
             versions.iter().map(|(name, _)| size_of::<(String, u64)>() + name.len()).sum()
         }
-        Reply::Rejected(Rejection { reason, message }) => reason.len() + message.len(),
+        Reply::Rejected(Rejection { reason, message }) => reason.as_str().len() + message.len(),
         Reply::Done | Reply::Epoch(_) | Reply::Generation(_) | Reply::Silence(_) => 0,
     };
     size_of::<Answered>() + texts
@@ -100,7 +104,10 @@ impl Ledger {
         if earlier == content || earlier == 0 || content == 0 {
             return Ok(());
         }
-        Err(reject("REUSED_REQUEST_ID", "this request id was used for another request; choose a new one"))
+        Err(reject(
+            RejectionReason::ReusedRequestId,
+            "this request id was used for another request; choose a new one",
+        ))
     }
 
     /// The id of what this request created: a version, for example. `None` if that isn't known.

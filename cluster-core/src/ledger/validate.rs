@@ -5,7 +5,7 @@
 use super::state_spec::MoveAfter;
 use super::{
     apply::reject,
-    command::Rejection,
+    rejection::{Rejection, RejectionReason},
     state::{NodeProfile, Settings},
     state_spec::{Driver, Kind, WorkloadSpec},
     validate_runtime,
@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 pub(super) type Checked = Result<(), Rejection>;
 
 pub(super) fn ensure(holds: bool, message: impl FnOnce() -> String) -> Checked {
-    if holds { Ok(()) } else { Err(reject("INVALID", message())) }
+    if holds { Ok(()) } else { Err(reject(RejectionReason::Invalid, message())) }
 }
 
 /// Lower-case letters, digits and dashes: safe in file names, variables and cgroups.

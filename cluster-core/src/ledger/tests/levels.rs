@@ -44,7 +44,7 @@ fn a_level_in_force_stays_and_keeps_older_builds_out() {
     assert_eq!(script.ledger.format, 2, "a build of level 1 must not read this ledger");
     script.level = 1;
     let Reply::Rejected(refused) = join(&mut script, "n2", 1) else { panic!("an older build joined") };
-    assert_eq!(refused.reason, "OUTDATED");
+    assert_eq!(refused.reason, crate::ledger::RejectionReason::Outdated);
     assert!(refused.message.contains("n2 runs an older version"), "{}", refused.message);
     assert_eq!(script.ledger.next_level(), 2, "an entry of level 1 doesn't lower it");
 }

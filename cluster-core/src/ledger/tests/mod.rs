@@ -123,7 +123,7 @@ impl Script {
         let reply = self.propose(body.clone());
         let Reply::Rejected(rejection) = reply else { panic!("{body:?} was accepted: {reply:?}") };
         assert!(differs_in_position_only(&before, &self.ledger), "a rejected command changed the ledger");
-        rejection.reason
+        rejection.reason.to_string()
     }
 
     pub fn node(&self, node: &str) -> &Node {

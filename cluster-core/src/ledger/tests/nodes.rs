@@ -213,7 +213,7 @@ fn an_agent_whose_node_was_removed_is_rejected_until_it_restarts() {
     for process in 1..=u64::try_from(REMOVED_MAX).unwrap() + 1 {
         let epoch = script.epoch("n1");
         script.ok(Body::NodeRemoved { node: id("n1"), epoch });
-        assert_eq!(script.refused(joins(process)), REMOVED);
+        assert_eq!(script.refused(joins(process)), "REMOVED");
         assert!(!script.ledger.nodes.contains_key(&id("n1")));
         script.mark_safe(epoch);
         script.ok(joins(process + 1));

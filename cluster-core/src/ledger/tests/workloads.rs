@@ -208,7 +208,7 @@ fn the_specifications_of_all_workloads_have_a_total_limit() {
         }
     }
     let refused = refused.expect("the loop ends with a rejection");
-    assert_eq!(refused.reason, "WORKLOADS_TOO_LARGE");
+    assert_eq!(refused.reason, crate::ledger::RejectionReason::WorkloadsTooLarge);
     assert!(refused.message.contains("delete workloads"), "{}", refused.message);
     let applied = script.ledger.workloads.len();
     assert_eq!(applied * 65_000 / (1 << 20), 61, "{applied} workloads");

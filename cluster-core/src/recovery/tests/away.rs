@@ -221,7 +221,9 @@ fn a_node_that_may_run_a_singleton_without_a_lease_isnt_removed() {
     let host = play.where_is("one", 0);
     play.lose(&[&host]);
     let removed = play.commit(Body::NodeRemoved { node: play.id(&host), epoch: LeaseEpoch::NONE });
-    assert!(matches!(removed, Reply::Rejected(why) if why.reason == "NOT_CONFIRMED"));
+    assert!(
+        matches!(removed, Reply::Rejected(why) if why.reason == crate::ledger::RejectionReason::NotConfirmed)
+    );
 }
 
 #[test]
