@@ -15,7 +15,7 @@ use futures::stream::{BoxStream, Stream, StreamExt as _, unfold};
 use holdfast_access::credential::Credential;
 use holdfast_backup::Settings;
 use holdfast_common::clock;
-use holdfast_config::workload_message::backup_spec;
+use holdfast_config::convert::FromWire as _;
 use holdfast_proto::v1::{
     self, ledger_service_client::LedgerServiceClient, ledger_service_server::LedgerService,
 };
@@ -80,7 +80,12 @@ impl LedgerService for LedgerApi {
         let mut message = request.into_inner();
         identify(&mut call, &mut message)?;
         let wrong = |why: String| errors::invalid("INVALID_BACKUP", format!("the ledger's backup: {why}"));
-        let backup = message.backup.map(backup_spec).transpose().map_err(wrong)?;
+        let backup = message
+            .backup
+            .as_ref()
+            .map(BackupSpec::from_wire)
+            .transpose()
+            .map_err(|why| wrong(why.to_string()))?;
         if backup.as_ref().is_some_and(|backup| backup.before.is_some() || backup.after.is_some()) {
             return Err(wrong("it can't have hooks".to_owned()));
         }

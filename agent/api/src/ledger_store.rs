@@ -7,7 +7,7 @@ use cluster_core::{
 };
 use holdfast_backup::{LEDGER_FILE, Settings};
 use holdfast_common::files;
-use holdfast_config::workload_message::backup_spec;
+use holdfast_config::convert::FromWire as _;
 use holdfast_proto::v1;
 use holdfast_workload::{backups, drivers::backup_variables};
 use std::{
@@ -35,7 +35,8 @@ pub struct Store {
 impl Store {
     pub fn of(backend: &Arc<Backend>, store: Option<v1::LedgerStore>) -> Result<Self, Status> {
         let v1::LedgerStore { to, cluster, password } = store.unwrap_or_default();
-        let spec = backup_spec(v1::BackupSpec { to, password, keep: 1, ..v1::BackupSpec::default() });
+        let spec =
+            BackupSpec::from_wire(&v1::BackupSpec { to, password, keep: 1, ..v1::BackupSpec::default() });
         let spec = spec.map_err(|why| errors::invalid("INVALID_STORE", format!("the store: {why}")))?;
         let own = || backend.read(|ledger| ledger.cluster.as_ref().map(|cluster| cluster.name.clone()));
         let cluster = if cluster.is_empty() { own().unwrap_or_default() } else { cluster };

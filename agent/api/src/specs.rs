@@ -29,9 +29,9 @@ pub fn workloads(specs: Vec<v1::WorkloadSpec>) -> Result<Vec<WorkloadSpec>, Stat
 }
 
 fn workload(spec: v1::WorkloadSpec) -> Result<WorkloadSpec, Status> {
-    let name = spec.name.clone();
+    let name = &spec.name;
     let wrong = |why: String| invalid("INVALID_SPEC", format!("workload {name}: {why}"));
-    let spec = from_wire(spec).map_err(wrong)?;
+    let spec = from_wire(&spec).map_err(|why| wrong(why.to_string()))?;
     check_texts(&spec).map_err(wrong)?;
     Ok(spec)
 }

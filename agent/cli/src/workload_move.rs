@@ -114,7 +114,7 @@ impl Moving {
             let node = i.node.clone().filter(|node| Some(node.as_str()) != to)?;
             Some((i.index, node, i.generation.unwrap_or_default()))
         });
-        let spec = ordered.spec.clone().and_then(|spec| workload_message::from_wire(spec).ok());
+        let spec = ordered.spec.as_ref().and_then(|spec| workload_message::from_wire(spec).ok());
         let longest = spec.map_or(0, |spec| spec.stops_within_ms().max(spec.prepares_within_ms()));
         Self {
             name: or_dash(&ordered.name),

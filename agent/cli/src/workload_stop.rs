@@ -79,7 +79,7 @@ async fn wait_until_ended(
     client: &CliClient,
     mut workload: Workload,
 ) -> Result<(Workload, Vec<String>), CliError> {
-    let spec = workload.spec.clone().and_then(|spec| workload_message::from_wire(spec).ok());
+    let spec = workload.spec.as_ref().and_then(|spec| workload_message::from_wire(spec).ok());
     let limit = GRACE + Duration::from_millis(spec.map_or(0, |spec| spec.stops_within_ms()));
     let began = Instant::now();
     while !has_ended(&workload) && workload.stopped {

@@ -327,7 +327,7 @@ fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
             _ => "then it needs a person",
         };
         lines.push(("Recovery", format!("{restarts}, {then}")));
-        if let Ok(spec) = holdfast_config::workload_message::from_wire(spec.clone()) {
+        if let Ok(spec) = holdfast_config::workload_message::from_wire(spec) {
             lines.push(("Cut off", when_cut_off(&spec)));
         }
     }

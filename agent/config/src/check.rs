@@ -9,7 +9,6 @@ use cluster_core::{
     ledger::{self, Probe},
     limits::CHECKS_MAX,
 };
-use holdfast_proto::v1::{CheckKind, CheckSpec};
 use reqwest::Url;
 
 const KINDS: [&str; 4] = ["http", "tcp", "grpc", "exec"];
@@ -97,35 +96,11 @@ pub(super) fn check_url(text: &str) -> Result<(), String> {
     }
 }
 
-/// A health check as a message has it.
-#[must_use]
-pub fn check_to_wire(check: &ledger::CheckSpec) -> CheckSpec {
-    let command = if let Probe::Exec(command) = &check.probe { command.clone() } else { Vec::new() };
-    CheckSpec {
-        kind: kind_to_wire(&check.probe).into(),
-        target: if command.is_empty() { check.probe.target() } else { String::new() },
-        command,
-        interval_ms: check.interval_ms,
-        timeout_ms: check.timeout_ms,
-        failures: check.failures,
-        start_period_ms: check.start_period_ms,
-    }
-}
-
-#[must_use]
-pub const fn kind_to_wire(probe: &Probe) -> CheckKind {
-    match probe {
-        Probe::Http(_) => CheckKind::Http,
-        Probe::Tcp(_) => CheckKind::Tcp,
-        Probe::Grpc(_) => CheckKind::Grpc,
-        Probe::Exec(_) => CheckKind::Exec,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workload::parse;
+    use crate::{convert::ToWire as _, workload::parse};
+    use holdfast_proto::v1::{CheckKind, CheckSpec};
 
     fn file(checks: &str) -> String {
         format!("[workload.web]\nexec.command = [\"/bin/true\"]\n{checks}")
@@ -138,7 +113,8 @@ mod tests {
     #[test]
     fn a_target_is_enough() {
         let checks = read("[[workload.web.check]]\ntcp = \"127.0.0.1:80\"\n");
-        assert_eq!(checks, [check_to_wire(&ledger::CheckSpec::new(Probe::Tcp("127.0.0.1:80".to_owned())))]);
+        let usual: CheckSpec = ledger::CheckSpec::new(Probe::Tcp("127.0.0.1:80".to_owned())).to_wire();
+        assert_eq!(checks, [usual]);
         assert_eq!(read(""), []);
     }
 

@@ -5,7 +5,8 @@
 mod agent;
 pub mod alerting;
 pub mod alertmanager;
-pub mod check;
+mod check;
+pub mod convert;
 mod document;
 mod driver;
 pub mod duration;

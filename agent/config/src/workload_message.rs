@@ -1,353 +1,270 @@
-//! Converts specifications of workloads between the messages of the API and the ledger's types. The ledger checks the
-//! values.
+//! Declares how specifications of workloads correspond to the messages of the API. The ledger checks the values.
 
-use super::check::check_to_wire;
+use crate::convert::{
+    FromWire, InvalidValue, ToWire, convert_enum, convert_oneof, convert_struct, or_default,
+};
 use cluster_core::ledger::{
     BackupSpec, CheckSpec, CronSchedule, DataSpec, DockerSpec, Driver, ExecSpec, Hook, Hooks, KeepLonger,
     Kind, MetricsSpec, MoveAfter, PlacementSpec, Probe, Pull, RecoverySpec, Resources, Restore, Secret,
     Spread, UpdateSpec, WorkloadSpec,
 };
-use holdfast_proto::v1;
+use holdfast_proto::v1::{self, StepAction, secret_source::Source};
 use std::collections::BTreeMap;
+
+/// Has the values for the numbers that a check's message leaves at 0.
+const USUAL_CHECK: CheckSpec = CheckSpec::new(Probe::Exec(Vec::new()));
 
 #[must_use]
 pub fn to_wire(spec: &WorkloadSpec) -> v1::WorkloadSpec {
-    let (mut systemd, mut docker) = (None, None);
-    match &spec.driver {
-        Driver::Exec => {}
-        Driver::Systemd { unit } => systemd = Some(v1::SystemdSpec { unit: unit.clone() }),
-        Driver::Docker(spec) => docker = Some(docker_to_wire(spec)),
+    spec.to_wire()
+}
+
+/// # Errors
+/// A value is missing, unknown or too large for the ledger's type.
+pub fn from_wire(message: &v1::WorkloadSpec) -> Result<WorkloadSpec, InvalidValue> {
+    WorkloadSpec::from_wire(message)
+}
+
+convert_struct! {
+    WorkloadSpec(spec) <=> WorkloadSpec(message) {
+        name,
+        kind,
+        replicas = match message.replicas {
+            0 if message.kind() != v1::WorkloadKind::Replicas => 1,
+            replicas => replicas,
+        },
+        priority = u8::try_from(message.priority).map_err(|_| InvalidValue::Priority(message.priority))?,
+        exec = read_exec(message)?,
+        ports = read_ports(&message.ports)?,
+        recovery = match &message.recovery {
+            Some(recovery) => RecoverySpec::from_wire(recovery)?,
+            None => RecoverySpec::default_for(Kind::from_wire(&message.kind)?),
+        },
+        checks,
+        resources = or_default(message.resources.as_ref())?,
+        placement = or_default(message.placement.as_ref())?,
+        schedule,
+        update = or_default(message.update.as_ref())?,
+        hooks = or_default(message.hooks.as_ref())?,
+        data,
+        metrics,
     }
-    let Resources { cpu_millis, memory_bytes, tasks, open_files } = spec.resources;
-    let hooks = &spec.hooks;
-    v1::WorkloadSpec {
-        name: spec.name.clone(),
-        kind: kind_to_wire(spec.kind).into(),
-        replicas: spec.replicas,
-        priority: spec.priority.into(),
-        ports: ports_to_wire(&spec.ports),
-        exec: Some(v1::ExecSpec {
-            command: spec.exec.command.clone(),
-            user: spec.exec.user.clone(),
-            working_dir: spec.exec.working_dir.clone(),
-            env: spec.exec.env.iter().map(|(name, value)| (name.clone(), value.clone())).collect(),
-            secrets: spec
-                .exec
-                .secrets
-                .iter()
-                .map(|(name, from)| (name.clone(), secret_to_wire(from)))
-                .collect(),
-        }),
-        recovery: Some(recovery_to_wire(&spec.recovery)),
-        checks: spec.checks.iter().map(check_to_wire).collect(),
-        systemd,
-        docker,
-        resources: Some(v1::ResourceSpec { cpu_millis, memory_bytes, tasks, open_files }),
-        placement: Some(v1::PlacementSpec {
-            require: spec.placement.require.clone(),
-            spread: match spec.placement.spread {
-                Spread::Node => v1::Spread::Node,
-                Spread::Zone => v1::Spread::Zone,
-            }
-            .into(),
-        }),
-        schedule: spec.schedule.as_ref().map(|schedule| v1::ScheduleSpec {
-            cron: schedule.cron.clone(),
-            timezone: schedule.timezone.clone(),
-            run_missed: schedule.run_missed,
-        }),
-        update: Some(v1::UpdateSpec {
-            max_unavailable: spec.update.max_unavailable,
-            healthy_within_ms: spec.update.healthy_within_ms,
-            rollback: spec.update.rollback,
-        }),
-        hooks: Some(v1::HookSpecs {
-            pre_start: hooks.pre_start.as_ref().map(hook_to_wire),
-            post_start: hooks.post_start.as_ref().map(hook_to_wire),
-            pre_stop: hooks.pre_stop.as_ref().map(hook_to_wire),
-            post_stop: hooks.post_stop.as_ref().map(hook_to_wire),
-        }),
-        metrics: spec.metrics.as_ref().map(|metrics| v1::MetricsSpec { url: metrics.url.clone() }),
-        data: spec.data.as_ref().map(|data| v1::DataSpec {
-            path: data.path.clone(),
-            backup: Some(v1::BackupSpec {
-                every_ms: data.backup.every_ms,
-                keep: data.backup.keep,
-                to: data.backup.to.clone(),
-                password: data.backup.password.as_ref().map(secret_to_wire),
-                before: data.backup.before.as_ref().map(hook_to_wire),
-                after: data.backup.after.as_ref().map(hook_to_wire),
-                keep_hourly: data.backup.keep_longer.hourly,
-                keep_daily: data.backup.keep_longer.daily,
-                keep_weekly: data.backup.keep_longer.weekly,
-            }),
-            may_lose_ms: data.may_lose_ms,
-        }),
+    read { driver = read_driver(message)? }
+    write {
+        systemd = match &spec.driver {
+            Driver::Systemd { unit } => Some(v1::SystemdSpec { unit: unit.clone() }),
+            Driver::Exec | Driver::Docker(_) => None,
+        },
+        docker = if let Driver::Docker(docker) = &spec.driver { docker.to_wire() } else { None },
     }
 }
 
-fn ports_to_wire(ports: &BTreeMap<String, u16>) -> BTreeMap<String, u32> {
-    ports.iter().map(|(name, port)| (name.clone(), u32::from(*port))).collect()
+convert_enum! { Kind <=> WorkloadKind { Singleton, Replicas, Daemon, Once, Cron } else Err(InvalidValue::Kind) }
+convert_enum! { Pull <=> PullPolicy { Missing, Always, Never } else Ok(Self::Missing) }
+convert_enum! { Spread <=> Spread { Node, Zone } else Ok(Self::Node) }
+convert_oneof! { Secret <=> SecretSource.source: Source { File, Env } }
+convert_struct! { ExecSpec <=> ExecSpec { command, user, working_dir, env, secrets } }
+convert_struct! { Resources <=> ResourceSpec { cpu_millis, memory_bytes, tasks, open_files } }
+convert_struct! { PlacementSpec <=> PlacementSpec { require, spread } }
+convert_struct! { UpdateSpec <=> UpdateSpec { max_unavailable, healthy_within_ms, rollback } }
+convert_struct! { Hooks <=> HookSpecs { pre_start, post_start, pre_stop, post_stop } }
+convert_struct! { Hook <=> HookSpec { command, timeout_ms } }
+convert_struct! { MetricsSpec <=> MetricsSpec { url } }
+
+convert_struct! {
+    DockerSpec(docker) <=> DockerSpec(message) { image, pull, volumes, network, ports = read_ports(&message.ports)? }
 }
 
-fn docker_to_wire(docker: &DockerSpec) -> v1::DockerSpec {
-    v1::DockerSpec {
-        image: docker.image.clone(),
-        pull: match docker.pull {
-            Pull::Missing => v1::PullPolicy::Missing,
-            Pull::Always => v1::PullPolicy::Always,
-            Pull::Never => v1::PullPolicy::Never,
-        }
-        .into(),
-        volumes: docker.volumes.clone(),
-        network: docker.network.clone(),
-        ports: ports_to_wire(&docker.ports),
+convert_struct! {
+    CronSchedule(schedule) <=> ScheduleSpec(message) {
+        cron,
+        timezone = if message.timezone.is_empty() { "UTC".to_owned() } else { message.timezone.clone() },
+        run_missed,
     }
 }
 
-#[must_use]
-pub const fn kind_to_wire(kind: Kind) -> v1::WorkloadKind {
-    match kind {
-        Kind::Singleton => v1::WorkloadKind::Singleton,
-        Kind::Replicas => v1::WorkloadKind::Replicas,
-        Kind::Daemon => v1::WorkloadKind::Daemon,
-        Kind::Once => v1::WorkloadKind::Once,
-        Kind::Cron => v1::WorkloadKind::Cron,
+convert_struct! {
+    DataSpec(data) <=> DataSpec(message) {
+        path,
+        backup = BackupSpec::from_wire(message.backup.as_ref().ok_or(InvalidValue::NoBackup)?)?,
+        may_lose_ms,
     }
 }
 
-fn hook_to_wire(hook: &Hook) -> v1::HookSpec {
-    v1::HookSpec { command: hook.command.clone(), timeout_ms: hook.timeout_ms }
+convert_struct! {
+    BackupSpec(backup) <=> BackupSpec(message) { every_ms, keep, to, password, before, after }
+    read {
+        keep_longer = KeepLonger { hourly: message.keep_hourly, daily: message.keep_daily, weekly: message.keep_weekly },
+    }
+    write {
+        keep_hourly = backup.keep_longer.hourly,
+        keep_daily = backup.keep_longer.daily,
+        keep_weekly = backup.keep_longer.weekly,
+    }
 }
 
-fn secret_to_wire(secret: &Secret) -> v1::SecretSource {
-    let source = match secret {
-        Secret::File(path) => v1::secret_source::Source::File(path.clone()),
-        Secret::Env(name) => v1::secret_source::Source::Env(name.clone()),
+convert_struct! {
+    CheckSpec(check) <=> CheckSpec(message) {
+        interval_ms = if message.interval_ms == 0 { USUAL_CHECK.interval_ms } else { message.interval_ms },
+        timeout_ms = if message.timeout_ms == 0 { USUAL_CHECK.timeout_ms } else { message.timeout_ms },
+        failures = if message.failures == 0 { USUAL_CHECK.failures } else { message.failures },
+        start_period_ms,
+    }
+    read { probe = read_probe(message)? }
+    write {
+        kind = check.probe.to_wire(),
+        target = if matches!(check.probe, Probe::Exec(_)) { String::new() } else { check.probe.target() },
+        command = if let Probe::Exec(command) = &check.probe { command.clone() } else { Vec::new() },
+    }
+}
+
+convert_struct! {
+    RecoverySpec(recovery) <=> RecoverySpec(message) {
+        restart_attempts,
+        backoff_min_ms,
+        backoff_max_ms,
+        migrate = read_steps(message)?.0,
+        stop_timeout_ms,
+        isolation_grace_ms,
+        keep_on_isolation,
+        freeze_for_ms,
+    }
+    read {
+        restart_window_ms = message.restart_within_ms,
+        restore = read_steps(message)?.1,
+        trust_diagnosis = message.trust_diagnosis.unwrap_or(true),
+        move_after = match message.move_after_ms {
+            _ if message.move_after_confirmed => MoveAfter::ConfirmedOff,
+            ms => ms.map_or(MoveAfter::Usual, MoveAfter::Lost),
+        },
+    }
+    write {
+        restart_within_ms = recovery.restart_window_ms,
+        then = write_steps(recovery),
+        trust_diagnosis = Some(recovery.trust_diagnosis),
+        move_after_ms = if let MoveAfter::Lost(ms) = recovery.move_after { Some(ms) } else { None },
+        move_after_confirmed = recovery.move_after == MoveAfter::ConfirmedOff,
+    }
+}
+
+fn read_driver(message: &v1::WorkloadSpec) -> Result<Driver, InvalidValue> {
+    match (&message.systemd, &message.docker) {
+        (None, None) => Ok(Driver::Exec),
+        (Some(systemd), None) => Ok(Driver::Systemd { unit: systemd.unit.clone() }),
+        (None, Some(docker)) => DockerSpec::from_wire(docker).map(Driver::Docker),
+        (Some(_), Some(_)) => Err(InvalidValue::TwoDrivers),
+    }
+}
+
+fn read_exec(message: &v1::WorkloadSpec) -> Result<ExecSpec, InvalidValue> {
+    if read_driver(message)? == Driver::Exec && message.exec.is_none() {
+        return Err(InvalidValue::NoExec);
+    }
+    or_default(message.exec.as_ref())
+}
+
+fn read_ports(ports: &BTreeMap<String, u32>) -> Result<BTreeMap<String, u16>, InvalidValue> {
+    let read = |(name, &port): (&String, &u32)| match u16::try_from(port) {
+        Ok(port) => Ok((name.clone(), port)),
+        Err(_) => Err(InvalidValue::Port { name: name.clone(), port }),
     };
-    v1::SecretSource { source: Some(source) }
+    ports.iter().map(read).collect()
 }
 
-#[must_use]
-pub fn recovery_to_wire(recovery: &RecoverySpec) -> v1::RecoverySpec {
-    let migrate = recovery.migrate.then_some(v1::StepAction::Migrate);
-    let restore = (recovery.restore != Restore::Never).then_some(v1::StepAction::Restore);
-    let then = match recovery.restore {
+fn read_probe(message: &v1::CheckSpec) -> Result<Probe, InvalidValue> {
+    let target = message.target.clone();
+    match message.kind() {
+        v1::CheckKind::Http => Ok(Probe::Http(target)),
+        v1::CheckKind::Tcp => Ok(Probe::Tcp(target)),
+        v1::CheckKind::Grpc => Ok(Probe::Grpc(target)),
+        v1::CheckKind::Exec => Ok(Probe::Exec(message.command.clone())),
+        v1::CheckKind::Unspecified => Err(InvalidValue::CheckKind { target }),
+    }
+}
+
+/// The probe's `CheckKind`.
+impl ToWire<i32> for Probe {
+    fn to_wire(&self) -> i32 {
+        match self {
+            Self::Http(_) => v1::CheckKind::Http.into(),
+            Self::Tcp(_) => v1::CheckKind::Tcp.into(),
+            Self::Grpc(_) => v1::CheckKind::Grpc.into(),
+            Self::Exec(_) => v1::CheckKind::Exec.into(),
+        }
+    }
+}
+
+/// Whether the instance moves, and whether its data is restored.
+fn read_steps(message: &v1::RecoverySpec) -> Result<(bool, Restore), InvalidValue> {
+    match message.then().collect::<Vec<_>>()[..] {
+        [] => Ok((message.migrate, Restore::Never)),
+        [StepAction::Migrate] => Ok((true, Restore::Never)),
+        [StepAction::Restore] => Ok((false, Restore::BeforeMigrate)),
+        [StepAction::Restore, StepAction::Migrate] => Ok((true, Restore::BeforeMigrate)),
+        [StepAction::Migrate, StepAction::Restore] => Ok((true, Restore::AfterMigrate)),
+        _ => Err(InvalidValue::Steps),
+    }
+}
+
+fn write_steps(recovery: &RecoverySpec) -> Vec<i32> {
+    let migrate = recovery.migrate.then_some(StepAction::Migrate);
+    let restore = (recovery.restore != Restore::Never).then_some(StepAction::Restore);
+    let steps = match recovery.restore {
         Restore::AfterMigrate => [migrate, restore],
         Restore::Never | Restore::BeforeMigrate => [restore, migrate],
     };
-    v1::RecoverySpec {
-        restart_attempts: recovery.restart_attempts,
-        restart_within_ms: recovery.restart_window_ms,
-        backoff_min_ms: recovery.backoff_min_ms,
-        backoff_max_ms: recovery.backoff_max_ms,
-        migrate: recovery.migrate,
-        stop_timeout_ms: recovery.stop_timeout_ms,
-        isolation_grace_ms: recovery.isolation_grace_ms,
-        keep_on_isolation: recovery.keep_on_isolation,
-        trust_diagnosis: Some(recovery.trust_diagnosis),
-        then: then.into_iter().flatten().map(i32::from).collect(),
-        move_after_ms: match recovery.move_after {
-            MoveAfter::Lost(ms) => Some(ms),
-            MoveAfter::Usual | MoveAfter::ConfirmedOff => None,
-        },
-        move_after_confirmed: recovery.move_after == MoveAfter::ConfirmedOff,
-        freeze_for_ms: recovery.freeze_for_ms,
+    steps.into_iter().flatten().map(i32::from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Has only what a message must have.
+    fn shortest() -> v1::WorkloadSpec {
+        v1::WorkloadSpec {
+            name: "web".to_owned(),
+            kind: v1::WorkloadKind::Daemon.into(),
+            priority: 50,
+            exec: Some(v1::ExecSpec { command: vec!["/bin/true".to_owned()], ..v1::ExecSpec::default() }),
+            ..v1::WorkloadSpec::default()
+        }
     }
-}
 
-/// # Errors
-/// A sentence: a value is missing, unknown or too large for the ledger's type.
-pub fn from_wire(spec: v1::WorkloadSpec) -> Result<WorkloadSpec, String> {
-    let kind = match spec.kind() {
-        v1::WorkloadKind::Singleton => Kind::Singleton,
-        v1::WorkloadKind::Replicas => Kind::Replicas,
-        v1::WorkloadKind::Daemon => Kind::Daemon,
-        v1::WorkloadKind::Once => Kind::Once,
-        v1::WorkloadKind::Cron => Kind::Cron,
-        v1::WorkloadKind::Unspecified => return Err("its kind is missing or unknown".to_owned()),
-    };
-    let priority = u8::try_from(spec.priority)
-        .map_err(|_| format!("priority {} is out of range: 0 to 100", spec.priority))?;
-    let driver = match (spec.systemd, spec.docker) {
-        (None, None) => Driver::Exec,
-        (Some(systemd), None) => Driver::Systemd { unit: systemd.unit },
-        (None, Some(docker)) => Driver::Docker(docker_spec(docker)?),
-        (Some(_), Some(_)) => {
-            return Err("it has a systemd and a docker section; keep one of them".to_owned());
-        }
-    };
-    let exec = match spec.exec {
-        Some(exec) => exec_spec(exec)?,
-        None if driver == Driver::Exec => {
-            return Err("the exec section is missing; give its command".to_owned());
-        }
-        None => ExecSpec::default(),
-    };
-    let resources = spec.resources.unwrap_or_default();
-    let v1::PlacementSpec { require, spread } = spec.placement.unwrap_or_default();
-    let hooks = spec.hooks.unwrap_or_default();
-    Ok(WorkloadSpec {
-        name: spec.name,
-        kind,
-        replicas: if kind != Kind::Replicas && spec.replicas == 0 { 1 } else { spec.replicas },
-        priority,
-        ports: ports(spec.ports)?,
-        exec,
-        recovery: match &spec.recovery {
-            Some(recovery) => recovery_spec(recovery)?,
-            None => RecoverySpec::default_for(kind),
-        },
-        checks: spec.checks.into_iter().map(check_spec).collect::<Result<_, _>>()?,
-        driver,
-        resources: Resources {
-            cpu_millis: resources.cpu_millis,
-            memory_bytes: resources.memory_bytes,
-            tasks: resources.tasks,
-            open_files: resources.open_files,
-        },
-        placement: PlacementSpec {
-            require,
-            spread: if spread == i32::from(v1::Spread::Zone) { Spread::Zone } else { Spread::Node },
-        },
-        schedule: spec.schedule.map(|schedule| CronSchedule {
-            cron: schedule.cron,
-            timezone: if schedule.timezone.is_empty() { "UTC".to_owned() } else { schedule.timezone },
-            run_missed: schedule.run_missed,
-        }),
-        update: spec.update.map_or_else(UpdateSpec::default, |update| UpdateSpec {
-            max_unavailable: update.max_unavailable,
-            healthy_within_ms: update.healthy_within_ms,
-            rollback: update.rollback,
-        }),
-        metrics: spec.metrics.map(|metrics| MetricsSpec { url: metrics.url }),
-        hooks: Hooks {
-            pre_start: hooks.pre_start.map(hook),
-            post_start: hooks.post_start.map(hook),
-            pre_stop: hooks.pre_stop.map(hook),
-            post_stop: hooks.post_stop.map(hook),
-        },
-        data: spec.data.map(data_spec).transpose()?,
-    })
-}
+    #[test]
+    fn parts_and_values_that_are_left_out_get_their_defaults() {
+        let mut usual = WorkloadSpec::new("web", Kind::Daemon, &["/bin/true"]);
+        let mut message = shortest();
+        assert_eq!(from_wire(&message).unwrap(), usual);
 
-fn ports(ports: BTreeMap<String, u32>) -> Result<BTreeMap<String, u16>, String> {
-    let number = |(name, port): (String, u32)| match u16::try_from(port) {
-        Ok(port) => Ok((name, port)),
-        Err(_) => Err(format!("port {name} = {port} is above 65535")),
-    };
-    ports.into_iter().map(number).collect()
-}
-
-fn docker_spec(docker: v1::DockerSpec) -> Result<DockerSpec, String> {
-    Ok(DockerSpec {
-        pull: match docker.pull() {
-            v1::PullPolicy::Always => Pull::Always,
-            v1::PullPolicy::Never => Pull::Never,
-            v1::PullPolicy::Missing | v1::PullPolicy::Unspecified => Pull::Missing,
-        },
-        image: docker.image,
-        volumes: docker.volumes,
-        network: docker.network,
-        ports: ports(docker.ports)?,
-    })
-}
-
-fn exec_spec(exec: v1::ExecSpec) -> Result<ExecSpec, String> {
-    let secrets = exec.secrets.into_iter().map(|(name, from)| Ok((name, secret(from)?)));
-    Ok(ExecSpec {
-        command: exec.command,
-        user: exec.user,
-        working_dir: exec.working_dir,
-        env: exec.env.into_iter().collect(),
-        secrets: secrets.collect::<Result<_, String>>()?,
-    })
-}
-
-fn secret(secret: v1::SecretSource) -> Result<Secret, String> {
-    match secret.source {
-        Some(v1::secret_source::Source::File(path)) => Ok(Secret::File(path)),
-        Some(v1::secret_source::Source::Env(name)) => Ok(Secret::Env(name)),
-        None => Err("a secret has neither a file nor a variable".to_owned()),
+        message.placement = Some(v1::PlacementSpec { spread: 77, ..v1::PlacementSpec::default() });
+        message.schedule = Some(v1::ScheduleSpec::default());
+        usual.schedule =
+            Some(CronSchedule { cron: String::new(), timezone: "UTC".to_owned(), run_missed: false });
+        message.checks = vec![v1::CheckSpec { kind: v1::CheckKind::Tcp.into(), ..v1::CheckSpec::default() }];
+        usual.checks = vec![CheckSpec { start_period_ms: 0, ..CheckSpec::new(Probe::Tcp(String::new())) }];
+        (message.exec, message.docker) = (None, Some(v1::DockerSpec::default()));
+        (usual.exec, usual.driver) = (ExecSpec::default(), Driver::Docker(DockerSpec::default()));
+        assert_eq!(from_wire(&message).unwrap(), usual);
     }
-}
 
-fn hook(hook: v1::HookSpec) -> Hook {
-    Hook { command: hook.command, timeout_ms: hook.timeout_ms }
-}
-
-fn data_spec(data: v1::DataSpec) -> Result<DataSpec, String> {
-    let backup = data.backup.ok_or("its data has no backup")?;
-    Ok(DataSpec { path: data.path, backup: backup_spec(backup)?, may_lose_ms: data.may_lose_ms })
-}
-
-/// # Errors
-/// The password has no source.
-pub fn backup_spec(backup: v1::BackupSpec) -> Result<BackupSpec, String> {
-    Ok(BackupSpec {
-        every_ms: backup.every_ms,
-        keep: backup.keep,
-        to: backup.to,
-        password: backup.password.map(secret).transpose()?,
-        before: backup.before.map(hook),
-        after: backup.after.map(hook),
-        keep_longer: KeepLonger {
-            hourly: backup.keep_hourly,
-            daily: backup.keep_daily,
-            weekly: backup.keep_weekly,
-        },
-    })
-}
-
-/// Values that aren't set get the documented defaults.
-fn check_spec(check: v1::CheckSpec) -> Result<CheckSpec, String> {
-    let kind = check.kind();
-    let target = check.target;
-    let usual = CheckSpec::new(match kind {
-        v1::CheckKind::Http => Probe::Http(target),
-        v1::CheckKind::Tcp => Probe::Tcp(target),
-        v1::CheckKind::Grpc => Probe::Grpc(target),
-        v1::CheckKind::Exec => Probe::Exec(check.command),
-        v1::CheckKind::Unspecified => {
-            return Err(format!("the kind of its check {target} is missing or unknown"));
-        }
-    });
-    let or = |given: u64, usual: u64| if given == 0 { usual } else { given };
-    Ok(CheckSpec {
-        interval_ms: or(check.interval_ms, usual.interval_ms),
-        timeout_ms: or(check.timeout_ms, usual.timeout_ms),
-        failures: if check.failures == 0 { usual.failures } else { check.failures },
-        start_period_ms: check.start_period_ms,
-        ..usual
-    })
-}
-
-fn recovery_spec(recovery: &v1::RecoverySpec) -> Result<RecoverySpec, String> {
-    let steps: Vec<v1::StepAction> = recovery.then().collect();
-    let (migrate, restore) = match steps[..] {
-        [] => (recovery.migrate, Restore::Never),
-        [v1::StepAction::Migrate] => (true, Restore::Never),
-        [v1::StepAction::Restore] => (false, Restore::BeforeMigrate),
-        [v1::StepAction::Restore, v1::StepAction::Migrate] => (true, Restore::BeforeMigrate),
-        [v1::StepAction::Migrate, v1::StepAction::Restore] => (true, Restore::AfterMigrate),
-        _ => return Err("recovery.then may have the steps restore and migrate, each once".to_owned()),
-    };
-    Ok(RecoverySpec {
-        restart_attempts: recovery.restart_attempts,
-        restart_window_ms: recovery.restart_within_ms,
-        backoff_min_ms: recovery.backoff_min_ms,
-        backoff_max_ms: recovery.backoff_max_ms,
-        migrate,
-        stop_timeout_ms: recovery.stop_timeout_ms,
-        isolation_grace_ms: recovery.isolation_grace_ms,
-        keep_on_isolation: recovery.keep_on_isolation,
-        restore,
-        trust_diagnosis: recovery.trust_diagnosis.unwrap_or(true),
-        freeze_for_ms: recovery.freeze_for_ms,
-        move_after: match (recovery.move_after_confirmed, recovery.move_after_ms) {
-            (true, _) => MoveAfter::ConfirmedOff,
-            (false, Some(ms)) => MoveAfter::Lost(ms),
-            (false, None) => MoveAfter::Usual,
-        },
-    })
+    #[test]
+    fn each_invalid_value_has_its_error() {
+        let error = |change: fn(&mut v1::WorkloadSpec)| {
+            let mut message = shortest();
+            change(&mut message);
+            from_wire(&message).unwrap_err()
+        };
+        assert_eq!(error(|m| (m.kind, m.priority) = (77, 300)), InvalidValue::Kind);
+        assert_eq!(error(|m| (m.priority, m.exec) = (300, None)), InvalidValue::Priority(300));
+        assert_eq!(error(|m| m.exec = None), InvalidValue::NoExec);
+        let both = error(|m| (m.systemd, m.docker) = (Some(Default::default()), Some(Default::default())));
+        assert_eq!(both, InvalidValue::TwoDrivers);
+        assert_eq!(error(|m| m.data = Some(v1::DataSpec::default())), InvalidValue::NoBackup);
+        let secret =
+            error(|m| m.exec.as_mut().unwrap().secrets = [(String::new(), Default::default())].into());
+        assert_eq!(secret, InvalidValue::NoSource);
+        let twice = error(|m| m.recovery.get_or_insert_default().then = vec![StepAction::Migrate.into(); 2]);
+        assert_eq!(twice, InvalidValue::Steps);
+    }
 }

@@ -236,16 +236,16 @@ fn the_keys_for_services_are_read_and_survive_the_message() {
     assert_eq!((spec.recovery.migrate, spec.recovery.restore), (true, Restore::AfterMigrate));
     assert_eq!(spec.hooks.post_stop.as_ref().map(|hook| hook.timeout_ms), Some(30_000));
     assert_eq!(spec.data.as_ref().map(|data| data.path.as_str()), Some("/srv/shop"));
-    assert_eq!(from_wire(to_wire(&spec)), Ok(spec));
+    assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
 
     let job = one(
         "kind = \"cron\"\nschedule = \"5 4 * * *\"\ntimezone = \"Asia/Shanghai\"\nmissed = \"run\"\nexec.command = [\"a\"]",
     );
     assert!(job.schedule.as_ref().is_some_and(|schedule| schedule.run_missed));
-    assert_eq!(from_wire(to_wire(&job)), Ok(job));
+    assert_eq!(from_wire(&to_wire(&job)), Ok(job));
     let unit = one("systemd.unit = \"postgresql@15-main\"");
     assert_eq!(unit.driver, Driver::Systemd { unit: "postgresql@15-main.service".to_owned() });
-    assert_eq!(from_wire(to_wire(&unit)), Ok(unit));
+    assert_eq!(from_wire(&to_wire(&unit)), Ok(unit));
 }
 
 #[test]
@@ -262,11 +262,11 @@ fn the_keys_that_limit_the_loss_of_data_are_read_and_survive_the_message() {
     assert_eq!((data.backup.keep, longer.hourly, longer.daily, longer.weekly), (12, 24, 7, 5));
     assert_eq!(data.may_lose_ms, Some(1_200_000));
     assert_eq!(spec.recovery.move_after, MoveAfter::Lost(90_000));
-    assert_eq!(from_wire(to_wire(&spec)), Ok(spec));
+    assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
     let confirmed = one(&with("3", "confirmed"));
     assert_eq!(confirmed.recovery.move_after, MoveAfter::ConfirmedOff);
     assert_eq!(confirmed.data.as_ref().map(|data| data.backup.keep), Some(3));
-    assert_eq!(from_wire(to_wire(&confirmed)), Ok(confirmed));
+    assert_eq!(from_wire(&to_wire(&confirmed)), Ok(confirmed));
     let wrong = error_text(&with("{ last = 12, monthly = 2 }", "5m"));
     assert!(wrong.contains("monthly"), "{wrong}");
     let daemon = error_text(&format!("kind = \"daemon\"\nrecovery.move_after = \"5m\"\n{EXEC}"));
@@ -290,7 +290,7 @@ fn the_keys_for_a_cut_choose_the_lease() {
     for (keys, lease, freeze_for_ms) in cases {
         let spec = one(&format!("{keys}\n{EXEC}"));
         assert_eq!((spec.lease(), spec.freeze_for_ms()), (lease, freeze_for_ms), "{keys}");
-        assert_eq!(from_wire(to_wire(&spec)), Ok(spec));
+        assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
     }
     let needless = error_text(&format!("kind = \"daemon\"\nrecovery.freeze_for = \"1m\"\n{EXEC}"));
     assert!(needless.contains("never paused"), "{needless}");

@@ -1,7 +1,8 @@
 //! Alerts and the state of their notifications.
 
 use super::{View, timestamp, unless_empty};
-use cluster_core::ledger::{Alert, Notification, NotificationState, Phase, Severity};
+use cluster_core::ledger::{Alert, Notification, NotificationState, Phase};
+use holdfast_config::convert::ToWire as _;
 use holdfast_proto::v1;
 
 /// How long after its alert has ended a failed notification still degrades the cluster's health.
@@ -13,12 +14,7 @@ impl View<'_> {
         v1::Alert {
             id: id.to_string(),
             alert: alert.name.clone(),
-            severity: match alert.severity {
-                Severity::Info => v1::Severity::Info,
-                Severity::Warning => v1::Severity::Warning,
-                Severity::Critical => v1::Severity::Critical,
-            }
-            .into(),
+            severity: alert.severity.to_wire(),
             status: match alert.ends_at {
                 None => v1::AlertStatus::Firing,
                 Some(_) => v1::AlertStatus::Resolved,

@@ -2,7 +2,7 @@
 
 use super::timestamp;
 use cluster_core::ledger::{AgentState, InstanceState, Ledger, Placement, Workload};
-use holdfast_config::check::kind_to_wire;
+use holdfast_config::convert::ToWire as _;
 use holdfast_proto::v1;
 
 /// The checks of all running instances. An agent that is down checks nothing.
@@ -33,7 +33,7 @@ fn of_instance(workload: &Workload, index: u32, placement: &Placement) -> impl I
             _ => v1::CheckState::Starting,
         };
         v1::Check {
-            kind: kind_to_wire(&check.probe).into(),
+            kind: check.probe.to_wire(),
             target: check.probe.target(),
             state: state.into(),
             last_at: result.map(|result| timestamp(result.since)),

@@ -18,7 +18,7 @@ use cluster_core::{
         waits_for_data::{why_it_cant_leave, why_it_waits, why_it_waits_for_an_end},
     },
 };
-use holdfast_config::workload_message::{kind_to_wire, to_wire};
+use holdfast_config::{convert::ToWire as _, workload_message::to_wire};
 use holdfast_proto::v1;
 
 /// Replaces values that may be secret.
@@ -86,7 +86,7 @@ impl View<'_> {
         v1::Workload {
             starting,
             name: name.to_owned(),
-            kind: kind_to_wire(workload.spec.kind).into(),
+            kind: workload.spec.kind.to_wire(),
             desired,
             running,
             healthy,

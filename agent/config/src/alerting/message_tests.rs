@@ -123,7 +123,7 @@ fn secrets_are_references_and_invalid_channels_are_refused() {
     let read = &read.channels["oncall"];
     assert_eq!((&read.settings["secret"], read.timeout_ms), (&hook(FIRST_HOOK).settings["secret"], 5_000));
     assert!(
-        refused(|r| r.channels[1] = channel_message::to_wire("oncall", hook("ftp://x/")))
+        refused(|r| r.channels[1] = channel_message::to_wire("oncall", &hook("ftp://x/")))
             .contains("channel oncall url: it isn't a URL")
     );
     assert!(refused(|r| r.channels[1] = r.channels[0].clone()).contains("channel backup is given twice"));
