@@ -15,6 +15,15 @@ use jiff::{
     tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase},
 };
 
+/// Why a schedule has no times.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ScheduleError {
+    #[error("\"{cron}\" isn't a schedule ({why}); write one like \"*/10 * * * *\"")]
+    Pattern { cron: String, why: String },
+    #[error("there is no time zone \"{0}\"; name one like Asia/Shanghai")]
+    TimeZone(String),
+}
+
 #[derive(Debug)]
 pub struct Times {
     cron: Cron,
@@ -23,16 +32,15 @@ pub struct Times {
 
 impl Times {
     /// # Errors
-    /// A sentence: the pattern or the time zone is wrong.
-    pub fn of(schedule: &CronSchedule) -> Result<Self, String> {
+    /// The pattern or the time zone is wrong.
+    pub fn of(schedule: &CronSchedule) -> Result<Self, ScheduleError> {
         let CronSchedule { cron, timezone, .. } = schedule;
         let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
-        let wrong =
-            |why: CronError| format!("\"{cron}\" isn't a schedule ({why}); write one like \"*/10 * * * *\"");
+        let wrong = |why: CronError| ScheduleError::Pattern { cron: cron.clone(), why: why.to_string() };
         let cron = parser.parse(cron).map_err(wrong)?;
         let zone = TimeZoneDatabase::bundled()
             .get(timezone)
-            .map_err(|_| format!("there is no time zone \"{timezone}\"; name one like Asia/Shanghai"))?;
+            .map_err(|_| ScheduleError::TimeZone(timezone.clone()))?;
         Ok(Self { cron, zone })
     }
 
@@ -114,7 +122,7 @@ impl CronDateTime for Local {
 mod tests {
     use super::*;
 
-    fn times(cron: &str, timezone: &str) -> Result<Times, String> {
+    fn times(cron: &str, timezone: &str) -> Result<Times, ScheduleError> {
         Times::of(&CronSchedule { cron: cron.to_owned(), timezone: timezone.to_owned(), run_missed: false })
     }
 
@@ -160,7 +168,7 @@ mod tests {
             ("* * * * * *", "UTC", "isn't a schedule"),
             ("* * * * *", "Shanghai", "there is no time zone \"Shanghai\""),
         ] {
-            let why = times(cron, timezone).unwrap_err();
+            let why = times(cron, timezone).unwrap_err().to_string();
             assert!(why.contains(says) && !why.contains('\n'), "{why}");
         }
     }

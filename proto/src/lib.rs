@@ -2,6 +2,9 @@
 #![allow(clippy::all, missing_docs)]
 
 pub mod unary;
+mod error_reason;
+
+pub use error_reason::ErrorReason;
 
 /// The public API: stable names, versioned package.
 pub mod v1 {

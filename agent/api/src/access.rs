@@ -29,8 +29,9 @@ use holdfast_peer::{
     enrolment::Signed,
     sender::{NodeProof, Sender},
 };
-use holdfast_proto::v1::{
-    self, access_service_client::AccessServiceClient, access_service_server::AccessService,
+use holdfast_proto::{
+    ErrorReason,
+    v1::{self, access_service_client::AccessServiceClient, access_service_server::AccessService},
 };
 use std::time::Duration;
 use tonic::{Code, Request, Response, Status, transport::Channel};
@@ -208,7 +209,11 @@ impl AccessService for AccessApi {
         Call::check_origin(&request, &self.0.backend)?;
         let sender = Sender::of(&request);
         let Some(role) = sender.role else {
-            return Err(errors::status(Code::PermissionDenied, "ROLE_NEEDED", "only people can log in"));
+            return Err(errors::status(
+                Code::PermissionDenied,
+                ErrorReason::RoleNeeded.as_str(),
+                "only people can log in",
+            ));
         };
         let (web, name, now) = (&self.0.backend.web, sender.name.to_string(), clock::wall());
         let credential = request.extensions().get::<Credential>().cloned().unwrap_or(Credential::Host);
@@ -274,7 +279,7 @@ impl AccessApi {
         backend.read(|ledger| {
             if ledger.access.authorities.is_empty() && backend.signer.present().is_some() {
                 let text = "the cluster's authority isn't in the ledger yet; try again in a moment";
-                return Err(errors::status(Code::Unavailable, "NO_KEY", text));
+                return Err(errors::status(Code::Unavailable, ErrorReason::NoKey.as_str(), text));
             }
             if ledger.access.authorities.is_empty() {
                 let text = "this cluster has no authority of its own: certificates for it are made elsewhere, and roles \
@@ -284,7 +289,7 @@ impl AccessApi {
             backend.signer.newest(&ledger.access).ok_or_else(|| {
                 let text = "the leader doesn't have the authority's key yet; try again in a moment, and see `holdfast \
                             access show`";
-                errors::status(Code::Unavailable, "NO_KEY", text)
+                errors::status(Code::Unavailable, ErrorReason::NoKey.as_str(), text)
             })
         })
     }

@@ -6,6 +6,7 @@ use cluster_core::{
     ledger::{Cause, Rejection, RejectionReason},
 };
 use holdfast_node::raft::ProposeError;
+use holdfast_proto::ErrorReason;
 use std::collections::HashMap;
 use tonic::{Code, Status, metadata::MetadataMap};
 use tonic_types::{ErrorDetails, StatusExt as _};
@@ -14,6 +15,9 @@ pub use holdfast_peer::status::{DOMAIN, status};
 
 /// Metadata key: the address of the leader, if the leader couldn't answer.
 pub const LEADER_METADATA: &str = "holdfast-leader";
+/// Part of the protocol: don't reword it. An entry that a leader couldn't commit has the same code and reason, so agents
+/// of all releases tell the two errors apart by this text.
+const NO_LEADER_TEXT: &str = "there is no leader now; try again in a moment, and see `holdfast status`";
 
 #[must_use]
 pub fn invalid(reason: &str, message: impl Into<String>) -> Status {
@@ -68,7 +72,7 @@ pub fn workload_not_found(name: &str) -> Status {
 pub fn leader_unreachable(name: &str, address: &str, cause: &str) -> Status {
     let text =
         format!("the leader {name} at {address} can't be reached: {cause}; try again, or ask it directly");
-    with_leader(Code::Unavailable, "LEADER_UNREACHABLE", text, address)
+    with_leader(Code::Unavailable, ErrorReason::LeaderUnreachable.as_str(), text, address)
 }
 
 /// The request's id belongs to an earlier request of another kind.
@@ -87,20 +91,23 @@ pub fn behind() -> Status {
 
 #[must_use]
 pub fn no_leader() -> Status {
-    let text = "there is no leader now; try again in a moment, and see `holdfast status`";
-    status(Code::Unavailable, "NO_LEADER", text)
+    status(Code::Unavailable, ErrorReason::NoLeader.as_str(), NO_LEADER_TEXT)
 }
 
-/// Whether the request met no leader, so that nothing was done. An entry that a leader couldn't commit has another text.
+/// Whether the request met no leader, so that nothing was done.
 #[must_use]
 pub fn met_no_leader(status: &Status) -> bool {
-    status.message() == no_leader().message()
+    known_reason(status) == Some(ErrorReason::NoLeader) && status.message() == NO_LEADER_TEXT
 }
 
 /// Whether the leader couldn't be reached, or has lost the lead. It may have carried out the request.
 #[must_use]
 pub fn is_without_leader(status: &Status) -> bool {
-    reason(status).is_some_and(|reason| matches!(&*reason, "NO_LEADER" | "LEADER_UNREACHABLE" | "STOPPING"))
+    known_reason(status).is_some_and(ErrorReason::is_without_leader)
+}
+
+fn known_reason(status: &Status) -> Option<ErrorReason> {
+    ErrorReason::from_word(&reason(status)?)
 }
 
 #[must_use]
@@ -108,6 +115,7 @@ pub fn rejection(rejection: &Rejection) -> Status {
     status(rejection_code(&rejection.reason), rejection.reason.as_str(), rejection.message.clone())
 }
 
+/// The codes are part of the API: the code of a released reason must not change.
 const fn rejection_code(reason: &RejectionReason) -> Code {
     use RejectionReason::*;
     match reason {
@@ -132,16 +140,16 @@ const fn rejection_code(reason: &RejectionReason) -> Code {
 pub fn propose(error: &ProposeError) -> Status {
     let text = error.to_string();
     match error {
-        ProposeError::NoLeader { .. } => status(Code::Unavailable, "NO_LEADER", text),
+        ProposeError::NoLeader { .. } => status(Code::Unavailable, ErrorReason::NoLeader.as_str(), text),
         ProposeError::Unreachable { address, .. } => {
-            with_leader(Code::Unavailable, "LEADER_UNREACHABLE", text, address)
+            with_leader(Code::Unavailable, ErrorReason::LeaderUnreachable.as_str(), text, address)
         }
         ProposeError::Unwritable { .. } => status(Code::FailedPrecondition, "UPGRADE_UNFINISHED", text),
         ProposeError::Overloaded { .. } => status(Code::ResourceExhausted, "OVERLOADED", text),
         ProposeError::TooLarge { .. } => status(Code::ResourceExhausted, "CHANGE_TOO_LARGE", text),
         ProposeError::Refused { .. } => status(Code::FailedPrecondition, "REFUSED", text),
-        ProposeError::Timeout(_) => status(Code::DeadlineExceeded, "TIMEOUT", text),
-        ProposeError::Stopping => status(Code::Unavailable, "STOPPING", text),
+        ProposeError::Timeout(_) => status(Code::DeadlineExceeded, ErrorReason::Timeout.as_str(), text),
+        ProposeError::Stopping => status(Code::Unavailable, ErrorReason::Stopping.as_str(), text),
     }
 }
 
@@ -183,6 +191,14 @@ mod tests {
             assert_eq!((status.code(), status.message()), (code, "a sentence"), "{word}");
             assert_eq!(reason(&status), word);
         }
+    }
+
+    #[test]
+    fn only_a_request_that_met_no_leader_is_known_to_be_without_effect() {
+        let released = "there is no leader now; try again in a moment, and see `holdfast status`";
+        assert!(met_no_leader(&status(Code::Unavailable, "NO_LEADER", released)));
+        let uncommitted = propose(&ProposeError::NoLeader { detail: "an election".into() });
+        assert!(!met_no_leader(&uncommitted) && is_without_leader(&uncommitted));
     }
 
     #[test]

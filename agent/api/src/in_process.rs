@@ -12,9 +12,12 @@ use holdfast_access::{
 };
 use holdfast_common::terminal;
 use holdfast_peer::sender::{NodeProof, Sender};
-use holdfast_proto::v1::{
-    self, alert_service_server::AlertService as _, cluster_service_server::ClusterService as _,
-    failure_service_server::FailureService as _, workload_service_server::WorkloadService as _,
+use holdfast_proto::{
+    ErrorReason,
+    v1::{
+        self, alert_service_server::AlertService as _, cluster_service_server::ClusterService as _,
+        failure_service_server::FailureService as _, workload_service_server::WorkloadService as _,
+    },
 };
 use std::sync::Arc;
 use tonic::{Code, Request, Response, Status};
@@ -62,7 +65,11 @@ impl Client {
         let Needs::Role(needed) = needs else { unreachable!("{method} is no method for people") };
         if self.sender.role.is_none_or(|role| role < needed) {
             let text = format!("{} may not do this: it needs the role {}", self.sender.name, needed.name());
-            return Err(sentence(errors::status(Code::PermissionDenied, "ROLE_NEEDED", text)));
+            return Err(sentence(errors::status(
+                Code::PermissionDenied,
+                ErrorReason::RoleNeeded.as_str(),
+                text,
+            )));
         }
         let mut request = Request::new(message);
         request.extensions_mut().insert(Sender { method, ..self.sender.clone() });

@@ -18,7 +18,7 @@ use holdfast_common::{
     limits::{LEADER_WAIT, MESSAGE_BYTES},
 };
 use holdfast_node::{raft::Actor, snapshot::ClusterSnapshot};
-use holdfast_proto::v1::alert_service_client::AlertServiceClient;
+use holdfast_proto::{ErrorReason, v1::alert_service_client::AlertServiceClient};
 use std::{future::Future, sync::Arc, time::Duration};
 use tokio::time;
 use tonic::{Code, Request, Response, Status, transport::Channel};
@@ -277,7 +277,7 @@ impl Api {
         if here.is_err() {
             let text =
                 "the change was made, but this agent doesn't know its result yet; look at it in a moment";
-            return Err(errors::status(Code::DeadlineExceeded, "TIMEOUT", text));
+            return Err(errors::status(Code::DeadlineExceeded, ErrorReason::Timeout.as_str(), text));
         }
         accepted(reply)
     }
@@ -332,7 +332,7 @@ const _: () = assert!(MESSAGE_BYTES >= 1024 * 1024, "a status with a thousand no
 
 pub(super) fn too_slow(remaining: Duration) -> Status {
     let text = format!("no answer within {}; try again, or allow more time", span_of(remaining));
-    errors::status(Code::DeadlineExceeded, "TIMEOUT", text)
+    errors::status(Code::DeadlineExceeded, ErrorReason::Timeout.as_str(), text)
 }
 
 /// Whether the error comes from the leader, and not from the network.

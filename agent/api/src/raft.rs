@@ -13,7 +13,10 @@ use cluster_core::{
     voters,
 };
 use holdfast_node::raft::Actor;
-use holdfast_proto::v1::{self, raft_service_client::RaftServiceClient, raft_service_server::RaftService};
+use holdfast_proto::{
+    ErrorReason,
+    v1::{self, raft_service_client::RaftServiceClient, raft_service_server::RaftService},
+};
 use tokio::time;
 use tonic::{Code, Request, Response, Status, transport::Channel};
 
@@ -142,7 +145,7 @@ impl RaftService for RaftApi {
             Err(_) => {
                 let text =
                     "the snapshot isn't ready yet and is still being written; see `holdfast raft status`";
-                Err(errors::status(Code::DeadlineExceeded, "TIMEOUT", text))
+                Err(errors::status(Code::DeadlineExceeded, ErrorReason::Timeout.as_str(), text))
             }
         }
     }

@@ -71,7 +71,9 @@ fn check_texts(spec: &WorkloadSpec) -> Result<(), String> {
     if !spec.placement.require.is_empty() {
         Condition::of_place(&spec.placement.require).map_err(|why| format!("placement.require: {why}"))?;
     }
-    spec.schedule.as_ref().map_or(Ok(()), |schedule| Times::of(schedule).map(|_| ()))
+    spec.schedule
+        .as_ref()
+        .map_or(Ok(()), |schedule| Times::of(schedule).map(drop).map_err(|why| why.to_string()))
 }
 
 #[cfg(test)]

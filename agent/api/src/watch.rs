@@ -11,7 +11,7 @@ use crate::{
 use cluster_core::{ledger::Event, time::WallTime};
 use futures::stream::{BoxStream, StreamExt as _, unfold};
 use holdfast_common::limits::EVENTS_AT_ONCE;
-use holdfast_proto::v1;
+use holdfast_proto::{ErrorReason, v1};
 use std::{collections::VecDeque, sync::Arc};
 use tokio::sync::{
     broadcast::{self, error::RecvError},
@@ -167,5 +167,9 @@ fn too_slow(after: u64) -> Status {
 }
 
 fn stopping() -> Status {
-    errors::status(Code::Unavailable, "STOPPING", "the agent is stopping; watch through another one")
+    errors::status(
+        Code::Unavailable,
+        ErrorReason::Stopping.as_str(),
+        "the agent is stopping; watch through another one",
+    )
 }

@@ -67,10 +67,11 @@ pub enum DataError {
     NoSpace { path: PathBuf, needed: String, free: String, kept: String },
 
     #[error(
-        "can't read {path} ({cause}), so there is no new snapshot: give the agent the right to read it, or repair the \
-         disk"
+        "can't read {path} ({}), so there is no new snapshot: give the agent the right to read it, or repair the \
+         disk",
+        .cause.as_deref().unwrap_or("restic doesn't say why")
     )]
-    Unreadable { path: String, cause: String },
+    Unreadable { path: String, cause: Option<String> },
 
     #[error(
         "{} is missing or empty, so there is no new snapshot: check that its file system is mounted",

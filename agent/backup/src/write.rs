@@ -16,9 +16,8 @@ use std::{path::Path, time::Duration};
 
 /// How much of the stored data is read back after each snapshot. The packs are chosen at random.
 const READ_BACK: &str = "64M";
-/// For an error without a text. A file that vanishes while its attributes are read causes one, so another attempt
-/// helps.
-const UNEXPLAINED: &str = "restic doesn't say why";
+/// How often a snapshot with an unexplained error is tried. A file that vanishes while its attributes are read causes
+/// one, so another attempt helps.
 const ATTEMPTS: u32 = 8;
 /// In an error of restic about the snapshot before, whose files it compares.
 const DAMAGED: &str = "the repository could be damaged";
@@ -68,13 +67,14 @@ impl FileError {
         self.error.as_object().is_none_or(|error| !error.is_empty())
     }
 
-    fn cause(&self) -> String {
+    /// `None` if the error isn't explained.
+    fn cause(&self) -> Option<String> {
         if !self.is_explained() {
-            return UNEXPLAINED.to_owned();
+            return None;
         }
         let message = self.error.get("message").and_then(|text| text.as_str()).map(str::to_owned);
         let errno = || self.errno().map(|errno| std::io::Error::from_raw_os_error(errno).to_string());
-        message.or_else(errno).unwrap_or_else(|| self.error.to_string())
+        Some(message.or_else(errno).unwrap_or_else(|| self.error.to_string()))
     }
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn write(
 ) -> Result<Summary, DataError> {
     for _ in 1..ATTEMPTS {
         match try_write(restic, directory, tags, source) {
-            Err(DataError::Unreadable { cause, path }) if cause == UNEXPLAINED => {
+            Err(DataError::Unreadable { cause: None, path }) => {
                 output::print(&format!("{path} can't be read, perhaps because it is changing: trying again"));
             }
             other => return other,
@@ -172,8 +172,8 @@ fn try_write(
     if !error.is_explained() {
         verify(restic)?;
     }
-    if error.cause().contains(DAMAGED) {
-        return Err(DataError::Damaged { repository: restic.repository.to_string(), cause: error.cause() });
+    if let Some(cause) = error.cause().filter(|cause| cause.contains(DAMAGED)) {
+        return Err(DataError::Damaged { repository: restic.repository.to_string(), cause });
     }
     // A restore must not take it for complete.
     forget(restic, &[&summary.snapshot_id])?;

@@ -4,7 +4,7 @@ pub use super::client_error::ClientError;
 use super::{request_ids, text::clean};
 use futures::{Stream, StreamExt as _};
 use holdfast_proto::{
-    STALE_METADATA,
+    ErrorReason, STALE_METADATA,
     internal::{LeaveRequest, LeaveResponse, peer_service_client::PeerServiceClient},
     v1::{
         self, access_service_client::AccessServiceClient, alert_service_client::AlertServiceClient,
@@ -411,7 +411,10 @@ impl CliClient {
             let cause = std::error::Error::source(status).map_or_else(String::new, root_cause);
             return ClientError::NoAnswer { address: self.address.clone(), cause };
         }
-        let reason = info.map_or_else(|| format!("{:?}", status.code()).to_uppercase(), |i| i.reason);
+        let reason = match info {
+            Some(info) => ErrorReason::from_word(&info.reason),
+            None => (status.code() == Code::Unimplemented).then_some(ErrorReason::Unimplemented),
+        };
         let message = match status.message() {
             "" => format!(
                 "the agent at {} refused the request without a reason ({:?})",

@@ -1,10 +1,8 @@
 //! Why a request to an agent failed, and what to do.
 
 use super::request_ids;
+use holdfast_proto::ErrorReason;
 use holdfast_transport::{connect_error::ConnectError, connector::BadAddress};
-
-/// Reasons of refusals after which a change may still be made: the leader was lost or slow while it was written.
-const UNCLEAR: [&str; 4] = ["TIMEOUT", "NO_LEADER", "LEADER_UNREACHABLE", "STOPPING"];
 
 /// Why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +19,7 @@ pub enum ClientError {
     Tls { address: String, cause: ConnectError },
     /// The agent refused the request.
     #[error("{message}{hint}")]
-    Refused { reason: String, message: String, hint: String },
+    Refused { reason: Option<ErrorReason>, message: String, hint: String },
     /// The answer to a change didn't arrive, or no agent knows yet whether it was made.
     #[error(
         "{cause}. Repeat this command with --request-id {id}, at any agent: it takes effect once, even if it was carried out already"
@@ -30,11 +28,11 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// The reason code of a refusal, in UPPER_SNAKE_CASE.
+    /// The reason of a refusal, if commands act on it.
     #[must_use]
-    pub fn reason(&self) -> Option<&str> {
+    pub fn reason(&self) -> Option<ErrorReason> {
         match self {
-            Self::Refused { reason, .. } => Some(reason),
+            Self::Refused { reason, .. } => *reason,
             Self::Unclear { cause, .. } => cause.reason(),
             _ => None,
         }
@@ -42,7 +40,8 @@ impl ClientError {
 
     /// Whether no agent answered, or only one that had lost its leader. What was asked may be done nevertheless.
     pub(crate) fn is_without_answer(&self) -> bool {
-        matches!(self, Self::NoAnswer { .. }) || self.reason().is_some_and(|reason| UNCLEAR.contains(&reason))
+        let is_unclear = |reason: ErrorReason| reason == ErrorReason::Timeout || reason.is_without_leader();
+        matches!(self, Self::NoAnswer { .. }) || self.reason().is_some_and(is_unclear)
     }
 
     /// The error of a change. It says how to repeat one that may have been made.
@@ -76,7 +75,7 @@ mod tests {
     #[test]
     fn only_a_change_that_may_have_been_made_names_its_id() {
         let refused = |reason: &str| ClientError::Refused {
-            reason: reason.to_owned(),
+            reason: ErrorReason::from_word(reason),
             message: "no".to_owned(),
             hint: String::new(),
         };

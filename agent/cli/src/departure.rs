@@ -9,8 +9,17 @@ use std::time::{Duration, Instant};
 const SETTLES_WITHIN: Duration = Duration::from_secs(6);
 /// How the agents begin their description of a move whose next node isn't able to run the instance.
 const CANT_MOVE: &str = "can't move to ";
-/// How the reason begins if a snapshot has failed.
-pub const UNSAVED: &str = "its data can't be saved";
+
+/// Why an instance stays on its node.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// A snapshot has failed, with this error.
+    #[error("its data can't be saved: {0}")]
+    Unsaved(String),
+    /// The next node can't run the instance. The sentence is the agent's.
+    #[error("{0}")]
+    Refused(String),
+}
 
 /// Follows one workload.
 #[derive(Debug, Default)]
@@ -33,7 +42,7 @@ impl Departure {
         workload: &Workload,
         leave: impl Fn(&Instance) -> bool,
         now: Instant,
-    ) -> Option<String> {
+    ) -> Option<Obstacle> {
         let all = &workload.instances;
         let seen: Vec<Seen> =
             all.iter().map(|i| (i.index, i.generation, i.state, i.backup_error.clone())).collect();
@@ -61,13 +70,13 @@ impl Departure {
         // After a single refusal, another node may still get ready.
         let refused = self.refused.as_ref().filter(|(_, tried)| self.is_refused || *tried > 1);
         let unsaved = all.iter().filter(|instance| leave(instance)).find_map(unsaved);
-        unsaved.or_else(|| refused.map(|(why, _)| why.clone()))
+        unsaved.or_else(|| refused.map(|(why, _)| Obstacle::Refused(why.clone())))
     }
 }
 
 /// Why the data of an instance can't be saved.
-pub fn unsaved(instance: &Instance) -> Option<String> {
-    instance.backup_error.as_ref().map(|why| format!("{UNSAVED}: {}", or_dash(why)))
+pub fn unsaved(instance: &Instance) -> Option<Obstacle> {
+    instance.backup_error.as_ref().map(|why| Obstacle::Unsaved(or_dash(why)))
 }
 
 /// Why the next node can't run the instance.
@@ -92,7 +101,9 @@ mod tests {
         let workload = |instance| Workload { instances: vec![instance], ..Workload::default() };
         let (mut departure, began) = (Departure::default(), Instant::now());
         let mut at = |workload: &Workload, seconds| {
-            departure.why_it_stays(workload, |_| true, began + Duration::from_secs(seconds))
+            departure
+                .why_it_stays(workload, |_| true, began + Duration::from_secs(seconds))
+                .map(|why| why.to_string())
         };
         // The error of an earlier snapshot, until the leader orders the one before the move.
         let failed = workload(running(Some("the disk is full")));
@@ -116,7 +127,7 @@ mod tests {
         assert_eq!(departure.why_it_stays(&workload, |_| true, began), None);
         let later = began + SETTLES_WITHIN;
         let why = departure.why_it_stays(&workload, |_| true, later);
-        assert_eq!(why.as_deref(), Some("can't move to n2: the store doesn't answer"));
+        assert_eq!(why, Some(Obstacle::Refused("can't move to n2: the store doesn't answer".to_owned())));
         assert_eq!(departure.why_it_stays(&workload, |_| false, later), None);
     }
 
@@ -128,7 +139,9 @@ mod tests {
         };
         let (mut departure, began) = (Departure::default(), Instant::now());
         let mut at = |detail: &str, seconds| {
-            departure.why_it_stays(&workload(detail), |_| true, began + Duration::from_secs(seconds))
+            departure
+                .why_it_stays(&workload(detail), |_| true, began + Duration::from_secs(seconds))
+                .map(|why| why.to_string())
         };
         assert_eq!(at("can't move to n1: no store", 0), None);
         assert_eq!(at("moves once n2 is ready for it", 1), None);

@@ -8,6 +8,7 @@ use super::{
     text::{RenderContext, Tone, ago, or_dash, since, span, word},
 };
 use clap::Subcommand;
+use cluster_core::ledger::Cause;
 use holdfast_proto::v1::{
     AcknowledgeFailureRequest, Failure, FailureState, GetFailureRequest, GetNodeRequest, GetWorkloadRequest,
     ListFailuresRequest,
@@ -146,7 +147,8 @@ fn state_cell(failure: &Failure) -> Cell {
 }
 
 fn cause(failure: &Failure) -> String {
-    let diagnosis = failure.diagnosis.as_ref().filter(|d| d.cause != "unknown" && !d.summary.is_empty());
+    let diagnosis =
+        failure.diagnosis.as_ref().filter(|d| d.cause != Cause::Unknown.word() && !d.summary.is_empty());
     let evidence = failure.detection.as_ref().and_then(|d| d.evidence.first());
     match (diagnosis, failure.caused_by) {
         // The whole sentence is in `failure show`.

@@ -5,6 +5,7 @@ use super::{
     failure::{state_word, subject},
     text::{RenderContext, Tone, absolute, absolute_and_ago, ago, millis, or_dash, span, word},
 };
+use cluster_core::ledger::Cause;
 use holdfast_proto::v1::{Diagnosis, Failure, FailureState, Step, StepAction};
 use prost_types::Timestamp;
 
@@ -74,7 +75,7 @@ fn explanation(diagnosis: &Diagnosis) -> Vec<String> {
         true => lines.push("The evidence names no cause that is likely enough".to_owned()),
         false => lines.push(or_dash(&diagnosis.summary)),
     }
-    let others = diagnosis.others.iter().filter(|other| other.cause != "unknown").take(OTHERS);
+    let others = diagnosis.others.iter().filter(|other| other.cause != Cause::Unknown.word()).take(OTHERS);
     let others: Vec<String> =
         others.map(|other| format!("{} ({})", or_dash(&other.cause), percent(other.confidence))).collect();
     if !others.is_empty() {

@@ -16,7 +16,7 @@ use holdfast_backup::Snapshot;
 use holdfast_common::{size::size, store::is_store};
 use holdfast_config::duration::milliseconds;
 use holdfast_proto::{
-    timestamp,
+    ErrorReason, timestamp,
     v1::{
         Backup, BackupSpec, CancelLedgerRestoreRequest, GetStatusRequest, ListLedgerBackupsRequest,
         ListLedgerBackupsResponse, RestoreLedgerResponse, SecretSource, SetLedgerBackupRequest,
@@ -246,7 +246,7 @@ async fn or_here<T: Send + 'static>(
     let Err(refused) = by_agent else { return by_agent };
     // No agent, or an older one, has tried to read the store.
     let was_tried = match &refused {
-        CliError::Client(ClientError::Refused { reason, .. }) => reason != "UNIMPLEMENTED",
+        CliError::Client(ClientError::Refused { reason, .. }) => *reason != Some(ErrorReason::Unimplemented),
         _ => false,
     };
     blocking(read).await.map_err(|why| if was_tried { refused } else { why })

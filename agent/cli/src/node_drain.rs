@@ -221,7 +221,7 @@ impl Remaining {
             let is_here = |instance: &Instance| instance.node.as_ref() == Some(&node.name);
             let why = departure.why_it_stays(&answer.workload.unwrap_or_default(), is_here, Instant::now());
             // The leader tries again from time to time. Until that works, the last reason holds.
-            let Some(why) = why else { continue };
+            let Some(why) = why.map(|why| why.to_string()) else { continue };
             if self.stay.get(name) != Some(&why) {
                 eprintln!("{} stays on {}: {why}", or_dash(name), or_dash(&node.name));
                 self.stay.insert(name.clone(), why);

@@ -176,11 +176,7 @@ The times are estimates:
     #[test]
     fn a_refused_line_is_named_with_its_file() {
         let refused = |message: &str| {
-            let error = ClientError::Refused {
-                reason: "NODE_NOT_FOUND".into(),
-                message: message.into(),
-                hint: String::new(),
-            };
+            let error = ClientError::Refused { reason: None, message: message.into(), hint: String::new() };
             with_file(Path::new("rack.txt"), error).to_string()
         };
         assert_eq!(refused("line 3: there is no node \"x\""), "rack.txt:3: there is no node \"x\"");

@@ -8,6 +8,7 @@ use crate::{
 use holdfast_certificates::{credentials::tls_files, token::Token};
 use holdfast_common::{TlsFiles, local_socket};
 use holdfast_config::{LocalAgent, with_port};
+use holdfast_proto::ErrorReason;
 use holdfast_transport::{
     connector,
     tls::{Tls, TlsError},
@@ -97,11 +98,9 @@ impl Session {
 
     /// Names `HOLDFAST_TOKEN` in an error that its token may have caused.
     pub fn explain(&self, error: CliError) -> CliError {
-        const REASONS: [&str; 5] =
-            ["BAD_TOKEN", "UNKNOWN_TOKEN", "TOKEN_EXPIRED", "WRONG_TOKEN", "ROLE_NEEDED"];
         let may_be_cause = match &error {
             CliError::Client(ClientError::Tls { .. }) => true,
-            CliError::Client(error) => error.reason().is_some_and(|reason| REASONS.contains(&reason)),
+            CliError::Client(error) => error.reason().is_some_and(ErrorReason::may_be_of_token),
             _ => false,
         };
         let is_from_variable = self.args.token.is_none() && variable("HOLDFAST_TOKEN").is_some();

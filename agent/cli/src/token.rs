@@ -9,6 +9,7 @@ use super::{
 };
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_config::duration::milliseconds;
+use holdfast_proto::ErrorReason;
 use holdfast_proto::v1::{
     AccessRole, CreateTokenRequest, CreateTokenResponse, DeleteTokenRequest, GetAccessRequest, Token,
 };
@@ -136,7 +137,7 @@ pub async fn with_key<T>(ask: impl AsyncFn() -> Result<T, ClientError>) -> Resul
     let begun = Instant::now();
     loop {
         match ask().await {
-            Err(error) if error.reason() == Some("NO_KEY") && begun.elapsed() < KEY_WITHIN => {
+            Err(error) if error.reason() == Some(ErrorReason::NoKey) && begun.elapsed() < KEY_WITHIN => {
                 tokio::time::sleep(ASK_AGAIN).await;
             }
             answer => return answer,

@@ -1,7 +1,7 @@
 //! `holdfast workload migrate`: orders the move, and waits until the instances run on other nodes.
 
 use super::{
-    departure::{Departure, UNSAVED, unsaved},
+    departure::{Departure, Obstacle, unsaved},
     error::CliError,
     session::Session,
     text::{or_dash, span},
@@ -165,7 +165,7 @@ impl Moving {
         State::Done(places)
     }
 
-    fn stays(&self, why: &str) -> String {
+    fn stays(&self, why: &Obstacle) -> String {
         let mut nodes: Vec<String> = self.from.iter().map(|(_, node, _)| or_dash(node)).collect();
         nodes.dedup();
         let (name, first, nodes) = (&self.name, nodes.first().cloned().unwrap_or_default(), nodes.join(", "));
@@ -174,7 +174,7 @@ impl Moving {
              migrate {name} --to {first}"
         );
         // No consent helps if the next node can't read the snapshots.
-        if !why.starts_with(UNSAVED) {
+        if matches!(why, Obstacle::Refused(_)) {
             return stays;
         }
         format!(

@@ -7,8 +7,8 @@ use super::{
 };
 use cluster_core::lease::{LONG_LEASE_MS, LeaseKind};
 use holdfast_proto::v1::{
-    AwayInstance, CheckState, Instance, InstanceState, LeftData, VersionState, Workload, WorkloadKind,
-    WorkloadSpec, WorkloadVersion, secret_source::Source,
+    AwayInstance, CheckState, Instance, InstanceState, LeftData, StepAction, VersionState, Workload,
+    WorkloadKind, WorkloadSpec, WorkloadVersion, secret_source::Source,
 };
 
 /// The number of instances named in one cell. The others are only counted.
@@ -313,16 +313,11 @@ fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
         // Each instance of a daemon belongs to its node.
         let is_daemon = spec.kind() == WorkloadKind::Daemon;
         let moves = recovery.migrate && !is_daemon;
-        let steps = recovery.then().map(|step| step.as_str_name());
-        let then = match steps.filter(|step| moves || *step != "STEP_ACTION_MIGRATE").collect::<Vec<_>>()[..]
-        {
-            ["STEP_ACTION_RESTORE", "STEP_ACTION_MIGRATE"] => {
-                "then its data is restored, then on another node"
-            }
-            ["STEP_ACTION_MIGRATE", "STEP_ACTION_RESTORE"] => {
-                "then on another node, then its data is restored"
-            }
-            ["STEP_ACTION_RESTORE"] => "then its data is restored, then it needs a person",
+        let steps = recovery.then().filter(|step| moves || *step != StepAction::Migrate);
+        let then = match steps.collect::<Vec<_>>()[..] {
+            [StepAction::Restore, StepAction::Migrate] => "then its data is restored, then on another node",
+            [StepAction::Migrate, StepAction::Restore] => "then on another node, then its data is restored",
+            [StepAction::Restore] => "then its data is restored, then it needs a person",
             _ if moves => "then on another node",
             _ => "then it needs a person",
         };
@@ -394,7 +389,7 @@ fn limits(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_proto::v1::{NewestData, RecoverySpec, StepAction};
+    use holdfast_proto::v1::{NewestData, RecoverySpec};
 
     #[test]
     fn says_what_an_instance_waits_for_and_what_it_went_on_without() {

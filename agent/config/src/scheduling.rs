@@ -7,7 +7,7 @@ use super::{
 };
 use cluster_core::{
     alerting::Condition,
-    cron::Times,
+    cron::{ScheduleError, Times},
     ledger::{CronSchedule, Kind, PlacementSpec, Resources, Spread, UpdateSpec},
 };
 
@@ -74,8 +74,8 @@ pub(super) fn schedule(kind: Kind, workload: &Section<'_>) -> Result<Option<Cron
     let key = if workload.has("timezone") { "timezone" } else { "schedule" };
     match Times::of(&schedule) {
         Ok(_) => Ok(Some(schedule)),
-        Err(why) if why.contains("time zone") => Err(workload.bad(key, why)),
-        Err(why) => Err(workload.bad("schedule", why)),
+        Err(why @ ScheduleError::TimeZone(_)) => Err(workload.bad(key, why)),
+        Err(why @ ScheduleError::Pattern { .. }) => Err(workload.bad("schedule", why)),
     }
 }
 

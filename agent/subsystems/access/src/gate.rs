@@ -19,6 +19,7 @@ use holdfast_peer::{
     sender::{NodeProof, Sender},
     status::status,
 };
+use holdfast_proto::ErrorReason;
 use holdfast_transport::{
     certificate::ClientCertificate,
     gate::{Gate, Requester},
@@ -222,7 +223,8 @@ impl AccessGate {
     /// The id of the token, its name and its role.
     fn of_token(&self, value: &str) -> Result<(String, String, AccessRole), Status> {
         let refused = |reason: &str, why: String| status(Code::Unauthenticated, reason, why);
-        let token = Token::parse(bearer(value)).map_err(|why| refused("BAD_TOKEN", why.to_string()))?;
+        let token = Token::parse(bearer(value))
+            .map_err(|why| refused(ErrorReason::BadToken.as_str(), why.to_string()))?;
         let advice = "create another one with `holdfast token create`";
         self.read(|ledger| {
             let known = ledger.access.tokens.get(&token.id).filter(|known| known.hash == token.hash());
@@ -236,16 +238,19 @@ impl AccessGate {
                         token.id, token.cluster
                     )
                 };
-                return Err(refused("UNKNOWN_TOKEN", why));
+                return Err(refused(ErrorReason::UnknownToken.as_str(), why));
             };
             if known.expires_at <= clock::wall() {
-                return Err(refused("TOKEN_EXPIRED", format!("token {} has expired; {advice}", token.id)));
+                return Err(refused(
+                    ErrorReason::TokenExpired.as_str(),
+                    format!("token {} has expired; {advice}", token.id),
+                ));
             }
             match known.right {
                 AccessRight::Role(role) => Ok((token.id.clone(), known.name.clone(), role)),
                 AccessRight::Join => {
                     let why = format!("token {} only lets nodes join; {advice}", token.id);
-                    Err(refused("WRONG_TOKEN", why))
+                    Err(refused(ErrorReason::WrongToken.as_str(), why))
                 }
             }
         })
@@ -325,7 +330,7 @@ fn refusal(sender: &Sender, way: Way, needs: Needs) -> Status {
         let text = format!(
             "{method} needs the role {role}: show a certificate (--ca, --cert and --key), or a token (--token)"
         );
-        return status(Code::Unauthenticated, "ROLE_NEEDED", text);
+        return status(Code::Unauthenticated, ErrorReason::RoleNeeded.as_str(), text);
     }
     let own = sender.role.map_or_else(|| "no role".to_owned(), |own| format!("the role {}", own.name()));
     let how = match way {
@@ -346,7 +351,7 @@ fn refusal(sender: &Sender, way: Way, needs: Needs) -> Status {
         }
     };
     let text = format!("{method} needs the role {role}, and {name} has {own}; {how}");
-    status(Code::PermissionDenied, "ROLE_NEEDED", text)
+    status(Code::PermissionDenied, ErrorReason::RoleNeeded.as_str(), text)
 }
 
 /// The name that a client shows, even if it doesn't count.
