@@ -9,7 +9,7 @@ use cluster_core::{
 };
 use futures::{FutureExt, future::BoxFuture};
 use holdfast_consensus::{
-    Consensus, LogObserver, Machine, RaftRpc, Role, Settings, Store, Transport, TransportError,
+    Consensus, LogObserver, Machine, MachineError, RaftRpc, Role, Settings, Store, Transport, TransportError,
 };
 use std::{
     collections::BTreeMap,
@@ -28,13 +28,13 @@ const BUSY: Duration = Duration::from_secs(10);
 struct Nothing;
 
 impl Machine for Nothing {
-    fn apply(&mut self, _: LogId, _: &[u8]) -> Result<Vec<u8>, String> {
+    fn apply(&mut self, _: LogId, _: &[u8]) -> Result<Vec<u8>, MachineError> {
         Ok(Vec::new())
     }
     fn snapshot(&self) -> Vec<u8> {
         Vec::new()
     }
-    fn restore(&mut self, _: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, _: &[u8]) -> Result<(), MachineError> {
         Ok(())
     }
 }

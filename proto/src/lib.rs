@@ -1,8 +1,8 @@
 //! Holdfast's wire types, generated from the .proto files, and the conversion of their times.
 #![allow(clippy::all, missing_docs)]
 
-pub mod unary;
 mod error_reason;
+pub mod unary;
 
 pub use error_reason::ErrorReason;
 

@@ -136,7 +136,7 @@ fn from_wire(message: v1::AddSilenceRequest, now: WallTime) -> Result<Silence, S
     }
     let matchers = message.matchers.into_iter().map(matcher).collect::<Result<Vec<_>, _>>()?;
     let matching = Matching::of(&matchers).map_err(bad_expression)?;
-    check_silence(&matchers, &matching).map_err(|why| invalid("MATCHES_EVERYTHING", why))?;
+    check_silence(&matchers, &matching).map_err(|why| invalid("MATCHES_EVERYTHING", why.to_string()))?;
     Ok(Silence {
         matchers,
         starts_at,

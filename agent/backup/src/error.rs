@@ -9,9 +9,11 @@ pub enum DataError {
     #[error("the data settings are wrong: {0}")]
     Settings(String),
 
-    /// The sentence of [`crate::available`].
+    #[error(transparent)]
+    Restic(crate::ResticUnavailable),
+    /// restic is installed, but a call of it couldn't be started.
     #[error("{0}")]
-    Restic(String),
+    Spawn(io::Error),
 
     #[error("can't read the password of {repository}: {cause}")]
     NoPassword { repository: String, cause: String },

@@ -33,7 +33,7 @@ pub use command::{VARIABLE, main};
 pub use error::DataError;
 pub use record::{DataState, Origin};
 pub use repository::without_credentials;
-pub use restic::available;
+pub use restic::{ResticUnavailable, available};
 pub use restore::{Restored, keep, restore, restore_once};
 pub use settings::{DEFAULT_PASSWORD, Known, KnownSnapshot, LEDGER_FILE, Settings};
 pub use snapshot::Snapshot;

@@ -202,7 +202,7 @@ impl Restic<'_> {
         }
         command.spawn().map_err(|error| match error.kind() {
             io::ErrorKind::NotFound if job.dir.is_none_or(Path::is_dir) => {
-                DataError::Restic(available().err().unwrap_or_else(|| error.to_string()))
+                available().err().map_or(DataError::Spawn(error), DataError::Restic)
             }
             _ => DataError::Io { action: "start", path: "restic".into(), source: error },
         })

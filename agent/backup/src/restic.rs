@@ -26,27 +26,39 @@ pub(crate) const OPENS_WITHIN: Duration = Duration::from_secs(60);
 
 type Version = (u32, u32);
 
-/// Whether restic is installed and new enough: its version, or one sentence that says what to install.
-pub fn available() -> Result<String, String> {
+const INSTALL_ADVICE: &str = "install version 0.14 or later, such as Debian's package restic";
+
+/// Why this host's restic can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum ResticUnavailable {
+    #[error("backups need the program restic, which isn't installed on this host: {INSTALL_ADVICE}")]
+    NotInstalled,
+    #[error("can't run restic ({0}): {INSTALL_ADVICE}")]
+    NotStarted(io::Error),
+    #[error("restic {version} on this host is too old: {INSTALL_ADVICE}")]
+    TooOld { version: String },
+    #[error("the program restic on this host doesn't tell its version: {INSTALL_ADVICE}")]
+    NoVersion,
+}
+
+/// The version of restic, if it is installed and new enough.
+pub fn available() -> Result<String, ResticUnavailable> {
     installed().map(|(_, text)| text)
 }
 
-fn installed() -> Result<(Version, String), String> {
-    let advice = "install version 0.14 or later, such as Debian's package restic";
-    let output = children::output(Command::new("restic").arg("version")).map_err(|error| {
-        if error.kind() == io::ErrorKind::NotFound {
-            format!("backups need the program restic, which isn't installed on this host: {advice}")
-        } else {
-            format!("can't run restic ({error}): {advice}")
-        }
-    })?;
+fn installed() -> Result<(Version, String), ResticUnavailable> {
+    let output =
+        children::output(Command::new("restic").arg("version")).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => ResticUnavailable::NotInstalled,
+            _ => ResticUnavailable::NotStarted(error),
+        })?;
     let text = String::from_utf8_lossy(&output.stdout);
     let word = text.split_whitespace().nth(1).unwrap_or_default();
     let mut numbers = word.split('.').map_while(|part| part.parse().ok());
     match (numbers.next(), numbers.next()) {
         (Some(major), Some(minor)) if (major, minor) >= OLDEST => Ok(((major, minor), word.to_owned())),
-        (Some(_), Some(_)) => Err(format!("restic {word} on this host is too old: {advice}")),
-        _ => Err(format!("the program restic on this host doesn't tell its version: {advice}")),
+        (Some(_), Some(_)) => Err(ResticUnavailable::TooOld { version: word.to_owned() }),
+        _ => Err(ResticUnavailable::NoVersion),
     }
 }
 

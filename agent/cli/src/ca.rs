@@ -91,8 +91,12 @@ fn init(session: &Session, args: &InitArgs) -> Result<(), CliError> {
     let cluster = args.cluster.clone().or(local.cluster).or_else(|| cluster_of(&data_dir));
     let cluster = cluster.unwrap_or_else(|| "default".into());
     check_name(&cluster).map_err(|why| CliError::Usage(format!("--cluster: {why}")))?;
-    let passphrase =
-        local.passphrase_file.as_deref().map(passphrase_in).transpose().map_err(CliError::Failed)?;
+    let passphrase = local
+        .passphrase_file
+        .as_deref()
+        .map(passphrase_in)
+        .transpose()
+        .map_err(|why| CliError::Failed(why.to_string()))?;
     let authority = make(&data_dir, &cluster, passphrase.as_deref())?;
     let id = &authority.id;
     let text = format!(

@@ -93,7 +93,7 @@ async fn test(device: &Device, node: String) -> Tested {
             let what = "a command can't be tested without switching the host off; run it by hand while the node is drained";
             (None, Some(what.to_owned()))
         }
-        Err(error) => (None, Some(error)),
+        Err(error) => (None, Some(error.to_string())),
     };
     Tested { node, power, error }
 }

@@ -75,7 +75,7 @@ fn request(
     let usage = |what: String| CliError::Usage(what);
     let mut matchers = Vec::new();
     for (i, text) in texts.iter().enumerate() {
-        matchers.extend(matchers::parse_argument(text, i == 0).map_err(usage)?);
+        matchers.extend(matchers::parse_argument(text, i == 0).map_err(|why| usage(why.to_string()))?);
     }
     if matchers.is_empty() {
         let what = "a silence needs at least one matcher, such as alert=NodeDead";
@@ -135,7 +135,7 @@ fn parse_time(flag: &str, text: &str, now_ms: i64) -> Result<i64, CliError> {
 fn check(matchers: &[ledger::Matcher]) -> Result<(), CliError> {
     let matching =
         Matching::of(matchers).map_err(|why| CliError::Usage(format!("{why}; write one like \"web-.*\"")))?;
-    check_silence(matchers, &matching).map_err(CliError::Usage)
+    check_silence(matchers, &matching).map_err(|why| CliError::Usage(why.to_string()))
 }
 
 fn to_wire(matcher: ledger::Matcher) -> Matcher {
@@ -272,7 +272,7 @@ mod tests {
         }
         assert_eq!(matchers::parse_argument("a=b,c=d", false).unwrap().len(), 2);
         for wrong in ["=x", " =x", "a!b", "alertname=\"Full", "a='b'", "Node Dead"] {
-            let message = matchers::parse_argument(wrong, true).unwrap_err();
+            let message = matchers::parse_argument(wrong, true).unwrap_err().to_string();
             assert!(message.contains("isn't a matcher"), "{message}");
         }
     }

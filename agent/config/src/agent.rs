@@ -393,14 +393,25 @@ fn passphrase_file(read: &Reader<'_>) -> Result<Option<PathBuf>, ConfigError> {
     Ok(path)
 }
 
+/// Why a file gives no passphrase.
+#[derive(Debug, thiserror::Error)]
+pub enum PassphraseError {
+    #[error("{} can't be read: {error}", .file.display())]
+    Unreadable { file: PathBuf, error: std::io::Error },
+    #[error("{}: {error}", .file.display())]
+    Encoding { file: PathBuf, error: text_file::EncodingError },
+    #[error("the first line of {} is empty; write the passphrase there", .file.display())]
+    Empty { file: PathBuf },
+}
+
 /// The first line of the file.
-pub fn passphrase_in(file: &Path) -> Result<String, String> {
-    let bytes = std::fs::read(file).map_err(|error| format!("{} can't be read: {error}", file.display()))?;
-    let text = text_file::decode(bytes).map_err(|error| format!("{}: {error}", file.display()))?;
-    match text.lines().next().map(str::trim_end).filter(|line| !line.is_empty()) {
-        Some(line) => Ok(line.to_owned()),
-        None => Err(format!("the first line of {} is empty; write the passphrase there", file.display())),
-    }
+pub fn passphrase_in(file: &Path) -> Result<String, PassphraseError> {
+    let bytes =
+        std::fs::read(file).map_err(|error| PassphraseError::Unreadable { file: file.into(), error })?;
+    let text =
+        text_file::decode(bytes).map_err(|error| PassphraseError::Encoding { file: file.into(), error })?;
+    let line = text.lines().next().map(str::trim_end).filter(|line| !line.is_empty());
+    line.map(str::to_owned).ok_or_else(|| PassphraseError::Empty { file: file.into() })
 }
 
 fn join(read: &Reader<'_>, dev: bool, data_dir: &Path) -> Result<Join, ConfigError> {

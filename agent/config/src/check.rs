@@ -69,17 +69,12 @@ fn probe(section: &Section<'_>) -> Result<Probe, FileError> {
         return Ok(Probe::Exec(command));
     }
     let target = section.text(kind)?.unwrap_or_default().trim().to_owned();
-    let checked = match kind {
-        "http" => check_url(&target),
-        "tcp" => check_address(&target),
-        _ => check_address(target.split('/').next().unwrap_or_default()),
-    };
-    checked.map_err(|why| section.bad(kind, why))?;
-    Ok(match kind {
-        "http" => Probe::Http(target),
-        "tcp" => Probe::Tcp(target),
-        _ => Probe::Grpc(target),
-    })
+    let address = |address: &str| check_address(address).map_err(|why| section.bad(kind, why));
+    match kind {
+        "http" => check_url(&target).map(|()| Probe::Http(target)).map_err(|why| section.bad(kind, why)),
+        "tcp" => address(&target).map(|()| Probe::Tcp(target)),
+        _ => address(target.split('/').next().unwrap_or_default()).map(|()| Probe::Grpc(target)),
+    }
 }
 
 pub(super) fn check_url(text: &str) -> Result<(), String> {

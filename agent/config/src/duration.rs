@@ -23,14 +23,22 @@ pub fn milliseconds(text: &str) -> Result<u64, NotADuration> {
     count.checked_mul(unit).filter(|ms| *ms <= LONGEST_MS).ok_or_else(refused)
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RangeError {
+    #[error("\"{0}\" isn't a range of durations; write one like \"500ms..30s\"")]
+    Malformed(String),
+    #[error("\"{0}\" ends before it begins; write the shorter wait first")]
+    Reversed(String),
+}
+
 /// Parses a range such as `500ms..30s`. Returns both ends in milliseconds, the shorter first.
-pub fn range(text: &str) -> Result<(u64, u64), String> {
-    let shape = || format!("\"{text}\" isn't a range of durations; write one like \"500ms..30s\"");
+pub fn range(text: &str) -> Result<(u64, u64), RangeError> {
+    let shape = || RangeError::Malformed(text.to_owned());
     let (low, high) = text.split_once("..").ok_or_else(shape)?;
     let (low, high) =
         (milliseconds(low.trim()).map_err(|_| shape())?, milliseconds(high.trim()).map_err(|_| shape())?);
     if low > high {
-        return Err(format!("\"{text}\" ends before it begins; write the shorter wait first"));
+        return Err(RangeError::Reversed(text.to_owned()));
     }
     Ok((low, high))
 }
@@ -55,7 +63,7 @@ mod tests {
     #[test]
     fn a_range_goes_upwards() {
         assert_eq!(range("500ms..30s"), Ok((500, 30_000)));
-        assert!(range("30s..500ms").unwrap_err().contains("shorter wait first"));
-        assert!(range("30s").unwrap_err().contains("500ms..30s"));
+        assert!(range("30s..500ms").unwrap_err().to_string().contains("shorter wait first"));
+        assert!(range("30s").unwrap_err().to_string().contains("500ms..30s"));
     }
 }

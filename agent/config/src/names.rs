@@ -3,43 +3,76 @@
 /// Names are shown in tables, labels and file names; longer ones are refused.
 pub const NAME_BYTES: usize = 63;
 
-/// Checks the name of a node, cluster, workload or channel. The error is a sentence that contains the name.
-pub fn check_name(name: &str) -> Result<(), String> {
-    let quoted = format!("\"{}\" can't be a name", name.escape_debug());
+/// Why a text can't be a name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NameError {
+    #[error("a name can't be empty")]
+    Empty,
+    #[error("\"{}\" can't be a name: it is longer than {NAME_BYTES} characters; shorten it", .0.escape_debug())]
+    TooLong(String),
+    #[error(
+        "\"{}\" can't be a name; use letters, digits, \"-\", \"_\" and \".\", a letter or digit first",
+        .0.escape_debug()
+    )]
+    Characters(String),
+    #[error("\"{0}\" looks like a node's id; choose a name that isn't 16 hexadecimal digits")]
+    LikeNodeId(String),
+}
+
+/// A text isn't an address to connect to.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("\"{}\" {fault}; write it as HOST:PORT", .address.escape_debug())]
+pub struct AddressError {
+    pub address: String,
+    pub fault: AddressFault,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressFault {
+    #[error("has no port")]
+    NoPort,
+    #[error("has port 0, which can't be reached")]
+    PortZero,
+    #[error("has no port number after its last colon")]
+    PortNotANumber,
+    #[error("needs its IPv6 address in brackets, like [::1]:7400")]
+    NoBrackets,
+    #[error("has no usable host")]
+    NoHost,
+}
+
+/// Checks the name of a node, cluster, workload or channel.
+pub fn check_name(name: &str) -> Result<(), NameError> {
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if name.is_empty() {
-        return Err("a name can't be empty".into());
+        return Err(NameError::Empty);
     }
     if name.len() > NAME_BYTES {
-        return Err(format!("{quoted}: it is longer than {NAME_BYTES} characters; shorten it"));
+        return Err(NameError::TooLong(name.to_owned()));
     }
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(good) {
-        return Err(format!(
-            "{quoted}; use letters, digits, \"-\", \"_\" and \".\", a letter or digit first"
-        ));
+        return Err(NameError::Characters(name.to_owned()));
     }
     Ok(())
 }
 
 /// Checks the name of a node. It must not look like an id, because commands take both.
-pub fn check_node_name(name: &str) -> Result<(), String> {
+pub fn check_node_name(name: &str) -> Result<(), NameError> {
     check_name(name)?;
     if name.parse::<cluster_core::ids::NodeId>().is_ok() {
-        return Err(format!(
-            "\"{name}\" looks like a node's id; choose a name that isn't 16 hexadecimal digits"
-        ));
+        return Err(NameError::LikeNodeId(name.to_owned()));
     }
     Ok(())
 }
 
 /// Checks an address to connect to: a host (name, IPv4, or IPv6 in brackets), a colon and a port.
-pub fn check_address(address: &str) -> Result<(), String> {
-    let wrong = |why: &str| format!("\"{}\" {why}; write it as HOST:PORT", address.escape_debug());
-    let Some((host, port)) = address.rsplit_once(':') else { return Err(wrong("has no port")) };
+pub fn check_address(address: &str) -> Result<(), AddressError> {
+    let wrong = |fault| AddressError { address: address.to_owned(), fault };
+    let Some((host, port)) = address.rsplit_once(':') else { return Err(wrong(AddressFault::NoPort)) };
     match port.parse::<u16>() {
-        Ok(0) => return Err(wrong("has port 0, which can't be reached")),
+        Ok(0) => return Err(wrong(AddressFault::PortZero)),
         Ok(_) if port.bytes().all(|b| b.is_ascii_digit()) => {}
-        _ => return Err(wrong("has no port number after its last colon")),
+        _ => return Err(wrong(AddressFault::PortNotANumber)),
     }
     let in_brackets = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
     let good = match in_brackets {
@@ -51,8 +84,8 @@ pub fn check_address(address: &str) -> Result<(), String> {
     };
     match good {
         true => Ok(()),
-        false if host.contains(':') => Err(wrong("needs its IPv6 address in brackets, like [::1]:7400")),
-        false => Err(wrong("has no usable host")),
+        false if host.contains(':') => Err(wrong(AddressFault::NoBrackets)),
+        false => Err(wrong(AddressFault::NoHost)),
     }
 }
 
@@ -68,7 +101,7 @@ mod tests {
         for wrong in ["", "-a", "a b", "ä", "a/b", "a\n", &"x".repeat(64)] {
             assert!(check_name(wrong).is_err(), "{wrong}");
         }
-        assert!(check_node_name("00abcdef01234567").unwrap_err().contains("id"));
+        assert!(check_node_name("00abcdef01234567").unwrap_err().to_string().contains("id"));
     }
 
     #[test]
@@ -86,7 +119,7 @@ mod tests {
             ("a b:1", "no usable host"),
             ("http://a:1", "brackets"),
         ] {
-            assert!(check_address(wrong).unwrap_err().contains(why), "{wrong}");
+            assert!(check_address(wrong).unwrap_err().to_string().contains(why), "{wrong}");
         }
     }
 }

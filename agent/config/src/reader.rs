@@ -2,7 +2,7 @@
 
 use super::layers::{self, ConfigError, Origin, Setting, Value};
 use holdfast_common::nearest::nearest;
-use std::path::PathBuf;
+use std::{fmt::Display, path::PathBuf};
 
 /// The merged settings. Errors name the origin of a value.
 pub struct Reader<'s>(pub &'s layers::Settings);
@@ -23,10 +23,10 @@ impl<'s> Reader<'s> {
         matches!(self.value(key), Some(Value::Switch(true)))
     }
 
-    pub fn checked(
+    pub fn checked<E: Display>(
         &self,
         key: &'static str,
-        check: impl FnOnce(&str) -> Result<(), String>,
+        check: impl FnOnce(&str) -> Result<(), E>,
     ) -> Result<Option<String>, ConfigError> {
         let Some(text) = self.text(key) else { return Ok(None) };
         check(text).map_err(|why| self.refuse(key, why))?;
@@ -45,13 +45,13 @@ impl<'s> Reader<'s> {
         }
     }
 
-    pub fn refuse(&self, key: &'static str, what: String) -> ConfigError {
-        ConfigError::Value { origin: self.origin(key), what }
+    pub fn refuse(&self, key: &'static str, what: impl Display) -> ConfigError {
+        ConfigError::Value { origin: self.origin(key), what: what.to_string() }
     }
 
     /// For settings that this host can't fulfil now.
-    pub fn unready(&self, key: &'static str, what: String) -> ConfigError {
-        ConfigError::Host { origin: self.origin(key), what }
+    pub fn unready(&self, key: &'static str, what: impl Display) -> ConfigError {
+        ConfigError::Host { origin: self.origin(key), what: what.to_string() }
     }
 
     pub fn origin(&self, key: &'static str) -> Origin {

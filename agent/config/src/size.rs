@@ -1,10 +1,12 @@
 //! Sizes as people write them: `512MB`, `256MiB`, `2GiB`.
 
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("\"{}\" isn't a size; write one like \"512MB\", \"256MiB\" or \"2GiB\"", .0.escape_debug())]
+pub struct NotASize(String);
+
 /// Bytes of one size: digits and a unit.
-pub fn bytes(text: &str) -> Result<u64, String> {
-    let wrong = || {
-        format!("\"{}\" isn't a size; write one like \"512MB\", \"256MiB\" or \"2GiB\"", text.escape_debug())
-    };
+pub fn bytes(text: &str) -> Result<u64, NotASize> {
+    let wrong = || NotASize(text.to_owned());
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let unit = match text[digits..].trim_start().to_ascii_lowercase().as_str() {
         "b" => 1,
@@ -38,7 +40,7 @@ mod tests {
             assert_eq!(bytes(text), Ok(expected), "{text}");
         }
         for wrong in ["", "MiB", "256", "1.5GiB", "-1MiB", "256MiBs", "ä", "99999999999TiB"] {
-            assert!(bytes(wrong).unwrap_err().contains("isn't a size"), "{wrong}");
+            assert!(bytes(wrong).unwrap_err().to_string().contains("isn't a size"), "{wrong}");
         }
     }
 }

@@ -29,8 +29,8 @@ pub(super) fn web(read: &Reader<'_>) -> Result<Web, ConfigError> {
     let certificate = match (file("web.cert"), file("web.key")) {
         (Some(cert), Some(key)) => Some((cert, key)),
         (None, None) => None,
-        (Some(_), None) => return Err(read.refuse("web.cert", "web.key is missing; both go together".into())),
-        (None, Some(_)) => return Err(read.refuse("web.key", "web.cert is missing; both go together".into())),
+        (Some(_), None) => return Err(read.refuse("web.cert", "web.key is missing; both go together")),
+        (None, Some(_)) => return Err(read.refuse("web.key", "web.cert is missing; both go together")),
     };
     Ok(Web { public: read.boolean("web.public"), url, certificate })
 }

@@ -70,13 +70,16 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 use types::{Command, Types, log_id};
 
+/// An error of a `Machine`, in a type that the machine chooses.
+pub type MachineError = Box<dyn std::error::Error + Send + Sync>;
+
 /// The replicated state machine. Deterministic: the same commands give the same state and replies everywhere.
 pub trait Machine: Send + Sync + 'static {
     /// The command is never empty. An error stops consensus on this node.
-    fn apply(&mut self, at: LogId, command: &[u8]) -> Result<Vec<u8>, String>;
+    fn apply(&mut self, at: LogId, command: &[u8]) -> Result<Vec<u8>, MachineError>;
     fn snapshot(&self) -> Vec<u8>;
     /// An error must leave the machine as it was.
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), String>;
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), MachineError>;
 }
 
 /// Observes this node's log, committed or not. All calls are synchronous and in order. Appends and truncations are

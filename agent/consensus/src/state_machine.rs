@@ -69,9 +69,10 @@ impl StateMachine {
         let damaged = |reason: String| StorageError::damaged(path, reason);
         let meta: SnapshotMeta = decode("description", &stored.about).map_err(|e| damaged(e.to_string()))?;
         let last = meta.last_log_id.ok_or_else(|| damaged("it covers no entry".to_owned()))?;
-        machine
-            .restore(&stored.data)
-            .map_err(|reason| ConsensusError::Restore { path: path.display().to_string(), reason })?;
+        machine.restore(&stored.data).map_err(|reason| ConsensusError::Restore {
+            path: path.display().to_string(),
+            reason: reason.to_string(),
+        })?;
         log_reporter.opened(Some((&last, &meta.last_membership, &stored.data)));
         Ok((Self::with(machine, Some(meta), SnapshotStore::File(file), log_reporter), Some(last)))
     }

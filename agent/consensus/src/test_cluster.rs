@@ -2,8 +2,8 @@
 //! off.
 
 use super::{
-    Consensus, ConsensusError, LogObserver, MESSAGE_BYTES, Machine, ProposeError, RaftRpc, Role, Settings,
-    Store, Transport, TransportError,
+    Consensus, ConsensusError, LogObserver, MESSAGE_BYTES, Machine, MachineError, ProposeError, RaftRpc,
+    Role, Settings, Store, Transport, TransportError,
 };
 use cluster_core::{
     ids::{LogId, NodeId},
@@ -28,7 +28,7 @@ pub(super) struct Numbers {
 }
 
 impl Machine for Numbers {
-    fn apply(&mut self, at: LogId, command: &[u8]) -> Result<Vec<u8>, String> {
+    fn apply(&mut self, at: LogId, command: &[u8]) -> Result<Vec<u8>, MachineError> {
         self.seen.lock().unwrap().insert(u64::from_le_bytes(command[..8].try_into().unwrap()));
         Ok(at.index.to_le_bytes().to_vec())
     }
@@ -41,7 +41,7 @@ impl Machine for Numbers {
         bytes
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), MachineError> {
         let (count, rest) = bytes.split_first_chunk::<8>().ok_or("too short")?;
         let numbers = rest.chunks_exact(8).take(u64::from_le_bytes(*count) as usize);
         *self.seen.lock().unwrap() = numbers.map(|n| u64::from_le_bytes(n.try_into().unwrap())).collect();

@@ -4,7 +4,7 @@ use crate::{
     cgroup::group_of,
     container::{self, LABEL},
     engine::{connect, find_socket},
-    error::{Error, has_status, reason},
+    error::{Error, RemoveError, has_status, reason},
     follow::{self, ENGINE_AWAY_MAX, End, RETRY_AFTER},
     image,
     output::{Output, say},
@@ -122,7 +122,7 @@ async fn remove_leftover(docker: &Docker, name: &str) -> Result<(), Error> {
     delete(docker, name).await.map_err(|why| Error::Container {
         action: "remove the leftover",
         name: name.to_owned(),
-        why,
+        why: why.to_string(),
     })
 }
 
@@ -181,7 +181,7 @@ async fn remove(docker: &Docker, settings: &Settings, id: &str) {
     }
 }
 
-pub async fn delete(docker: &Docker, id: &str) -> Result<(), String> {
+pub async fn delete(docker: &Docker, id: &str) -> Result<(), RemoveError> {
     let options = RemoveContainerOptions { force: true, v: true, link: false };
     let give_up = Instant::now() + REMOVE_WITHIN;
     loop {
@@ -190,8 +190,8 @@ pub async fn delete(docker: &Docker, id: &str) -> Result<(), String> {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(e)) if has_status(&e, 404) => return Ok(()),
             // 409: another removal is in progress.
-            Ok(Err(e)) => reason(&e),
-            Err(_) => "the engine doesn't answer".into(),
+            Ok(Err(e)) => RemoveError::Request(reason(&e)),
+            Err(_) => RemoveError::TimedOut,
         };
         if Instant::now() >= give_up {
             return Err(why);

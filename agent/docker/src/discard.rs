@@ -4,7 +4,7 @@ use crate::{
     client::delete,
     container::INSTANCE_LABEL,
     engine::{connect, find_socket},
-    error::reason,
+    error::{RemoveError, reason},
 };
 use bollard::query_parameters::ListContainersOptions;
 use std::path::Path;
@@ -12,13 +12,14 @@ use std::path::Path;
 /// Removes the containers of this instance. Returns once the engine has none.
 ///
 /// # Errors
-/// A sentence: the engine doesn't answer, or can't remove one.
-pub async fn discard(socket: Option<&Path>, instance: &str) -> Result<(), String> {
+/// The engine doesn't answer, or can't remove one.
+pub async fn discard(socket: Option<&Path>, instance: &str) -> Result<(), RemoveError> {
     let docker = connect(&socket.map_or_else(find_socket, Path::to_owned)).await?;
     let label = format!("{INSTANCE_LABEL}={instance}");
     let filters = [("label".to_owned(), vec![label])];
     let options = ListContainersOptions { all: true, filters: Some(filters.into()), ..Default::default() };
-    for container in docker.list_containers(Some(options)).await.map_err(|error| reason(&error))? {
+    let containers = docker.list_containers(Some(options)).await;
+    for container in containers.map_err(|error| RemoveError::Request(reason(&error)))? {
         if let Some(id) = container.id {
             delete(&docker, &id).await?;
         }

@@ -4,7 +4,7 @@ use crate::{error::reason, text::clean};
 use bollard::{API_DEFAULT_VERSION, Docker, models::SystemInfo, models::SystemVersion};
 use std::{
     env, fmt,
-    io::ErrorKind,
+    io::{self, ErrorKind},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -43,16 +43,67 @@ impl fmt::Display for CgroupDriver {
     }
 }
 
-/// The engine at `socket`, or at the usual places. The error is a sentence that says why no container can run on this
-/// node, and what to do.
+/// Why the engine can't be used, and what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum EngineError {
+    #[error(
+        "no container engine: {} doesn't exist; install and start Docker, or Podman's socket",
+        .0.display()
+    )]
+    NoSocket(PathBuf),
+    #[error(
+        "no container engine listens at {}: start it, for example with `systemctl start docker`",
+        .0.display()
+    )]
+    NotListening(PathBuf),
+    #[error("this user may not connect to the container engine at {}: run the agent as root", .0.display())]
+    PermissionDenied(PathBuf),
+    #[error(
+        "cannot connect to the container engine at {}: {error}; check whether it runs",
+        .socket.display()
+    )]
+    Unreachable { socket: PathBuf, error: io::Error },
+    #[error("the socket's path {} isn't valid UTF-8: rename it", .0.display())]
+    PathNotUtf8(PathBuf),
+    #[error(
+        "the container engine at {} doesn't answer within {} seconds: check its log, or restart it",
+        .socket.display(),
+        ANSWER_WITHIN.as_secs_f32()
+    )]
+    Silent { socket: PathBuf },
+    /// `why` has the engine's own words, if it answered.
+    #[error("the container engine at {} fails: {why}", .socket.display())]
+    Failed { socket: PathBuf, why: String },
+    #[error("{name} {version} at {} {lack}", .socket.display())]
+    Unfit { name: &'static str, version: String, socket: PathBuf, lack: Lack },
+}
+
+/// Why the containers of an engine can't be ended with their lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Lack {
+    #[error("runs without root, so Holdfast can't end its containers in time: use the engine of the system")]
+    Root,
+    #[error(
+        "uses cgroup v1, with which containers can't be ended in time: start the host with the kernel parameter \
+         systemd.unified_cgroup_hierarchy=1"
+    )]
+    CgroupV2,
+    #[error(
+        "has no cgroup driver, so its containers can't be ended in time: set the driver to systemd or cgroupfs in its \
+         configuration"
+    )]
+    CgroupDriver,
+}
+
+/// The engine at `socket`, or at the usual places. The error says why no container can run on this node.
 ///
 /// An engine without cgroup v2 is an error: the guard kills a container's control group with its lease, and only v2 can
 /// do that at once.
-pub async fn engine(socket: Option<&Path>) -> Result<Engine, String> {
+pub async fn engine(socket: Option<&Path>) -> Result<Engine, EngineError> {
     let socket = socket.map_or_else(find_socket, Path::to_owned);
     let asked = timeout(ANSWER_WITHIN, async {
         let docker = connect(&socket).await?;
-        let failed = |e| format!("the container engine at {} fails: {}", socket.display(), reason(&e));
+        let failed = |e| EngineError::Failed { socket: socket.clone(), why: reason(&e) };
         let version = docker.version().await.map_err(failed)?;
         let info = docker.info().await.map_err(failed)?;
         judge(&socket, &version, &info)
@@ -61,17 +112,15 @@ pub async fn engine(socket: Option<&Path>) -> Result<Engine, String> {
 }
 
 /// Connects to the engine, and agrees on a version of the API with it.
-pub async fn connect(socket: &Path) -> Result<Docker, String> {
-    let at = socket.display();
+pub async fn connect(socket: &Path) -> Result<Docker, EngineError> {
     // Bollard doesn't say why it can't connect.
     match timeout(ANSWER_WITHIN, UnixStream::connect(socket)).await {
         Ok(Ok(_)) => {}
-        Ok(Err(e)) => return Err(unreachable(socket, &e)),
+        Ok(Err(e)) => return Err(unreachable(socket.to_owned(), e)),
         Err(_) => return Err(silent(socket)),
     }
-    let path =
-        socket.to_str().ok_or_else(|| format!("the socket's path {at} isn't valid UTF-8: rename it"))?;
-    let failed = |e| format!("the container engine at {at} fails: {}", reason(&e));
+    let path = socket.to_str().ok_or_else(|| EngineError::PathNotUtf8(socket.to_owned()))?;
+    let failed = |e| EngineError::Failed { socket: socket.to_owned(), why: reason(&e) };
     let docker = Docker::connect_with_unix(path, REQUEST_SECONDS, API_DEFAULT_VERSION).map_err(failed)?;
     match timeout(ANSWER_WITHIN, docker.negotiate_version()).await {
         Ok(connected) => connected.map_err(failed),
@@ -89,58 +138,36 @@ pub fn find_socket() -> PathBuf {
     })
 }
 
-fn silent(socket: &Path) -> String {
-    format!(
-        "the container engine at {} doesn't answer within {} seconds: check its log, or restart it",
-        socket.display(),
-        ANSWER_WITHIN.as_secs_f32()
-    )
+fn silent(socket: &Path) -> EngineError {
+    EngineError::Silent { socket: socket.to_owned() }
 }
 
-fn unreachable(socket: &Path, error: &std::io::Error) -> String {
-    let at = socket.display();
+fn unreachable(socket: PathBuf, error: io::Error) -> EngineError {
     match error.kind() {
-        ErrorKind::NotFound => {
-            format!("no container engine: {at} doesn't exist; install and start Docker, or Podman's socket")
-        }
-        ErrorKind::ConnectionRefused => {
-            format!(
-                "no container engine listens at {at}: start it, for example with `systemctl start docker`"
-            )
-        }
-        ErrorKind::PermissionDenied => {
-            format!("this user may not connect to the container engine at {at}: run the agent as root")
-        }
-        _ => format!("cannot connect to the container engine at {at}: {error}; check whether it runs"),
+        ErrorKind::NotFound => EngineError::NoSocket(socket),
+        ErrorKind::ConnectionRefused => EngineError::NotListening(socket),
+        ErrorKind::PermissionDenied => EngineError::PermissionDenied(socket),
+        _ => EngineError::Unreachable { socket, error },
     }
 }
 
-fn judge(socket: &Path, version: &SystemVersion, info: &SystemInfo) -> Result<Engine, String> {
+fn judge(socket: &Path, version: &SystemVersion, info: &SystemInfo) -> Result<Engine, EngineError> {
     let components = version.components.iter().flatten();
     let name = if components.clone().any(|part| part.name.contains("Podman")) { "Podman" } else { "Docker" };
     let version = clean(version.version.as_deref().unwrap_or_default());
-    let at = socket.display();
+    let unfit = |lack| EngineError::Unfit { name, version: version.clone(), socket: socket.to_owned(), lack };
     let security = info.security_options.iter().flatten();
     if security.clone().any(|option| option.contains("name=rootless")) {
-        return Err(format!(
-            "{name} {version} at {at} runs without root, so Holdfast can't end its containers in time: use the \
-             engine of the system"
-        ));
+        return Err(unfit(Lack::Root));
     }
     if info.cgroup_version.is_some_and(|version| version.to_string() == "1") {
-        return Err(format!(
-            "{name} {version} at {at} uses cgroup v1, with which containers can't be ended in time: start the host \
-             with the kernel parameter systemd.unified_cgroup_hierarchy=1"
-        ));
+        return Err(unfit(Lack::CgroupV2));
     }
     let cgroup_driver = match info.cgroup_driver.map(|driver| driver.to_string()).as_deref() {
         Some("cgroupfs") => CgroupDriver::Cgroupfs,
         Some("systemd") => CgroupDriver::Systemd,
         _ => {
-            return Err(format!(
-                "{name} {version} at {at} has no cgroup driver, so its containers can't be ended in time: set the \
-                 driver to systemd or cgroupfs in its configuration"
-            ));
+            return Err(unfit(Lack::CgroupDriver));
         }
     };
     Ok(Engine { socket: socket.to_owned(), name: name.into(), version, cgroup_driver })

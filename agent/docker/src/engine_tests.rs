@@ -1,7 +1,7 @@
 use super::*;
 use serde_json::{Value, json};
 
-fn judged(version: Value, info: Value) -> Result<Engine, String> {
+fn judged(version: Value, info: Value) -> Result<Engine, EngineError> {
     let version = serde_json::from_value(version).unwrap();
     judge(Path::new("/run/e.sock"), &version, &serde_json::from_value(info).unwrap())
 }
@@ -23,7 +23,7 @@ fn accepts_docker_and_podman_with_cgroup_v2() {
 
 #[test]
 fn says_why_an_engine_does_not_fit() {
-    let refused = |info| judged(json!({ "Version": "24.0" }), info).unwrap_err();
+    let refused = |info| judged(json!({ "Version": "24.0" }), info).unwrap_err().to_string();
     let v1 = refused(json!({ "CgroupVersion": "1", "CgroupDriver": "cgroupfs" }));
     assert!(v1.contains("Docker 24.0 at /run/e.sock uses cgroup v1"), "{v1}");
     let none = refused(json!({ "CgroupVersion": "2", "CgroupDriver": "none" }));
@@ -37,12 +37,12 @@ fn says_why_an_engine_does_not_fit() {
 async fn says_which_socket_has_no_engine() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("docker.sock");
-    let missing = engine(Some(&socket)).await.unwrap_err();
+    let missing = engine(Some(&socket)).await.unwrap_err().to_string();
     assert!(missing.contains("docker.sock doesn't exist"), "{missing}");
     let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
-    let silent = engine(Some(&socket)).await.unwrap_err();
+    let silent = engine(Some(&socket)).await.unwrap_err().to_string();
     assert!(silent.contains("doesn't answer within 1.5 seconds"), "{silent}");
     drop(listener);
-    let refused = engine(Some(&socket)).await.unwrap_err();
+    let refused = engine(Some(&socket)).await.unwrap_err().to_string();
     assert!(refused.contains("no container engine listens at"), "{refused}");
 }

@@ -1,6 +1,6 @@
 //! Why a container can't run. Each message is a sentence for the workload's log.
 
-use crate::text::clean;
+use crate::{engine::EngineError, text::clean};
 use std::path::PathBuf;
 
 #[derive(Debug, thiserror::Error)]
@@ -9,9 +9,8 @@ pub enum Error {
     Settings(String),
     #[error("cannot start: {0}")]
     Process(#[from] std::io::Error),
-    /// A sentence from `engine`.
-    #[error("{0}")]
-    Engine(String),
+    #[error(transparent)]
+    Engine(EngineError),
     #[error(
         "image {0} isn't on this node, and pull = \"never\" forbids to download it: load it on this node, or \
          change `pull`"
@@ -36,6 +35,18 @@ pub enum Error {
     NameTaken(String),
     #[error("cannot {action} container {name}: {why}")]
     Container { action: &'static str, name: String, why: String },
+}
+
+/// Why a container is still in the engine.
+#[derive(Debug, thiserror::Error)]
+pub enum RemoveError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("the engine doesn't answer")]
+    TimedOut,
+    /// A request has failed. The text is from `reason`.
+    #[error("{0}")]
+    Request(String),
 }
 
 impl Error {

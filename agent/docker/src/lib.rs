@@ -21,6 +21,7 @@ pub use cgroup::cgroup;
 pub use client::{NOT_RUN, prepare, run};
 pub use container::INSTANCE_LABEL;
 pub use discard::discard;
-pub use engine::{CgroupDriver, Engine, engine};
+pub use engine::{CgroupDriver, Engine, EngineError, Lack, engine};
+pub use error::RemoveError;
 pub use follow::STOP_MARGIN;
 pub use settings::{Settings, VARIABLE};

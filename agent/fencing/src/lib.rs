@@ -5,15 +5,34 @@
 
 use holdfast_config::fencing::{Device, Options, Program};
 use holdfast_notify::{
+    SendError,
     channel::exec::{self, Ended},
     secret::Secret,
 };
-use std::fmt;
+use std::{fmt, io, process::ExitStatus, time::Duration};
 
 /// The exit code of the action `status` for a host that is off.
 const IS_OFF: i32 = 2;
 /// The longest reason that is kept, in characters.
 const REASON_CHARS: usize = 300;
+
+/// Why a device didn't do what it was asked.
+#[derive(Debug, thiserror::Error)]
+pub enum FencingError {
+    #[error(transparent)]
+    Secret(#[from] SendError),
+    #[error("the value of fencing option {name} has more than one line")]
+    MultilineOption { name: String },
+    #[error("{program} can't be run on this host: {error}")]
+    NotStarted { program: String, error: io::Error },
+    #[error("{program} was killed, as it took longer than {} s (fencing.timeout)", .timeout.as_secs_f64())]
+    TimedOut { program: String, timeout: Duration },
+    /// `reason` is the last error that the program printed.
+    #[error("{reason} ({status})")]
+    Failed { reason: String, status: ExitStatus },
+    #[error("{0}")]
+    FailedSilently(ExitStatus),
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Power {
@@ -57,22 +76,22 @@ pub fn covers(device: &Device, node: &str) -> bool {
 /// Whether the host is on. `None`: a command can't tell.
 ///
 /// # Errors
-/// A sentence with the program's reason.
-pub async fn status(device: &Device, node: &str) -> Result<Option<Power>, String> {
+/// The program fails, or can't be run.
+pub async fn status(device: &Device, node: &str) -> Result<Option<Power>, FencingError> {
     let Program::Agent { path, options } = &device.program else { return Ok(None) };
     let ended = run_agent(device, path, options, node, Action::Status).await?;
     match ended.status.code() {
         Some(0) => Ok(Some(Power::On)),
         Some(IS_OFF) => Ok(Some(Power::Off)),
-        _ => Err(reason(&ended)),
+        _ => Err(failure(&ended)),
     }
 }
 
 /// Switches the host off. Returns once it is off.
 ///
 /// # Errors
-/// A sentence with the program's reason.
-pub async fn switch_off(device: &Device, node: &str, address: &str) -> Result<(), String> {
+/// The program fails, or can't be run.
+pub async fn switch_off(device: &Device, node: &str, address: &str) -> Result<(), FencingError> {
     match &device.program {
         Program::Agent { path, options } => {
             succeeded(&run_agent(device, path, options, node, Action::Off).await?)
@@ -87,8 +106,8 @@ pub async fn switch_off(device: &Device, node: &str, address: &str) -> Result<()
 /// Switches the host on again, if the program can do that.
 ///
 /// # Errors
-/// A sentence with the program's reason.
-pub async fn switch_on(device: &Device, node: &str) -> Result<(), String> {
+/// The program fails, or can't be run.
+pub async fn switch_on(device: &Device, node: &str) -> Result<(), FencingError> {
     match &device.program {
         Program::Agent { path, options } => {
             succeeded(&run_agent(device, path, options, node, Action::On).await?)
@@ -103,7 +122,7 @@ async fn run_agent(
     common: &Options,
     node: &str,
     action: Action,
-) -> Result<Ended, String> {
+) -> Result<Ended, FencingError> {
     let own = device.nodes.get(node);
     let mut options = common.clone();
     options.extend(own.into_iter().flatten().map(|(name, value)| (name.clone(), value.clone())));
@@ -113,9 +132,9 @@ async fn run_agent(
         input.push_str(&format!("plug={node}\n"));
     }
     for (name, value) in &options {
-        let value = Secret::read(value).await.map_err(|error| error.to_string())?;
+        let value = Secret::read(value).await?;
         if value.expose().contains('\n') {
-            return Err(format!("the value of fencing option {name} has more than one line"));
+            return Err(FencingError::MultilineOption { name: name.clone() });
         }
         input.push_str(&format!("{name}={}\n", value.expose()));
     }
@@ -127,31 +146,31 @@ async fn run(
     command: &[String],
     variables: &[(&str, &str)],
     input: &str,
-) -> Result<Ended, String> {
+) -> Result<Ended, FencingError> {
     let run = exec::run_to_end(command, variables, input);
+    let program = program_name(device).to_owned();
     match tokio::time::timeout(device.timeout, run).await {
         Ok(Ok(ended)) => Ok(ended),
-        Ok(Err(error)) => Err(format!("{} can't be run on this host: {error}", program_name(device))),
-        Err(_) => Err(format!(
-            "{} was killed, as it took longer than {} s (fencing.timeout)",
-            program_name(device),
-            device.timeout.as_secs_f64()
-        )),
+        Ok(Err(error)) => Err(FencingError::NotStarted { program, error }),
+        Err(_) => Err(FencingError::TimedOut { program, timeout: device.timeout }),
     }
 }
 
-fn succeeded(ended: &Ended) -> Result<(), String> {
-    if ended.status.success() { Ok(()) } else { Err(reason(ended)) }
+fn succeeded(ended: &Ended) -> Result<(), FencingError> {
+    if ended.status.success() { Ok(()) } else { Err(failure(ended)) }
 }
 
-/// The last error that the program printed. Fence agents write warnings before it and a hint after it, each with a date.
-fn reason(ended: &Ended) -> String {
+/// Finds the last error that the program printed. Fence agents write warnings before it and a hint after it, each with a
+/// date.
+fn failure(ended: &Ended) -> FencingError {
     let lines = || ended.output.lines().map(str::trim).filter(|line| !line.is_empty());
     let mut errors = lines().filter_map(|line| line.split_once("ERROR: ").map(|(_, text)| text));
     let told = errors.rfind(|text| !text.starts_with("Please use")).or_else(|| lines().next_back());
     match told {
-        Some(told) => format!("{} ({})", told.chars().take(REASON_CHARS).collect::<String>(), ended.status),
-        None => ended.status.to_string(),
+        Some(told) => {
+            FencingError::Failed { reason: told.chars().take(REASON_CHARS).collect(), status: ended.status }
+        }
+        None => FencingError::FailedSilently(ended.status),
     }
 }
 

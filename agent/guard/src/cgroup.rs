@@ -6,6 +6,8 @@
 mod hierarchy;
 pub mod limits;
 
+pub use hierarchy::HierarchyError;
+
 use cluster_core::ids::InstanceId;
 use std::{
     fs, io,
@@ -17,16 +19,29 @@ const MAX_DEPTH: u32 = 16;
 /// The names of cgroups begin with it, and end with the instance's id.
 const PREFIX: &str = "holdfast-";
 
+/// Why a process tree has no cgroup.
+#[derive(Debug, thiserror::Error)]
+pub enum NoCgroup {
+    #[error("no cgroup: no cgroup2 hierarchy is mounted here")]
+    NotMounted,
+    #[error("no cgroup: cannot create {}: {error}", .dir.display())]
+    Create { dir: PathBuf, error: io::Error },
+    #[error("no cgroup: cannot remove {}: {error}", .dir.display())]
+    Remove { dir: PathBuf, error: io::Error },
+    #[error("no cgroup: this kernel has no cgroup.kill (Linux 5.14)")]
+    OldKernel,
+}
+
 pub struct Cgroup(PathBuf);
 
 impl Cgroup {
-    /// Creates a cgroup inside the caller's own. The error is a sentence for `Confinement::missing`.
-    pub fn create(instance: InstanceId) -> Result<Self, String> {
-        let made = Self::of(instance).ok_or("no cgroup: no cgroup2 hierarchy is mounted here")?;
-        fs::create_dir(&made.0).map_err(|e| format!("no cgroup: cannot create {}: {e}", made.0.display()))?;
+    /// Creates a cgroup inside the caller's own.
+    pub fn create(instance: InstanceId) -> Result<Self, NoCgroup> {
+        let made = Self::of(instance).ok_or(NoCgroup::NotMounted)?;
+        fs::create_dir(&made.0).map_err(|error| NoCgroup::Create { dir: made.0.clone(), error })?;
         if !made.0.join("cgroup.kill").exists() {
-            made.remove().map_err(|e| format!("no cgroup: cannot remove {}: {e}", made.0.display()))?;
-            return Err("no cgroup: this kernel has no cgroup.kill (Linux 5.14)".into());
+            made.remove().map_err(|error| NoCgroup::Remove { dir: made.0.clone(), error })?;
+            return Err(NoCgroup::OldKernel);
         }
         Ok(made)
     }

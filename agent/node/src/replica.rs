@@ -13,7 +13,7 @@ use cluster_core::{
     time_source::SET_BACK_MS,
 };
 use holdfast_common::{clock, limits::FEED_ENTRIES};
-use holdfast_consensus::{LogObserver, Machine};
+use holdfast_consensus::{LogObserver, Machine, MachineError};
 use holdfast_ledger_file::codec;
 use std::{
     collections::VecDeque,
@@ -259,21 +259,22 @@ fn decode(bytes: &[u8]) -> Result<Ledger, String> {
 pub struct ReplicaMachine(pub Arc<Replica>);
 
 impl Machine for ReplicaMachine {
-    fn apply(&mut self, at: LogId, command: &[u8]) -> Result<Vec<u8>, String> {
+    fn apply(&mut self, at: LogId, command: &[u8]) -> Result<Vec<u8>, MachineError> {
         let replica = &self.0;
-        replica.apply_and(at, command, |ledger, body| {
+        let reply = replica.apply_and(at, command, |ledger, body| {
             if affects_leases(body) {
                 replica.acknowledgements().step(clock::raw(), Fact::Applied { ledger });
             }
-        })
+        })?;
+        Ok(reply)
     }
 
     fn snapshot(&self) -> Vec<u8> {
         codec::encode_ledger(&self.0.read(Ledger::clone))
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.0.restore(bytes)
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), MachineError> {
+        Ok(self.0.restore(bytes)?)
     }
 }
 

@@ -9,7 +9,7 @@ use cluster_core::{
     time::{Instant, WallTime},
 };
 use holdfast_config::fencing::Device;
-use holdfast_fencing::{Power, covers, program_name, status, switch_off, switch_on};
+use holdfast_fencing::{FencingError, Power, covers, program_name, status, switch_off, switch_on};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::task::JoinSet;
 
@@ -35,7 +35,7 @@ pub struct Fencing {
 struct Tested {
     node: NodeId,
     epoch: LeaseEpoch,
-    result: Result<Option<Power>, String>,
+    result: Result<Option<Power>, FencingError>,
 }
 
 struct Attempt {
@@ -114,7 +114,7 @@ impl Fencing {
                         }
                         continue;
                     }
-                    Err(error) => (error, false),
+                    Err(error) => (error.to_string(), false),
                 };
                 if known.is_none_or(|known| known.error != error) {
                     let body = Body::NodeFenceFailed { node, epoch, by: by.to_owned(), error, is_wrong };
@@ -191,7 +191,7 @@ impl Fencing {
             if let Err(error) = switch_on(&device, &name).await {
                 tracing::warn!(
                     node = name,
-                    error,
+                    %error,
                     "the host was switched off and can't be switched on again"
                 );
             }
@@ -228,7 +228,7 @@ async fn switch_off_dead(
     if !matches!(confirmed, Ok(Ok(_))) || !context.replica.read(is_wanted) {
         return Ok(End::Dropped);
     }
-    switch_off(device, name, address).await?;
+    switch_off(device, name, address).await.map_err(|error| error.to_string())?;
     match status(device, name).await {
         Ok(Some(Power::On)) => Err("the device reports success, and that the host is still on".to_owned()),
         _ => Ok(End::SwitchedOff),

@@ -100,7 +100,7 @@ fn serve(
         let serving =
             holdfast_transport::server::serve(incoming, routes, gate, connections, offload, stopped);
         if let Err(error) = serving.await {
-            tracing::error!(error, "a gRPC server ended");
+            tracing::error!(%error, "a gRPC server ended");
         }
     }
 }

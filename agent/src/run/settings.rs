@@ -23,7 +23,7 @@ const VOTERS_MAX: u32 = 5;
 
 /// What encrypts the authority's key on this host.
 pub fn passphrase(config: &AgentConfig) -> Result<Option<String>, AgentError> {
-    let read = |file: &PathBuf| holdfast_config::passphrase_in(file);
+    let read = |file: &PathBuf| holdfast_config::passphrase_in(file).map_err(|error| error.to_string());
     config.passphrase_file.as_ref().map(read).transpose().map_err(AgentError::Ended)
 }
 

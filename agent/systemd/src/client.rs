@@ -40,7 +40,7 @@ pub fn run() -> ExitCode {
 
 async fn run_unit(settings: &Settings) -> Result<u8, SystemdError> {
     let unit = &settings.unit;
-    unit_name::check(unit).map_err(SystemdError::Unit)?;
+    unit_name::check(unit)?;
     let mut terminate = signal(SignalKind::terminate())
         .map_err(|e| SystemdError::Unit(format!("can't receive SIGTERM: {e}; start {unit} again")))?;
     permission::withdraw(unit)?;
@@ -111,7 +111,7 @@ async fn run_permitted(
 
 /// Whether `unit` runs without a lease, for example because its package started it.
 pub async fn runs_unpermitted(unit: &str) -> Result<bool, SystemdError> {
-    unit_name::check(unit).map_err(SystemdError::Unit)?;
+    unit_name::check(unit)?;
     let mut follower = Follower::connect(unit, None).await?;
     Ok(!follower.try_state().await?.has_ended() && !permission::is_granted(unit))
 }
@@ -119,7 +119,7 @@ pub async fn runs_unpermitted(unit: &str) -> Result<bool, SystemdError> {
 /// Stops `unit` if it runs without a lease, for example because its package started it. Returns whether it did. For
 /// nodes on which the workload isn't placed. Call `take_over` first, so that nothing starts the unit again.
 pub async fn stop_unpermitted(unit: &str, patience: Duration) -> Result<bool, SystemdError> {
-    unit_name::check(unit).map_err(SystemdError::Unit)?;
+    unit_name::check(unit)?;
     let mut follower = Follower::connect(unit, None).await?;
     if follower.try_state().await?.has_ended() || permission::is_granted(unit) {
         return Ok(false);

@@ -27,13 +27,9 @@ const CONTROLLERS: [&str; 14] = [
 ];
 
 /// The control group of `unit`, as an absolute path below the root of the cgroup2 hierarchy, such as
-/// `/system.slice/nginx.service`. It is also known while the unit doesn't run. The error is a sentence.
-pub async fn cgroup(unit: &str) -> Result<String, String> {
+/// `/system.slice/nginx.service`. It is also known while the unit doesn't run.
+pub async fn cgroup(unit: &str) -> Result<String, SystemdError> {
     unit_name::check(unit)?;
-    find(unit).await.map_err(|e| e.to_string())
-}
-
-async fn find(unit: &str) -> Result<String, SystemdError> {
     let manager = Manager::connect(None).await?;
     let path = manager.load(unit).await?;
     let current: String = manager.service_property(&path, "ControlGroup").await?;

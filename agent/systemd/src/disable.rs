@@ -39,7 +39,7 @@ impl Disabled {
 
 /// Keeps `unit` from starting at a boot. Returns `None` if nothing would start it. Doesn't stop a unit that runs.
 pub async fn disable(unit: &str) -> Result<Option<Disabled>, SystemdError> {
-    unit_name::check(unit).map_err(SystemdError::Unit)?;
+    unit_name::check(unit)?;
     let manager = Manager::connect(None).await?;
     if !starts_at_boot(&manager, unit).await? {
         return Ok(None);
@@ -68,7 +68,7 @@ pub fn disabled() -> Vec<String> {
 
 /// Undoes `disable`, if that was called for this unit. The unit still starts only under a lease.
 pub async fn enable_again(unit: &str) -> Result<(), SystemdError> {
-    unit_name::check(unit).map_err(SystemdError::Unit)?;
+    unit_name::check(unit)?;
     let path = mark_of(unit);
     let Some(text) = files::read_if_there(&path)? else { return Ok(()) };
     let text = String::from_utf8_lossy(&text);

@@ -40,7 +40,7 @@ pub(crate) fn units_with(file: &str) -> Vec<String> {
 
 /// Gives `unit` back to systemd, which then starts it as its package says. Doesn't start or stop it.
 pub async fn release(unit: &str) -> Result<(), SystemdError> {
-    unit_name::check(unit).map_err(SystemdError::Unit)?;
+    unit_name::check(unit)?;
     permission::withdraw(unit)?;
     let path = path(unit);
     let existed = path.exists();

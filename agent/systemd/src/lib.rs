@@ -29,6 +29,7 @@ pub use permission::{Permission, may_start};
 pub use refusal::Bypass;
 pub use settings::{ENVIRONMENT, Settings};
 pub use shutdown::{stop_agent_first, stop_for_shutdown};
+pub use unit_name::UnitNameError;
 
 /// The arguments of `holdfast` that run `run`, `may_start` and `stop_for_shutdown`.
 pub const CLIENT_COMMAND: &str = "systemd-client";

@@ -2,7 +2,7 @@
 
 use crate::{
     refusal::{Bypass, StartCommand, SuccessStatus},
-    unit_name,
+    unit_name::{self, UnitNameError},
 };
 use holdfast_common::StorageError;
 use serde::Serialize;
@@ -31,6 +31,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub enum SystemdError {
     #[error("{0}")]
     Unit(String),
+    #[error(transparent)]
+    Name(#[from] UnitNameError),
+    #[error("units of systemd are controlled by root only: run the agent as root")]
+    NotRoot,
+    #[error(
+        "no cgroup2 hierarchy is mounted, so a unit can't be killed at the end of a lease: boot the host with \
+         systemd.unified_cgroup_hierarchy=1"
+    )]
+    NoCgroup2,
     #[error(
         "systemd doesn't answer over D-Bus: {0}; install and start dbus, or place the workload on hosts that run \
          systemd"
@@ -106,7 +115,7 @@ impl Manager {
 
     /// The object of a unit that can run. The error says why it can't.
     pub(crate) async fn find(&self, unit: &str) -> Result<OwnedObjectPath, SystemdError> {
-        unit_name::check(unit).map_err(SystemdError::Unit)?;
+        unit_name::check(unit)?;
         let path = self.load(unit).await?;
         let state: String = self.unit_property(&path, "LoadState").await?;
         refusal(unit, &state).map_or(Ok(path), |reason| Err(SystemdError::Unit(reason)))
@@ -301,20 +310,14 @@ fn call_error(call: &str, error: zbus::Error) -> SystemdError {
     SystemdError::Refused { call: call.to_owned(), reason }
 }
 
-/// Whether this node can run units, and `unit` in particular. The error is a sentence: why not, and what to do.
-pub async fn available(unit: Option<&str>) -> Result<(), String> {
+/// Whether this node can run units, and `unit` in particular.
+pub async fn available(unit: Option<&str>) -> Result<(), SystemdError> {
     if !rustix::process::geteuid().is_root() {
-        return Err("units of systemd are controlled by root only: run the agent as root".into());
+        return Err(SystemdError::NotRoot);
     }
     if !std::fs::read_to_string("/proc/self/mountinfo").is_ok_and(|mounts| mounts.contains(" - cgroup2 ")) {
-        return Err("no cgroup2 hierarchy is mounted, so a unit can't be killed at the end of a lease: boot the host \
-                    with systemd.unified_cgroup_hierarchy=1"
-            .into());
+        return Err(SystemdError::NoCgroup2);
     }
-    ask(unit).await.map_err(|e| e.to_string())
-}
-
-async fn ask(unit: Option<&str>) -> Result<(), SystemdError> {
     let manager = Manager::connect(None).await?;
     match unit {
         None => manager.control_group().await.map(drop),

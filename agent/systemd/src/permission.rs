@@ -100,7 +100,7 @@ fn path(dir: &Path, unit: &str) -> PathBuf {
 /// refusal. systemd then skips the start, and doesn't count the unit as failed.
 #[must_use]
 pub fn may_start(unit: &str, code: Option<&str>) -> ExitCode {
-    let judged = unit_name::check(unit).and_then(|()| {
+    let judged = unit_name::check(unit).map_err(|error| error.to_string()).and_then(|()| {
         let judged = check_file(Path::new(DIRECTORY), unit);
         judged.map_err(|denial| {
             format!("{unit} isn't started, because Holdfast decides on which node it runs: {denial}")

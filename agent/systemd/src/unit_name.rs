@@ -4,22 +4,26 @@
 const MAX_BYTES: usize = 255;
 const SUFFIX: &str = ".service";
 
-/// The error is a sentence for the user.
-pub(crate) fn check(unit: &str) -> Result<(), String> {
-    let Some(name) = unit.strip_suffix(SUFFIX) else {
-        return Err(format!(
-            "\"{unit}\" isn't the full name of a service: write it with \"{SUFFIX}\" at its end"
-        ));
-    };
+/// Why a name of a unit isn't accepted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnitNameError {
+    #[error("\"{0}\" isn't the full name of a service: write it with \"{SUFFIX}\" at its end")]
+    NoSuffix(String),
+    #[error("\"{0}\" isn't a valid name of a unit: copy it from \"systemctl list-units\"")]
+    Invalid(String),
+    #[error("{name}{SUFFIX} is a template: name an instance, such as {name}main{SUFFIX}")]
+    Template { name: String },
+}
+
+pub(crate) fn check(unit: &str) -> Result<(), UnitNameError> {
+    let name = unit.strip_suffix(SUFFIX).ok_or_else(|| UnitNameError::NoSuffix(unit.to_owned()))?;
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b':' | b'-' | b'_' | b'.' | b'\\' | b'@');
     if name.is_empty() || name.starts_with(['.', '@']) || unit.len() > MAX_BYTES || !name.bytes().all(allowed)
     {
-        return Err(format!(
-            "\"{unit}\" isn't a valid name of a unit: copy it from \"systemctl list-units\""
-        ));
+        return Err(UnitNameError::Invalid(unit.to_owned()));
     }
     if name.ends_with('@') {
-        return Err(format!("{unit} is a template: name an instance, such as {name}main{SUFFIX}"));
+        return Err(UnitNameError::Template { name: name.to_owned() });
     }
     Ok(())
 }
@@ -50,7 +54,7 @@ mod tests {
             ("@a.service", "valid name"),
             ("postgresql@.service", "postgresql@main.service"),
         ] {
-            assert!(check(unit).unwrap_err().contains(reason), "{unit}");
+            assert!(check(unit).unwrap_err().to_string().contains(reason), "{unit}");
         }
         assert!(check(&format!("{}.service", "a".repeat(248))).is_err());
     }

@@ -141,16 +141,27 @@ impl Connector {
     }
 }
 
+/// Why the certificate of an agent isn't known.
+#[derive(Debug, thiserror::Error)]
+pub enum NamesError {
+    #[error(transparent)]
+    BadAddress(#[from] BadAddress),
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error("it has no TLS")]
+    NoTls,
+}
+
 /// The names in the certificate that the agent at this address shows.
-pub async fn names_of(address: &str, tls: &Tls) -> Result<Vec<String>, String> {
-    let connector = Connector::new(address, Some(tls), Arc::default()).map_err(|error| error.to_string())?;
+pub async fn names_of(address: &str, tls: &Tls) -> Result<Vec<String>, NamesError> {
+    let connector = Connector::new(address, Some(tls), Arc::default())?;
     let shown = tokio::time::timeout(CONNECT_TIMEOUT, async {
         let socket = connector.open().await?;
         connector.handshake(socket).await
     });
     let connection = shown.await.unwrap_or(Err(ConnectError::TimedOut(CONNECT_TIMEOUT)));
-    let Stream::Tls(stream) = &connection.map_err(|error| error.to_string())?.stream else {
-        return Err("it has no TLS".to_owned());
+    let Stream::Tls(stream) = &connection?.stream else {
+        return Err(NamesError::NoTls);
     };
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     Ok(chain.first().map(|der| ClientCertificate::of(der, false).names).unwrap_or_default())

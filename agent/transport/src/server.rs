@@ -14,6 +14,11 @@ use holdfast_common::limits::{
 use std::{future::Future, io, sync::Arc};
 use tonic::{service::Routes, transport::Server};
 
+/// Why a server ended before it was told to stop.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct ServeError(tonic::transport::Error);
+
 /// Serves on the calling runtime until `stop` completes, except for the requests in `offload`.
 pub async fn serve(
     incoming: impl Stream<Item = Accepted> + Send + 'static,
@@ -22,7 +27,7 @@ pub async fn serve(
     connections: Arc<Connections>,
     offload: Option<Offload>,
     stop: impl Future<Output = ()> + Send + 'static,
-) -> Result<(), String> {
+) -> Result<(), ServeError> {
     let mut server = Server::builder()
         .layer(GateLayer { gate, connections })
         .layer(OffloadLayer(offload))
@@ -36,5 +41,5 @@ pub async fn serve(
         std::future::ready(accepted.move_here().is_ok().then_some(accepted))
     });
     let incoming = Box::pin(here.map(Ok::<_, io::Error>));
-    server.add_routes(routes).serve_with_incoming_shutdown(incoming, stop).await.map_err(|e| e.to_string())
+    server.add_routes(routes).serve_with_incoming_shutdown(incoming, stop).await.map_err(ServeError)
 }

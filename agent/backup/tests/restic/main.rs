@@ -68,7 +68,7 @@ fn main() -> ExitCode {
     {
         return holdfast_backup::main(command);
     }
-    let missing = holdfast_backup::available().err();
+    let missing = holdfast_backup::available().err().map(|why| why.to_string());
     let trial = |name: &str, why: Option<String>, test: fn()| {
         Trial::ignorable_test(name, move || match why {
             Some(why) => ignore_unless_ci(why),

@@ -33,6 +33,28 @@ pub struct MatcherError {
     pub what: String,
 }
 
+/// Why an argument of a silence is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ArgumentError {
+    #[error("\"{name}\" isn't a matcher; name several alerts like alert=~\"NodeDead|{name}\"")]
+    SecondName { name: String },
+    #[error("\"{}\" isn't a matcher: {why}", .text.escape_debug())]
+    Invalid { text: String, why: MatcherError },
+}
+
+/// The matchers of a silence match nearly every alert.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{shown} also {} a label that is empty or missing, and so nearly every alert; add a matcher that says what is \
+     meant, like alertname=\"NodeDead\", or alertname=~\".+\" if it is all of them",
+    if *.count == 1 { "fits" } else { "fit" }
+)]
+pub struct MatchesEverything {
+    /// The start of the matchers as text.
+    shown: String,
+    count: usize,
+}
+
 /// Parses matchers that are separated by commas, with or without braces around them.
 ///
 /// # Errors
@@ -69,8 +91,8 @@ pub fn parse(text: &str) -> Result<Vec<Matcher>, MatcherError> {
 /// Parses one argument of a silence. The first argument can also be an alert's name alone, as in amtool.
 ///
 /// # Errors
-/// A sentence that quotes the text.
-pub fn parse_argument(text: &str, is_first: bool) -> Result<Vec<Matcher>, String> {
+/// The text is neither matchers nor the first argument's name.
+pub fn parse_argument(text: &str, is_first: bool) -> Result<Vec<Matcher>, ArgumentError> {
     let text = &with_ascii_signs(text);
     let name = text.trim();
     let is_name = !name.is_empty() && !name.contains(|c: char| c.is_whitespace() || "={}!~,\"'`".contains(c));
@@ -78,11 +100,9 @@ pub fn parse_argument(text: &str, is_first: bool) -> Result<Vec<Matcher>, String
         return Ok(vec![Matcher { label: "alert".to_owned(), op: MatchOp::Equal, value: name.to_owned() }]);
     }
     if is_name {
-        return Err(format!(
-            "\"{name}\" isn't a matcher; name several alerts like alert=~\"NodeDead|{name}\""
-        ));
+        return Err(ArgumentError::SecondName { name: name.to_owned() });
     }
-    parse(text).map_err(|why| format!("\"{}\" isn't a matcher: {why}", text.escape_debug()))
+    parse(text).map_err(|why| ArgumentError::Invalid { text: text.clone(), why })
 }
 
 /// Splits a line of a form at its spaces if it has several matchers as on a command line: `NodeDead node=n1`.
@@ -132,18 +152,14 @@ pub fn show(matcher: &Matcher) -> String {
 ///
 /// # Errors
 /// The silence would match nearly every alert.
-pub fn check_silence(matchers: &[Matcher], matching: &Matching) -> Result<(), String> {
+pub fn check_silence(matchers: &[Matcher], matching: &Matching) -> Result<(), MatchesEverything> {
     if !matching.takes_unlabelled() {
         return Ok(());
     }
     let all: Vec<String> = matchers.iter().map(show).collect();
-    let verb = if all.len() == 1 { "fits" } else { "fit" };
     let shown: String =
         holdfast_notify::text::cut(&all.join(","), 80).chars().filter(|c| !c.is_control()).collect();
-    Err(format!(
-        "{shown} also {verb} a label that is empty or missing, and so nearly every alert; add a matcher that says what \
-         is meant, like alertname=\"NodeDead\", or alertname=~\".+\" if it is all of them"
-    ))
+    Err(MatchesEverything { shown, count: all.len() })
 }
 
 fn quote(text: &str) -> String {

@@ -5,7 +5,7 @@
 
 use super::{
     channel_message,
-    condition::{check_condition, check_rule_condition, check_timezone},
+    condition::{ConditionError, check_condition, check_rule_condition, check_timezone},
 };
 use crate::convert::{FromWire, InvalidValue, ToWire, convert_enum, convert_struct};
 use cluster_core::{
@@ -186,7 +186,7 @@ fn check_config(config: &AlertingConfig) -> Result<(), InvalidPart> {
     if let Some(base) = &config.ack_url {
         link::check_base(base).map_err(|why| invalid("INVALID_ACK_URL", format!("ack_url: {why}")))?;
     }
-    let wrong = |what: &str, why: String| invalid("INVALID_CONDITION", format!("{what}: {why}"));
+    let wrong = |what: &str, why: ConditionError| invalid("INVALID_CONDITION", format!("{what}: {why}"));
     for (i, route) in config.routes.iter().enumerate() {
         if let Some(condition) = &route.condition {
             check_condition(condition).map_err(|why| wrong(&format!("route {}", i + 1), why))?;

@@ -244,7 +244,7 @@ fn invalid_templates_and_numbers_are_refused() {
 #[test]
 fn unknown_names_in_conditions_are_refused() {
     for text in ["alertname == 'A' && labels.env == 'b'", "labels.env == 'b' && instance == 'c'"] {
-        let why = super::condition::check_condition(text).unwrap_err();
+        let why = super::condition::check_condition(text).unwrap_err().to_string();
         assert!(why.contains("isn't known"), "{text}: {why}");
     }
     for text in

@@ -87,7 +87,7 @@ impl Dockerd {
             match block_on(holdfast_docker::engine(Some(&self.socket()))) {
                 Err(why) if Instant::now() >= give_up => return Err(format!("{why}\n{}", self.log())),
                 Err(_) => thread::sleep(Duration::from_millis(200)),
-                found => return found,
+                Ok(found) => return Ok(found),
             }
         }
     }

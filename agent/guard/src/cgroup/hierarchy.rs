@@ -1,4 +1,4 @@
-//! Finds cgroups and their controllers, and changes them. Errors are sentences for the operator.
+//! Finds cgroups and their controllers, and changes them.
 
 use std::{
     fs, io,
@@ -8,22 +8,38 @@ use std::{
 /// The file that names the controllers that a cgroup passes on to its children.
 pub const PASSED_ON: &str = "cgroup.subtree_control";
 
-pub fn pass_on(dir: &Path, controllers: &[&str], sign: char) -> Result<(), String> {
+/// Why a cgroup can't be set up.
+#[derive(Debug, thiserror::Error)]
+pub enum HierarchyError {
+    #[error("cannot create {}: {}", .dir.display(), advice(.error))]
+    Create { dir: PathBuf, error: io::Error },
+    #[error("cannot write \"{value}\" to {}: {}", .path.display(), advice(.error))]
+    Write { path: PathBuf, value: String, error: io::Error },
+    #[error(
+        "there is no cgroup controller \"{0}\"; enable it in the kernel, or run the agent on the host and not in a \
+         container"
+    )]
+    NoController(&'static str),
+    #[error("its cgroup has no {0}")]
+    NoFile(&'static str),
+}
+
+pub fn pass_on(dir: &Path, controllers: &[&str], sign: char) -> Result<(), HierarchyError> {
     let on = words(&dir.join(PASSED_ON));
     let changes = controllers.iter().filter(|name| on.iter().any(|on| on == *name) != (sign == '+'));
     let changes: Vec<_> = changes.map(|name| format!("{sign}{name}")).collect();
     if changes.is_empty() { Ok(()) } else { write(&dir.join(PASSED_ON), &changes.join(" ")) }
 }
 
-pub fn create_dir(dir: &Path) -> Result<(), String> {
-    fs::create_dir(dir).map_err(|e| format!("cannot create {}: {}", dir.display(), advice(&e)))
+pub fn create_dir(dir: &Path) -> Result<(), HierarchyError> {
+    fs::create_dir(dir).map_err(|error| HierarchyError::Create { dir: dir.to_owned(), error })
 }
 
-pub fn write(path: &Path, value: &str) -> Result<(), String> {
+pub fn write(path: &Path, value: &str) -> Result<(), HierarchyError> {
     // A missing file must not be created: outside of a cgroup file system, that would succeed.
     let file = fs::OpenOptions::new().write(true).open(path);
     let written = file.and_then(|mut file| io::Write::write_all(&mut file, value.as_bytes()));
-    written.map_err(|e| format!("cannot write \"{value}\" to {}: {}", path.display(), advice(&e)))
+    written.map_err(|error| HierarchyError::Write { path: path.to_owned(), value: value.to_owned(), error })
 }
 
 fn advice(error: &io::Error) -> String {

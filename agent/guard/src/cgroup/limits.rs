@@ -7,7 +7,7 @@
 
 use super::{
     Cgroup, PREFIX, caller_cgroup,
-    hierarchy::{PASSED_ON, caller_cgroup_v1, create_dir, pass_on, top, words, write},
+    hierarchy::{HierarchyError, PASSED_ON, caller_cgroup_v1, create_dir, pass_on, top, words, write},
 };
 use cluster_core::{ids::InstanceId, ledger::Resources};
 use std::{
@@ -32,7 +32,16 @@ const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 pub struct LimitError {
     /// The key in `resources` of the workload's file.
     pub key: &'static str,
-    pub why: String,
+    pub why: HierarchyError,
+}
+
+/// Why instances with limits can't start on this host.
+#[derive(Debug, thiserror::Error)]
+pub enum LimitsUnavailable {
+    #[error(transparent)]
+    Limit(#[from] LimitError),
+    #[error("cannot remove a cgroup: {0}")]
+    Remove(io::Error),
 }
 
 /// A value for a file of the cgroup.
@@ -48,7 +57,7 @@ impl Setting {
         Self { file, value: value.to_string(), optional: false }
     }
 
-    fn write(&self, dir: &Path) -> Result<(), String> {
+    fn write(&self, dir: &Path) -> Result<(), HierarchyError> {
         let path = dir.join(self.file);
         if self.optional && !path.exists() {
             return Ok(());
@@ -149,13 +158,8 @@ impl Limits {
         }
         for limit in v1 {
             let failed = |why| LimitError { key: limit.key, why };
-            let own = caller_cgroup_v1(limit.controller).ok_or_else(|| {
-                let name = limit.controller;
-                failed(format!(
-                    "there is no cgroup controller \"{name}\"; enable it in the kernel, or run the agent on the host \
-                     and not in a container"
-                ))
-            })?;
+            let own = caller_cgroup_v1(limit.controller)
+                .ok_or_else(|| failed(HierarchyError::NoController(limit.controller)))?;
             let dir = own.join(format!("{PREFIX}{instance}"));
             // Some systems mount several controllers together.
             if !self.others.iter().any(|other| other.path() == dir) {
@@ -170,7 +174,7 @@ impl Limits {
                 _ => self.others.iter().find(|other| other.path().join(limit.v1[0].file).exists()),
             };
             let Some(group) = group else {
-                let why = format!("its cgroup has no {}", limit.v1[0].file);
+                let why = HierarchyError::NoFile(limit.v1[0].file);
                 return Err(LimitError { key: limit.key, why });
             };
             for setting in if in_v2 { &limit.v2 } else { &limit.v1 } {
@@ -190,7 +194,7 @@ impl Limits {
         own: &Path,
         controllers: &[&'static str],
         instance: InstanceId,
-    ) -> Result<Cgroup, String> {
+    ) -> Result<Cgroup, HierarchyError> {
         let has_all = |on: &[String]| controllers.iter().all(|name| on.iter().any(|on| on == name));
         let name = format!("{PREFIX}{instance}");
         if has_all(&words(&own.join(PASSED_ON))) {
@@ -220,7 +224,7 @@ impl Limits {
     }
 
     /// Passes controllers on from the root of the hierarchy, and remembers which of them were off.
-    fn switch_on(&mut self, root: &Path, controllers: &[&'static str]) -> Result<(), String> {
+    fn switch_on(&mut self, root: &Path, controllers: &[&'static str]) -> Result<(), HierarchyError> {
         let before = words(&root.join(PASSED_ON));
         pass_on(root, controllers, '+')?;
         let off = controllers.iter().copied().filter(|name| !before.iter().any(|on| on == name));
@@ -283,15 +287,15 @@ pub fn v1_groups_of(instance: InstanceId) -> impl Iterator<Item = Cgroup> {
 
 /// Whether an instance with these limits could start here. The error says why not. Creates the cgroups of such an
 /// instance, and removes them again.
-pub fn available(resources: &Resources) -> Result<(), String> {
+pub fn available(resources: &Resources) -> Result<(), LimitsUnavailable> {
     try_limits(InstanceId(rand::random()), resources)
 }
 
-fn try_limits(instance: InstanceId, resources: &Resources) -> Result<(), String> {
-    let limits = Limits::create(instance, resources).map_err(|e| e.to_string())?;
+fn try_limits(instance: InstanceId, resources: &Resources) -> Result<(), LimitsUnavailable> {
+    let limits = Limits::create(instance, resources)?;
     let removed = limits.remove();
     limits.switch_off();
-    removed.map_err(|e| format!("cannot remove a cgroup: {e}"))
+    removed.map_err(LimitsUnavailable::Remove)
 }
 
 #[cfg(test)]
@@ -342,6 +346,7 @@ mod tests {
         let instance = InstanceId(rand::random());
         if let Err(why) = try_limits(instance, &Resources { tasks: 64, ..Resources::default() }) {
             println!("no limits here: {why}");
+            let why = why.to_string();
             assert!(
                 why.starts_with("resources.") && why.contains("can't be limited on this node: "),
                 "{why}"

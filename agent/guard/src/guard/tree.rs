@@ -102,7 +102,7 @@ impl Tree {
             .map_err(|e| StartFailed(format!("workload.{}.{e}", spec.workload)))?;
         match tree.limits.tree.take().map_or_else(|| Cgroup::create(instance), Ok) {
             Ok(cgroup) => tree.cgroup = Some(cgroup),
-            Err(why) => missing.push(why),
+            Err(why) => missing.push(why.to_string()),
         }
         Ok(tree)
     }

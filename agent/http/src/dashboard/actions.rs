@@ -173,7 +173,7 @@ fn silence(conditions: &str, lasts: &str) -> Result<(Vec<cluster_core::ledger::M
     let mut found = Vec::new();
     let lines = conditions.lines().map(str::trim).filter(|line| !line.is_empty());
     for (at, word) in lines.flat_map(matchers::split_arguments).enumerate() {
-        found.extend(matchers::parse_argument(word, at == 0)?);
+        found.extend(matchers::parse_argument(word, at == 0).map_err(|why| why.to_string())?);
     }
     Ok((found, milliseconds(lasts).map_err(|why| why.to_string())?))
 }

@@ -107,11 +107,13 @@ async fn measure(units: &BTreeMap<String, Place>, examined: &BTreeSet<String>) -
     let mut lack = |what: String, why: String| drop(abilities.lacks.insert(what, clip(&why, SENTENCE_BYTES)));
     // Files of the kernel, which don't block for long.
     let can_end = outside::available().map_err(|error| error.to_string());
-    match holdfast_docker::engine(None).await.and_then(|engine| can_end.clone().map(|()| engine)) {
+    let engine = holdfast_docker::engine(None).await.map_err(|error| error.to_string());
+    match engine.and_then(|engine| can_end.clone().map(|()| engine)) {
         Ok(engine) => abilities.docker = Some(engine),
         Err(why) => lack("docker".to_owned(), why),
     }
-    if let Err(why) = holdfast_systemd::available(None).await.and(can_end) {
+    if let Err(why) = holdfast_systemd::available(None).await.map_err(|error| error.to_string()).and(can_end)
+    {
         lack("systemd".to_owned(), why);
     } else {
         let adopted_by = Instant::now() + ADOPTED_WITHIN;
@@ -126,7 +128,7 @@ async fn measure(units: &BTreeMap<String, Place>, examined: &BTreeSet<String>) -
                         abilities.running.insert(unit.clone());
                     }
                 }
-                Err(why) => lack(format!("systemd:{unit}"), why),
+                Err(why) => lack(format!("systemd:{unit}"), why.to_string()),
             }
         }
     }
@@ -135,11 +137,12 @@ async fn measure(units: &BTreeMap<String, Place>, examined: &BTreeSet<String>) -
         let cpu = Resources { cpu_millis: 1_000, ..Resources::default() };
         let memory = Resources { memory_bytes: 64 << 20, ..Resources::default() };
         let tasks = Resources { tasks: 64, ..Resources::default() };
+        let limits = |resources| limits::available(resources).map_err(|error| error.to_string());
         [
-            ("limits:cpu", limits::available(&cpu)),
-            ("limits:memory", limits::available(&memory)),
-            ("limits:tasks", limits::available(&tasks)),
-            ("backup", holdfast_backup::available().map(drop)),
+            ("limits:cpu", limits(&cpu)),
+            ("limits:memory", limits(&memory)),
+            ("limits:tasks", limits(&tasks)),
+            ("backup", holdfast_backup::available().map(drop).map_err(|error| error.to_string())),
         ]
     });
     for (what, result) in examined.await.into_iter().flatten() {

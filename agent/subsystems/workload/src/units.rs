@@ -5,6 +5,7 @@ use cluster_core::{
     ids::NodeId,
     ledger::{Driver, Kind, Ledger, Workload, WorkloadSpec},
 };
+use holdfast_systemd::SystemdError;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -101,18 +102,14 @@ pub struct Unit {
 /// the right one. Then it is stopped, unless it gets a lease until `adopted_by`.
 ///
 /// # Errors
-/// A sentence: why the unit can't run here.
-pub async fn take_over(unit: &str, place: Place, adopted_by: Instant) -> Result<Unit, String> {
+/// The unit can't run here.
+pub async fn take_over(unit: &str, place: Place, adopted_by: Instant) -> Result<Unit, SystemdError> {
     holdfast_systemd::available(Some(unit)).await?;
-    holdfast_systemd::take_over(unit).await.map_err(|error| error.to_string())?;
+    holdfast_systemd::take_over(unit).await?;
     let wait_until = if place == Place::Adopted { adopted_by } else { Instant::now() };
-    let runs = runs_without_lease(unit, wait_until).await.map_err(|error| error.to_string())?;
-    if runs && place != Place::Undecided {
-        match holdfast_systemd::stop_unpermitted(unit, STOP_WITHIN).await {
-            Ok(true) => tracing::warn!(unit, "stopped a unit that ran without a lease"),
-            Ok(false) => {}
-            Err(error) => return Err(error.to_string()),
-        }
+    let runs = runs_without_lease(unit, wait_until).await?;
+    if runs && place != Place::Undecided && holdfast_systemd::stop_unpermitted(unit, STOP_WITHIN).await? {
+        tracing::warn!(unit, "stopped a unit that ran without a lease");
     }
     let runs = runs && place == Place::Undecided;
     Ok(Unit { control_group: holdfast_systemd::cgroup(unit).await?, runs })

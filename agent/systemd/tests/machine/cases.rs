@@ -76,7 +76,7 @@ fn a_unit_starts_runs_and_is_stopped() {
         "db-x@.service",
         "[Service]\nExecStart=sh -c 'echo instance %i; exec sleep 1000'\nRestart=always\n",
     );
-    assert_eq!(wait_for(available(Some(unit))), Ok(()));
+    wait_for(available(Some(unit))).unwrap();
     let group = wait_for(cgroup(unit)).unwrap();
     let lease = Lease::new(unit);
     let client = Client::start(&lease);
@@ -478,8 +478,8 @@ fn a_unit_of_a_host_that_left_does_not_start_at_boot() {
 }
 
 fn missing_and_masked_units_are_explained() {
-    assert_eq!(wait_for(available(None)), Ok(()));
-    let error = |unit| wait_for(available(Some(unit))).unwrap_err();
+    wait_for(available(None)).unwrap();
+    let error = |unit| wait_for(available(Some(unit))).unwrap_err().to_string();
     assert!(error("nowhere.service").contains("isn't installed"));
     systemctl(&["mask", "masked.service"]);
     assert!(error("masked.service").contains("unmask"));

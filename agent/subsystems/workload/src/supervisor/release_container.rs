@@ -32,7 +32,7 @@ pub(super) async fn release(instance: InstanceId, groups: &[String]) {
 
 async fn discard(instance: InstanceId) {
     while let Err(error) = holdfast_docker::discard(None, &instance.to_string()).await {
-        tracing::debug!(%instance, error, "can't remove the container of an ended instance yet");
+        tracing::debug!(%instance, %error, "can't remove the container of an ended instance yet");
         tokio::time::sleep(TRY_AGAIN).await;
     }
 }
