@@ -25,7 +25,7 @@ use tokio::{
     sync::{mpsc, watch},
 };
 
-pub struct Context {
+pub struct LoopContext {
     pub identity: Identity,
     pub boot: BootId,
     pub timing: Timing,
@@ -69,7 +69,7 @@ pub struct Context {
     pub requests: Handle,
 }
 
-impl Context {
+impl LoopContext {
     #[must_use]
     pub const fn me(&self) -> NodeId {
         self.identity.node

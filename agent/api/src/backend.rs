@@ -1,6 +1,6 @@
 //! What the gRPC services and the HTTP server work with: the node, and handles of the subsystems.
 
-use crate::{read::Answers, web::Web};
+use crate::{read::Answers, web::WebState};
 use cluster_core::{
     ids::{ClusterId, NodeId},
     ledger::Event,
@@ -30,7 +30,7 @@ pub struct Backend {
     /// The authority's key, if this node has it.
     pub signer: Arc<Signer>,
     /// The settings and the sessions of the dashboard.
-    pub web: Web,
+    pub web: WebState,
     /// What this agent sends to log systems.
     pub exports: Arc<Exports>,
     /// Events outside the ledger (suspicions), for `events -f` on this agent.

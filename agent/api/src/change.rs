@@ -7,7 +7,7 @@ use prost::Message;
 use tonic::Status;
 
 /// A message that changes the ledger.
-pub trait Change: Message + Clone {
+pub trait ChangeRequest: Message + Clone {
     const NAME: &'static str;
 
     /// The field for the id that the client chooses. `None`: the message has none, and the metadata has the id.
@@ -19,14 +19,14 @@ macro_rules! changes {
         #[cfg(test)]
         pub const NAMES: &[&str] = &[$(stringify!($identified),)* $(stringify!($other),)*];
 
-        $(impl Change for v1::$identified {
+        $(impl ChangeRequest for v1::$identified {
             const NAME: &'static str = stringify!($identified);
 
             fn request_id(&mut self) -> Option<&mut String> {
                 Some(&mut self.request_id)
             }
         })*
-        $(impl Change for v1::$other {
+        $(impl ChangeRequest for v1::$other {
             const NAME: &'static str = stringify!($other);
 
             fn request_id(&mut self) -> Option<&mut String> {
@@ -49,7 +49,7 @@ changes! {
 }
 
 /// Gives the call and the message the same id, and notes what the message asks for. The message's own id is preferred.
-pub fn identify<Q: Change>(call: &mut Call, message: &mut Q) -> Result<(), Status> {
+pub fn identify<Q: ChangeRequest>(call: &mut Call, message: &mut Q) -> Result<(), Status> {
     let given = message.request_id().map(core::mem::take).unwrap_or_default();
     call.content = content_of(message);
     if !given.is_empty() {
@@ -68,7 +68,7 @@ pub fn identify<Q: Change>(call: &mut Call, message: &mut Q) -> Result<(), Statu
 }
 
 /// A fingerprint of the message (FNV-1a). All builds must get the same one, as it is in the ledger.
-fn content_of<Q: Change>(message: &Q) -> u64 {
+fn content_of<Q: ChangeRequest>(message: &Q) -> u64 {
     let encoded = message.encode_to_vec();
     let hash = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
     Q::NAME.as_bytes().iter().chain(&encoded).fold(0xcbf2_9ce4_8422_2325, hash).max(1)

@@ -23,14 +23,14 @@ use std::time::{Duration, Instant};
 use tonic::{Code, Request, Response, Status, transport::Channel};
 
 #[derive(Clone)]
-pub struct Cluster(pub Api);
+pub struct ClusterApi(pub Api);
 
 fn at(channel: Channel) -> ClusterServiceClient<Channel> {
     client!(ClusterServiceClient<Channel>, channel)
 }
 
 #[tonic::async_trait]
-impl ClusterService for Cluster {
+impl ClusterService for ClusterApi {
     /// Clients get the same from [`super::status_server`].
     async fn get_status(
         &self,
@@ -167,7 +167,7 @@ impl ClusterService for Cluster {
     }
 }
 
-impl Cluster {
+impl ClusterApi {
     pub async fn encoded_status(
         &self,
         request: Request<v1::GetStatusRequest>,

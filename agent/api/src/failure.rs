@@ -6,7 +6,7 @@ use crate::{
     leader::{Api, client},
     page,
     read::Reading,
-    view::{View, wall_time},
+    view::{ApiView, wall_time},
 };
 use cluster_core::{
     ids::FailureId,
@@ -97,7 +97,7 @@ fn account_key(account: &v1::Availability) -> String {
     account.subject.as_ref().map(|subject| format!("{}/{}", subject.kind, subject.name)).unwrap_or_default()
 }
 
-fn list(view: &View<'_>, message: &v1::ListFailuresRequest) -> Result<v1::ListFailuresResponse, Status> {
+fn list(view: &ApiView<'_>, message: &v1::ListFailuresRequest) -> Result<v1::ListFailuresResponse, Status> {
     let cause = match message.cause.as_str() {
         "" => None,
         word => Some(Cause::of_word(word).ok_or_else(|| errors::unknown_cause(word))?),
@@ -118,7 +118,7 @@ fn list(view: &View<'_>, message: &v1::ListFailuresRequest) -> Result<v1::ListFa
 }
 
 /// Whether it is a failure of the node, or was caused by one.
-fn concerns_node(view: &View<'_>, failure: &Failure, name_or_id: &str) -> bool {
+fn concerns_node(view: &ApiView<'_>, failure: &Failure, name_or_id: &str) -> bool {
     let is_it = |failure: &Failure| match &failure.subject {
         Subject::Node(id) => failure.name == name_or_id || id.to_string() == name_or_id,
         Subject::Workload(..) => false,

@@ -1,8 +1,8 @@
 //! Requests of the dashboard. They go through the same services as those of other clients, and need the same roles.
 
 use crate::{
-    alert::Alerts, backend::Backend, cluster::Cluster, errors, failure::Failures, leader::Api,
-    sessions::Person, silence::matcher_to_wire, workload::Workloads,
+    alert::Alerts, backend::Backend, cluster::ClusterApi, errors, failure::Failures, leader::Api,
+    sessions::Person, silence::matcher_to_wire, workload::WorkloadApi,
 };
 use cluster_core::ledger::{AccessRole, Matcher};
 use futures::StreamExt as _;
@@ -92,31 +92,31 @@ impl Client {
     pub async fn drain(&self, node: &str) -> Result<(), String> {
         let message = v1::DrainNodeRequest { node: node.to_owned(), accept_loss: false };
         let request = self.request("/holdfast.v1.ClusterService/DrainNode", message)?;
-        self.changed(Cluster(self.api.clone()).drain_node(request).await).await.map(drop)
+        self.changed(ClusterApi(self.api.clone()).drain_node(request).await).await.map(drop)
     }
 
     pub async fn undrain(&self, node: &str) -> Result<(), String> {
         let message = v1::UndrainNodeRequest { node: node.to_owned() };
         let request = self.request("/holdfast.v1.ClusterService/UndrainNode", message)?;
-        self.changed(Cluster(self.api.clone()).undrain_node(request).await).await.map(drop)
+        self.changed(ClusterApi(self.api.clone()).undrain_node(request).await).await.map(drop)
     }
 
     pub async fn start(&self, workload: &str) -> Result<(), String> {
         let message = v1::StartWorkloadRequest { name: workload.to_owned(), accept_loss: false };
         let request = self.request("/holdfast.v1.WorkloadService/StartWorkload", message)?;
-        self.changed(Workloads(self.api.clone()).start_workload(request).await).await.map(drop)
+        self.changed(WorkloadApi(self.api.clone()).start_workload(request).await).await.map(drop)
     }
 
     pub async fn stop(&self, workload: &str) -> Result<(), String> {
         let message = v1::StopWorkloadRequest { name: workload.to_owned(), accept_loss: false };
         let request = self.request("/holdfast.v1.WorkloadService/StopWorkload", message)?;
-        self.changed(Workloads(self.api.clone()).stop_workload(request).await).await.map(drop)
+        self.changed(WorkloadApi(self.api.clone()).stop_workload(request).await).await.map(drop)
     }
 
     pub async fn restart(&self, workload: &str) -> Result<(), String> {
         let message = v1::RestartWorkloadRequest { name: workload.to_owned() };
         let request = self.request("/holdfast.v1.WorkloadService/RestartWorkload", message)?;
-        self.changed(Workloads(self.api.clone()).restart_workload(request).await).await.map(drop)
+        self.changed(WorkloadApi(self.api.clone()).restart_workload(request).await).await.map(drop)
     }
 
     /// `to`: a node, or empty for the best one.
@@ -128,13 +128,13 @@ impl Client {
             accept_loss: false,
         };
         let request = self.request("/holdfast.v1.WorkloadService/MigrateWorkload", message)?;
-        self.changed(Workloads(self.api.clone()).migrate_workload(request).await).await.map(drop)
+        self.changed(WorkloadApi(self.api.clone()).migrate_workload(request).await).await.map(drop)
     }
 
     pub async fn roll_back(&self, workload: &str, version: u64) -> Result<(), String> {
         let message = v1::RollbackWorkloadRequest { name: workload.to_owned(), version: Some(version) };
         let request = self.request("/holdfast.v1.WorkloadService/RollbackWorkload", message)?;
-        self.changed(Workloads(self.api.clone()).rollback_workload(request).await).await.map(drop)
+        self.changed(WorkloadApi(self.api.clone()).rollback_workload(request).await).await.map(drop)
     }
 
     /// Returns how many alerts that fire now it matches.
@@ -160,7 +160,7 @@ impl Client {
     pub async fn output(&self, workload: &str, index: u32, tail_bytes: u64) -> Result<String, String> {
         let message = v1::StreamLogsRequest { name: workload.to_owned(), index, tail_bytes, follow: false };
         let request = self.request("/holdfast.v1.WorkloadService/StreamLogs", message)?;
-        let streamed = Workloads(self.api.clone()).stream_logs(request).await.map_err(sentence)?;
+        let streamed = WorkloadApi(self.api.clone()).stream_logs(request).await.map_err(sentence)?;
         let (mut stream, mut bytes) = (streamed.into_inner(), Vec::new());
         while let Some(part) = stream.next().await {
             bytes.extend(part.map_err(sentence)?.chunk);

@@ -3,9 +3,9 @@
 use crate::{
     backend::Backend,
     call::{Call, MAX_HOPS},
-    change::{self, Change},
+    change::{self, ChangeRequest},
     errors,
-    view::View,
+    view::ApiView,
 };
 use cluster_core::{
     ids::{NodeId, RequestId},
@@ -52,7 +52,7 @@ impl Api {
         handle: Handle,
     ) -> Result<Response<A>, Status>
     where
-        Q: Change,
+        Q: ChangeRequest,
         Forward: Fn(Channel, Request<Q>) -> ForwardFuture,
         ForwardFuture: Future<Output = Result<Response<A>, Status>>,
         Handle: FnOnce(Call, Q) -> HandleFuture,
@@ -293,14 +293,14 @@ impl Api {
     }
 
     /// Reads the current state. The closure must not block.
-    pub fn with_view<R>(&self, f: impl FnOnce(&View<'_>) -> R) -> R {
+    pub fn with_view<R>(&self, f: impl FnOnce(&ApiView<'_>) -> R) -> R {
         self.with_view_of(&self.live(), f)
     }
 
-    pub(super) fn with_view_of<R>(&self, live: &ClusterSnapshot, f: impl FnOnce(&View<'_>) -> R) -> R {
+    pub(super) fn with_view_of<R>(&self, live: &ClusterSnapshot, f: impl FnOnce(&ApiView<'_>) -> R) -> R {
         self.backend.read(|ledger| {
             // This host's clock may be a little behind that of the leader that ended a silence, for example.
-            f(&View { ledger, live, me: &self.backend.identity, now: clock::wall().max(ledger.clock) })
+            f(&ApiView { ledger, live, me: &self.backend.identity, now: clock::wall().max(ledger.clock) })
         })
     }
 }

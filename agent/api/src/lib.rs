@@ -71,13 +71,13 @@ pub fn routes(backend: &Arc<Backend>) -> Routes {
                 .max_encoding_message_size(MESSAGE_BYTES)
         };
     }
-    let cluster = cluster::Cluster(api.clone());
+    let cluster = cluster::ClusterApi(api.clone());
     let cluster = StatusServer { others: bounded!(ClusterServiceServer, cluster.clone()), cluster };
     let v1 = || reflection().build_v1().expect("the built-in descriptors are valid");
     let v1alpha = || reflection().build_v1alpha().expect("the built-in descriptors are valid");
     Routes::default()
         .add_service(cluster)
-        .add_service(bounded!(WorkloadServiceServer, workload::Workloads(api.clone())))
+        .add_service(bounded!(WorkloadServiceServer, workload::WorkloadApi(api.clone())))
         .add_service(bounded!(FailureServiceServer, failure::Failures(api.clone())))
         .add_service(bounded!(AlertServiceServer, alert::Alerts(api.clone())))
         .add_service(bounded!(DiagnosticsServiceServer, diagnostics::Diagnostics(api.clone())))

@@ -4,7 +4,7 @@ use crate::{errors, plan::heard};
 use cluster_core::{
     ids::NodeId,
     ledger::Ledger,
-    recovery::{self, View, placement::explain},
+    recovery::{self, RecoveryView, placement::explain},
 };
 use holdfast_node::snapshot::ClusterSnapshot;
 use holdfast_proto::v1;
@@ -16,10 +16,10 @@ const REASONS_SHOWN: usize = 5;
 /// Why each node can't run the instances of the workload that find no node.
 pub fn unplaced(ledger: &Ledger, live: &ClusterSnapshot, name: &str) -> Vec<v1::Unplaced> {
     let heard = heard(live);
-    let view = View { ledger, live: &heard };
+    let view = RecoveryView { ledger, live: &heard };
     let waiting = recovery::unplaceable(&view).into_iter().filter(|found| found.workload == name);
     let reasons = |index: u32| {
-        let view = View { ledger, live: &heard };
+        let view = RecoveryView { ledger, live: &heard };
         let explained = explain(&view, name, index).into_iter();
         explained.map(move |(node, reason)| v1::Unplaced { index, node: ledger.node_name(node), reason })
     };
@@ -39,7 +39,7 @@ pub fn check(
 ) -> Result<(), Status> {
     let Some(workload) = ledger.workloads.get(name) else { return Err(errors::workload_not_found(name)) };
     let heard = heard(live);
-    let view = View { ledger, live: &heard };
+    let view = RecoveryView { ledger, live: &heard };
     for (at, slot) in workload.slots.iter().filter(|(at, _)| index.is_none_or(|index| index == **at)) {
         let Some(from) = slot.placement.as_ref().map(|placement| placement.node) else { continue };
         if Some(from) == to {

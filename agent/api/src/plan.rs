@@ -5,7 +5,7 @@ use cluster_core::{
     ids::{LogId, NodeId, RequestId},
     ledger::{Body, Command, Ledger, Node, NodeState, Reply, Role, Slot, WorkloadSpec},
     recovery::{
-        self, Heard, LiveView, View,
+        self, Heard, LiveView, RecoveryView,
         placement::{WhyNot, explain},
         places::fulfils,
     },
@@ -92,7 +92,7 @@ pub fn dry_run(
     };
     let mut planned = changes(&before, &after);
     let heard = heard(live);
-    let view = View { ledger: &copy, live: &heard };
+    let view = RecoveryView { ledger: &copy, live: &heard };
     let mut places = recovery::plan(&view);
     add_warnings(&copy, &mut planned);
     for change in &mut planned {
@@ -107,7 +107,7 @@ pub fn dry_run(
 
 type Places = BTreeMap<(String, u32), Result<NodeId, WhyNot>>;
 
-fn add_nodes(view: &View<'_>, places: &mut Places, change: &mut v1::PlannedChange) {
+fn add_nodes(view: &RecoveryView<'_>, places: &mut Places, change: &mut v1::PlannedChange) {
     let ledger = view.ledger;
     let Some(workload) = ledger.workloads.get(&change.workload) else {
         return;

@@ -5,7 +5,7 @@ use crate::{
     call::Call,
     errors::{self, channel_not_found},
     leader::{Api, alert_service},
-    view::View,
+    view::ApiView,
 };
 use cluster_core::{
     alerting::Notice,
@@ -40,7 +40,7 @@ pub async fn preview(
 }
 
 fn channel_and_notices(
-    view: &View<'_>,
+    view: &ApiView<'_>,
     message: &v1::PreviewChannelRequest,
 ) -> Result<(Channel, Vec<Notice>), Status> {
     let channel = view.ledger.alerting.channels.get(&message.channel);
@@ -54,7 +54,7 @@ fn channel_and_notices(
 }
 
 /// Notices for all alerts of a failure: firing, and resolved if they are over.
-fn notices_of_failure(view: &View<'_>, id: FailureId) -> Result<Vec<Notice>, Status> {
+fn notices_of_failure(view: &ApiView<'_>, id: FailureId) -> Result<Vec<Notice>, Status> {
     if !view.ledger.failures.contains_key(&id) {
         return Err(errors::failure_not_found(id));
     }

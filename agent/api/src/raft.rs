@@ -5,7 +5,7 @@ use crate::{
     call::Call,
     errors,
     leader::{Api, client},
-    view::{View, timestamp},
+    view::{ApiView, timestamp},
 };
 use cluster_core::{
     ids::NodeId,
@@ -41,7 +41,7 @@ impl RaftService for RaftApi {
         let address_of = |id: NodeId, founded: &String| {
             live.address_of(id, &self.0.backend.ledger).unwrap_or_else(|| founded.clone())
         };
-        let describe = |view: &View<'_>, id: NodeId, address: &String, online: bool| v1::RaftVoter {
+        let describe = |view: &ApiView<'_>, id: NodeId, address: &String, online: bool| v1::RaftVoter {
             id: id.to_string(),
             name: view.name(id),
             address: address_of(id, address),

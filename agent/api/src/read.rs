@@ -4,7 +4,7 @@ use crate::{
     call::Call,
     errors,
     leader::{ASK_AGAIN, Api, too_slow},
-    view::View,
+    view::ApiView,
 };
 use cluster_core::ledger::Ledger;
 use holdfast_common::limits::LEADER_WAIT;
@@ -68,7 +68,7 @@ pub struct Reading<'a> {
 
 impl Reading<'_> {
     /// Reads the state. The closure must not block.
-    pub fn view<R>(&self, f: impl FnOnce(&View<'_>) -> R) -> R {
+    pub fn view<R>(&self, f: impl FnOnce(&ApiView<'_>) -> R) -> R {
         self.api.with_view_of(&self.live, f)
     }
 
@@ -83,7 +83,7 @@ impl Reading<'_> {
         let make = || {
             let mut status = if self.is_behind() {
                 let ledger = Ledger::new();
-                let mut status = self.view(|view| View { ledger: &ledger, ..*view }.status(false));
+                let mut status = self.view(|view| ApiView { ledger: &ledger, ..*view }.status(false));
                 status.nodes.clear();
                 status
             } else {

@@ -30,7 +30,7 @@ pub struct Person {
 }
 
 #[derive(Clone, Debug)]
-pub struct Session {
+pub struct WebSession {
     pub person: Person,
     /// The forms of the dashboard send it back. Other sites don't know it.
     pub secret: String,
@@ -46,7 +46,7 @@ struct State {
     /// By the hash of the link's code, so that comparing takes equally long for all codes.
     links: BTreeMap<Key, Timed<Person>>,
     /// By the hash of the cookie.
-    sessions: BTreeMap<Key, Timed<Session>>,
+    sessions: BTreeMap<Key, Timed<WebSession>>,
     /// What the next page tells, by the hash of the cookie.
     notices: BTreeMap<Key, Notice>,
 }
@@ -54,9 +54,9 @@ struct State {
 type Key = [u8; 32];
 
 #[derive(Default)]
-pub struct Sessions(Mutex<State>);
+pub struct WebSessions(Mutex<State>);
 
-impl Sessions {
+impl WebSessions {
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         state.links.retain(|_, link| link.began.elapsed() < LINK_LASTS);
@@ -81,11 +81,11 @@ impl Sessions {
         let mut state = self.state();
         let person = state.links.remove(&key(code))?.item;
         let cookie = random();
-        insert(&mut state.sessions, &cookie, Session { person, secret: random() }, SESSIONS);
+        insert(&mut state.sessions, &cookie, WebSession { person, secret: random() }, SESSIONS);
         Some(cookie)
     }
 
-    pub fn find(&self, cookie: &str) -> Option<Session> {
+    pub fn find(&self, cookie: &str) -> Option<WebSession> {
         self.state().sessions.get(&key(cookie)).map(|session| session.item.clone())
     }
 
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_link_is_good_once() {
-        let sessions = Sessions::default();
+        let sessions = WebSessions::default();
         let code = sessions.invite(anna());
         assert_eq!(sessions.invited(&code), Some(anna()), "looking doesn't use it up");
         let cookie = sessions.begin(&code).unwrap();
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn the_oldest_links_end_if_there_are_too_many() {
-        let sessions = Sessions::default();
+        let sessions = WebSessions::default();
         let first = sessions.invite(anna());
         let others: Vec<String> = (0..LINKS).map(|_| sessions.invite(anna())).collect();
         assert_eq!(sessions.invited(&first), None);

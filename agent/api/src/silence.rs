@@ -7,7 +7,7 @@ use crate::{
     leader::{Api, alert_service},
     page,
     read::Reading,
-    view::{View, timestamp, wall_time},
+    view::{ApiView, timestamp, wall_time},
 };
 use cluster_core::{
     alerting::{BadExpression, Matching},
@@ -175,7 +175,7 @@ pub fn matcher_to_wire(matcher: &Matcher) -> v1::Matcher {
     }
 }
 
-pub fn to_wire(view: &View<'_>, id: u64, silence: &Silence) -> v1::Silence {
+pub fn to_wire(view: &ApiView<'_>, id: u64, silence: &Silence) -> v1::Silence {
     v1::Silence {
         id: id.to_string(),
         state: match () {

@@ -1,7 +1,7 @@
 //! Serves `GetStatus` with an answer that is made and encoded once for all clients that ask in the same state. In a large
 //! cluster it has megabytes. All other methods of the service are served as usual.
 
-use crate::cluster::Cluster;
+use crate::cluster::ClusterApi;
 use futures::future::BoxFuture;
 use holdfast_proto::{
     unary::{BytesCodec, EncodedMethod, decode_request},
@@ -21,12 +21,12 @@ const PATH: &str = "/holdfast.v1.ClusterService/GetStatus";
 
 #[derive(Clone)]
 pub struct StatusServer {
-    pub cluster: Cluster,
-    pub others: ClusterServiceServer<Cluster>,
+    pub cluster: ClusterApi,
+    pub others: ClusterServiceServer<ClusterApi>,
 }
 
 impl NamedService for StatusServer {
-    const NAME: &'static str = <ClusterServiceServer<Cluster> as NamedService>::NAME;
+    const NAME: &'static str = <ClusterServiceServer<ClusterApi> as NamedService>::NAME;
 }
 
 impl Service<http::Request<Body>> for StatusServer {

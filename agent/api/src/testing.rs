@@ -5,8 +5,8 @@
 use crate::{
     backend::{Backend, ClusterRecovery, LogReader, RecoveredCluster, RecoveryPreview},
     routes,
-    view::View,
-    web::{Web, WebSettings},
+    view::ApiView,
+    web::{WebSettings, WebState},
 };
 use cluster_core::ids::NodeId;
 use futures::future::BoxFuture;
@@ -101,7 +101,7 @@ impl Agents for SharedLedger {
             tester: Arc::new(Stub),
             logs: Arc::new(Stub),
             drills: Arc::default(),
-            web: Web::new(web_settings(), Arc::new(LocalRules::new(None))),
+            web: WebState::new(web_settings(), Arc::new(LocalRules::new(None))),
             signer: Arc::new(Signer::open(Path::new("/nowhere"), None).unwrap()),
             exports: Arc::default(),
             local_events: broadcast::channel(16).0,
@@ -112,14 +112,14 @@ impl Agents for SharedLedger {
     }
 }
 
-/// Gives a cluster for tests its [`View`].
+/// Gives a cluster for tests its [`ApiView`].
 pub trait Viewed {
-    fn view(&self) -> View<'_>;
+    fn view(&self) -> ApiView<'_>;
 }
 
 impl Viewed for TestCluster {
-    fn view(&self) -> View<'_> {
-        View { ledger: &self.ledger, live: &self.live, me: &self.me, now: self.now }
+    fn view(&self) -> ApiView<'_> {
+        ApiView { ledger: &self.ledger, live: &self.live, me: &self.me, now: self.now }
     }
 }
 

@@ -1,15 +1,15 @@
 //! The settings of the dashboard, and what the API needs of it.
 
-use crate::sessions::Sessions;
+use crate::sessions::WebSessions;
 use cluster_core::ids::NodeId;
 use holdfast_access::local::LocalRules;
 use std::{net::SocketAddr, sync::Arc};
 
-pub struct Web {
+pub struct WebState {
     pub settings: WebSettings,
     /// What this host's users may see without a login.
     pub local: Arc<LocalRules>,
-    pub sessions: Sessions,
+    pub sessions: WebSessions,
 }
 
 #[derive(Clone, Debug)]
@@ -26,10 +26,10 @@ pub struct WebSettings {
     pub url: Option<String>,
 }
 
-impl Web {
+impl WebState {
     #[must_use]
     pub fn new(settings: WebSettings, local: Arc<LocalRules>) -> Self {
-        Self { settings, local, sessions: Sessions::default() }
+        Self { settings, local, sessions: WebSessions::default() }
     }
 }
 

@@ -16,14 +16,14 @@ use holdfast_proto::v1::{
 };
 use tonic::{Code, Request, Response, Status, transport::Channel};
 
-pub struct Workloads(pub Api);
+pub struct WorkloadApi(pub Api);
 
 fn at(channel: Channel) -> WorkloadServiceClient<Channel> {
     client!(WorkloadServiceClient<Channel>, channel)
 }
 
 #[tonic::async_trait]
-impl WorkloadService for Workloads {
+impl WorkloadService for WorkloadApi {
     async fn apply_workloads(
         &self,
         request: Request<v1::ApplyWorkloadsRequest>,
@@ -261,7 +261,7 @@ impl WorkloadService for Workloads {
     }
 }
 
-impl Workloads {
+impl WorkloadApi {
     async fn apply(
         &self,
         call: &Call,

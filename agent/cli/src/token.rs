@@ -9,9 +9,9 @@ use super::{
 };
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_config::duration::milliseconds;
-use holdfast_proto::ErrorReason;
-use holdfast_proto::v1::{
-    AccessRole, CreateTokenRequest, CreateTokenResponse, DeleteTokenRequest, GetAccessRequest, Token,
+use holdfast_proto::{
+    ErrorReason,
+    v1::{AccessRole, CreateTokenRequest, CreateTokenResponse, DeleteTokenRequest, GetAccessRequest, Token},
 };
 use std::time::{Duration, Instant};
 

@@ -9,8 +9,10 @@ use crate::client::CliClient;
 use clap::Args;
 use holdfast_config::workload_message;
 use holdfast_proto::v1::{GetNodeRequest, StopWorkloadRequest, Workload};
-use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 /// How often the command polls the workload.
 const POLL: Duration = Duration::from_millis(100);

@@ -3,7 +3,7 @@
 use crate::{Receiver, SendError, TYPES};
 use cluster_core::ledger::{SecretRef, Setting};
 use holdfast_notify::{
-    secret::Secret,
+    secret::SecretValue,
     settings::{EMPTY, Field, SettingError, Shape, written},
 };
 use std::{
@@ -88,7 +88,7 @@ impl Export {
                 }
             }
         }
-        let secrets = self.secrets().map(|(name, _)| (name, Secret::new("hidden"))).collect();
+        let secrets = self.secrets().map(|(name, _)| (name, SecretValue::new("hidden"))).collect();
         (known.receiver)(&Settings { export: self, secrets }).map(drop)
     }
 
@@ -99,7 +99,7 @@ impl Export {
     pub async fn receiver(&self) -> Result<Box<dyn Receiver>, SendError> {
         let mut secrets = BTreeMap::new();
         for (name, secret) in self.secrets() {
-            secrets.insert(name, Secret::read(secret).await?);
+            secrets.insert(name, SecretValue::read(secret).await?);
         }
         let wrong = |error: SettingError| SendError::unavailable(error.to_string());
         (self.export_type().map_err(wrong)?.receiver)(&Settings { export: self, secrets }).map_err(wrong)
@@ -132,7 +132,7 @@ impl Export {
 /// The settings of a well-formed export, with its secrets as read on this host.
 pub struct Settings<'e> {
     export: &'e Export,
-    secrets: BTreeMap<&'e str, Secret>,
+    secrets: BTreeMap<&'e str, SecretValue>,
 }
 
 impl Settings<'_> {
@@ -158,7 +158,7 @@ impl Settings<'_> {
     }
 
     #[must_use]
-    pub fn secret(&self, key: &str) -> Option<Secret> {
+    pub fn secret(&self, key: &str) -> Option<SecretValue> {
         self.secrets.get(key).cloned()
     }
 

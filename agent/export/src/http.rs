@@ -4,7 +4,7 @@ use crate::{SendError, Settings};
 use holdfast_notify::{
     http::{self, Answer, root_cause},
     proxy,
-    secret::Secret,
+    secret::SecretValue,
     settings::SettingError,
 };
 use reqwest::{Client, Url};
@@ -17,7 +17,7 @@ pub struct Http {
     pub url: Url,
     headers: Vec<(String, String)>,
     ca: Option<String>,
-    proxy: Option<Secret>,
+    proxy: Option<SecretValue>,
     timeout: Duration,
     client: Option<Client>,
 }

@@ -7,7 +7,7 @@ use holdfast_config::fencing::{Device, Options, Program};
 use holdfast_notify::{
     SendError,
     channel::exec::{self, Ended},
-    secret::Secret,
+    secret::SecretValue,
 };
 use std::{fmt, io, process::ExitStatus, time::Duration};
 
@@ -132,7 +132,7 @@ async fn run_agent(
         input.push_str(&format!("plug={node}\n"));
     }
     for (name, value) in &options {
-        let value = Secret::read(value).await?;
+        let value = SecretValue::read(value).await?;
         if value.expose().contains('\n') {
             return Err(FencingError::MultilineOption { name: name.clone() });
         }

@@ -1,7 +1,7 @@
 //! Tests valid and invalid acknowledgement links.
 
 use super::*;
-use crate::{Rules, router};
+use crate::{HttpRules, router};
 use axum::{Router, body::Body as Sent, http::Request};
 use cluster_core::{
     ids::NodeId,
@@ -80,7 +80,7 @@ impl Scene {
 }
 
 fn app(agent: &TestAgent) -> Router {
-    router(Arc::clone(&agent.backend), Arc::default(), Rules::default())
+    router(Arc::clone(&agent.backend), Arc::default(), HttpRules::default())
 }
 
 async fn ask(app: &Router, method: &str, path: &str) -> (u16, String) {

@@ -1,7 +1,7 @@
 //! Tests posting alerts: from which hosts, the resulting alerts, and the answers.
 
 use super::*;
-use crate::{Rules, router, serve};
+use crate::{HttpRules, router, serve};
 use axum::{Router, body::Body as Sent, http::Request};
 use holdfast_api::testing::{Agents as _, TestAgent};
 use holdfast_common::clock;
@@ -29,7 +29,7 @@ fn app(agent: &TestAgent, from_anywhere: bool) -> Router {
     router(
         Arc::clone(&agent.backend),
         Arc::default(),
-        Rules { alerts_from_anywhere: from_anywhere, ..Rules::default() },
+        HttpRules { alerts_from_anywhere: from_anywhere, ..HttpRules::default() },
     )
 }
 

@@ -46,9 +46,9 @@ use holdfast_transport::{
     origin::{Origin, Proof},
     tls::{HTTP1, Tls},
 };
-use metrics::{Pages, Scope};
-use routes::Needs;
-use sending::Sending;
+use metrics::{MetricsPages, MetricsScope};
+use routes::RouteNeeds;
+use sending::SendLimit;
 use std::{future::Future, io, net::SocketAddr, pin::Pin, sync::Arc};
 use tokio::{
     net::TcpListener,
@@ -63,7 +63,7 @@ const POINTER: &str = "Holdfast. HTTP has the dashboard at /, and /healthz /read
 
 /// What other hosts may do.
 #[derive(Clone, Debug, Default)]
-pub struct Rules {
+pub struct HttpRules {
     /// Post alerts.
     pub alerts_from_anywhere: bool,
     /// Everything needs TLS.
@@ -75,7 +75,7 @@ pub struct Rules {
     pub names: Arc<HostNames>,
 }
 
-impl Rules {
+impl HttpRules {
     #[must_use]
     pub fn new(config: &AgentConfig, tls: Option<&Tls>) -> Self {
         Self {
@@ -92,8 +92,8 @@ impl Rules {
 struct Agent {
     backend: Arc<Backend>,
     pulse: Arc<Pulse>,
-    rules: Rules,
-    pages: Arc<Pages>,
+    rules: HttpRules,
+    pages: Arc<MetricsPages>,
     overview: Arc<dashboard::OverviewCache>,
     /// One permit for each page of the dashboard that is kept current.
     streams: Arc<Semaphore>,
@@ -106,7 +106,7 @@ pub fn start(
     security: Security,
     backend: Arc<Backend>,
     pulse: Arc<Pulse>,
-    rules: Rules,
+    rules: HttpRules,
     mut stop: watch::Receiver<bool>,
 ) {
     if !backend.exports.is_empty() {
@@ -125,7 +125,7 @@ pub fn start(
     });
 }
 
-fn router(backend: Arc<Backend>, pulse: Arc<Pulse>, rules: Rules) -> Router {
+fn router(backend: Arc<Backend>, pulse: Arc<Pulse>, rules: HttpRules) -> Router {
     let agent = Agent {
         backend,
         pulse,
@@ -141,10 +141,10 @@ fn router(backend: Arc<Backend>, pulse: Arc<Pulse>, rules: Rules) -> Router {
             group = group.route(
                 path,
                 match needs {
-                    Needs::Place => {
+                    RouteNeeds::Place => {
                         handler.route_layer(middleware::from_fn_with_state(agent.clone(), site::check))
                     }
-                    Needs::Nothing | Needs::Login | Needs::Link => handler,
+                    RouteNeeds::Nothing | RouteNeeds::Login | RouteNeeds::Link => handler,
                 },
             );
         }
@@ -157,7 +157,7 @@ fn router(backend: Arc<Backend>, pulse: Arc<Pulse>, rules: Rules) -> Router {
 }
 
 /// Refuses plain text from other hosts where TLS is needed.
-async fn check_tls(State(rules): State<Rules>, request: Request, next: Next) -> Response {
+async fn check_tls(State(rules): State<HttpRules>, request: Request, next: Next) -> Response {
     const OPEN: [&str; 6] = ["/metrics", "/v1/targets", "/healthz", "/readyz", "/-/healthy", "/-/ready"];
     let is_plain =
         request.extensions().get::<Client>().is_some_and(|client| matches!(client.0.proof, Proof::PlainText));
@@ -186,7 +186,7 @@ async fn serve(
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
     let active = Arc::clone(&connections);
-    let send = middleware::from_fn_with_state(Sending::new(Arc::clone(&connections)), send);
+    let send = middleware::from_fn_with_state(SendLimit::new(Arc::clone(&connections)), send);
     let record_request = move |ConnectInfo(client): ConnectInfo<Client>, mut request: Request| {
         active.requested(client.0.connection, false);
         if let Some(address) = client.0.address {
@@ -202,7 +202,7 @@ async fn serve(
 }
 
 async fn send(
-    State(sending): State<Arc<Sending>>,
+    State(sending): State<Arc<SendLimit>>,
     Extension(client): Extension<Client>,
     request: Request,
     next: Next,
@@ -286,7 +286,7 @@ fn not_ready(backend: &Backend) -> Option<String> {
 
 /// Answers in OpenMetrics if the client accepts it, and otherwise in Prometheus's text format.
 async fn metrics(State(agent): State<Agent>, uri: Uri, headers: HeaderMap) -> Response {
-    let scope = match Scope::parse(uri.query()) {
+    let scope = match MetricsScope::parse(uri.query()) {
         Ok(scope) => scope,
         Err(sentence) => return text(StatusCode::BAD_REQUEST, sentence),
     };

@@ -8,7 +8,7 @@ use axum::{
 use holdfast_common::limits::{ALERT_BODY_BYTES, HTTP_PAGES, HTTP_POSTS, HTTP_PROBES, HTTP_SCRAPES};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Needs {
+pub enum RouteNeeds {
     /// It tells nothing about the cluster but whether this agent works.
     Nothing,
     /// A place from which the port can be reached. `site` keeps pages of other sites from using it.
@@ -19,24 +19,28 @@ pub enum Needs {
     Link,
 }
 
-pub(super) type Route = (&'static str, Needs, MethodRouter<Agent>);
+pub(super) type Route = (&'static str, RouteNeeds, MethodRouter<Agent>);
 
 /// The routes by group, with how many requests each group serves at once.
 pub(super) fn groups() -> [(usize, Vec<Route>); 4] {
     let probes = vec![
-        ("/healthz", Needs::Nothing, get(healthz)),
-        ("/readyz", Needs::Nothing, get(readyz)),
-        ("/-/healthy", Needs::Nothing, get(healthz)),
-        ("/-/ready", Needs::Nothing, get(readyz)),
+        ("/healthz", RouteNeeds::Nothing, get(healthz)),
+        ("/readyz", RouteNeeds::Nothing, get(readyz)),
+        ("/-/healthy", RouteNeeds::Nothing, get(healthz)),
+        ("/-/ready", RouteNeeds::Nothing, get(readyz)),
     ];
     let scrapes = vec![
-        ("/metrics", Needs::Place, get(metrics)),
-        ("/v1/targets", Needs::Place, get(targets::targets)),
-        ("/api/v2/status", Needs::Place, get(alerts::status)),
+        ("/metrics", RouteNeeds::Place, get(metrics)),
+        ("/v1/targets", RouteNeeds::Place, get(targets::targets)),
+        ("/api/v2/status", RouteNeeds::Place, get(alerts::status)),
     ];
     let posts = vec![
-        ("/api/v2/alerts", Needs::Place, post(alerts::post).layer(DefaultBodyLimit::max(ALERT_BODY_BYTES))),
-        ("/ack/{token}", Needs::Link, get(acknowledge::show).post(acknowledge::acknowledge)),
+        (
+            "/api/v2/alerts",
+            RouteNeeds::Place,
+            post(alerts::post).layer(DefaultBodyLimit::max(ALERT_BODY_BYTES)),
+        ),
+        ("/ack/{token}", RouteNeeds::Link, get(acknowledge::show).post(acknowledge::acknowledge)),
     ];
     [(HTTP_PROBES, probes), (HTTP_SCRAPES, scrapes), (HTTP_POSTS, posts), (HTTP_PAGES, dashboard::routes())]
 }

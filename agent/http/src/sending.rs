@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 const LONG: u64 = 64 * 1024;
 
 /// The long answers that are being sent.
-pub struct Sending {
+pub struct SendLimit {
     connections: Arc<Connections>,
     state: Mutex<State>,
 }
@@ -34,7 +34,7 @@ struct State {
     begun: u64,
 }
 
-impl Sending {
+impl SendLimit {
     #[must_use]
     pub fn new(connections: Arc<Connections>) -> Arc<Self> {
         Arc::new(Self { connections, state: Mutex::default() })
@@ -74,7 +74,7 @@ struct Sent {
     body: Body,
     /// What was taken from `body`, and isn't passed on yet.
     rest: Bytes,
-    sending: Arc<Sending>,
+    sending: Arc<SendLimit>,
     number: u64,
     _timeout: AbortOnDropHandle<()>,
 }

@@ -19,7 +19,7 @@ async fn get_from(agent: &TestAgent, path: &str) -> (u16, String) {
 async fn get_as(agent: &TestAgent, path: &str, accept: &str) -> (u16, String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}{path}", listener.local_addr().unwrap());
-    let router = router(Arc::clone(&agent.backend), Arc::default(), Rules::default());
+    let router = router(Arc::clone(&agent.backend), Arc::default(), HttpRules::default());
     tokio::spawn(serve(
         listener,
         Connections::new("test", 64, Box::new(|_| false)),
@@ -117,7 +117,7 @@ async fn slow_posts_block_neither_probes_nor_metrics() {
     let agent = SharedLedger::of(&stage).agent(1, stage.live.clone());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let router = router(Arc::clone(&agent.backend), Arc::default(), Rules::default());
+    let router = router(Arc::clone(&agent.backend), Arc::default(), HttpRules::default());
     let connections = Connections::new("test", 200, Box::new(|_| false));
     tokio::spawn(serve(listener, connections, Security::PlainText, router, std::future::pending()));
     let head = "POST /api/v2/alerts HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n[";
@@ -166,11 +166,12 @@ async fn no_route_serves_a_page_of_another_site() {
     let stage = TestCluster::healthy();
     let agent = SharedLedger::of(&stage).agent(1, stage.live.clone());
     let names = Arc::new(["https://Ops.example.com/x", "web-1.example.com:7400"].into_iter().collect());
-    let router = router(Arc::clone(&agent.backend), Arc::default(), Rules { names, ..Rules::default() });
+    let router =
+        router(Arc::clone(&agent.backend), Arc::default(), HttpRules { names, ..HttpRules::default() });
     let renamed = [("host", "other.example:7401"), ("origin", "http://other.example:7401")];
     let cross_site = [("host", "127.0.0.1:7401"), ("origin", "http://other.example")];
     for (path, needs, _) in routes::groups().into_iter().flat_map(|(_, routes)| routes) {
-        if needs == Needs::Nothing {
+        if needs == RouteNeeds::Nothing {
             continue;
         }
         let path = path
@@ -191,7 +192,7 @@ async fn no_route_serves_a_page_of_another_site() {
             "ops.example.com",
             "WEB-1.example.com.:7401",
         ] {
-            for method in ["GET", "POST"].into_iter().filter(|_| needs == Needs::Place) {
+            for method in ["GET", "POST"].into_iter().filter(|_| needs == RouteNeeds::Place) {
                 let (status, _) = status_of(&router, method, &path, &[("host", host)]).await;
                 assert!(matches!(status, 200 | 405), "{method} {path} at {host}: {status}");
             }

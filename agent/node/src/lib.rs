@@ -28,7 +28,7 @@ use holdfast_transport::{
     client::Peers,
 };
 use membership::ClusterMembership;
-use raft::Raft;
+use raft::RaftHandle;
 use snapshot::ClusterSnapshot;
 use std::{
     collections::BTreeMap,
@@ -69,7 +69,7 @@ pub struct LocalNode {
     /// The index of each entry, just after it was applied here.
     pub applied: watch::Receiver<u64>,
     pub live: watch::Receiver<Arc<ClusterSnapshot>>,
-    pub raft: Arc<dyn Raft>,
+    pub raft: Arc<dyn RaftHandle>,
     /// Connections to other agents, for the agent's own work.
     pub peers: Arc<Peers>,
     /// The same for what clients ask, so that it doesn't share connections with heartbeats.

@@ -4,7 +4,7 @@
 
 use crate::{
     membership::ClusterMembership,
-    raft::{Actor, ConfirmedRead, ProposeError, Raft, RaftView, ReadError},
+    raft::{Actor, ConfirmedRead, ProposeError, RaftHandle, RaftView, ReadError},
     read_index::ReadIndex,
     rejoin::RejoinCheck,
     replica::Replica,
@@ -236,7 +236,7 @@ impl Proposer {
     }
 }
 
-impl Raft for Proposer {
+impl RaftHandle for Proposer {
     fn propose(
         &self,
         actor: Actor,

@@ -103,7 +103,7 @@ impl From<String> for Actor {
 }
 
 /// What the parts of an agent need of consensus. `propose::Proposer` implements it, and so does a stand-in for tests.
-pub trait Raft: Send + Sync {
+pub trait RaftHandle: Send + Sync {
     /// Writes a command through the current leader, and forwards it as needed. Returns once it is committed and applied
     /// there.
     fn propose(

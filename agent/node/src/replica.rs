@@ -30,7 +30,7 @@ const DECODED_BYTES: usize = 8 << 20;
 
 /// A change of the replica, for followers.
 #[derive(Clone, Debug)]
-pub enum Change {
+pub enum ReplicaChange {
     Applied {
         at: LogId,
         command: Arc<Vec<u8>>,
@@ -85,7 +85,7 @@ pub struct Replica {
     acknowledgements: Mutex<Acknowledgements>,
     decoded: Mutex<Decoded>,
     applied: watch::Sender<u64>,
-    feed: broadcast::Sender<Change>,
+    feed: broadcast::Sender<ReplicaChange>,
 }
 
 impl Replica {
@@ -153,7 +153,7 @@ impl Replica {
 
     /// The whole ledger, encoded, and every entry after it.
     #[must_use]
-    pub fn feed(&self) -> (LogId, Vec<u8>, broadcast::Receiver<Change>) {
+    pub fn feed(&self) -> (LogId, Vec<u8>, broadcast::Receiver<ReplicaChange>) {
         // Subscribed first: an entry applied in between comes twice, and the second time is skipped.
         let entries = self.feed.subscribe();
         // A copy, because a reader that takes long holds up the next entry and all other readers.
@@ -199,7 +199,7 @@ impl Replica {
         // A follower that subscribes after this check begins with a ledger that has this entry.
         if self.feed.receiver_count() > 0 {
             let command = Arc::new(bytes.to_vec());
-            let _nobody_follows = self.feed.send(Change::Applied { at, command, joins });
+            let _nobody_follows = self.feed.send(ReplicaChange::Applied { at, command, joins });
         }
         self.applied.send_replace(at.index);
         Ok(codec::encode_reply(&reply))
@@ -229,7 +229,7 @@ impl Replica {
         let index = ledger.applied.index;
         self.next_level.store(ledger.next_level(), Ordering::Relaxed);
         *self.ledger.write().expect("no reader or writer of the ledger panics") = ledger;
-        let _nobody_follows = self.feed.send(Change::Replaced);
+        let _nobody_follows = self.feed.send(ReplicaChange::Replaced);
         self.applied.send_replace(index);
     }
 }

@@ -104,10 +104,10 @@ pub fn status(phase: Phase) -> &'static str {
 mod tests {
     use super::*;
     use crate::message::tests::message;
-    use cluster_core::time::WallTime;
     use cluster_core::{
         ids::{ClusterId, FailureId},
         ledger::Severity,
+        time::WallTime,
     };
 
     pub fn notice() -> Notice {

@@ -6,7 +6,7 @@ use super::{
     SendError,
     http::{self, Answer, Request},
     message::{Message, Style},
-    secret::Secret,
+    secret::SecretValue,
     settings::{Field, SettingError, Settings},
 };
 use cluster_core::{
@@ -96,7 +96,7 @@ impl ChannelType {
 pub struct Attempt<'a> {
     pub message: &'a Message,
     /// The channel's own proxy.
-    pub proxy: Option<&'a Secret>,
+    pub proxy: Option<&'a SecretValue>,
     pub now: WallTime,
     pub within: Duration,
 }

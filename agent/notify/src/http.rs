@@ -2,7 +2,7 @@
 //!
 //! Each channel type builds its own requests. Callers set a deadline by dropping the future.
 
-use super::{SendError, proxy, secret::Secret};
+use super::{SendError, proxy, secret::SecretValue};
 use jiff::fmt::rfc2822;
 use reqwest::{
     Certificate, Client, Method, Proxy, StatusCode, Url,
@@ -36,7 +36,7 @@ pub struct Request {
     /// Removed from answers, since some receivers repeat the request.
     hidden: Vec<String>,
     /// The channel's own proxy. Without one, the agent's environment may name one.
-    proxy: Option<Secret>,
+    proxy: Option<SecretValue>,
     /// When the sender gives up.
     until: Option<Instant>,
 }
@@ -82,7 +82,7 @@ impl Request {
     }
 
     #[must_use]
-    pub fn through(self, proxy: Option<&Secret>) -> Self {
+    pub fn through(self, proxy: Option<&SecretValue>) -> Self {
         Self { proxy: proxy.cloned(), ..self }
     }
 

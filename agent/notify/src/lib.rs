@@ -40,7 +40,7 @@ use cluster_core::{
 use holdfast_common::clock;
 use message::Message;
 use recipients::SettledRecipients;
-use secret::Secret;
+use secret::SecretValue;
 use std::time::{Duration, Instant};
 
 /// A failed attempt: not all recipients are known to have the message.
@@ -157,7 +157,7 @@ pub async fn send(channel: &Channel, telling: MessageContent, within: Duration) 
 /// Sends `message` once. Returns the receiver's answer. `proxy` is the channel's own.
 async fn deliver(
     sender: &dyn Sender,
-    proxy: Option<&Secret>,
+    proxy: Option<&SecretValue>,
     message: &Message,
     within: Duration,
 ) -> Result<String, SendError> {

@@ -2,7 +2,7 @@
 //!
 //! `http` connects to the proxy with reqwest, which uses CONNECT for encrypted requests.
 
-use super::{SendError, secret::Secret};
+use super::{SendError, secret::SecretValue};
 use reqwest::Url;
 use std::net::IpAddr;
 
@@ -24,7 +24,7 @@ pub fn is_proxy(text: &str) -> bool {
 /// # Errors
 /// The value can't be a proxy. The message doesn't repeat it, as it may contain a password.
 pub fn choose(
-    own: Option<&Secret>,
+    own: Option<&SecretValue>,
     url: &Url,
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<Url>, SendError> {

@@ -98,7 +98,7 @@ fn remote_proxy_is_not_used_for_the_loopback() {
 fn channel_s_proxy_comes_first_and_is_never_shown() {
     let url = Url::parse("http://chat.example.org/").unwrap();
     let variable = |_: &str| Some("http://p:3128".to_owned());
-    let own = |text: &str| choose(Some(&Secret::new(text)), &url, variable);
+    let own = |text: &str| choose(Some(&SecretValue::new(text)), &url, variable);
     assert_eq!(own("http://me:pass@own:1").unwrap().unwrap().host_str(), Some("own"));
     assert_eq!(own("none").unwrap(), None);
     let refused = own("ftp://me:pass-word@own:1").unwrap_err();
@@ -142,7 +142,7 @@ fn webhook(url: &str, ca: Option<String>) -> impl Sender + use<> {
 #[tokio::test]
 async fn a_message_goes_through_the_proxy_that_resolves_its_host() {
     let (address, heads) = proxy();
-    let own = Secret::new(&format!("http://me:pass-word-1@{address}"));
+    let own = SecretValue::new(&format!("http://me:pass-word-1@{address}"));
     let one = message(vec![notice(1)]);
     let kind = webhook("http://chat.invalid/hook", None);
     assert_eq!(deliver(&kind, Some(&own), &one, WITHIN).await.unwrap(), "200 OK: ok");
@@ -151,7 +151,7 @@ async fn a_message_goes_through_the_proxy_that_resolves_its_host() {
     // printf me:pass-word-1 | base64
     assert!(head.contains("proxy-authorization: basic bwu6cgfzcy13b3jklte=\r\n"), "{head}");
 
-    let nobody = Secret::new("http://me:pass-word-1@127.0.0.1:1");
+    let nobody = SecretValue::new("http://me:pass-word-1@127.0.0.1:1");
     let refused = deliver(&kind, Some(&nobody), &one, WITHIN).await.unwrap_err();
     assert!(refused.retry && refused.reason.contains("through the proxy 127.0.0.1:1"), "{refused}");
     assert!(!refused.reason.contains("pass-word"), "{refused}");
@@ -171,7 +171,7 @@ async fn encrypted_requests_stay_encrypted_through_a_proxy() {
     let ca = directory.path().join("ca.pem");
     std::fs::write(&ca, pem).unwrap();
     let (address, heads) = proxy();
-    let own = Secret::new(&format!("http://me:pass-word-1@{address}"));
+    let own = SecretValue::new(&format!("http://me:pass-word-1@{address}"));
     let kind = webhook(&format!("https://{server}/hook"), Some(ca.display().to_string()));
     deliver(&kind, Some(&own), &message(vec![notice(1)]), WITHIN).await.unwrap();
     let head = heads.lock().unwrap()[0].clone();
@@ -199,7 +199,7 @@ async fn socks_and_https_proxies_work() {
         let _ = stream.read(&mut [0; 4096]);
         let _ = stream.write_all(answer);
     });
-    let own = Secret::new(&format!("socks5h://{socks}"));
+    let own = SecretValue::new(&format!("socks5h://{socks}"));
     let kind = webhook("http://chat.invalid/hook", None);
     assert_eq!(deliver(&kind, Some(&own), &one, WITHIN).await.unwrap(), "200 OK: ok");
     assert_eq!(asked.recv().unwrap(), (3, "chat.invalid".to_owned()));
@@ -215,7 +215,7 @@ async fn socks_and_https_proxies_work() {
     let directory = tempfile::tempdir().unwrap();
     let ca = directory.path().join("ca.pem");
     std::fs::write(&ca, pem).unwrap();
-    let own = Secret::new(&format!("https://{encrypted}"));
+    let own = SecretValue::new(&format!("https://{encrypted}"));
     let kind = webhook("http://chat.invalid/hook", Some(ca.display().to_string()));
     assert_eq!(deliver(&kind, Some(&own), &one, WITHIN).await.unwrap(), "200 OK: ok");
 }

@@ -11,15 +11,15 @@ const SECRET_BYTES: u64 = 64 * 1024;
 
 /// A secret that isn't shown by `Debug`.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Secret(String);
+pub struct SecretValue(String);
 
-impl fmt::Debug for Secret {
+impl fmt::Debug for SecretValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret(hidden)")
     }
 }
 
-impl Secret {
+impl SecretValue {
     /// # Errors
     /// The secret can't be read on this host.
     pub async fn read(from: &SecretRef) -> Result<Self, SendError> {
@@ -70,11 +70,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("hook");
         std::fs::write(&path, "whsec_c2VjcmV0\n").unwrap();
-        let secret = Secret::read(&SecretRef::File(path.display().to_string())).await.unwrap();
+        let secret = SecretValue::read(&SecretRef::File(path.display().to_string())).await.unwrap();
         assert_eq!(secret.expose(), "whsec_c2VjcmV0");
         assert_eq!(format!("{secret:?}"), "Secret(hidden)");
         std::fs::write(&path, "\u{feff}whsec_c2VjcmV0\r\n").unwrap();
-        let marked = Secret::read(&SecretRef::File(path.display().to_string())).await.unwrap();
+        let marked = SecretValue::read(&SecretRef::File(path.display().to_string())).await.unwrap();
         assert_eq!(marked.expose(), "whsec_c2VjcmV0", "a byte-order mark is no part of it");
         let inline = SecretRef::Inline("whsec_c2VjcmV0".into());
         assert!(!format!("{inline:?}").contains("c2VjcmV0"));
@@ -82,9 +82,9 @@ mod tests {
 
     #[tokio::test]
     async fn error_names_the_place_of_a_missing_secret() {
-        let missing = Secret::read(&SecretRef::File("/no/such/secret".into())).await.unwrap_err();
+        let missing = SecretValue::read(&SecretRef::File("/no/such/secret".into())).await.unwrap_err();
         assert!(missing.retry && missing.reason.contains("/no/such/secret"));
-        let unset = Secret::read(&SecretRef::Env("HOLDFAST_NO_SUCH".into())).await.unwrap_err();
+        let unset = SecretValue::read(&SecretRef::Env("HOLDFAST_NO_SUCH".into())).await.unwrap_err();
         assert!(unset.reason.contains("HOLDFAST_NO_SUCH"));
     }
 }

@@ -7,7 +7,7 @@ use super::{
     channel::TYPES,
     channel_type::{ChannelType, Sender},
     message::Style,
-    secret::Secret,
+    secret::SecretValue,
     settings::{EMPTY, FILE_PATH, SettingError, Settings, language, written},
     words,
 };
@@ -35,7 +35,7 @@ pub async fn sender(channel: &Channel) -> Result<Box<dyn Sender>, SendError> {
     let mut secrets = BTreeMap::new();
     for (key, setting) in &channel.settings {
         if let Setting::Secret(from) = setting {
-            secrets.insert(key.as_str(), Secret::read(from).await?);
+            secrets.insert(key.as_str(), SecretValue::read(from).await?);
         }
     }
     (channel_type.sender)(&Settings { channel, secrets }).map_err(unusable)
@@ -45,9 +45,9 @@ pub async fn sender(channel: &Channel) -> Result<Box<dyn Sender>, SendError> {
 ///
 /// # Errors
 /// It can't be read on this host.
-pub async fn proxy(channel: &Channel) -> Result<Option<Secret>, SendError> {
+pub async fn proxy(channel: &Channel) -> Result<Option<SecretValue>, SendError> {
     match channel.settings.get("proxy") {
-        Some(Setting::Secret(from)) => Secret::read(from).await.map(Some),
+        Some(Setting::Secret(from)) => SecretValue::read(from).await.map(Some),
         _ => Ok(None),
     }
 }
@@ -60,7 +60,7 @@ pub async fn proxy(channel: &Channel) -> Result<Option<Secret>, SendError> {
 pub fn without_secrets(channel: &Channel) -> Result<Box<dyn Sender>, SettingError> {
     let channel_type = check_shapes(channel)?;
     let secrets = channel.settings.iter().filter(|(_, setting)| Shape::of(setting) == Shape::Secret);
-    let secrets = secrets.map(|(key, _)| (key.as_str(), Secret::new(HIDDEN))).collect();
+    let secrets = secrets.map(|(key, _)| (key.as_str(), SecretValue::new(HIDDEN))).collect();
     (channel_type.sender)(&Settings { channel, secrets })
 }
 
@@ -99,8 +99,8 @@ pub fn check(channel: &Channel) -> Result<(), SettingError> {
         words::check(template).map_err(|what| SettingError::of("template", what))?;
     }
     let secrets = channel.settings.iter().filter_map(|(key, setting)| match setting {
-        Setting::Secret(SecretRef::Inline(text)) => Some((key.as_str(), Secret::new(text))),
-        Setting::Secret(_) => Some((key.as_str(), Secret::new(PLACEHOLDER))),
+        Setting::Secret(SecretRef::Inline(text)) => Some((key.as_str(), SecretValue::new(text))),
+        Setting::Secret(_) => Some((key.as_str(), SecretValue::new(PLACEHOLDER))),
         _ => None,
     });
     let sender = (channel_type.sender)(&Settings { channel, secrets: secrets.collect() })?;

@@ -1,6 +1,6 @@
 //! The settings of a channel, as its type reads them, and the fields and checks that several types share.
 
-use super::{message::Language, proxy::is_proxy, secret::Secret, words::VARIABLE_CHARS};
+use super::{message::Language, proxy::is_proxy, secret::SecretValue, words::VARIABLE_CHARS};
 use crate::text;
 use cluster_core::ledger::{Channel, SecretRef, Setting};
 use std::collections::BTreeMap;
@@ -137,7 +137,7 @@ impl std::fmt::Display for SettingError {
 pub struct Settings<'c> {
     pub(super) channel: &'c Channel,
     /// The secrets as read on this host, or their placeholders.
-    pub(super) secrets: BTreeMap<&'c str, Secret>,
+    pub(super) secrets: BTreeMap<&'c str, SecretValue>,
 }
 
 impl Settings<'_> {
@@ -177,12 +177,12 @@ impl Settings<'_> {
         }
     }
 
-    pub fn secret(&self, key: &str) -> Option<Secret> {
+    pub fn secret(&self, key: &str) -> Option<SecretValue> {
         self.secrets.get(key).cloned()
     }
 
-    pub fn required_secret(&self, key: &str) -> Secret {
-        self.secret(key).unwrap_or_else(|| Secret::new(""))
+    pub fn required_secret(&self, key: &str) -> SecretValue {
+        self.secret(key).unwrap_or_else(|| SecretValue::new(""))
     }
 
     pub fn param_chars(&self) -> usize {

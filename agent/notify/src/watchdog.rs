@@ -1,16 +1,16 @@
 //! Sends signs of life to a watchdog service like healthchecks: requests its URL, and expects any 2xx. cluster-core's
 //! `alerting` decides when.
 
-use super::{SendError, http, secret::Secret};
+use super::{SendError, http, secret::SecretValue};
 use cluster_core::ledger::Watchdog;
 use std::time::Duration;
 
 /// # Errors
 /// The URL can't be read on this host, or its host refused the request or didn't answer in time.
 pub async fn ping(watchdog: &Watchdog, within: Duration) -> Result<(), SendError> {
-    let url = Secret::read(&watchdog.url).await?;
+    let url = SecretValue::read(&watchdog.url).await?;
     let proxy = match &watchdog.proxy {
-        Some(proxy) => Some(Secret::read(proxy).await?),
+        Some(proxy) => Some(SecretValue::read(proxy).await?),
         None => None,
     };
     let request = http::Request::get(url.expose()).through(proxy.as_ref()).within(within);

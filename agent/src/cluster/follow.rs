@@ -17,7 +17,7 @@ use holdfast_common::clock;
 use holdfast_consensus::{Consensus, Role, Status};
 use holdfast_node::{
     membership::ClusterMembership,
-    replica::{Change, FollowError, Replica},
+    replica::{FollowError, Replica, ReplicaChange},
     snapshot::{ClusterSnapshot, LiveState},
 };
 use holdfast_peer::following::{FollowItem, open_follow_stream};
@@ -109,7 +109,7 @@ pub fn feed(replica: &Replica, consensus: Consensus) -> impl Stream<Item = Follo
 /// The state of a feed after its first two items.
 struct Feeding {
     start: LogId,
-    entries: broadcast::Receiver<Change>,
+    entries: broadcast::Receiver<ReplicaChange>,
     waiting: Waiting,
     consensus: Consensus,
     status: watch::Receiver<Arc<Status>>,
@@ -141,11 +141,11 @@ impl Feeding {
                 change = self.entries.recv() => change,
             };
             match change {
-                Ok(Change::Applied { at, .. }) if at.index <= self.start.index => {}
-                Ok(Change::Applied { at, command, joins }) => {
+                Ok(ReplicaChange::Applied { at, .. }) if at.index <= self.start.index => {}
+                Ok(ReplicaChange::Applied { at, command, joins }) => {
                     self.waiting.push(FollowItem::Entry { at, command }, joins);
                 }
-                Ok(Change::Replaced) | Err(RecvError::Lagged(_) | RecvError::Closed) => return None,
+                Ok(ReplicaChange::Replaced) | Err(RecvError::Lagged(_) | RecvError::Closed) => return None,
             }
         }
     }

@@ -3,7 +3,7 @@
 //!
 //! It never gives up. Host names are resolved again with each attempt, and one reachable seed is enough.
 
-use super::{follow::Hints, recovery::Recovery};
+use super::{follow::Hints, recovery::QuorumRecovery};
 use crate::input::Input;
 use cluster_core::{
     founding::{Candidate, Effect, Event, Founding, Pledge},
@@ -56,7 +56,7 @@ const VOTERS_MAX: usize = 32;
 /// The state machine of founding, shared with the handler of pledge messages.
 pub type SharedFounding = Arc<tokio::sync::Mutex<Founding>>;
 
-pub struct Joiner {
+pub struct ClusterJoiner {
     pub identity: Identity,
     pub incarnation: Incarnation,
     /// Whether this agent may found a cluster. Otherwise it only joins one.
@@ -70,7 +70,7 @@ pub struct Joiner {
     pub hints: Arc<Mutex<Hints>>,
     pub inputs: mpsc::Sender<Input>,
     pub settings: Settings,
-    pub recovery: Arc<Recovery>,
+    pub recovery: Arc<QuorumRecovery>,
     /// Why agents that were asked don't accept this one, for `status`.
     pub refusal: watch::Sender<Option<String>>,
 }
@@ -144,7 +144,7 @@ fn answer_event(
     }
 }
 
-impl Joiner {
+impl ClusterJoiner {
     /// Never returns, unless this agent's own files fail.
     pub async fn run(self) -> StorageError {
         let mut warned: Option<tokio::time::Instant> = None;

@@ -16,8 +16,8 @@ use follow::{FeedStatus, Follower};
 use holdfast_common::clock;
 use holdfast_config::AgentConfig;
 use holdfast_node::{contacts, data_dir::DataDir};
-use join::{Joiner, SharedFounding};
-use recovery::{Recovery, Restart};
+use join::{ClusterJoiner, SharedFounding};
+use recovery::{QuorumRecovery, Restart};
 use std::sync::{Arc, Mutex};
 use timekeeper::Timekeeper;
 use tokio::{
@@ -30,7 +30,7 @@ pub struct ClusterLink {
     /// The settings that this agent proposes if it founds the cluster.
     pub settings: Settings,
     pub founding: SharedFounding,
-    pub recovery: Arc<Recovery>,
+    pub recovery: Arc<QuorumRecovery>,
     /// What the voter reports that feeds this agent, if it has no vote.
     pub feed: watch::Receiver<FeedStatus>,
     /// A sentence while other agents don't accept this one.
@@ -58,7 +58,7 @@ pub fn start(
     let founding = Arc::new(tokio::sync::Mutex::new(founding));
     let hints = Arc::new(Mutex::default());
     let (refused, refusal) = watch::channel(None);
-    let joiner = Joiner {
+    let joiner = ClusterJoiner {
         identity: identity.clone(),
         incarnation: base.incarnation,
         founds: config.join.expect.is_some(),
@@ -112,9 +112,9 @@ fn start_recovery(
     base: &Base,
     on_disk: bool,
     restart: Arc<Restart>,
-) -> Arc<Recovery> {
+) -> Arc<QuorumRecovery> {
     let local = &base.local;
-    let recovery = Arc::new(Recovery {
+    let recovery = Arc::new(QuorumRecovery {
         identity: local.identity.clone(),
         on_disk,
         membership: local.membership.clone(),

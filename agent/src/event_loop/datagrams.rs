@@ -3,7 +3,7 @@
 //! Where a firewall drops UDP everything works, but more slowly and at a higher cost, until an agent ends: its keeper
 //! then can't renew the lease by itself. So the failure is reported through `holdfast_transport::reachability`.
 
-use crate::context::Context;
+use crate::context::LoopContext;
 use cluster_core::{ids::NodeId, time::Instant};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -45,7 +45,7 @@ impl DatagramCheck {
     pub fn run_round(
         &mut self,
         now: Instant,
-        context: &Context,
+        context: &LoopContext,
         neighbours: Vec<(NodeId, String)>,
         hears: impl Fn(NodeId) -> bool,
     ) {

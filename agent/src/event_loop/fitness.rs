@@ -5,7 +5,7 @@
 //! `cluster_core::recovery` decides what follows.
 
 use super::voters::Voters;
-use crate::context::Context;
+use crate::context::LoopContext;
 use cluster_core::{
     ids::NodeId,
     membership::{MemberState, Membership, Sickness},
@@ -19,7 +19,7 @@ use std::{sync::Arc, time::Duration};
 const DEAF_AFTER: Duration = Duration::from_secs(5);
 
 pub struct Fitness {
-    context: Arc<Context>,
+    context: Arc<LoopContext>,
     /// The host's problem, by its own measurements.
     pub host: Option<Sickness>,
     /// When changes of the ledger could last reach this node.
@@ -27,7 +27,7 @@ pub struct Fitness {
 }
 
 impl Fitness {
-    pub const fn new(context: Arc<Context>, now: Instant) -> Self {
+    pub const fn new(context: Arc<LoopContext>, now: Instant) -> Self {
         Self { context, host: None, reachable_at: now }
     }
 

@@ -11,7 +11,7 @@ use super::{
     signals::{Signal, Signals},
     voters::Voters,
 };
-use crate::{cluster::join::meeting, context::Context, input::Input};
+use crate::{cluster::join::meeting, context::LoopContext, input::Input};
 use cluster_core::{
     ids::{Incarnation, NodeId, SessionId},
     ledger::{Event as LedgerEvent, EventType},
@@ -19,7 +19,7 @@ use cluster_core::{
     time::Instant,
 };
 use holdfast_common::clock;
-use holdfast_guard::keeper::secret::{Introduction, Secret};
+use holdfast_guard::keeper::secret::{Introduction, KeeperSecret};
 use holdfast_peer::{
     calls::{self, AgentDescription, DiscoveryMessage, PeerError},
     convert::Beat,
@@ -33,7 +33,7 @@ use tokio::sync::{broadcast, oneshot};
 const LATE: Duration = Duration::from_millis(80);
 
 pub struct Gossip {
-    context: Arc<Context>,
+    context: Arc<LoopContext>,
     members: Membership,
     streams: PeerStreams,
     questions: Questions,
@@ -41,7 +41,7 @@ pub struct Gossip {
     datagrams: DatagramCheck,
     voters: Arc<Voters>,
     /// The keeper's secret, from which this agent makes keys for other nodes.
-    secret: Secret,
+    secret: KeeperSecret,
     listener: Arc<dyn GossipListener>,
     /// Shows suspicions to `events -f`.
     local_events: broadcast::Sender<LedgerEvent>,
@@ -49,11 +49,11 @@ pub struct Gossip {
 
 impl Gossip {
     pub fn new(
-        context: Arc<Context>,
+        context: Arc<LoopContext>,
         now: Instant,
         me: MemberRecord,
         seeds: Vec<String>,
-        secret: Secret,
+        secret: KeeperSecret,
         listener: Arc<dyn GossipListener>,
         local_events: broadcast::Sender<LedgerEvent>,
     ) -> Self {

@@ -4,7 +4,7 @@
 //! `cluster_core::leader_monitor` decides what counts as evidence, and `holdfast_consensus` holds the election.
 
 use super::{gossip::Gossip, voters::Voters};
-use crate::context::Context;
+use crate::context::LoopContext;
 use cluster_core::{
     ids::NodeId,
     leader_monitor::{Effect, Event, LeaderMonitor},
@@ -13,13 +13,13 @@ use cluster_core::{
 use std::{sync::Arc, time::Duration};
 
 pub struct LeaderWatch {
-    context: Arc<Context>,
+    context: Arc<LoopContext>,
     voters: Arc<Voters>,
     monitor: LeaderMonitor,
 }
 
 impl LeaderWatch {
-    pub fn new(context: Arc<Context>, now: Instant) -> Self {
+    pub fn new(context: Arc<LoopContext>, now: Instant) -> Self {
         let monitor = LeaderMonitor::new(context.timing, now, rand::random());
         Self { context, voters: Arc::default(), monitor }
     }

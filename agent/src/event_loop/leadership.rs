@@ -8,13 +8,13 @@ use super::{
     signals::{Signal, Signals},
     voters::Voters,
 };
-use crate::{cluster::timekeeper::hold_time, context::Context, leader::LeaderTasks};
+use crate::{cluster::timekeeper::hold_time, context::LoopContext, leader::LeaderTasks};
 use cluster_core::{
     ids::NodeId,
     leadership::{self, Effect, Event, Inputs, Leader},
     ledger::Ledger,
     membership::{MemberRecord, MemberState, Membership},
-    recovery::{Heard, LiveView, View},
+    recovery::{Heard, LiveView, RecoveryView},
     time::Instant,
 };
 use holdfast_common::clock;
@@ -23,7 +23,7 @@ use holdfast_peer::{findings::SentReport, recording::Observation};
 use std::{collections::BTreeMap, sync::Arc};
 
 pub struct Leadership {
-    context: Arc<Context>,
+    context: Arc<LoopContext>,
     voters: Arc<Voters>,
     core: leadership::Leadership,
     /// `None` while this node doesn't lead.
@@ -38,7 +38,7 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    pub fn new(context: Arc<Context>, now: Instant) -> Self {
+    pub fn new(context: Arc<LoopContext>, now: Instant) -> Self {
         let me = context.me();
         // Gossip reports only other nodes.
         let live = LiveView { heard: BTreeMap::from([(me, Heard::Alive)]), ..LiveView::default() };
@@ -81,7 +81,7 @@ impl Leadership {
     fn step_with(&mut self, now: Instant, ledger: &Ledger, event: Event, signals: &mut Signals) {
         let Self { context, core, tasks, live, .. } = self;
         let is_in_drill = |node| context.drills.register().silences(std::time::Instant::now(), node);
-        let view = View { ledger, live };
+        let view = RecoveryView { ledger, live };
         let inputs = Inputs { view, wall: clock::wall(), is_in_drill: &is_in_drill };
         let (mut next, mut effects) = (Some(event), Vec::new());
         while let Some(event) = next.take() {

@@ -8,7 +8,7 @@
 //!
 //! The rules are in `cluster_core::lease::Holder`, and the keeper's process is in `keeper`.
 
-use super::lease_pages::Pages;
+use super::lease_pages::DeadlinePages;
 use cluster_core::{
     ids::{BootId, ClusterId, LeaseEpoch, NodeId},
     lease::{Grant, Renewal, RenewalAnswer, VoterConfig, length_of},
@@ -75,7 +75,7 @@ struct Core {
     state: Mutex<State>,
 }
 
-/// The parts of a `Lease`; `run` makes them.
+/// The parts of a `KeeperLink`; `run` makes them.
 pub struct Parts {
     pub me: NodeId,
     pub boot: BootId,
@@ -91,20 +91,20 @@ pub struct Parts {
 }
 
 /// The event loop's handle on the lease. When it is dropped, this agent's tasks end and the keeper goes on.
-pub struct Lease {
+pub struct KeeperLink {
     core: Arc<Core>,
     peers: Arc<Peers>,
-    pages: Pages,
+    pages: DeadlinePages,
     answers: mpsc::Sender<RenewalAnswer>,
     _tasks: Vec<AbortOnDropHandle<()>>,
 }
 
-impl Lease {
+impl KeeperLink {
     #[must_use]
     pub fn new(parts: Parts) -> Self {
         let Parts { me, boot, timing, guards_dir, dev, replica, peers, keeper, contacts, .. } = parts;
         let (reroute, state) = (Notify::new(), Mutex::default());
-        let pages = Pages::new(guards_dir, boot);
+        let pages = DeadlinePages::new(guards_dir, boot);
         let core = Core { me, timing, dev, replica, keeper, contacts, reroute, state };
         let core = Arc::new(core);
         let (answers, answered) = mpsc::channel::<RenewalAnswer>(256);

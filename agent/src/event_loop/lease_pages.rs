@@ -21,13 +21,13 @@ struct Page {
     sought_at: Instant,
 }
 
-pub struct Pages {
+pub struct DeadlinePages {
     dir: PathBuf,
     boot: BootId,
     pages: BTreeMap<LeaseEpoch, Page>,
 }
 
-impl Pages {
+impl DeadlinePages {
     pub const fn new(dir: PathBuf, boot: BootId) -> Self {
         Self { dir, boot, pages: BTreeMap::new() }
     }

@@ -36,7 +36,7 @@ mod snapshot;
 mod view;
 mod voters;
 
-use crate::{context::Context, input::Input, instances::Instances};
+use crate::{context::LoopContext, input::Input, instances::Instances};
 use cluster_core::{
     leadership::Event as LeadershipEvent,
     ledger::{Event, NodeState},
@@ -51,13 +51,13 @@ use holdfast_common::{
     priority,
 };
 use holdfast_consensus::{Role, alarm::Alarm};
-use holdfast_guard::{keeper::secret::Secret, spec::GuardEvent};
+use holdfast_guard::{keeper::secret::KeeperSecret, spec::GuardEvent};
 use holdfast_node::{pulse::Pulse, snapshot::ClusterSnapshot};
 use holdfast_peer::gossip::GossipListener;
 use last_resort::LastResort;
 use leader_watch::LeaderWatch;
 use leadership::Leadership;
-use lease::Lease;
+use lease::KeeperLink;
 use registration::Registration;
 use reporter::Reporter;
 use signals::Signals;
@@ -73,15 +73,15 @@ const REST_MAX: Duration = Duration::from_millis(250);
 
 /// What the event loop is made of; `run` makes it.
 pub struct Parts {
-    pub context: Arc<Context>,
+    pub context: Arc<LoopContext>,
     /// This node's own record in gossip.
     pub record: MemberRecord,
     pub seeds: Vec<String>,
     pub instances: Instances,
-    pub lease: Lease,
+    pub lease: KeeperLink,
     pub last_resort: LastResort,
     /// The keeper's secret, from which this agent makes keys for other nodes.
-    pub secret: Secret,
+    pub secret: KeeperSecret,
     pub gossip_listener: Arc<dyn GossipListener>,
     pub live: watch::Sender<Arc<ClusterSnapshot>>,
     pub local_events: broadcast::Sender<Event>,
@@ -99,7 +99,7 @@ pub enum Ending {
 }
 
 pub struct EventLoop {
-    context: Arc<Context>,
+    context: Arc<LoopContext>,
     gossip: Gossip,
     reporter: Reporter,
     leadership: Leadership,
@@ -109,7 +109,7 @@ pub struct EventLoop {
     view: ViewFollower,
     snapshot: SnapshotPublisher,
     instances: Instances,
-    lease: Lease,
+    lease: KeeperLink,
     signals: Signals,
     voters: Arc<Voters>,
     /// The newest ledger entry that the components know.

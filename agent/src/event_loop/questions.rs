@@ -2,7 +2,7 @@
 //!
 //! Every question has a time limit, and its answer comes back as an input. Membership decides what an answer means.
 
-use crate::{context::Context, input::Input};
+use crate::{context::LoopContext, input::Input};
 use cluster_core::{
     ids::{ClusterId, NodeId},
     membership::Opinion,
@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::{Semaphore, oneshot};
 
 pub struct Questions {
-    context: Arc<Context>,
+    context: Arc<LoopContext>,
     dials: Arc<Semaphore>,
     /// Agents that wait for this one's opinion of a node.
     pub opinions: PendingQuestions<Opinion>,
@@ -23,7 +23,7 @@ pub struct Questions {
 }
 
 impl Questions {
-    pub fn new(context: Arc<Context>) -> Self {
+    pub fn new(context: Arc<LoopContext>) -> Self {
         Self {
             context,
             dials: Arc::new(Semaphore::new(DIALS_IN_FLIGHT)),

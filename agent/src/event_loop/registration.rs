@@ -2,7 +2,7 @@
 //! leaves.
 
 use crate::{
-    context::Context,
+    context::LoopContext,
     input::Input,
     peer_calls::handler::duplicate_error,
     stop::{host_stop::HostStop, leave},
@@ -16,7 +16,7 @@ use cluster_core::{
     time::Instant,
 };
 use holdfast_common::clock;
-use holdfast_node::{Identity, raft::Raft as _};
+use holdfast_node::{Identity, raft::RaftHandle as _};
 use holdfast_workload::units;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::oneshot;
@@ -27,7 +27,7 @@ const UNANSWERED_AGAIN: Duration = Duration::from_secs(2);
 const REFUSED_AGAIN: Duration = Duration::from_millis(1_100);
 
 pub struct Registration {
-    context: Arc<Context>,
+    context: Arc<LoopContext>,
     profile: NodeProfile,
     /// Whether this agent knows that `profile` may have what only feature level 2 knows.
     profile_is_whole: bool,
@@ -47,7 +47,7 @@ pub struct Registration {
 }
 
 impl Registration {
-    pub fn new(context: Arc<Context>) -> Self {
+    pub fn new(context: Arc<LoopContext>) -> Self {
         Self {
             profile: profile(&context.identity),
             profile_is_whole: false,

@@ -5,7 +5,7 @@
 //! `cluster_core::membership` makes the findings.
 
 use super::gossip::Gossip;
-use crate::context::Context;
+use crate::context::LoopContext;
 use cluster_core::{
     ids::{NodeId, SessionId},
     lease::Account,
@@ -30,7 +30,7 @@ struct Voter {
 }
 
 pub struct Reporter {
-    context: Arc<Context>,
+    context: Arc<LoopContext>,
     sequence: u64,
     /// The other voters.
     voters: BTreeMap<NodeId, Voter>,
@@ -39,7 +39,7 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    pub const fn new(context: Arc<Context>) -> Self {
+    pub const fn new(context: Arc<LoopContext>) -> Self {
         Self { context, sequence: 0, voters: BTreeMap::new(), found: Vec::new() }
     }
 

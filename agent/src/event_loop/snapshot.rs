@@ -4,7 +4,7 @@
 use super::{
     gossip::Gossip, last_resort::LastResort, leadership::Leadership, live, signals::Signals, voters::Voters,
 };
-use crate::{cluster::follow, context::Context};
+use crate::{cluster::follow, context::LoopContext};
 use cluster_core::{ids::NodeId, membership::MemberState, time::Instant};
 use holdfast_common::clock;
 use holdfast_node::snapshot::ClusterSnapshot;
@@ -25,7 +25,7 @@ const STARTS_WITHIN: Duration = Duration::from_secs(5);
 const UNREACHED_MAX: usize = 8;
 
 pub struct SnapshotPublisher {
-    context: Arc<Context>,
+    context: Arc<LoopContext>,
     live: watch::Sender<Arc<ClusterSnapshot>>,
     last_resort: LastResort,
     seeds: Vec<String>,
@@ -39,7 +39,7 @@ pub struct SnapshotPublisher {
 
 impl SnapshotPublisher {
     pub const fn new(
-        context: Arc<Context>,
+        context: Arc<LoopContext>,
         live: watch::Sender<Arc<ClusterSnapshot>>,
         last_resort: LastResort,
         seeds: Vec<String>,

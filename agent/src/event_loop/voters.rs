@@ -1,6 +1,6 @@
 //! The newest configuration of voters that this node knows.
 
-use crate::context::Context;
+use crate::context::LoopContext;
 use cluster_core::{ids::NodeId, lease::VoterConfig};
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ impl Voters {
 
     /// Returns the newest configuration if this isn't it. It is in this agent's log, or a voter that feeds this agent
     /// reported it. A log may be out of date if the node was away while the voters changed.
-    pub fn newer(&self, context: &Context) -> Option<Self> {
+    pub fn newer(&self, context: &LoopContext) -> Option<Self> {
         let status = context.consensus.status();
         let feed = context.feed.borrow();
         let logged = status.voter_config.unwrap_or_default();

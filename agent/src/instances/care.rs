@@ -13,7 +13,7 @@ use holdfast_observation::{Followed, investigator::Suspect};
 use holdfast_workload::{
     backups::{Data, DataEvent, DataNews},
     drivers,
-    health_checks::{Checked, Subject},
+    health_checks::{CheckSubject, Checked},
 };
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ impl Instances {
         let Self { of_instance, wanted, running, paused, checks, .. } = self;
         let checks_of = |(instance, started_at): (&InstanceId, &WallTime)| {
             let Wanted { spec, process, .. } = wanted.get(of_instance.get(instance)?)?;
-            Some((*instance, Subject { started_at: *started_at, checks: &spec.checks, process }))
+            Some((*instance, CheckSubject { started_at: *started_at, checks: &spec.checks, process }))
         };
         let active = running.iter().filter(|(instance, _)| !paused.contains_key(instance));
         checks.set(&active.filter_map(checks_of).collect());

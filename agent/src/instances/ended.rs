@@ -28,7 +28,7 @@ struct Stored {
 
 /// Cheap to clone; all clones share one state.
 #[derive(Clone)]
-pub struct Ended {
+pub struct EndedGenerations {
     path: PathBuf,
     known: Arc<Mutex<Stored>>,
 }
@@ -37,7 +37,7 @@ fn key(workload: &str, index: u32) -> String {
     format!("{workload}.{index}")
 }
 
-impl Ended {
+impl EndedGenerations {
     /// Reads the entries of earlier agents. Blocks on the disk.
     pub fn open(guards_dir: &Path) -> Result<Self, StorageError> {
         let path = guards_dir.join(FILE);
@@ -113,14 +113,14 @@ mod tests {
     #[tokio::test]
     async fn an_end_is_known_to_the_next_agent_until_the_ledger_has_it() {
         let dir = tempfile::tempdir().unwrap();
-        let ended = Ended::open(dir.path()).unwrap();
+        let ended = EndedGenerations::open(dir.path()).unwrap();
         ended.note("db", 0, Generation(7), false).await.unwrap();
         ended.note("db", 0, Generation(5), false).await.unwrap();
-        let next = Ended::open(dir.path()).unwrap();
+        let next = EndedGenerations::open(dir.path()).unwrap();
         assert_eq!((next.of("db", 0), next.of("db", 1)), (Generation(7), Generation(0)));
         next.remove("db", 0, Generation(7));
         next.note("web", 2, Generation(9), false).await.unwrap();
-        let last = Ended::open(dir.path()).unwrap();
+        let last = EndedGenerations::open(dir.path()).unwrap();
         assert_eq!((last.of("db", 0), last.of("web", 2)), (Generation(0), Generation(9)));
     }
 
@@ -128,7 +128,7 @@ mod tests {
     fn a_damaged_file_is_an_error_that_names_it() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(FILE), b"{").unwrap();
-        let Err(error) = Ended::open(dir.path()) else { panic!("damage must be refused") };
+        let Err(error) = EndedGenerations::open(dir.path()) else { panic!("damage must be refused") };
         assert!(error.to_string().contains(FILE), "{error}");
     }
 }

@@ -23,7 +23,7 @@ use cluster_core::{
     ledger::{self, Body, LastWords, Ledger, Restoring, WorkloadSpec},
     time::{Instant, WallTime},
 };
-use ended::Ended;
+use ended::EndedGenerations;
 use holdfast_backup::Settings;
 use holdfast_guard::spec::GuardEvent;
 use holdfast_logs::Rules;
@@ -62,7 +62,7 @@ pub struct Parts {
     pub identity: Identity,
     pub boot: BootId,
     pub supervisor: Arc<Supervisor>,
-    pub ended: Ended,
+    pub ended: EndedGenerations,
     pub stored: StoredPlacements,
     /// With `--dev` the instances end with the agent.
     pub dev: bool,
@@ -107,7 +107,7 @@ pub struct Instances {
     identity: Identity,
     boot: BootId,
     supervisor: Arc<Supervisor>,
-    ended: Ended,
+    ended: EndedGenerations,
     reports: mpsc::Sender<Body>,
     slots: BTreeMap<Key, Slot>,
     of_instance: BTreeMap<InstanceId, Key>,

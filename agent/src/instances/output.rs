@@ -29,18 +29,18 @@ pub async fn remove_old_logs(guards: PathBuf, replica: Arc<Replica>) {
 }
 
 /// The output of the instances on this node.
-pub struct Logs {
+pub struct InstanceLogs {
     supervisor: Arc<Supervisor>,
     replica: Arc<Replica>,
 }
 
-impl Logs {
+impl InstanceLogs {
     pub const fn new(supervisor: Arc<Supervisor>, replica: Arc<Replica>) -> Self {
         Self { supervisor, replica }
     }
 }
 
-impl LogReader for Logs {
+impl LogReader for InstanceLogs {
     fn tail(
         &self,
         workload: &str,
@@ -62,7 +62,7 @@ impl LogReader for Logs {
     }
 }
 
-impl Logs {
+impl InstanceLogs {
     async fn read(&self, workload: &str, index: u32, from: From) -> Result<(Vec<u8>, u64), String> {
         // A client that follows the output of a deleted workload gets the rest of it.
         let created_at = |ledger: &Ledger| ledger.workloads.get(workload).map(|known| known.created_at);

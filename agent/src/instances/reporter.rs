@@ -3,14 +3,14 @@
 //! The end of a generation is on this node's disk before it is reported. It is recorded at once, however long earlier
 //! reports wait for a leader. Otherwise the next agent would start a job again that completed during a cut.
 
-use super::{REPORTS_QUEUED, StoredPlacements, ended::Ended};
+use super::{REPORTS_QUEUED, StoredPlacements, ended::EndedGenerations};
 use crate::input::Input;
 use cluster_core::{
     ids::{Generation, RequestId},
     ledger::{Body, Reply, Report},
 };
 use holdfast_common::StorageError;
-use holdfast_node::{propose::Proposer, raft::Raft as _};
+use holdfast_node::{propose::Proposer, raft::RaftHandle as _};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 
@@ -41,7 +41,7 @@ impl<'a> End<'a> {
 pub async fn run(
     proposer: Arc<Proposer>,
     name: String,
-    (ended, stored): (Ended, StoredPlacements),
+    (ended, stored): (EndedGenerations, StoredPlacements),
     inputs: mpsc::Sender<Input>,
     reports: mpsc::Receiver<Body>,
 ) {
@@ -56,7 +56,7 @@ pub async fn run(
 
 /// Makes sure that no later agent starts a generation that has ended, and passes each report on.
 async fn record_ends(
-    ended: &Ended,
+    ended: &EndedGenerations,
     stored: &StoredPlacements,
     mut reports: mpsc::Receiver<Body>,
     recorded: mpsc::Sender<Body>,
@@ -72,7 +72,12 @@ async fn record_ends(
 }
 
 /// Proposes each report until it is accepted or rejected.
-async fn propose_all(proposer: &Proposer, actor: String, ended: &Ended, mut reports: mpsc::Receiver<Body>) {
+async fn propose_all(
+    proposer: &Proposer,
+    actor: String,
+    ended: &EndedGenerations,
+    mut reports: mpsc::Receiver<Body>,
+) {
     while let Some(body) = reports.recv().await {
         let request = RequestId(rand::random());
         loop {
@@ -102,7 +107,8 @@ mod tests {
     #[tokio::test]
     async fn ends_are_recorded_while_earlier_reports_wait_for_a_leader() {
         let dir = tempfile::tempdir().unwrap();
-        let (ended, stored) = (Ended::open(dir.path()).unwrap(), StoredPlacements::open(dir.path()));
+        let (ended, stored) =
+            (EndedGenerations::open(dir.path()).unwrap(), StoredPlacements::open(dir.path()));
         let ((reporter, reports), (recorded, _nobody_reads)) = (mpsc::channel(8), mpsc::channel(8));
         let all =
             [("web", Report::Starting), ("db", Report::Ended { exit: None }), ("job", Report::Completed)];
@@ -114,7 +120,7 @@ mod tests {
         }
         drop(reporter);
         record_ends(&ended, &stored, reports, recorded).await.unwrap();
-        let next = Ended::open(dir.path()).unwrap();
+        let next = EndedGenerations::open(dir.path()).unwrap();
         let known = |name| (next.of(name, 0).0, next.is_completed(name, 0, Generation(7)));
         assert_eq!(["web", "db", "job"].map(known), [(0, false), (7, false), (7, true)]);
     }

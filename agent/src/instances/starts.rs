@@ -9,7 +9,7 @@ use cluster_core::{
 };
 use holdfast_guard::spec::{GuardSpec, LogLimits, Origin, Steps};
 use holdfast_workload::{
-    drivers::{self, Host},
+    drivers::{self, DriverHost},
     units,
 };
 use std::time::Duration;
@@ -125,7 +125,7 @@ impl Instances {
             },
             ends_with: self.dev.then(std::process::id),
         };
-        let host = Host {
+        let host = DriverHost {
             exe: self.exe.clone(),
             guards: self.supervisor.dir().to_owned(),
             abilities: self.abilities.borrow().clone(),

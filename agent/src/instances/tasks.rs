@@ -1,6 +1,6 @@
 //! Starts the tasks around the instances of this node: reports, health checks, backups and cleaning up.
 
-use super::{Instances, Parts, REPORTS_QUEUED, StoredPlacements, ended::Ended, output, reporter};
+use super::{Instances, Parts, REPORTS_QUEUED, StoredPlacements, ended::EndedGenerations, output, reporter};
 use crate::{base::Base, error::AgentError, input::Input};
 use holdfast_common::{children, clock, limits::LOOP_QUEUE};
 use holdfast_logs::Rules;
@@ -31,7 +31,7 @@ pub fn start(
     adopted: Vec<Adopted>,
 ) -> Result<(Instances, watch::Receiver<Abilities>), AgentError> {
     let (local, guards) = (&base.local, base.supervisor.dir());
-    let (ended, stored) = (Ended::open(guards)?, StoredPlacements::open(guards));
+    let (ended, stored) = (EndedGenerations::open(guards)?, StoredPlacements::open(guards));
     let (reports, queued) = mpsc::channel(REPORTS_QUEUED);
     let (name, files) = (local.identity.name.clone(), (ended.clone(), stored.clone()));
     tasks.spawn(reporter::run(base.proposer.clone(), name, files, base.inputs.clone(), queued));

@@ -30,7 +30,7 @@ impl Rig {
         let adopted = supervisor.adopt().await.unwrap();
         assert!(matches!(&adopted[..], [Adopted::Damaged { guarded: true, .. }]), "{adopted:?}");
         let (reporter, reports) = mpsc::channel(16);
-        let ended = Ended::open(dir.path()).unwrap();
+        let ended = EndedGenerations::open(dir.path()).unwrap();
         let parts = Parts {
             identity: identity(2),
             boot: BootId(1),

@@ -1,7 +1,7 @@
 //! Has the hosts of dead nodes switched off while this node leads. `cluster_core::fencing` decides which ones and when.
 //! Also tests the devices of living nodes, so that a broken one is known before it is needed.
 
-use crate::{context::Context, leader};
+use crate::{context::LoopContext, leader};
 use cluster_core::{
     fencing::{Effect, Fencer, Input, WRONG_DEVICE, wanted},
     ids::{LeaseEpoch, NodeId, RequestId},
@@ -19,8 +19,8 @@ const TEST_EVERY: Duration = Duration::from_mins(5);
 const DIES_WITHIN: Duration = Duration::from_secs(10);
 
 /// One per term of a leader.
-pub struct Fencing {
-    context: Arc<Context>,
+pub struct FencingTasks {
+    context: Arc<LoopContext>,
     fencer: Fencer,
     /// The attempts that are under way. Their programs are killed when the term ends, and the next leader begins anew.
     attempts: JoinSet<Attempt>,
@@ -51,8 +51,8 @@ enum End {
     Dropped,
 }
 
-impl Fencing {
-    pub fn new(context: Arc<Context>, now: Instant) -> Self {
+impl FencingTasks {
+    pub fn new(context: Arc<LoopContext>, now: Instant) -> Self {
         Self {
             context,
             fencer: Fencer::default(),
@@ -200,7 +200,7 @@ impl Fencing {
 }
 
 /// Waits until the ledger says that a node is dead whose host was switched off. Before, it may only have lost its lease.
-async fn wait_for_death(context: &Context, node: NodeId) {
+async fn wait_for_death(context: &LoopContext, node: NodeId) {
     let mut applied = context.replica.applied();
     let is_dead =
         || context.replica.read(|l| l.nodes.get(&node).is_none_or(|node| node.state != NodeState::Alive));
@@ -209,7 +209,7 @@ async fn wait_for_death(context: &Context, node: NodeId) {
 }
 
 async fn switch_off_dead(
-    context: &Context,
+    context: &LoopContext,
     device: &Device,
     node: NodeId,
     epoch: LeaseEpoch,

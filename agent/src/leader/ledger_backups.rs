@@ -1,7 +1,7 @@
 //! Writes the regular backups of the ledger while this node leads. Each is the file of `holdfast raft snapshot save`, in
 //! a repository beside those of the workloads.
 
-use crate::{context::Context, leader};
+use crate::{context::LoopContext, leader};
 use cluster_core::{
     ids::{Generation, RequestId},
     ledger::{BackupSpec, Body, Ledger, LedgerBackup, Snapshot},
@@ -34,7 +34,7 @@ struct Attempt {
 
 impl LedgerBackups {
     /// Begins a backup if one is due.
-    pub fn step(&mut self, context: &Arc<Context>, ledger: &Ledger) {
+    pub fn step(&mut self, context: &Arc<LoopContext>, ledger: &Ledger) {
         let Some(LedgerBackup { spec, status, .. }) = ledger.backup.as_deref() else {
             self.attempt = None;
             return;
@@ -52,7 +52,7 @@ impl LedgerBackups {
 }
 
 /// Writes a backup, and the result to the ledger.
-async fn back_up(context: Arc<Context>, spec: BackupSpec) {
+async fn back_up(context: Arc<LoopContext>, spec: BackupSpec) {
     let body = match store(&context, &spec).await {
         Ok(Some(newest)) => Body::LedgerBackedUp { newest },
         Ok(None) => return,
@@ -65,7 +65,7 @@ async fn back_up(context: Arc<Context>, spec: BackupSpec) {
     leader::write(&context.consensus, command, "LedgerBackup").await;
 }
 
-async fn store(context: &Arc<Context>, spec: &BackupSpec) -> Result<Option<Snapshot>, String> {
+async fn store(context: &Arc<LoopContext>, spec: &BackupSpec) -> Result<Option<Snapshot>, String> {
     let parent = context.identity.data_dir.join(DIRECTORY);
     let directory = parent.join(LEDGER_FILE);
     let file = directory.join(LEDGER_FILE);

@@ -8,14 +8,14 @@ mod ledger_backups;
 mod notifier;
 mod voter_changes;
 
-use crate::{context::Context, input::Input};
+use crate::{context::LoopContext, input::Input};
 use cluster_core::{
     ids::{ClusterId, LeaseEpoch, LogId, NodeId, RequestId},
     leadership::{Effect, Event, Note},
     ledger::{Body, Ledger, Reply},
     time::{Instant, WallTime, span},
 };
-use fencing::Fencing;
+use fencing::FencingTasks;
 use futures::StreamExt as _;
 use holdfast_common::clock;
 use holdfast_consensus::Consensus;
@@ -32,24 +32,24 @@ use voter_changes::VoterChanges;
 
 /// The tasks of one term as leader.
 pub struct LeaderTasks {
-    pub(super) context: Arc<Context>,
+    pub(super) context: Arc<LoopContext>,
     cluster: ClusterId,
     pub(super) term: u64,
     voter_changes: VoterChanges,
     ledger_backups: LedgerBackups,
-    fencing: Fencing,
+    fencing: FencingTasks,
 }
 
 impl LeaderTasks {
     #[must_use]
-    pub fn new(context: Arc<Context>, cluster: ClusterId, term: u64, now: Instant) -> Self {
+    pub fn new(context: Arc<LoopContext>, cluster: ClusterId, term: u64, now: Instant) -> Self {
         tracing::info!(term, "this agent is the leader now");
         Self {
             cluster,
             term,
             voter_changes: VoterChanges::new(context.clone()),
             ledger_backups: LedgerBackups::default(),
-            fencing: Fencing::new(context.clone(), now),
+            fencing: FencingTasks::new(context.clone(), now),
             context,
         }
     }

@@ -3,7 +3,7 @@
 use cluster_core::{
     ids::NodeId,
     ledger::{Body, Kind, WorkloadSpec},
-    recovery::{Heard, Input, LiveView, Recovery, View},
+    recovery::{Heard, Input, LiveView, Recovery, RecoveryView},
     time::Instant,
 };
 use holdfast_node::testing::{TestCluster, node_up, singleton};
@@ -27,7 +27,7 @@ fn a_change_of_a_daemon_on_many_nodes_takes_little_time() {
 
     let heard = places.iter().map(|(_, node)| (*node, Heard::Alive)).collect();
     let live = LiveView { heard, ..LiveView::default() };
-    let view = View { ledger: &stage.ledger, live: &live };
+    let view = RecoveryView { ledger: &stage.ledger, live: &live };
     let (mut recovery, mut effects) = (Recovery::new(), Vec::new());
     let used = || {
         let time = clock_gettime(ClockId::ThreadCPUTime);

@@ -1,12 +1,12 @@
 //! Changes the voters as the leader's planner decides, one step at a time. The rules are in `cluster_core::voters`.
 
-use crate::context::Context;
+use crate::context::LoopContext;
 use cluster_core::{
     ids::{NodeId, RequestId},
     lease::VoterConfig,
     ledger::{Body, Ledger},
     time::WallTime,
-    voters::{Raft, Step},
+    voters::{RaftState, Step},
 };
 use holdfast_consensus::ConsensusError;
 use holdfast_node::propose::transfer;
@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// One per term of a leader.
 pub struct VoterChanges {
-    context: Arc<Context>,
+    context: Arc<LoopContext>,
     /// The configuration that the last step was decided by.
     config: VoterConfig,
     /// The step that is being taken.
@@ -24,12 +24,12 @@ pub struct VoterChanges {
 
 impl VoterChanges {
     #[must_use]
-    pub fn new(context: Arc<Context>) -> Self {
+    pub fn new(context: Arc<LoopContext>) -> Self {
         Self { context, config: VoterConfig::default(), step: None }
     }
 
     /// The state of consensus, by which the next step is decided; `None` until the last one is complete.
-    pub fn raft(&mut self) -> Option<Raft> {
+    pub fn raft(&mut self) -> Option<RaftState> {
         if self.step.as_ref().is_some_and(|step| !step.is_finished()) {
             return None;
         }
@@ -49,9 +49,9 @@ impl VoterChanges {
     }
 }
 
-fn raft(context: &Context) -> Raft {
+fn raft(context: &LoopContext) -> RaftState {
     let status = context.consensus.status();
-    Raft {
+    RaftState {
         me: context.me(),
         config: VoterConfig { at: status.voter_config.unwrap_or_default(), groups: status.groups.clone() },
         learners: status.learners.iter().map(|(node, _)| *node).collect(),
@@ -61,7 +61,7 @@ fn raft(context: &Context) -> Raft {
 }
 
 /// Takes one step. A failure is logged, and the planner decides anew.
-async fn take(context: Arc<Context>, config: VoterConfig, step: Step, address: String) {
+async fn take(context: Arc<LoopContext>, config: VoterConfig, step: Step, address: String) {
     tracing::debug!(?step, "changing the voters");
     let (consensus, at) = (&context.consensus, config.at);
     let taken = match step.clone() {
@@ -79,7 +79,7 @@ async fn take(context: Arc<Context>, config: VoterConfig, step: Step, address: S
 }
 
 /// Writes the change to the events of the ledger.
-async fn record(context: &Context, before: &VoterConfig, voters: &BTreeSet<NodeId>, reason: String) {
+async fn record(context: &LoopContext, before: &VoterConfig, voters: &BTreeSet<NodeId>, reason: String) {
     let old: BTreeSet<NodeId> = before.groups.iter().flatten().copied().collect();
     let joined: Vec<NodeId> = voters.difference(&old).copied().collect();
     let left: Vec<NodeId> = old.difference(voters).copied().collect();

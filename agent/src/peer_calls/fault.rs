@@ -7,7 +7,7 @@ use cluster_core::ids::{ClusterId, NodeId};
 use holdfast_common::TlsFiles;
 use holdfast_drill::{
     Confirmation, Drills,
-    freezer::{self, Order},
+    freezer::{self, FreezeOrder},
     silence::Deaf,
 };
 use holdfast_guard::{keeper::state::State, sys::ProcessId};
@@ -119,7 +119,7 @@ impl Parts {
             tokio::task::spawn_blocking(move || State::read(&guards)).await.map_err(io::Error::other)?;
         let keeper =
             keeper.map_err(io::Error::other)?.ok_or_else(|| io::Error::other("there is no keeper"))?;
-        let order = Order {
+        let order = FreezeOrder {
             agent: ProcessId::of(std::process::id())?,
             keeper: keeper.process,
             lasts_ms: u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX),

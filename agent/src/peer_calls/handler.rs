@@ -5,7 +5,7 @@ use crate::{
     cluster::{
         follow,
         join::{self, SharedFounding, waiting_event},
-        recovery::Recovery,
+        recovery::QuorumRecovery,
         timekeeper::time_for_others,
         transport::kind_of,
     },
@@ -15,7 +15,7 @@ use cluster_core::{
     founding::{Effect, Event},
     ids::{ClusterId, Incarnation, LeaseEpoch, LogId, NodeId},
     lease::{Account, Renewal, RenewalAnswer},
-    ledger::{Body, Proposer as ProposedBy},
+    ledger::{AllowedProposer, Body},
     membership::{AgentState, Opinion},
     signers,
     time::WallTime,
@@ -29,7 +29,7 @@ use holdfast_common::{
 };
 use holdfast_consensus::Consensus;
 use holdfast_drill::Drills;
-use holdfast_guard::keeper::secret::{Introduction, Secret};
+use holdfast_guard::keeper::secret::{Introduction, KeeperSecret};
 use holdfast_ledger_file::codec;
 use holdfast_node::{
     Identity,
@@ -75,14 +75,14 @@ pub struct Handler {
     pub live: watch::Receiver<Arc<ClusterSnapshot>>,
     pub inputs: mpsc::Sender<Input>,
     /// The secret of this node's keeper.
-    pub secret: Secret,
+    pub secret: KeeperSecret,
     pub gossip_handler: Arc<GossipHandler>,
     pub pulse: Arc<Pulse>,
     pub recorder: Arc<Recorder>,
     pub questions: Semaphore,
     pub drills: Arc<Drills>,
     pub faults: Faults,
-    pub recovery: Arc<Recovery>,
+    pub recovery: Arc<QuorumRecovery>,
     pub timing: Timing,
     pub enrolment: Arc<Enrolment>,
 }
@@ -191,9 +191,11 @@ impl Handler {
         }
         let command = codec::decode_command(command).map_err(|error| Refused::No(error.to_string()))?;
         let node = match command.body.proposer() {
-            ProposedBy::Any => return Ok(()),
-            ProposedBy::Leader => return Err(Refused::No("only the leader writes such a command".into())),
-            ProposedBy::Node(node) => node,
+            AllowedProposer::Any => return Ok(()),
+            AllowedProposer::Leader => {
+                return Err(Refused::No("only the leader writes such a command".into()));
+            }
+            AllowedProposer::Node(node) => node,
         };
         let voters = self.live.borrow().voters.clone();
         if voters.keys().any(|voter| self.check_sender(sender, *voter).is_ok()) {

@@ -10,7 +10,7 @@ use handler::Handler;
 use holdfast_access::enrolment::Enrolment;
 use holdfast_api::backend::Backend;
 use holdfast_common::{TlsFiles, limits::QUESTIONS_IN_FLIGHT};
-use holdfast_guard::keeper::secret::Secret;
+use holdfast_guard::keeper::secret::KeeperSecret;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -20,7 +20,7 @@ pub fn handler(
     backend: &Backend,
     cluster: &ClusterLink,
     enrolment: Arc<Enrolment>,
-    secret: Secret,
+    secret: KeeperSecret,
     tls: Option<TlsFiles>,
     dev: bool,
 ) -> Arc<Handler> {

@@ -3,7 +3,7 @@
 //! It doesn't read the ledger, which the running agent has locked, and asks no other host.
 
 use super::settings;
-use crate::{cluster::recovery::plan::Plan, error::AgentError};
+use crate::{cluster::recovery::plan::RecoveryPlan, error::AgentError};
 use holdfast_access::signer::Signer;
 use holdfast_common::{StorageError, clock};
 use holdfast_config::AgentConfig;
@@ -33,7 +33,7 @@ pub fn check(mut config: AgentConfig) -> Result<AgentConfig, AgentError> {
     let has_authority = Signer::check(&config.data_dir, settings::passphrase(&config)?.as_deref())?;
     holdfast_access::first_certificate::check(&config, has_authority)?;
     // A recovery replaces the log at the next start.
-    let is_recovering = Plan::load(&config.data_dir)?.is_some();
+    let is_recovering = RecoveryPlan::load(&config.data_dir)?.is_some();
     let log = config.data_dir.join("raft").join(LOG_FILE);
     if identity.is_some_and(|identity| identity.has_log) && !is_recovering && !log.exists() {
         return Err(StorageError::Missing { path: log, because: "this node has voted" }.into());

@@ -121,7 +121,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     // The servers come last: everything that a request needs is there.
     {
         let _run_there = runtimes.requests.enter();
-        let (rules, pulse) = (holdfast_http::Rules::new(config, tls), handler.pulse.clone());
+        let (rules, pulse) = (holdfast_http::HttpRules::new(config, tls), handler.pulse.clone());
         holdfast_http::start(
             tasks,
             listeners.http,

@@ -4,12 +4,12 @@ use super::startup::Startup;
 use crate::{
     base::Base,
     cluster::ClusterLink,
-    context::Context,
-    event_loop::lease::{self, Lease},
-    instances::output::Logs,
+    context::LoopContext,
+    event_loop::lease::{self, KeeperLink},
+    instances::output::InstanceLogs,
 };
 use holdfast_access::AccessControl;
-use holdfast_api::{backend::Backend, web::Web};
+use holdfast_api::{backend::Backend, web::WebState};
 use holdfast_config::AgentConfig;
 use holdfast_exports::{Exports, Positions};
 use holdfast_keeper::{
@@ -49,10 +49,10 @@ pub fn backend(
         archive: Arc::new(Archive::new(local)),
         recovery: cluster.recovery.clone(),
         tester: Arc::new(Tester::new(&local.identity.name, local.ledger.clone(), move || live.borrow().term)),
-        logs: Arc::new(Logs::new(base.supervisor.clone(), base.replica.clone())),
+        logs: Arc::new(InstanceLogs::new(base.supervisor.clone(), base.replica.clone())),
         drills: Arc::default(),
         signer: startup.signer.clone(),
-        web: Web::new(web, access.gate.local.clone()),
+        web: WebState::new(web, access.gate.local.clone()),
         exports: Arc::new(Exports::new(&config.exports)),
         local_events: broadcast::Sender::new(LOCAL_EVENTS),
         answers: Arc::default(),
@@ -90,9 +90,9 @@ pub fn context(
     backend: &Backend,
     subsystems: Subsystems,
     runtimes: &Runtimes,
-) -> Arc<Context> {
+) -> Arc<LoopContext> {
     let (local, Subsystems { cluster, access, prober, abilities, web_trouble }) = (&base.local, subsystems);
-    Arc::new(Context {
+    Arc::new(LoopContext {
         identity: local.identity.clone(),
         boot: base.boot,
         timing: local.timing,
@@ -127,8 +127,8 @@ pub fn lease(
     keeper: Keeper,
     keeper_events: mpsc::Receiver<KeeperEvent>,
     contacts: Arc<Contacts>,
-) -> Lease {
-    Lease::new(lease::Parts {
+) -> KeeperLink {
+    KeeperLink::new(lease::Parts {
         me: base.local.identity.node,
         boot: base.boot,
         timing: base.local.timing,

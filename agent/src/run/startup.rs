@@ -20,7 +20,7 @@ use holdfast_certificates::credentials::tls_files;
 use holdfast_common::{TlsFiles, clock, limits::LOOP_QUEUE};
 use holdfast_config::AgentConfig;
 use holdfast_consensus::Consensus;
-use holdfast_guard::{keeper::secret::Secret, spec::GuardEvent};
+use holdfast_guard::{keeper::secret::KeeperSecret, spec::GuardEvent};
 use holdfast_keeper::handle::{Keeper, KeeperEvent, Setup};
 use holdfast_node::{
     Identity, LocalNode,
@@ -52,7 +52,7 @@ pub struct Startup {
     pub signer: Arc<Signer>,
     pub tls: Option<Tls>,
     /// The key of this node's keeper.
-    pub secret: Secret,
+    pub secret: KeeperSecret,
     pub dir: DataDir,
 }
 
@@ -62,7 +62,7 @@ pub struct Listeners {
 }
 
 /// The processes that outlive the agent, and their news.
-pub struct Processes {
+pub struct KeptProcesses {
     pub keeper: Keeper,
     pub keeper_events: mpsc::Receiver<KeeperEvent>,
     pub guard_events: mpsc::Receiver<GuardEvent>,
@@ -73,7 +73,7 @@ impl Startup {
     pub async fn open(
         config: &mut AgentConfig,
         runtimes: &Runtimes,
-    ) -> Result<(Self, Listeners, Processes), AgentError> {
+    ) -> Result<(Self, Listeners, KeptProcesses), AgentError> {
         let boot = clock::boot_id()?;
         let exe = std::env::current_exe().map_err(AgentError::Executable)?;
         for unused in &config.unused {
@@ -92,7 +92,7 @@ impl Startup {
 
         let (from_guards, guard_events) = mpsc::channel(LOOP_QUEUE);
         let supervisor = Arc::new(Supervisor::new(&dir.path.join("guards"), boot, exe.clone(), from_guards)?);
-        let secret = Secret::load_or_make(supervisor.dir())?;
+        let secret = KeeperSecret::load_or_make(supervisor.dir())?;
         let (from_keeper, keeper_events) = mpsc::channel(LOOP_QUEUE);
         let setup = Setup {
             exe: exe.clone(),
@@ -112,7 +112,7 @@ impl Startup {
         // Served here even if a request of a client opens them.
         let peers = Arc::new(Peers::new(tls.clone()).on(Handle::current()));
         let startup = Self { boot, exe, identity, supervisor, peers, secret_files, signer, tls, secret, dir };
-        Ok((startup, Listeners { grpc, http }, Processes { keeper, keeper_events, guard_events }))
+        Ok((startup, Listeners { grpc, http }, KeptProcesses { keeper, keeper_events, guard_events }))
     }
 
     /// The files of this node's certificate.
@@ -128,7 +128,7 @@ impl Startup {
     pub async fn was_left_behind(
         &self,
         config: &AgentConfig,
-        processes: &mut Processes,
+        processes: &mut KeptProcesses,
     ) -> Result<bool, AgentError> {
         let Self { identity, dir, .. } = self;
         let Some(cluster) = dir.identity.cluster_id else { return Ok(false) };
@@ -137,7 +137,7 @@ impl Startup {
         let asked =
             duplicate_identity::ensure_unique(identity, incarnation, cluster, &others, &self.peers, within);
         let Some((new, notice)) = asked.await.map_err(AgentError::Ended)? else { return Ok(false) };
-        let Processes { keeper, guard_events, .. } = processes;
+        let KeptProcesses { keeper, guard_events, .. } = processes;
         left_behind::follow(&identity.name, &dir.path, new, &notice, &self.supervisor, keeper, guard_events)
             .await?;
         Ok(true)

@@ -6,7 +6,7 @@ use cluster_core::{
     ids::RequestId,
     ledger::{Body, Reply},
 };
-use holdfast_node::{Identity, propose::Proposer, raft::Raft as _};
+use holdfast_node::{Identity, propose::Proposer, raft::RaftHandle as _};
 use std::time::Duration;
 
 /// How long the agent's end waits for the entry.

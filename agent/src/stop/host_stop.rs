@@ -16,7 +16,7 @@ use cluster_core::{
     shutdown_turn::Turn,
 };
 use holdfast_common::{StorageError, files};
-use holdfast_node::{propose::Proposer, raft::Raft as _, replica::Replica};
+use holdfast_node::{propose::Proposer, raft::RaftHandle as _, replica::Replica};
 use holdfast_process::Kill;
 use std::{
     path::{Path, PathBuf},

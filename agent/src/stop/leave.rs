@@ -6,7 +6,7 @@ use cluster_core::{
     ledger::{Body, Ledger, LossScope, NodeState, RejectionReason, Reply, Scheduling, Slot},
     time::WallTime,
 };
-use holdfast_node::{propose::Proposer, raft::Raft as _, replica::Replica, snapshot::ClusterSnapshot};
+use holdfast_node::{propose::Proposer, raft::RaftHandle as _, replica::Replica, snapshot::ClusterSnapshot};
 use holdfast_workload::units;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::watch;

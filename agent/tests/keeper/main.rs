@@ -20,7 +20,7 @@ use holdfast_guard::{
     keeper::{
         datagram::{self, Kind, Message},
         protocol::{AgentInfo, ToAgent, ToKeeper},
-        secret::Secret,
+        secret::KeeperSecret,
     },
     page::{self, PageReader},
 };
@@ -67,7 +67,7 @@ async fn a_keeper_answers_only_known_keys_and_hints_at_unknown_ones() {
     );
     peer.socket.send_to(&forged, peer.to).unwrap();
     assert_eq!(peer.receive(), None);
-    peer.keepers = Secret::new([1; 32]);
+    peer.keepers = KeeperSecret::new([1; 32]);
     let asked = peer.ask(&Message::Probe { nonce: 2 });
     let (hint, _) = peer.await_datagram();
     let hint = datagram::peek(&hint).unwrap();
@@ -177,7 +177,7 @@ async fn an_unknown_key_is_reported_to_the_agent_and_renewals_use_its_stream() {
     let (asked, from) = peer.await_datagram();
     let asked = datagram::peek(&asked).unwrap();
     // First a hint about a key that isn't in use, which anyone can forge.
-    let forged = datagram::Header { key_id: Secret::new([8; 32]).id(), ..asked };
+    let forged = datagram::Header { key_id: KeeperSecret::new([8; 32]).id(), ..asked };
     peer.socket.send_to(&datagram::unknown_key(&forged, PEER), from).unwrap();
     peer.socket.send_to(&datagram::unknown_key(&asked, PEER), from).unwrap();
     let unknown = node
@@ -261,7 +261,7 @@ async fn a_keeper_with_another_secret_or_address_is_replaced() {
     node.asked_itself().await;
     node.lose_agent().await;
     fs::remove_file(node.setup.dir.join("keeper.secret")).unwrap();
-    node.setup.secret = Secret::load_or_make(&node.setup.dir).unwrap();
+    node.setup.secret = KeeperSecret::load_or_make(&node.setup.dir).unwrap();
     node.next_agent().await;
     assert!(!is_alive(second));
     // It has the new secret.
@@ -277,7 +277,7 @@ async fn a_port_in_use_is_a_clear_error() {
         node: ME,
         boot: clock::boot_id().unwrap(),
         listen: taken.local_addr().unwrap(),
-        secret: Secret::load_or_make(dir.path()).unwrap(),
+        secret: KeeperSecret::load_or_make(dir.path()).unwrap(),
         dir: dir.path().to_owned(),
     };
     let (sender, _events) = mpsc::channel(16);

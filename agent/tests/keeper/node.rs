@@ -9,7 +9,7 @@ use holdfast_common::{clock, ports::free_ports};
 use holdfast_guard::{
     keeper::{
         protocol::{AgentInfo, Issued, ToAgent, ToKeeper},
-        secret::Secret,
+        secret::KeeperSecret,
         state::State,
     },
     page::PageReader,
@@ -56,7 +56,7 @@ impl Node {
             node: ME,
             boot: clock::boot_id().unwrap(),
             listen: free_port(),
-            secret: Secret::load_or_make(&guards).unwrap(),
+            secret: KeeperSecret::load_or_make(&guards).unwrap(),
             dir: guards,
         };
         let (keeper, events) = attach(&setup).await;

@@ -9,7 +9,7 @@ use cluster_core::{
 use holdfast_guard::keeper::{
     datagram::{self, DATAGRAM_MAX, Message},
     protocol::{Route, ToAgent},
-    secret::Secret,
+    secret::KeeperSecret,
 };
 use holdfast_keeper::handle::KeeperEvent;
 use std::{
@@ -22,9 +22,9 @@ use std::{
 pub struct Peer {
     pub socket: UdpSocket,
     pub to: SocketAddr,
-    pub secret: Secret,
+    pub secret: KeeperSecret,
     /// The secret of the tested keeper, from which the peer's key is derived.
-    pub keepers: Secret,
+    pub keepers: KeeperSecret,
     /// How many probes were sent.
     probes: Cell<u64>,
 }
@@ -34,7 +34,7 @@ impl Peer {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
         let keepers = node.setup.secret.clone();
-        let secret = Secret::new([9; 32]);
+        let secret = KeeperSecret::new([9; 32]);
         Self { socket, to: node.setup.listen, secret, keepers, probes: Cell::default() }
     }
 

@@ -11,7 +11,7 @@ use crate::{
     },
     membership::Vitals,
     metrics::{Metric, Scope},
-    recovery::{Heard, View},
+    recovery::{Heard, RecoveryView},
 };
 use cel::{Context, Value};
 use std::collections::BTreeMap;
@@ -53,7 +53,7 @@ pub fn placed(ledger: &Ledger) -> BTreeMap<NodeId, i64> {
 }
 
 #[must_use]
-pub fn of_node(view: &View<'_>, id: NodeId, node: &Node, instances: i64) -> Facts {
+pub fn of_node(view: &RecoveryView<'_>, id: NodeId, node: &Node, instances: i64) -> Facts {
     let heard = view.live.heard.get(&id).copied();
     let vitals = heard.and_then(|_| view.live.vitals.get(&id));
     let mut facts = node_facts(node, heard, vitals, instances);
@@ -136,7 +136,7 @@ fn agent(state: AgentState) -> &'static str {
 }
 
 #[must_use]
-pub fn of_workload(view: &View<'_>, name: &str, workload: &Workload) -> Facts {
+pub fn of_workload(view: &RecoveryView<'_>, name: &str, workload: &Workload) -> Facts {
     let ledger = view.ledger;
     let dead = |id: NodeId| ledger.nodes.get(&id).is_some_and(|node| node.state == NodeState::Dead);
     let runs = |p: &&Placement| p.state == InstanceState::Running && p.evicted.is_none() && !dead(p.node);
@@ -155,7 +155,7 @@ pub fn of_workload(view: &View<'_>, name: &str, workload: &Workload) -> Facts {
 
 /// The nodes that run instances of a workload, if they are heard.
 pub(super) fn heard_hosts<'a>(
-    view: &'a View<'_>,
+    view: &'a RecoveryView<'_>,
     workload: &'a Workload,
 ) -> impl Iterator<Item = NodeId> + 'a {
     let placements = workload.slots.values().filter_map(|slot| slot.placement.as_ref());
@@ -163,7 +163,7 @@ pub(super) fn heard_hosts<'a>(
 }
 
 /// Whether every node that runs instances of a workload has reported measurements of it.
-pub(super) fn is_measured(view: &View<'_>, name: &str, workload: &Workload) -> bool {
+pub(super) fn is_measured(view: &RecoveryView<'_>, name: &str, workload: &Workload) -> bool {
     heard_hosts(view, workload).all(|node| {
         let facts = view.live.facts.get(&node);
         facts.is_some_and(|facts| facts.keys().any(|(of, _)| of == name))
@@ -171,7 +171,7 @@ pub(super) fn is_measured(view: &View<'_>, name: &str, workload: &Workload) -> b
 }
 
 /// What is measured of a workload, by variable. The instance with the worst value counts.
-fn worst_of_instances(view: &View<'_>, workload: &str) -> BTreeMap<String, f64> {
+fn worst_of_instances(view: &RecoveryView<'_>, workload: &str) -> BTreeMap<String, f64> {
     let mut worst: BTreeMap<String, f64> = BTreeMap::new();
     let from = (workload.to_owned(), String::new());
     for facts in view.live.facts.values() {

@@ -53,7 +53,7 @@ use crate::calendar::Calendar;
 use crate::{
     ids::NodeId,
     ledger::{self, Alert, Body, Ledger, SendOutcome},
-    recovery::View,
+    recovery::RecoveryView,
     time::{Instant, WallTime},
 };
 use core::time::Duration;
@@ -137,7 +137,7 @@ impl Alerting {
     }
 
     /// Handles one input. `now` is the leader's monotonic clock and must not run backwards.
-    pub fn step(&mut self, now: Instant, view: &View<'_>, input: Input, effects: &mut Vec<Effect>) {
+    pub fn step(&mut self, now: Instant, view: &RecoveryView<'_>, input: Input, effects: &mut Vec<Effect>) {
         match input {
             Input::Tick => {}
             Input::Voters(configurations) => self.rules.set_voters(configurations),
@@ -164,7 +164,13 @@ impl Alerting {
             || self.pipeline.waits(ledger)
     }
 
-    fn update_alerts(&mut self, now: Instant, wall: WallTime, view: &View<'_>, effects: &mut Vec<Effect>) {
+    fn update_alerts(
+        &mut self,
+        now: Instant,
+        wall: WallTime,
+        view: &RecoveryView<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
         self.proposed.retain(|_, at| now.since(*at) < PROPOSE_AGAIN);
         let mut wanted = BTreeSet::new();
         let firing: BTreeMap<&str, &Alert> = view

@@ -21,7 +21,7 @@ use crate::{
         Subject,
     },
     recovery::{
-        Heard, View,
+        Heard, RecoveryView,
         circuit_breaker::{self, CircuitBreaker},
     },
     text::{Text, catalogue::general},
@@ -128,7 +128,7 @@ pub(super) struct Draft {
 /// One evaluation of all rules.
 struct Evaluation<'a> {
     now: Instant,
-    view: &'a View<'a>,
+    view: &'a RecoveryView<'a>,
     since: &'a mut BTreeMap<String, Instant>,
     voters: &'a [BTreeSet<NodeId>],
     unplaceable: &'a Unplaceable,
@@ -156,7 +156,7 @@ impl Rules {
     pub fn step(
         &mut self,
         now: Instant,
-        view: &View<'_>,
+        view: &RecoveryView<'_>,
         firing: &BTreeMap<&str, &Alert>,
     ) -> Vec<(String, Body)> {
         let ledger = view.ledger;

@@ -10,7 +10,7 @@ use super::{rules::Draft, text_nodes};
 use crate::{
     ids::NodeId,
     ledger::{Ledger, NodeState},
-    recovery::View,
+    recovery::RecoveryView,
 };
 use core::time::Duration;
 
@@ -53,7 +53,7 @@ impl Finding {
 /// The conditions that hold, each with the key of its alert. `known_keys`: the keys of conditions that held at the last
 /// step, and of alerts that fire. `fires`: whether the alert with a key fires.
 pub(super) fn findings<'a>(
-    view: &View<'_>,
+    view: &RecoveryView<'_>,
     known_keys: impl Iterator<Item = &'a str>,
     fires: impl Fn(&str) -> bool,
 ) -> Vec<(String, Finding)> {

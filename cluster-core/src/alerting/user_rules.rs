@@ -12,7 +12,7 @@ use crate::{
     ids::NodeId,
     ledger::{Alert, Body, Ledger, Over, Rule},
     limits::{LABELS_MAX, SENTENCE_BYTES, clip},
-    recovery::View,
+    recovery::RecoveryView,
     text::catalogue::ends,
     time::Instant,
 };
@@ -107,7 +107,7 @@ impl UserRules {
     pub fn step(
         &mut self,
         now: Instant,
-        view: &View<'_>,
+        view: &RecoveryView<'_>,
         firing: &BTreeMap<&str, &Alert>,
         warnings: &mut Vec<String>,
     ) -> Vec<(String, Body)> {
@@ -146,7 +146,7 @@ impl UserRules {
     }
 
     /// Evaluates the next subjects. A round that takes longer than a second delays the next one.
-    fn evaluate_next(&mut self, now: Instant, view: &View<'_>, warnings: &mut Vec<String>) {
+    fn evaluate_next(&mut self, now: Instant, view: &RecoveryView<'_>, warnings: &mut Vec<String>) {
         if self.queue.is_empty() {
             if self.due.is_some_and(|due| now < due) {
                 return;
@@ -178,7 +178,7 @@ impl UserRules {
     fn evaluate(
         &mut self,
         now: Instant,
-        view: &View<'_>,
+        view: &RecoveryView<'_>,
         placed: &BTreeMap<NodeId, i64>,
         about: About,
         warnings: &mut Vec<String>,
@@ -283,7 +283,7 @@ impl UserRules {
 }
 
 /// Whether the leader hears a node that measures the subject.
-fn is_heard(view: &View<'_>, about: &About) -> bool {
+fn is_heard(view: &RecoveryView<'_>, about: &About) -> bool {
     match about {
         About::Node(id) => view.live.heard.contains_key(id),
         About::Workload(name) => {

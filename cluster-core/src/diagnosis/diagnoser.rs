@@ -11,7 +11,7 @@ use crate::{
     ids::{FailureId, NodeId},
     lease::Groups,
     ledger::{Body, Cause, Diagnosis, Failure, Ledger, Method, Subject},
-    recovery::View,
+    recovery::RecoveryView,
     time::Instant,
 };
 use core::time::Duration;
@@ -86,7 +86,7 @@ impl Diagnoser {
     }
 
     /// The only entry point. `now` is the leader's own monotonic clock.
-    pub fn step(&mut self, now: Instant, view: &View<'_>, input: Input, effects: &mut Vec<Effect>) {
+    pub fn step(&mut self, now: Instant, view: &RecoveryView<'_>, input: Input, effects: &mut Vec<Effect>) {
         if let Input::Recording { node, recording } = input {
             let known = self.recordings.get(&node).map(|recording| recording.through);
             if known < Some(recording.through) {

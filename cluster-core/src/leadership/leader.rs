@@ -14,7 +14,7 @@ use crate::{
     time::{Instant, WallTime},
     time_source::{SET_BACK_MS, TOLERATED_MS},
     timing::Timing,
-    voters::{Raft, VoterPlanner},
+    voters::{RaftState, VoterPlanner},
 };
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
@@ -318,7 +318,7 @@ impl Leader {
         &mut self,
         now: Instant,
         inputs: &Inputs<'_>,
-        raft: &Raft,
+        raft: &RaftState,
         effects: &mut Vec<Effect>,
     ) {
         let step = self.planner.next_step(now, inputs.wall, &inputs.view, raft);

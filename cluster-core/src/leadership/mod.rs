@@ -26,10 +26,10 @@ use crate::{
     lease::{Account, VoterConfig},
     ledger::{Body, Ledger, SendOutcome, Settings},
     membership::{CommittedView, Report},
-    recovery::View,
+    recovery::RecoveryView,
     time::{Instant, WallTime},
     timing::Timing,
-    voters::{Raft, Step},
+    voters::{RaftState, Step},
 };
 use core::time::Duration;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ use std::sync::Arc;
 /// What decisions rest on besides the event. Only a leader's decisions read the view, and those after `Event::Changed`.
 #[derive(Clone, Copy)]
 pub struct Inputs<'a> {
-    pub view: View<'a>,
+    pub view: RecoveryView<'a>,
     /// Cluster time.
     pub wall: WallTime,
     /// Whether a drill makes this node silent now. The evidence of its death says so.
@@ -77,7 +77,7 @@ pub enum Event {
     /// See `alerting::Input::SendFinished`.
     SendFinished { message: u64, attempt: u32, outcome: SendOutcome, dice: u64 },
     /// The answer to `Effect::Maintain`, unless a change of the voters is under way.
-    Raft(Raft),
+    Raft(RaftState),
 }
 
 #[allow(clippy::large_enum_variant, reason = "most effects are proposals, and each is moved once")]

@@ -46,7 +46,7 @@ impl Scene {
     }
 
     fn step(&mut self, event: Event) {
-        let view = View { ledger: &self.ledger, live: &self.live };
+        let view = RecoveryView { ledger: &self.ledger, live: &self.live };
         let wall = WallTime(WALL + self.now + self.ahead_ms);
         let inputs = Inputs { view, wall, is_in_drill: &|node| node == NodeId(4) };
         self.leadership.step(Instant::from_millis(self.now), &inputs, event, &mut self.effects);

@@ -74,7 +74,7 @@ pub use apply_posted::POSTED_PREFIX;
 pub use away::Away;
 pub use command::*;
 pub use data_place::{DataPlace, Wait};
-pub use proposer::Proposer;
+pub use proposer::AllowedProposer;
 pub use rejection::{Rejection, RejectionReason};
 pub use report::*;
 pub use request_memory::{Answered, RequestMemory};

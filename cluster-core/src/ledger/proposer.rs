@@ -5,7 +5,7 @@ use crate::ids::NodeId;
 
 /// The agent that a command must come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proposer {
+pub enum AllowedProposer {
     /// The agent of this node, which reports about itself.
     Node(NodeId),
     /// Only the leader, which writes it to the log directly.
@@ -16,7 +16,7 @@ pub enum Proposer {
 
 impl Body {
     #[must_use]
-    pub const fn proposer(&self) -> Proposer {
+    pub const fn proposer(&self) -> AllowedProposer {
         match self {
             Self::NodeUp { node, .. }
             | Self::NodeLeft { node, .. }
@@ -24,7 +24,7 @@ impl Body {
             | Self::DataSaved { node, .. }
             | Self::NodeStops { node, .. }
             | Self::AgentStops { node, .. }
-            | Self::Prepared { node, .. } => Proposer::Node(*node),
+            | Self::Prepared { node, .. } => AllowedProposer::Node(*node),
 
             Self::Founded { .. }
             | Self::VotersChanged { .. }
@@ -60,7 +60,7 @@ impl Body {
             | Self::ExportsAdvanced { .. }
             | Self::MessageQueued { .. }
             | Self::MessageIntended { .. }
-            | Self::MessageDone { .. } => Proposer::Leader,
+            | Self::MessageDone { .. } => AllowedProposer::Leader,
 
             Self::VotersSet { .. }
             | Self::NodeConfirmedOff { .. }
@@ -93,7 +93,7 @@ impl Body {
             | Self::LedgerRestorePart { .. }
             | Self::LedgerRestoreFinished { .. }
             | Self::LedgerRestoreCancelled { .. }
-            | Self::LedgerBackupSet { .. } => Proposer::Any,
+            | Self::LedgerBackupSet { .. } => AllowedProposer::Any,
         }
     }
 }

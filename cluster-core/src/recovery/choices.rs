@@ -1,7 +1,7 @@
 //! The next node for instances, for one step of the leader. In large clusters counting the loads anew for each instance
 //! would take seconds.
 
-use super::{View, node_loads::NodeLoads, placement, placement::WhyNot, places::belongs_elsewhere};
+use super::{RecoveryView, node_loads::NodeLoads, placement, placement::WhyNot, places::belongs_elsewhere};
 use crate::{
     ids::NodeId,
     ledger::{Slot, Workload},
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub struct Choices<'a, 'v> {
-    pub view: &'a View<'v>,
+    pub view: &'a RecoveryView<'v>,
     /// Counted when a choice is asked for.
     loads: RefCell<Option<NodeLoads>>,
     /// The daemons that were asked for, and whether `placement.require` leaves them any node.
@@ -20,7 +20,7 @@ pub struct Choices<'a, 'v> {
 
 impl<'a, 'v> Choices<'a, 'v> {
     #[must_use]
-    pub const fn new(view: &'a View<'v>) -> Self {
+    pub const fn new(view: &'a RecoveryView<'v>) -> Self {
         Self { view, loads: RefCell::new(None), stay: RefCell::new(BTreeMap::new()) }
     }
 

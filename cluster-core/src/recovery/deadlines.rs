@@ -8,7 +8,7 @@
 //!
 //! Durations are measured by this leader. Leases that no majority acknowledges are found by `lease::LostLeases`.
 
-use super::{Heard, View, placement};
+use super::{Heard, RecoveryView, placement};
 use crate::{
     ids::{Generation, LeaseEpoch, NodeId},
     ledger::{AgentState, InstanceState, Mark, Node, NodeState, Placement, Workload},
@@ -48,7 +48,7 @@ pub(super) struct Deadlines {
 }
 
 impl Deadlines {
-    pub fn step(&mut self, now: Instant, view: &View<'_>) -> Option<Overdue> {
+    pub fn step(&mut self, now: Instant, view: &RecoveryView<'_>) -> Option<Overdue> {
         let ledger = view.ledger;
         let mut waiting = BTreeMap::new();
         let mut longest: Option<(Duration, Overdue)> = None;
@@ -106,7 +106,7 @@ fn unconfirmed(workload: &Workload, index: u32, placement: &Placement) -> Option
     }
 }
 
-fn may_end(view: &View<'_>, id: NodeId, node: &Node, order: Order) -> bool {
+fn may_end(view: &RecoveryView<'_>, id: NodeId, node: &Node, order: Order) -> bool {
     let agent_up = node.agent.state == AgentState::Up;
     // The node reports that it doesn't receive its orders, or can't prove that an instance has ended.
     let stuck = view.live.sick.get(&id).is_some_and(|sick| sick.stuck);
@@ -120,7 +120,7 @@ fn may_end(view: &View<'_>, id: NodeId, node: &Node, order: Order) -> bool {
 }
 
 /// Whether an instance that should run was started under the lease of this placement.
-fn has_started_under(view: &View<'_>, placement: &Placement) -> bool {
+fn has_started_under(view: &RecoveryView<'_>, placement: &Placement) -> bool {
     let mut placed = view.ledger.placements_on(placement.node);
     placed.any(|(_, _, p)| {
         p.epoch == placement.epoch && p.evicted.is_none() && p.state != InstanceState::Pending
@@ -128,7 +128,7 @@ fn has_started_under(view: &View<'_>, placement: &Placement) -> bool {
 }
 
 /// Whether an instance that should run was started on the node.
-fn serves(view: &View<'_>, id: NodeId) -> bool {
+fn serves(view: &RecoveryView<'_>, id: NodeId) -> bool {
     let ledger = view.ledger;
     let started = |(name, index, p): (&str, u32, &Placement)| {
         let wanted = ledger.workloads.get(name).is_some_and(|w| w.wants(index));
@@ -137,7 +137,7 @@ fn serves(view: &View<'_>, id: NodeId) -> bool {
     ledger.placements_on(id).any(started)
 }
 
-fn others_can_serve(view: &View<'_>, id: NodeId) -> bool {
+fn others_can_serve(view: &RecoveryView<'_>, id: NodeId) -> bool {
     let hears = |(other, node): (&NodeId, &Node)| {
         *other != id
             && placement::is_candidate(node)

@@ -7,7 +7,7 @@ mod script;
 
 pub(crate) use crate::ledger::tests::{replicas, singleton};
 
-use super::{Heard, LiveView, View};
+use super::{Heard, LiveView, RecoveryView};
 use crate::{
     diagnosis::Recording,
     ids::{
@@ -453,7 +453,7 @@ impl Play {
 
     fn step(&mut self, event: Event) {
         let now = Instant::from_millis(self.now);
-        let view = View { ledger: &self.ledger, live: &self.live };
+        let view = RecoveryView { ledger: &self.ledger, live: &self.live };
         let wall = WallTime(WALL + self.now + self.clock_ahead);
         let inputs = Inputs { view, wall, is_in_drill: &|_| false };
         let mut effects = Vec::new();

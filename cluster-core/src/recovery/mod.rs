@@ -90,7 +90,7 @@ struct Refused {
 
 impl Refused {
     /// The workloads that still needn't be examined.
-    fn take(&mut self, view: &View<'_>) -> BTreeSet<String> {
+    fn take(&mut self, view: &RecoveryView<'_>) -> BTreeSet<String> {
         let (applied, heard) = (view.ledger.applied, &view.live.heard);
         let workloads = core::mem::take(&mut self.workloads);
         if self.found_from.as_ref().is_some_and(|(at, by)| *at == applied && by == heard) {
@@ -185,7 +185,7 @@ pub struct LiveView {
 
 /// The input of all decisions.
 #[derive(Clone, Copy, Debug)]
-pub struct View<'a> {
+pub struct RecoveryView<'a> {
     pub ledger: &'a Ledger,
     pub live: &'a LiveView,
 }
@@ -233,7 +233,7 @@ impl Recovery {
     }
 
     /// The only entry point. `now` is the leader's own monotonic clock and must not go backwards.
-    pub fn step(&mut self, now: Instant, view: &View<'_>, input: Input, effects: &mut Vec<Effect>) {
+    pub fn step(&mut self, now: Instant, view: &RecoveryView<'_>, input: Input, effects: &mut Vec<Effect>) {
         match input {
             Input::Tick => {}
             Input::Voters(voters) => self.promises.set_voters(voters),
@@ -302,7 +302,7 @@ impl Recovery {
 /// Slots that should run and may be placed, but find no node; for `status` and alerts. Slots that wait for their turn,
 /// for the end of a lease or for the circuit breaker aren't among them.
 #[must_use]
-pub fn unplaceable(view: &View<'_>) -> Vec<Unplaceable> {
+pub fn unplaceable(view: &RecoveryView<'_>) -> Vec<Unplaceable> {
     let ledger = view.ledger;
     let unsettled = ledger.workloads.marked(Mark::Unsettled);
     let slots = unsettled.flat_map(|(name, w)| w.indexes().map(move |i| (name, w, i)));
@@ -328,7 +328,7 @@ pub fn unplaceable(view: &View<'_>) -> Vec<Unplaceable> {
 
 /// The node that each slot to be placed now would get, by workload and index, if nothing else changes meanwhile.
 #[must_use]
-pub fn plan(view: &View<'_>) -> BTreeMap<(String, u32), Result<NodeId, WhyNot>> {
+pub fn plan(view: &RecoveryView<'_>) -> BTreeMap<(String, u32), Result<NodeId, WhyNot>> {
     let ledger = view.ledger;
     let mut turns = Vec::new();
     for (_, workload) in ledger.workloads.marked(Mark::Unsettled) {
@@ -354,7 +354,7 @@ pub fn plan(view: &View<'_>) -> BTreeMap<(String, u32), Result<NodeId, WhyNot>> 
 /// The state of one call of `step`: its input, and its decisions so far.
 struct Round<'a, 'v> {
     now: Instant,
-    view: &'a View<'v>,
+    view: &'a RecoveryView<'v>,
     choices: &'a Choices<'a, 'v>,
     proposed: &'a mut BTreeMap<Key, Proposal>,
     /// The waits of the previous step. Those that continue are copied to `waits`.

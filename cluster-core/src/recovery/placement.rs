@@ -9,7 +9,7 @@
 //! Whether the slot should run, and whether it may yet, is decided in `slot_needs`; how many moves are too many, in
 //! `circuit_breaker`.
 
-use super::{Heard, View, lease_for, node_loads::NodeLoads, unit_nodes::UnitNodes};
+use super::{Heard, RecoveryView, lease_for, node_loads::NodeLoads, unit_nodes::UnitNodes};
 use crate::{
     ids::NodeId,
     lease::LeaseKind,
@@ -153,7 +153,12 @@ type Score = ([bool; 3], usize, bool, [u32; 3], u64, NodeId);
 /// should run.
 ///
 /// If every node is ruled out: the reasons, counted.
-pub fn choose(view: &View<'_>, loads: &NodeLoads, workload: &str, index: u32) -> Result<NodeId, WhyNot> {
+pub fn choose(
+    view: &RecoveryView<'_>,
+    loads: &NodeLoads,
+    workload: &str,
+    index: u32,
+) -> Result<NodeId, WhyNot> {
     let ledger = view.ledger;
     let found = ledger.workloads.get(workload);
     let slot = found.and_then(|workload| workload.slots.get(&index));
@@ -213,7 +218,7 @@ pub fn choose(view: &View<'_>, loads: &NodeLoads, workload: &str, index: u32) ->
 
 /// Why each node can't run the slot now. Nodes that can aren't listed.
 #[must_use]
-pub fn explain(view: &View<'_>, workload: &str, index: u32) -> Vec<(NodeId, String)> {
+pub fn explain(view: &RecoveryView<'_>, workload: &str, index: u32) -> Vec<(NodeId, String)> {
     let ledger = view.ledger;
     let found = ledger.workloads.get(workload);
     let slot = found.and_then(|workload| workload.slots.get(&index));
@@ -373,7 +378,7 @@ fn data_place(ledger: &Ledger, workload: Option<&Workload>, slot: Option<&Slot>)
 }
 
 fn why_not(
-    view: &View<'_>,
+    view: &RecoveryView<'_>,
     loads: &NodeLoads,
     workload: Option<&Workload>,
     slot: Option<&Slot>,

@@ -15,7 +15,7 @@
 //! Durations are measured by this leader. Those that come from the ledger's clock may be too short, because it moves
 //! only when something is written. Deciding which nodes are dead or sick, and moving work, are elsewhere.
 
-use super::{Heard, View, placement::is_candidate};
+use super::{Heard, RecoveryView, placement::is_candidate};
 use crate::{
     ids::NodeId,
     ledger::{AgentState, Node, NodeState, Role, Scheduling},
@@ -71,14 +71,14 @@ struct Remaining {
 }
 
 impl Remaining {
-    fn able(&mut self, view: &View<'_>) -> &mut BTreeSet<NodeId> {
+    fn able(&mut self, view: &RecoveryView<'_>) -> &mut BTreeSet<NodeId> {
         let is_sick = |id| view.live.heard.get(&id) == Some(&Heard::Sick);
         self.able.get_or_insert_with(|| able_nodes(view.ledger, is_sick))
     }
 }
 
 impl Quarantine {
-    pub fn step(&mut self, now: Instant, view: &View<'_>) -> Vec<QuarantineDecision> {
+    pub fn step(&mut self, now: Instant, view: &RecoveryView<'_>) -> Vec<QuarantineDecision> {
         let ledger = view.ledger;
         self.since.retain(|node, _| ledger.nodes.contains_key(node));
         self.spared.retain(|node, _| ledger.nodes.contains_key(node));
@@ -121,7 +121,7 @@ impl Quarantine {
 
     fn hold_back(
         &mut self,
-        view: &View<'_>,
+        view: &RecoveryView<'_>,
         id: NodeId,
         (health, lasted): (Health, Duration),
         remaining: &mut Remaining,
@@ -148,7 +148,7 @@ impl Quarantine {
     }
 
     /// The evidence for a quarantine, if the node has just been lost once too often.
-    fn describe_new_losses(&self, view: &View<'_>, id: NodeId, node: &Node) -> Option<Vec<String>> {
+    fn describe_new_losses(&self, view: &RecoveryView<'_>, id: NodeId, node: &Node) -> Option<Vec<String>> {
         let clock = view.ledger.clock;
         let recent = node.repeated_losses(clock)?;
         let last = recent.last()?;
@@ -162,7 +162,7 @@ impl Quarantine {
     /// Decides about a node that is held back, and has been well for `lasted`.
     fn release(
         &mut self,
-        view: &View<'_>,
+        view: &RecoveryView<'_>,
         id: NodeId,
         lasted: Duration,
         remaining: &mut Remaining,
@@ -186,7 +186,7 @@ impl Quarantine {
     /// Why the node must not be held back. Data doesn't prevent a drain, which takes the data along.
     fn find_need(
         &mut self,
-        view: &View<'_>,
+        view: &RecoveryView<'_>,
         id: NodeId,
         drain: bool,
         remaining: &mut Remaining,
@@ -213,14 +213,14 @@ impl Node {
     }
 }
 
-fn is_drained_when_sick(view: &View<'_>, id: NodeId) -> bool {
+fn is_drained_when_sick(view: &RecoveryView<'_>, id: NodeId) -> bool {
     view.ledger.cluster.as_ref().is_some_and(|cluster| cluster.settings.drain_when_sick)
         && !view.live.sick.get(&id).is_some_and(|sick| sick.stuck)
 }
 
 /// How many more nodes may be held back: at most half of the members in all. What affects most of them (shared storage,
 /// the network to the voters) isn't their fault, and the work must run somewhere.
-fn allowance(view: &View<'_>) -> usize {
+fn allowance(view: &RecoveryView<'_>) -> usize {
     let members = || view.ledger.nodes.values().filter(|n| n.state != NodeState::Left);
     let held_back = members().filter(|n| n.held_back.is_some()).count();
     (members().count() / 2).saturating_sub(held_back)

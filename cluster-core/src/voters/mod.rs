@@ -19,7 +19,7 @@ use crate::{
     ids::{LogId, NodeId},
     lease::{LONG_LEASE, VoterConfig},
     ledger::{DataPlace, Ledger, NodeState, Revocation, Role, VoterSettings, Wait},
-    recovery::View,
+    recovery::RecoveryView,
     time::{Instant, WallTime, span},
 };
 use core::time::Duration;
@@ -46,7 +46,7 @@ const SETTLED_FOR: Duration = Duration::from_secs(300);
 
 /// The leader's consensus.
 #[derive(Clone, Debug)]
-pub struct Raft {
+pub struct RaftState {
     pub me: NodeId,
     pub config: VoterConfig,
     /// Nodes that get the log without a vote.
@@ -93,7 +93,13 @@ impl VoterPlanner {
 
     /// The next step towards the voters that the cluster should have. `None`: nothing is to be done now. `wall`: the
     /// time by which the ledger dates deaths.
-    pub fn next_step(&mut self, now: Instant, wall: WallTime, view: &View<'_>, raft: &Raft) -> Option<Step> {
+    pub fn next_step(
+        &mut self,
+        now: Instant,
+        wall: WallTime,
+        view: &RecoveryView<'_>,
+        raft: &RaftState,
+    ) -> Option<Step> {
         self.update(now, raft);
         let ledger = view.ledger;
         // Older agents know no configuration with two groups.
@@ -120,7 +126,7 @@ impl VoterPlanner {
         }
     }
 
-    fn update(&mut self, now: Instant, raft: &Raft) {
+    fn update(&mut self, now: Instant, raft: &RaftState) {
         if self.config != raft.config.at {
             (self.config, self.settled_at) = (raft.config.at, now);
         }
@@ -134,7 +140,7 @@ impl VoterPlanner {
         self.avoided.retain(|_, until| *until > now);
     }
 
-    fn towards(&self, now: Instant, view: &View<'_>, raft: &Raft, goal: Goal) -> Option<Step> {
+    fn towards(&self, now: Instant, view: &RecoveryView<'_>, raft: &RaftState, goal: Goal) -> Option<Step> {
         let Goal { voters: goal, reason } = goal;
         let voters = &raft.config.groups[0];
         let new = || goal.difference(voters);
@@ -187,7 +193,7 @@ pub fn is_pair(ledger: &Ledger) -> bool {
         && listed.all(|node| node.profile.role == Role::Member)
 }
 
-fn has_log(raft: &Raft, node: NodeId) -> bool {
+fn has_log(raft: &RaftState, node: NodeId) -> bool {
     raft.replicated.get(&node).is_some_and(|at| at.index + LAG_MAX >= raft.last.index)
 }
 
@@ -212,7 +218,7 @@ struct Round<'a> {
     planner: &'a VoterPlanner,
     now: Instant,
     wall: WallTime,
-    view: &'a View<'a>,
+    view: &'a RecoveryView<'a>,
     voters: &'a BTreeSet<NodeId>,
     learners: &'a BTreeSet<NodeId>,
 }

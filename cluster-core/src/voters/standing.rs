@@ -3,7 +3,7 @@
 use crate::{
     ids::NodeId,
     ledger::{AgentState, NodeState, Scheduling},
-    recovery::{Heard, View},
+    recovery::{Heard, RecoveryView},
     time::WallTime,
 };
 
@@ -36,7 +36,7 @@ impl Standing {
     }
 }
 
-pub(super) fn standing(view: &View<'_>, node: NodeId) -> Standing {
+pub(super) fn standing(view: &RecoveryView<'_>, node: NodeId) -> Standing {
     let Some(node) = view.ledger.nodes.get(&node) else { return Standing::Gone };
     match (node.state, node.agent.state) {
         (NodeState::Left, _) => Standing::Gone,
@@ -52,7 +52,7 @@ pub(super) fn standing(view: &View<'_>, node: NodeId) -> Standing {
 }
 
 /// Whether the node is healthy enough to become a voter.
-pub(super) fn can_vote(view: &View<'_>, node: NodeId) -> bool {
+pub(super) fn can_vote(view: &RecoveryView<'_>, node: NodeId) -> bool {
     let quarantined =
         view.ledger.nodes.get(&node).is_some_and(|node| node.scheduling == Scheduling::Quarantined);
     standing(view, node) == Standing::Well

@@ -12,7 +12,7 @@ struct Play {
     ledger: Ledger,
     live: LiveView,
     planner: VoterPlanner,
-    raft: Raft,
+    raft: RaftState,
     now_ms: u64,
     /// Every step, as text.
     steps: Vec<String>,
@@ -29,7 +29,7 @@ impl Play {
         let groups =
             vec![nodes.iter().take(voters).map(|node| id(node.split(' ').next().unwrap())).collect()];
         let at = |index| LogId { term: 1, index };
-        let raft = Raft {
+        let raft = RaftState {
             me: id("n1"),
             config: VoterConfig { at: at(1), groups },
             learners: BTreeSet::new(),
@@ -106,7 +106,7 @@ impl Play {
         for _ in 0..seconds * 2 {
             self.now_ms += 500;
             let (now, wall) = (Instant::from_millis(self.now_ms), WallTime(self.now_ms));
-            let view = View { ledger: &self.ledger, live: &self.live };
+            let view = RecoveryView { ledger: &self.ledger, live: &self.live };
             let Some(step) = self.planner.next_step(now, wall, &view, &self.raft) else { continue };
             self.raft.config.at.index += 1;
             let names = |nodes: &BTreeSet<NodeId>| {

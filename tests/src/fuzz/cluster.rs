@@ -5,7 +5,7 @@ use cluster_core::{
     alerting::{self, Alerting},
     ids::{LogId, NodeId, RequestId},
     ledger::{Body, Command, Ledger, Reply, SendOutcome},
-    recovery::{self, Heard, LiveView, Recovery, View},
+    recovery::{self, Heard, LiveView, Recovery, RecoveryView},
     time::{Instant, WallTime},
 };
 use core::time::Duration;
@@ -64,7 +64,7 @@ impl Cluster {
             let heard = self.ledger.nodes.keys().map(|node| (*node, Heard::Alive)).collect();
             let live = LiveView { heard, ..LiveView::default() };
             let (mut decisions, mut messages) = (Vec::new(), Vec::new());
-            let view = View { ledger: &self.ledger, live: &live };
+            let view = RecoveryView { ledger: &self.ledger, live: &live };
             self.recovery.step(self.now, &view, recovery::Input::Tick, &mut decisions);
             self.alerting.step(self.now, &view, alerting::Input::Tick, &mut messages);
             for decision in decisions {
@@ -78,7 +78,7 @@ impl Cluster {
                     alerting::Effect::Send { message, attempt, .. } => {
                         let outcome = SendOutcome::Sent;
                         let input = alerting::Input::SendFinished { message, attempt, outcome, dice: 1 };
-                        let view = View { ledger: &self.ledger, live: &live };
+                        let view = RecoveryView { ledger: &self.ledger, live: &live };
                         self.alerting.step(self.now, &view, input, &mut Vec::new());
                     }
                     _ => {}

@@ -7,7 +7,7 @@ use cluster_core::{
     ledger::{Body, Ledger},
     time::{Instant, WallTime},
 };
-use holdfast_api::view::View;
+use holdfast_api::view::ApiView;
 use holdfast_ledger_file::codec;
 use holdfast_node::{Identity, snapshot::ClusterSnapshot};
 use std::{collections::BTreeSet, fs, path::Path};
@@ -98,7 +98,7 @@ fn show(ledger: &Ledger) {
         data_dir: "/nonexistent".into(),
     };
     for now in [WallTime(1_800_000_000_000), WallTime::default()] {
-        let view = View { ledger, live: &live, me: &me, now };
+        let view = ApiView { ledger, live: &live, me: &me, now };
         let _ = view.status(true);
         let _ = view.workloads();
         ledger.failures.iter().for_each(|(id, failure)| drop(view.failure(*id, failure)));

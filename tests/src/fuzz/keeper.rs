@@ -18,7 +18,7 @@ use core::time::Duration;
 use holdfast_guard::keeper::{
     datagram::{Header, Kind, Message, open, peek, seal, seal_body},
     protocol::{ToAgent, ToKeeper},
-    secret::Secret,
+    secret::KeeperSecret,
 };
 
 pub const DATAGRAM: Target = Target { name: "datagram", run: datagram, examples };
@@ -32,7 +32,7 @@ const RELAYED_AT: usize = PACKET_HEADER_BYTES + 16;
 
 /// The bytes are a datagram, a packet, and the kind and body of a datagram that is sealed correctly.
 pub fn datagram(data: &[u8]) {
-    let secret = Secret::new([7; 32]);
+    let secret = KeeperSecret::new([7; 32]);
     let key = secret.key_for(PEER, LEADER);
     let (_, _) = (peek(data), open(&key, data));
     let (_, _) = (ToKeeper::decode(data), ToAgent::decode(data));
@@ -114,7 +114,7 @@ fn examples() -> Vec<Vec<u8>> {
     ];
     let answers = verdicts.map(|verdict| RenewalAnswer { voter: PEER, session, nonce, verdict });
     let relay = ToAgent::Relay { voter: PEER, at: Instant::from_millis(1), renewal }.encode();
-    let secret = Secret::new([7; 32]);
+    let secret = KeeperSecret::new([7; 32]);
     let message = Message::Renewal { cluster: ClusterId(7), renewal };
     // Packets encode renewals and answers as datagrams do.
     let body = |kind: u8, packet: &[u8], at: usize| [&[kind], &packet[at..]].concat();

@@ -9,14 +9,14 @@ use super::{
 use cluster_core::{
     leadership::{Effect, Event, Inputs},
     membership::MemberState,
-    recovery::{Heard, LiveView, View},
+    recovery::{Heard, LiveView, RecoveryView},
 };
 
 impl Agent {
     /// Passes an event to the core's leadership, and carries out the effects.
     pub(super) fn step_leadership(&mut self, event: Event, env: &mut Env<'_>) {
         let (live, mut effects) = (self.live_view(), Vec::new());
-        let view = View { ledger: &self.ledger, live: &live };
+        let view = RecoveryView { ledger: &self.ledger, live: &live };
         let inputs = Inputs { view, wall: env.wall, is_in_drill: &|_| false };
         let confirmed = if let Event::Confirmed { request, .. } = event { Some(request) } else { None };
         self.leadership.step(env.clocks.raw, &inputs, event, &mut effects);

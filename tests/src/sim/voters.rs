@@ -40,7 +40,7 @@ impl Agent {
     pub(super) fn plan_voters(&mut self, env: &mut Env<'_>) {
         let config = self.raft.voters().clone();
         let others = self.identity.everyone.iter().copied();
-        let raft = voters::Raft {
+        let raft = voters::RaftState {
             me: self.identity.node,
             learners: others.filter(|node| !is_voter(&config.groups, *node)).collect(),
             config,

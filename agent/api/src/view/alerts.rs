@@ -1,6 +1,6 @@
 //! Alerts and the state of their notifications.
 
-use super::{View, timestamp, unless_empty};
+use super::{ApiView, timestamp, unless_empty};
 use cluster_core::ledger::{Alert, Notification, NotificationState, Phase};
 use holdfast_config::convert::ToWire as _;
 use holdfast_proto::v1;
@@ -8,7 +8,7 @@ use holdfast_proto::v1;
 /// How long after its alert has ended a failed notification still degrades the cluster's health.
 const FAILED_NOTICE_MATTERS_MS: u64 = 3_600_000;
 
-impl View<'_> {
+impl ApiView<'_> {
     #[must_use]
     pub fn alert(&self, id: u64, alert: &Alert) -> v1::Alert {
         v1::Alert {

@@ -1,13 +1,13 @@
 //! The availability of nodes, workloads and zones.
 
-use super::View;
+use super::ApiView;
 use cluster_core::{
     availability::{Availability, By, availability},
     time::WallTime,
 };
 use holdfast_proto::v1;
 
-impl View<'_> {
+impl ApiView<'_> {
     /// `Unspecified` returns nodes and workloads.
     #[must_use]
     pub fn availability(&self, by: v1::AvailabilityBy, since: Option<WallTime>) -> Vec<v1::Availability> {

@@ -1,7 +1,7 @@
 //! Instances that may run although they aren't placed, and instances whose lease isn't the one that they would get now.
 
 use super::{
-    View,
+    ApiView,
     status::{Verdict, listed},
 };
 use cluster_core::{ids::LeaseEpoch, lease::LeaseKind, ledger::Away, recovery::lease_for};
@@ -16,7 +16,7 @@ pub(super) const fn lease_kind(epoch: LeaseEpoch) -> v1::LeaseKind {
     }
 }
 
-impl View<'_> {
+impl ApiView<'_> {
     pub(super) fn away_instances(&self, workload: &str) -> Vec<v1::AwayInstance> {
         let shown = |away: &Away| v1::AwayInstance {
             index: away.index,

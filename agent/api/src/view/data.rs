@@ -1,13 +1,13 @@
 //! What is known about the data of instances: snapshots, where the newest data is, and what was left behind.
 
-use super::{View, timestamp};
+use super::{ApiView, timestamp};
 use cluster_core::{
     ledger::{LeftData, Slot, Snapshot, Workload},
     recovery::waits_for_data::why_it_waits,
 };
 use holdfast_proto::v1;
 
-impl View<'_> {
+impl ApiView<'_> {
     /// Adds to an instance what is known about its data.
     pub(super) fn with_data(
         &self,

@@ -1,6 +1,6 @@
 //! Failure records, with the durations calculated from their times.
 
-use super::{View, timestamp, unless_empty};
+use super::{ApiView, timestamp, unless_empty};
 use cluster_core::{
     diagnosis::{Evidence, diagnose},
     ids::FailureId,
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// Within this time of a failure, its verdict is still to come, also from a leader that is new.
 const JUDGED_WITHIN_MS: u64 = 5_000;
 
-impl View<'_> {
+impl ApiView<'_> {
     #[must_use]
     pub fn failure(&self, id: FailureId, failure: &Failure) -> v1::Failure {
         let (kind, index) = match &failure.subject {

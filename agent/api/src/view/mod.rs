@@ -37,7 +37,7 @@ use prost_types::Timestamp;
 
 /// The state of the cluster at one moment, as one agent knows it.
 #[derive(Clone, Copy)]
-pub struct View<'a> {
+pub struct ApiView<'a> {
     pub ledger: &'a Ledger,
     pub live: &'a ClusterSnapshot,
     /// The agent that answers.
@@ -54,7 +54,7 @@ pub enum EffectiveState {
     Left,
 }
 
-impl View<'_> {
+impl ApiView<'_> {
     /// The node's name, or its id if neither the ledger nor gossip has the node.
     #[must_use]
     pub fn name(&self, node: NodeId) -> String {

@@ -1,6 +1,6 @@
 //! Nodes as `status` and `node list` show them.
 
-use super::{EffectiveState, View, timestamp};
+use super::{ApiView, EffectiveState, timestamp};
 use cluster_core::{
     ids::{LeaseEpoch, NodeId},
     ledger::{AgentState, Role, Scheduling, Slot},
@@ -8,7 +8,7 @@ use cluster_core::{
 use holdfast_proto::v1;
 use std::{collections::BTreeMap, time::Duration};
 
-impl View<'_> {
+impl ApiView<'_> {
     /// All nodes, by name.
     #[must_use]
     pub fn nodes(&self) -> Vec<v1::Node> {
@@ -25,7 +25,7 @@ impl View<'_> {
         v1::Node { workloads: self.placed_on(id), ..self.node_state(id) }
     }
 
-    /// As [`View::node`], without the workloads on it.
+    /// As [`ApiView::node`], without the workloads on it.
     fn node_state(&self, id: NodeId) -> v1::Node {
         let state = self.state(id);
         let profile = self.committed(id).map(|n| &n.profile);

@@ -1,12 +1,12 @@
 //! The last minutes of a node, as it recorded them itself.
 
-use super::{View, timestamp};
+use super::{ApiView, timestamp};
 use cluster_core::{diagnosis::Sign, ids::NodeId};
 use holdfast_peer::recording::Frame;
 use holdfast_proto::v1;
 use holdfast_recording::summary;
 
-impl View<'_> {
+impl ApiView<'_> {
     #[must_use]
     pub fn recording(
         &self,

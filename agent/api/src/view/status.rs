@@ -6,7 +6,7 @@
 //! - Healthy: everything else, including what an operator has planned, such as drained nodes, and stopped or starting
 //!   workloads.
 
-use super::{EffectiveState, View, answer_size::shrink_to_fit};
+use super::{ApiView, EffectiveState, answer_size::shrink_to_fit};
 use cluster_core::{
     ids::NodeId,
     lease::is_enough,
@@ -53,7 +53,7 @@ impl Verdict {
     }
 }
 
-impl View<'_> {
+impl ApiView<'_> {
     /// `consistent`: whether the state was read through the leader.
     #[must_use]
     pub fn status(&self, consistent: bool) -> v1::GetStatusResponse {
@@ -62,7 +62,7 @@ impl View<'_> {
         status
     }
 
-    /// As [`View::status`], for programs on this agent: complete, but without the specifications of workloads.
+    /// As [`ApiView::status`], for programs on this agent: complete, but without the specifications of workloads.
     #[must_use]
     pub fn summary(&self, consistent: bool) -> v1::GetStatusResponse {
         self.status_with(self.workload_states(), consistent)

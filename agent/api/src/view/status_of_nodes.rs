@@ -1,7 +1,7 @@
 //! The part of the status that is about nodes: what is wrong with a host or its agent, and what to do about it.
 
 use super::{
-    View,
+    ApiView,
     status::{Verdict, listed},
 };
 use cluster_core::{
@@ -17,7 +17,7 @@ use std::{
     sync::Arc,
 };
 
-impl View<'_> {
+impl ApiView<'_> {
     /// Reports hosts that can't join, as their name belongs to another node.
     pub(super) fn check_names(&self, verdict: &mut Verdict) {
         // Includes suspected hosts: the agent of a refused host exits, and systemd starts it again.

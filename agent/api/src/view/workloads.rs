@@ -1,7 +1,7 @@
 //! Workloads and their instances.
 
 use super::{
-    EffectiveState, View,
+    ApiView, EffectiveState,
     away::lease_kind,
     checks, timestamp, unless_empty,
     versions::{self, next_run},
@@ -28,14 +28,14 @@ const NODES_NAMED: usize = 5;
 /// An instance that was restarted this often since it failed isn't expected to work after the next restart.
 const RESTARTS_AGAIN: usize = 2;
 
-impl View<'_> {
+impl ApiView<'_> {
     /// All workloads, by name. A deleted one is included until its last instance has ended.
     #[must_use]
     pub fn workloads(&self) -> Vec<v1::Workload> {
         self.ledger.workloads.iter().map(|(name, w)| self.workload(name, w)).collect()
     }
 
-    /// As [`View::workloads`], without specifications, checks and versions. In large clusters this is much quicker.
+    /// As [`ApiView::workloads`], without specifications, checks and versions. In large clusters this is much quicker.
     #[must_use]
     pub fn workload_states(&self) -> Vec<v1::Workload> {
         self.ledger.workloads.iter().map(|(name, w)| self.workload_state(name, w)).collect()
@@ -52,7 +52,7 @@ impl View<'_> {
         }
     }
 
-    /// As [`View::workload`], without its specification, checks and versions.
+    /// As [`ApiView::workload`], without its specification, checks and versions.
     #[must_use]
     pub fn workload_state(&self, name: &str, workload: &Workload) -> v1::Workload {
         let desired = self.desired(workload);

@@ -17,13 +17,13 @@ pub enum Setting {
     Texts(Vec<String>),
     Number(u16),
     Pairs(BTreeMap<String, String>),
-    Secret(Secret),
+    Secret(ImportedSecret),
     /// A URL that isn't a secret setting of the channel, but may contain a token.
     Address(String),
 }
 
 #[derive(Clone, Debug)]
-pub enum Secret {
+pub enum ImportedSecret {
     Written(String),
     File(String),
 }
@@ -160,8 +160,9 @@ impl Config<'_> {
     fn secret(&self, own: &str, global: &str) -> Option<Setting> {
         let places = [(Some(self.node), own), (self.global, global)];
         places.into_iter().find_map(|(node, key)| {
-            let file = || text(node?, &format!("{key}_file")).map(|file| Secret::File(self.path(&file)));
-            text(node?, key).map(Secret::Written).or_else(file).map(Setting::Secret)
+            let file =
+                || text(node?, &format!("{key}_file")).map(|file| ImportedSecret::File(self.path(&file)));
+            text(node?, key).map(ImportedSecret::Written).or_else(file).map(Setting::Secret)
         })
     }
 
@@ -243,7 +244,7 @@ fn mail_login(config: &Config<'_>, notes: &mut Notes) -> Settings {
 
 fn slack(config: &Config<'_>, _: &mut Notes) -> Result<Settings, String> {
     let url = needed(config.secret("api_url", "slack_api_url"), "api_url")?;
-    if matches!(&url, Setting::Secret(Secret::Written(url)) if url.contains("chat.postMessage")) {
+    if matches!(&url, Setting::Secret(ImportedSecret::Written(url)) if url.contains("chat.postMessage")) {
         return Err("it posts with a bot's token, and Holdfast with an incoming webhook".to_owned());
     }
     Ok(vec![("url", url)])

@@ -5,7 +5,7 @@
 use super::{
     Secrets,
     http::{Connection, Http},
-    integrations::{Config, KINDS, Kind, Secret, Setting, WITHOUT, is_template},
+    integrations::{Config, ImportedSecret, KINDS, Kind, Setting, WITHOUT, is_template},
     notes::{Notes, is_true},
     toml::{list, quote},
     yaml::Node,
@@ -224,11 +224,11 @@ fn lines(
 
 fn has_template(setting: &Setting) -> bool {
     match setting {
-        Setting::Text(text) | Setting::Address(text) | Setting::Secret(Secret::Written(text)) => {
+        Setting::Text(text) | Setting::Address(text) | Setting::Secret(ImportedSecret::Written(text)) => {
             is_template(text)
         }
         Setting::Texts(texts) => texts.iter().any(|text| is_template(text)),
-        Setting::Number(_) | Setting::Pairs(_) | Setting::Secret(Secret::File(_)) => false,
+        Setting::Number(_) | Setting::Pairs(_) | Setting::Secret(ImportedSecret::File(_)) => false,
     }
 }
 
@@ -248,9 +248,9 @@ fn written(
             let pairs = pairs.iter().map(|(key, value)| format!("{} = {}", quote(key), quote(value)));
             format!("{{ {} }}", pairs.collect::<Vec<_>>().join(", "))
         }
-        Setting::Secret(Secret::File(path)) => format!("{{ file = {} }}", quote(&path)),
-        Setting::Secret(Secret::Written(text)) if secrets == Secrets::Written => quote(&text),
-        Setting::Secret(Secret::Written(_)) => {
+        Setting::Secret(ImportedSecret::File(path)) => format!("{{ file = {} }}", quote(&path)),
+        Setting::Secret(ImportedSecret::Written(text)) if secrets == Secrets::Written => quote(&text),
+        Setting::Secret(ImportedSecret::Written(_)) => {
             let path = format!("{SECRETS}/{channel}-{}", key.replace('_', "-"));
             let what = format!("the {key} of channel {channel} is a secret and isn't shown");
             notes.add(line, what, format!("put it into {path}, or use --out FILE, which includes it"));

@@ -8,7 +8,7 @@ use crate::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_notify::{
-    secret::Secret,
+    secret::SecretValue,
     settings::{CA, Field, SettingError, Shape},
 };
 use serde::{Deserialize, Serialize, Serializer, de::DeserializeOwned};
@@ -45,7 +45,7 @@ pub const TYPE: ExportType = ExportType {
             endpoint: Endpoint::read(settings, (PORT, PORT))?,
             tag: settings.text("tag").unwrap_or_else(|| TAG.to_owned()),
             shared_key,
-            user: user.unwrap_or_else(|| (String::new(), Secret::new(""))),
+            user: user.unwrap_or_else(|| (String::new(), SecretValue::new(""))),
             connection: None,
         }))
     },
@@ -54,8 +54,8 @@ pub const TYPE: ExportType = ExportType {
 struct Fluentd {
     endpoint: Endpoint,
     tag: String,
-    shared_key: Option<Secret>,
-    user: (String, Secret),
+    shared_key: Option<SecretValue>,
+    user: (String, SecretValue),
     connection: Option<Connection>,
 }
 
@@ -183,8 +183,8 @@ async fn answer<T: DeserializeOwned>(connection: &mut Connection) -> Result<T, S
 /// Proves to the receiver that both know the shared key, and the other way round.
 async fn log_in(
     connection: &mut Connection,
-    key: &Secret,
-    (user, password): &(String, Secret),
+    key: &SecretValue,
+    (user, password): &(String, SecretValue),
 ) -> Result<(), SendError> {
     let Hello(hello, options) = answer(connection).await?;
     if hello != "HELO" {

@@ -232,7 +232,7 @@ pub fn unknown_key(asked: &Header, own: NodeId) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keeper::secret::Secret;
+    use crate::keeper::secret::KeeperSecret;
     use cluster_core::{
         ids::{BootId, LeaseEpoch, LogId, SessionId},
         lease::{Refusal, RenewalVerdict, VoterConfig},
@@ -241,8 +241,8 @@ mod tests {
     const ASKER: NodeId = NodeId(1);
     const KEEPER: NodeId = NodeId(2);
 
-    fn secret() -> Secret {
-        Secret::new([7; 32])
+    fn secret() -> KeeperSecret {
+        KeeperSecret::new([7; 32])
     }
 
     fn renewal() -> Renewal {
@@ -329,7 +329,7 @@ mod tests {
         for other in [
             secret().key_for(NodeId(3), KEEPER),
             secret().key_for(KEEPER, ASKER),
-            Secret::new([8; 32]).key_for(ASKER, KEEPER),
+            KeeperSecret::new([8; 32]).key_for(ASKER, KEEPER),
         ] {
             assert_eq!(open(&other, &datagram), Err(Unopened::Forged));
         }

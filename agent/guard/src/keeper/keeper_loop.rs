@@ -10,7 +10,7 @@ use super::{
     protocol::{Hello, PACKET_MAX, ToAgent, ToKeeper, Unread},
     renewer::{LeaseRenewer, Out},
     replay::ReplayGuard,
-    secret::Secret,
+    secret::KeeperSecret,
 };
 use crate::keeper::environment::{KeeperError, has_received_term, report_error};
 use cluster_core::{
@@ -72,7 +72,7 @@ impl Agent {
 
 pub(super) struct KeeperLoop {
     me: NodeId,
-    secret: Secret,
+    secret: KeeperSecret,
     udp: UdpSocket,
     listener: OwnedFd,
     hello: Hello,
@@ -111,7 +111,7 @@ impl KeeperLoop {
         dir: PathBuf,
         me: NodeId,
         boot: BootId,
-        secret: Secret,
+        secret: KeeperSecret,
         udp: UdpSocket,
         listener: OwnedFd,
         hello: Hello,

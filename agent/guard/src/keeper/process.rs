@@ -9,7 +9,7 @@ use super::{
     keeper_loop::KeeperLoop,
     local,
     protocol::{Hello, VERSION},
-    secret::Secret,
+    secret::KeeperSecret,
     state::{Lock, State},
 };
 use crate::{
@@ -45,7 +45,7 @@ fn run(arguments: &[OsString]) -> Result<(), KeeperError> {
     let dir = PathBuf::from(dir);
     let node = node.to_str().and_then(|text| text.parse().ok()).ok_or(KeeperError::Arguments)?;
     let udp = inherited_socket().map_err(KeeperError::Socket)?;
-    let secret = Secret::load(&dir)?.ok_or_else(|| KeeperError::NoSecret(dir.clone()))?;
+    let secret = KeeperSecret::load(&dir)?.ok_or_else(|| KeeperError::NoSecret(dir.clone()))?;
     let boot = clock::boot_id()?;
     let lock = Lock::take(&dir)?;
     listen_for_term();

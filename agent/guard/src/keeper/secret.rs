@@ -46,7 +46,7 @@ impl fmt::Debug for Introduction {
 
 /// Has no `Debug` on purpose, like keys, because neither must be logged.
 #[derive(Clone)]
-pub struct Secret {
+pub struct KeeperSecret {
     bytes: [u8; 32],
     id: KeyId,
 }
@@ -57,7 +57,7 @@ struct Stored {
     secret: [u8; 32],
 }
 
-impl Secret {
+impl KeeperSecret {
     #[must_use]
     pub fn new(bytes: [u8; 32]) -> Self {
         let mut hash = Hash::new();
@@ -136,8 +136,8 @@ mod tests {
     #[test]
     fn it_is_created_once_and_only_its_owner_can_read_it() {
         let dir = tempfile::tempdir().unwrap();
-        let made = Secret::load_or_make(dir.path()).unwrap();
-        let read = Secret::load_or_make(dir.path()).unwrap();
+        let made = KeeperSecret::load_or_make(dir.path()).unwrap();
+        let read = KeeperSecret::load_or_make(dir.path()).unwrap();
         assert!(made.bytes == read.bytes && made.id() == read.id());
         let mode = fs::metadata(dir.path().join(FILE)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
@@ -147,15 +147,15 @@ mod tests {
     fn a_damaged_secret_is_an_error_and_is_not_replaced() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(FILE), b"{").unwrap();
-        let Err(error) = Secret::load_or_make(dir.path()) else { panic!("damage must be refused") };
+        let Err(error) = KeeperSecret::load_or_make(dir.path()) else { panic!("damage must be refused") };
         assert!(error.to_string().contains(FILE), "{error}");
         fs::write(dir.path().join(FILE), br#"{"format":2}"#).unwrap();
-        assert!(Secret::load_or_make(dir.path()).is_err());
+        assert!(KeeperSecret::load_or_make(dir.path()).is_err());
     }
 
     #[test]
     fn every_pair_has_its_own_key_and_every_secret_its_id() {
-        let (one, other) = (Secret::new([1; 32]), Secret::new([2; 32]));
+        let (one, other) = (KeeperSecret::new([1; 32]), KeeperSecret::new([2; 32]));
         let (a, b) = (NodeId(1), NodeId(2));
         assert!(one.key_for(a, b) == one.key_for(a, b));
         assert!(one.key_for(a, b) != one.key_for(b, a));

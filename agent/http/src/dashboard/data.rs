@@ -12,7 +12,7 @@ use cluster_core::{
 use holdfast_api::{
     backend::Backend,
     moves, silence,
-    view::{self, View},
+    view::{self, ApiView},
 };
 use holdfast_common::{clock, limits::LEDGER_BEHIND};
 use holdfast_dashboard::{
@@ -36,10 +36,10 @@ const TARGETS: usize = 500;
 const RECORDS: usize = 200;
 const DAY_MS: u64 = 86_400_000;
 
-pub fn read<R>(backend: &Backend, f: impl FnOnce(&View<'_>) -> R) -> R {
+pub fn read<R>(backend: &Backend, f: impl FnOnce(&ApiView<'_>) -> R) -> R {
     let live = backend.live.borrow().clone();
     backend.read(|ledger| {
-        f(&View { ledger, live: &live, me: &backend.identity, now: clock::wall().max(ledger.clock) })
+        f(&ApiView { ledger, live: &live, me: &backend.identity, now: clock::wall().max(ledger.clock) })
     })
 }
 
@@ -121,7 +121,12 @@ fn silences_in_force(backend: &Backend) -> Vec<(v1::Silence, Matching)> {
 }
 
 /// An alert with its acknowledgement and its silence.
-fn attended(view: &View<'_>, id: u64, alert: &Alert, silences: &[(v1::Silence, Matching)]) -> AttendedAlert {
+fn attended(
+    view: &ApiView<'_>,
+    id: u64,
+    alert: &Alert,
+    silences: &[(v1::Silence, Matching)],
+) -> AttendedAlert {
     let failure = alert.failure.and_then(|id| view.ledger.failures.get(&id));
     let fires = alert.ends_at.is_none();
     let silence = silences.iter().find(|(_, matching)| fires && matching.takes(alert));
@@ -169,7 +174,7 @@ pub fn failures(backend: &Backend, only_open: bool, page: usize) -> (Vec<v1::Fai
 }
 
 /// The newest failures that are about this subject.
-fn related(view: &View<'_>, is_about: impl Fn(&Subject) -> bool) -> Vec<v1::Failure> {
+fn related(view: &ApiView<'_>, is_about: impl Fn(&Subject) -> bool) -> Vec<v1::Failure> {
     let failures = view.ledger.failures.iter().rev().filter(|(_, failure)| is_about(&failure.subject));
     failures.take(RELATED).map(|(id, failure)| view.failure(*id, failure)).collect()
 }
@@ -223,7 +228,7 @@ pub fn stopped_by_drain(backend: &Backend, name: &str) -> Vec<String> {
 }
 
 /// The workloads of a node, if no other node gets work.
-fn stopping(view: &View<'_>, id: NodeId) -> Vec<String> {
+fn stopping(view: &ApiView<'_>, id: NodeId) -> Vec<String> {
     let mut nodes = view.ledger.nodes.iter();
     let has_other = nodes.any(|(other, node)| *other != id && is_candidate(node));
     if has_other { Vec::new() } else { view.node(id).workloads }

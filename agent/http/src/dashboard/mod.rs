@@ -16,7 +16,7 @@ mod visitor;
 pub(super) use data::OverviewCache;
 pub(super) use reading::unknown;
 
-use crate::routes::{Needs, Route};
+use crate::routes::{Route, RouteNeeds};
 use axum::{
     extract::Path,
     http::{
@@ -36,26 +36,26 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        ("/", Needs::Login, get(reading::overview)),
-        ("/failures", Needs::Login, get(reading::failures)),
-        ("/failures/{id}", Needs::Login, get(reading::failure)),
-        ("/nodes", Needs::Login, get(reading::nodes)),
-        ("/nodes/{name}", Needs::Login, get(reading::node)),
-        ("/workloads", Needs::Login, get(reading::workloads)),
-        ("/workloads/{name}", Needs::Login, get(reading::workload)),
-        ("/alerts", Needs::Login, get(reading::alerts)),
-        ("/silences", Needs::Login, get(reading::silences).post(actions::add_silence)),
-        ("/availability", Needs::Login, get(reading::availability)),
-        ("/events", Needs::Login, get(reading::events)),
-        ("/live", Needs::Login, get(live::stream)),
-        ("/assets/{name}", Needs::Nothing, get(asset)),
-        ("/login/{code}", Needs::Link, get(login::show).post(login::begin)),
-        ("/logout", Needs::Login, get(actions::back).post(login::end)),
-        ("/language/{tag}", Needs::Nothing, get(login::language)),
-        ("/failures/{id}/acknowledge", Needs::Login, get(actions::back).post(actions::acknowledge)),
-        ("/nodes/{name}/{action}", Needs::Login, get(actions::back).post(actions::node)),
-        ("/workloads/{name}/{action}", Needs::Login, get(actions::back).post(actions::workload)),
-        ("/silences/{id}/end", Needs::Login, get(actions::back).post(actions::end_silence)),
+        ("/", RouteNeeds::Login, get(reading::overview)),
+        ("/failures", RouteNeeds::Login, get(reading::failures)),
+        ("/failures/{id}", RouteNeeds::Login, get(reading::failure)),
+        ("/nodes", RouteNeeds::Login, get(reading::nodes)),
+        ("/nodes/{name}", RouteNeeds::Login, get(reading::node)),
+        ("/workloads", RouteNeeds::Login, get(reading::workloads)),
+        ("/workloads/{name}", RouteNeeds::Login, get(reading::workload)),
+        ("/alerts", RouteNeeds::Login, get(reading::alerts)),
+        ("/silences", RouteNeeds::Login, get(reading::silences).post(actions::add_silence)),
+        ("/availability", RouteNeeds::Login, get(reading::availability)),
+        ("/events", RouteNeeds::Login, get(reading::events)),
+        ("/live", RouteNeeds::Login, get(live::stream)),
+        ("/assets/{name}", RouteNeeds::Nothing, get(asset)),
+        ("/login/{code}", RouteNeeds::Link, get(login::show).post(login::begin)),
+        ("/logout", RouteNeeds::Login, get(actions::back).post(login::end)),
+        ("/language/{tag}", RouteNeeds::Nothing, get(login::language)),
+        ("/failures/{id}/acknowledge", RouteNeeds::Login, get(actions::back).post(actions::acknowledge)),
+        ("/nodes/{name}/{action}", RouteNeeds::Login, get(actions::back).post(actions::node)),
+        ("/workloads/{name}/{action}", RouteNeeds::Login, get(actions::back).post(actions::workload)),
+        ("/silences/{id}/end", RouteNeeds::Login, get(actions::back).post(actions::end_silence)),
     ]
 }
 

@@ -1,7 +1,7 @@
 //! The dashboard over real connections from this host.
 
 use super::data;
-use crate::{Rules, router, serve};
+use crate::{HttpRules, router, serve};
 use cluster_core::{
     ids::{FailureId, NodeId},
     ledger::{AccessRole, Body, FailureState, NodeState, Scheduling, Severity, Subject},
@@ -40,7 +40,7 @@ impl Site {
         let agent = agents.agent(1, stage.live.clone());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let base = format!("http://{}", listener.local_addr().unwrap());
-        let router = router(Arc::clone(&agent.backend), Arc::default(), Rules::default());
+        let router = router(Arc::clone(&agent.backend), Arc::default(), HttpRules::default());
         let connections = Connections::new("test", 64, Box::new(|_| false));
         tokio::spawn(serve(listener, connections, Security::PlainText, router, std::future::pending()));
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();

@@ -18,7 +18,7 @@ use axum::{
     response::Response,
 };
 use cluster_core::ledger::{AccessRole, Ledger};
-use holdfast_api::sessions::Session;
+use holdfast_api::sessions::WebSession;
 use holdfast_common::clock;
 use holdfast_dashboard::{
     Frame, Language, Visitor as Shown,
@@ -30,7 +30,7 @@ pub const LANGUAGE_COOKIE: &str = "holdfast_language";
 
 #[derive(Clone, Debug)]
 pub struct Visitor {
-    pub session: Option<Session>,
+    pub session: Option<WebSession>,
     /// The value of the session's cookie.
     pub cookie: String,
     pub language: Language,
@@ -164,7 +164,7 @@ impl FromRequestParts<Agent> for Visitor {
 }
 
 /// The session with this cookie, with the role that its credential gives now.
-fn session(agent: &Agent, cookie: &str) -> Option<Session> {
+fn session(agent: &Agent, cookie: &str) -> Option<WebSession> {
     let mut session = agent.backend.web.sessions.find(cookie)?;
     let person = &mut session.person;
     let role = |ledger: &Ledger| person.credential.role(person.role, ledger, clock::wall());

@@ -11,12 +11,12 @@ mod process;
 mod tests;
 mod workloads;
 
-pub use page::Pages;
+pub use page::MetricsPages;
 
 use crate::exports;
 use cluster_core::{ledger::Ledger, time::WallTime};
 use failures::Recoveries;
-use holdfast_api::{backend::Backend, view::View};
+use holdfast_api::{backend::Backend, view::ApiView};
 use holdfast_common::clock;
 use holdfast_proto::v1;
 use prometheus_client::{
@@ -32,13 +32,13 @@ type Labels = Vec<(&'static str, String)>;
 
 /// The parameter of `/metrics`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum MetricsScope {
     Cluster,
     /// Without the series of single nodes and workloads.
     Agent,
 }
 
-impl Scope {
+impl MetricsScope {
     /// The value of the parameter `scope`. An unknown one is an error, a sentence.
     pub fn parse(query: Option<&str>) -> Result<Self, String> {
         let mut values = query.unwrap_or_default().split('&').filter_map(|pair| pair.strip_prefix("scope="));
@@ -53,18 +53,18 @@ impl Scope {
 }
 
 /// Blocks for a while in a large cluster, so it must not run on the agent's thread.
-pub fn render(backend: &Backend, recoveries: &Recoveries, scope: Scope) -> Result<String, fmt::Error> {
+pub fn render(backend: &Backend, recoveries: &Recoveries, scope: MetricsScope) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     let cluster = registry.sub_registry_with_prefix("holdfast");
     let now = clock::wall();
     let live = backend.live.borrow().clone();
     // A copy, because a reader that takes long holds up the next entry and all other readers.
     let ledger = backend.read(Ledger::clone);
-    let view = View { ledger: &ledger, live: &live, me: &backend.identity, now };
+    let view = ApiView { ledger: &ledger, live: &live, me: &backend.identity, now };
     let status = view.summary(live.is_leader);
     describe(cluster, &status, live.is_leader);
     failures::register(cluster, &ledger, recoveries);
-    if scope == Scope::Cluster {
+    if scope == MetricsScope::Cluster {
         nodes::register(cluster, view, &status.nodes);
         workloads::register(cluster, view, &status.workloads);
     }
@@ -175,7 +175,7 @@ fn label(name: &'static str, value: &str) -> Labels {
 }
 
 /// The part of the up-time in the observed time, of all nodes or of all workloads.
-fn availability(view: View<'_>, by: v1::AvailabilityBy, name: &'static str) -> Vec<(Labels, f64)> {
+fn availability(view: ApiView<'_>, by: v1::AvailabilityBy, name: &'static str) -> Vec<(Labels, f64)> {
     let all = view.availability(by, None).into_iter();
     all.map(|one| (label(name, &one.subject.unwrap_or_default().name), one.uptime_ratio)).collect()
 }

@@ -1,7 +1,7 @@
 //! Metrics of the cluster's nodes. Nodes that left have none.
 
 use super::{Labels, availability, gauges, label};
-use holdfast_api::view::View;
+use holdfast_api::view::ApiView;
 use holdfast_proto::v1;
 use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub fn register_counts(registry: &mut Registry, nodes: &[v1::Node]) {
 }
 
 /// What has a series for each node.
-pub fn register(registry: &mut Registry, view: View<'_>, nodes: &[v1::Node]) {
+pub fn register(registry: &mut Registry, view: ApiView<'_>, nodes: &[v1::Node]) {
     let members = || nodes.iter().filter(|node| node.state() != v1::NodeState::Left);
     let each = |value: &dyn Fn(&v1::Node) -> u64| -> Vec<(Labels, u64)> {
         members().map(|node| (label("node", &node.name), value(node))).collect()

@@ -3,7 +3,7 @@
 //! A page stands for 20 times as long as it took to create, so that pages need at most a twentieth of a processor,
 //! however many clients ask. In a small cluster that is a few milliseconds.
 
-use super::{Recoveries, Scope, classic, render};
+use super::{MetricsScope, Recoveries, classic, render};
 use axum::body::Bytes;
 use holdfast_api::backend::Backend;
 use holdfast_common::limits::METRICS_AGE_MAX;
@@ -23,23 +23,23 @@ struct Page {
 
 /// The current page of each scope. It is dropped when it no longer stands.
 #[derive(Default)]
-pub struct Pages {
+pub struct MetricsPages {
     recoveries: Arc<Recoveries>,
     cluster: Arc<Mutex<Weak<Page>>>,
     agent: Arc<Mutex<Weak<Page>>>,
 }
 
-impl Pages {
+impl MetricsPages {
     /// The page in OpenMetrics or in Prometheus's text format. The error is a sentence.
     pub async fn get(
         &self,
         backend: &Arc<Backend>,
-        scope: Scope,
+        scope: MetricsScope,
         open_metrics: bool,
     ) -> Result<Bytes, String> {
         let current = match scope {
-            Scope::Cluster => &self.cluster,
-            Scope::Agent => &self.agent,
+            MetricsScope::Cluster => &self.cluster,
+            MetricsScope::Agent => &self.agent,
         };
         // Requests that arrive while the page is created wait here.
         let mut current = Arc::clone(current).lock_owned().await;
@@ -67,7 +67,7 @@ impl Pages {
     }
 }
 
-fn create(backend: &Backend, recoveries: &Recoveries, scope: Scope) -> Result<Arc<Page>, String> {
+fn create(backend: &Backend, recoveries: &Recoveries, scope: MetricsScope) -> Result<Arc<Page>, String> {
     let page = render(backend, recoveries, scope).map_err(|error| error.to_string())?;
     Ok(Arc::new(Page { classic: classic(&page).into(), open_metrics: page.into() }))
 }
@@ -82,8 +82,8 @@ mod tests {
     async fn clients_that_ask_at_once_share_a_page_and_later_ones_get_a_new_one() {
         let stage = TestCluster::healthy();
         let agent = SharedLedger::of(&stage).agent(1, stage.live.clone());
-        let pages = Pages::default();
-        let get = || pages.get(&agent.backend, Scope::Cluster, true);
+        let pages = MetricsPages::default();
+        let get = || pages.get(&agent.backend, MetricsScope::Cluster, true);
         // Held like a page that takes long, so that all of them ask before it is there.
         let creating = pages.cluster.lock().await;
         let asked = futures::future::join_all((0..60).map(|_| get()));

@@ -15,7 +15,7 @@ const RULES: &str = include_str!("../../../../deploy/prometheus/holdfast-rules.y
 const BOARD: &str = include_str!("../../../../deploy/grafana/holdfast.json");
 const DOCS: &str = include_str!("../../../../docs/MONITORING.md");
 
-fn page(stage: &TestCluster, recoveries: &Recoveries, scope: Scope) -> String {
+fn page(stage: &TestCluster, recoveries: &Recoveries, scope: MetricsScope) -> String {
     let agent = SharedLedger::of(stage).agent(1, stage.live.clone());
     classic(&render(&agent.backend, recoveries, scope).unwrap())
 }
@@ -50,7 +50,8 @@ fn page_of_exports() -> String {
 
 #[test]
 fn rules_and_board_use_only_metrics_that_exist() {
-    let page = page(&TestCluster::healthy(), &Recoveries::default(), Scope::Cluster) + &page_of_exports();
+    let page =
+        page(&TestCluster::healthy(), &Recoveries::default(), MetricsScope::Cluster) + &page_of_exports();
     let exported = families(&page);
     let recorded: BTreeSet<&str> =
         RULES.lines().filter_map(|line| line.trim().strip_prefix("- record: ")).collect();
@@ -71,7 +72,7 @@ fn rules_and_board_use_only_metrics_that_exist() {
 
 #[test]
 fn every_metric_is_documented() {
-    let page = page(&TestCluster::healthy(), &Recoveries::default(), Scope::Cluster);
+    let page = page(&TestCluster::healthy(), &Recoveries::default(), MetricsScope::Cluster);
     let rows =
         DOCS.lines().filter(|line| line.starts_with("| `holdfast_") || line.starts_with("| `process_"));
     let documented: BTreeSet<&str> =
@@ -83,7 +84,7 @@ fn every_metric_is_documented() {
 fn a_recovery_is_counted_once() {
     let (mut stage, recoveries) = (TestCluster::healthy(), Recoveries::default());
     let count = |stage: &TestCluster| {
-        let page = page(stage, &recoveries, Scope::Agent);
+        let page = page(stage, &recoveries, MetricsScope::Agent);
         let of = |name: &str| {
             let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
             line.unwrap_or_else(|| panic!("no {name} in {page}")).to_owned()
@@ -135,7 +136,7 @@ fn a_large_cluster_has_its_metrics_quickly_and_one_agent_has_few() {
     };
     let recoveries = Recoveries::default();
     let before = used();
-    let whole = page(&stage, &recoveries, Scope::Cluster);
+    let whole = page(&stage, &recoveries, MetricsScope::Cluster);
     let took = used() - before;
     let series = |text: &str| text.lines().filter(|line| !line.starts_with('#')).count();
     assert!(series(&whole) > 25_000, "{}", series(&whole));
@@ -143,13 +144,13 @@ fn a_large_cluster_has_its_metrics_quickly_and_one_agent_has_few() {
     assert!(whole.contains("holdfast_node_instances{node=\"n7\"} 5\n"));
     // An optimised build takes a tenth of this time.
     assert!(took < 3.0, "{took} s");
-    let own = page(&stage, &recoveries, Scope::Agent);
+    let own = page(&stage, &recoveries, MetricsScope::Agent);
     assert!(series(&own) < 150 && !own.contains(&identity(7).name), "{own}");
 }
 
 #[test]
 fn the_scope_is_a_parameter() {
-    assert_eq!(Scope::parse(None), Ok(Scope::Cluster));
-    assert_eq!(Scope::parse(Some("a=b&scope=agent")), Ok(Scope::Agent));
-    assert!(Scope::parse(Some("scope=node")).unwrap_err().contains("\"agent\""));
+    assert_eq!(MetricsScope::parse(None), Ok(MetricsScope::Cluster));
+    assert_eq!(MetricsScope::parse(Some("a=b&scope=agent")), Ok(MetricsScope::Agent));
+    assert!(MetricsScope::parse(Some("scope=node")).unwrap_err().contains("\"agent\""));
 }

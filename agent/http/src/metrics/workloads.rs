@@ -2,11 +2,11 @@
 
 use super::{Labels, availability, gauges, label};
 use cluster_core::time::WallTime;
-use holdfast_api::view::View;
+use holdfast_api::view::ApiView;
 use holdfast_proto::v1;
 use prometheus_client::registry::Registry;
 
-pub fn register(registry: &mut Registry, view: View<'_>, workloads: &[v1::Workload]) {
+pub fn register(registry: &mut Registry, view: ApiView<'_>, workloads: &[v1::Workload]) {
     let each = |value: fn(&v1::Workload) -> u32| -> Vec<(Labels, u32)> {
         workloads.iter().map(|workload| (label("workload", &workload.name), value(workload))).collect()
     };

@@ -5,7 +5,7 @@ use crate::{
     LocalNode,
     membership::ClusterMembership,
     node_file::StoredIdentity,
-    raft::{Actor, ConfirmedRead, ProposeError, Raft, RaftView, ReadError},
+    raft::{Actor, ConfirmedRead, ProposeError, RaftHandle, RaftView, ReadError},
     snapshot::ClusterSnapshot,
 };
 use cluster_core::{
@@ -44,7 +44,7 @@ fn no_leader() -> ProposeError {
     ProposeError::NoLeader { detail: "this agent doesn't lead".into() }
 }
 
-impl Raft for ImmediateRaft {
+impl RaftHandle for ImmediateRaft {
     fn propose(
         &self,
         actor: Actor,

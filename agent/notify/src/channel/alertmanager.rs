@@ -9,7 +9,7 @@ use crate::{
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
     message::Message,
-    secret::Secret,
+    secret::SecretValue,
     settings::{CA, Field, PROXY, Shape, URL},
     sign, text,
 };
@@ -47,7 +47,7 @@ pub const TYPE: ChannelType = ChannelType {
 pub struct Config {
     pub url: String,
     pub username: Option<String>,
-    pub password: Option<Secret>,
+    pub password: Option<SecretValue>,
     /// PEM file with the only certificate authority to trust.
     pub ca: Option<String>,
 }

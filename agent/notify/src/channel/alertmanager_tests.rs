@@ -15,7 +15,7 @@ fn config(url: &str) -> Config {
     Config {
         url: url.to_owned(),
         username: Some("Aladdin".into()),
-        password: Some(Secret::new("open sesame")),
+        password: Some(SecretValue::new("open sesame")),
         ca: None,
     }
 }

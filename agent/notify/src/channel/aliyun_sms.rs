@@ -10,7 +10,7 @@ use crate::{
     channel_type::{Attempt, ChannelType, Sender},
     http::{self, Answer, Request},
     message::{Language, Message},
-    secret::Secret,
+    secret::SecretValue,
     settings::{Field, NUMBERS, OTHER_URL, PARAM_CHARS, PROXY, SECRET_LIKE, Shape},
     sign, words,
 };
@@ -61,7 +61,7 @@ pub const TYPE: ChannelType = ChannelType {
 #[derive(Clone, Debug)]
 pub struct Config {
     pub access_key_id: String,
-    pub access_key_secret: Secret,
+    pub access_key_secret: SecretValue,
     pub sign_name: String,
     pub template_code: String,
     /// The variables of the approved template, each with the template that fills it.
@@ -106,7 +106,7 @@ impl Sender for Config {
 /// A number or a template is invalid, or a number was refused.
 pub async fn deliver(
     config: &Config,
-    proxy: Option<&Secret>,
+    proxy: Option<&SecretValue>,
     message: &Message,
     now: WallTime,
     within: Duration,
@@ -202,7 +202,7 @@ fn query(sorted: &[(&str, String)]) -> String {
 
 /// The `Authorization` header of a POST to `/` with an empty body. `headers` are sorted and in lower case. All of them
 /// are signed.
-fn authorization(id: &str, secret: &Secret, query: &str, headers: &[(&str, String)]) -> String {
+fn authorization(id: &str, secret: &SecretValue, query: &str, headers: &[(&str, String)]) -> String {
     let names = headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
     let lines: String = headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
     let canonical = format!("POST\n/\n{query}\n{lines}\n{names}\n{}", sign::sha256_hex(""));

@@ -16,7 +16,7 @@ fn config(url: Option<String>) -> Config {
     let params = [("node", "{{ alerts[0].labels.node }}"), ("what", "主机失联")];
     Config {
         access_key_id: "LTAItest".into(),
-        access_key_secret: Secret::new("SKtest-of-the-cloud"),
+        access_key_secret: SecretValue::new("SKtest-of-the-cloud"),
         sign_name: "运维".into(),
         template_code: "SMS_1".into(),
         template_params: params.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect(),
@@ -101,7 +101,7 @@ fn the_signature_is_the_documented_one() {
     .map(|(name, value)| (name, value.to_owned()));
     let image = "win2019_1809_x64_dtc_zh-cn_40G_alibase_20230811.vhd".to_owned();
     let query = query(&[("ImageId", image), ("RegionId", "cn-shanghai".to_owned())]);
-    let signed = authorization("YourAccessKeyId", &Secret::new("YourAccessKeySecret"), &query, &headers);
+    let signed = authorization("YourAccessKeyId", &SecretValue::new("YourAccessKeySecret"), &query, &headers);
     let expected = "06563a9e1b43f5dfe96b81484da74bceab24a1d853912eee15083a6f0f3283c0";
     assert!(signed.ends_with(&format!("Signature={expected}")), "{signed}");
 }
@@ -109,7 +109,7 @@ fn the_signature_is_the_documented_one() {
 /// Expected values from alibabacloud-dysmsapi20170525 4.6.0: the query that it sent, and its signature of our headers.
 #[test]
 fn request_equals_that_of_the_vendor_sdk() {
-    let secret = Secret::new("SKtest");
+    let secret = SecretValue::new("SKtest");
     let config = Config { access_key_secret: secret, ..config(None) };
     let now = WallTime(1_700_000_000_500);
     // The SDK was given two numbers.
@@ -139,7 +139,7 @@ async fn valid_requests_are_accepted_and_invalid_ones_refused() {
     )]);
     deliver_once(&Config { template_params: long, ..good.clone() }, &one, WITHIN).await.unwrap();
 
-    let wrong = Config { access_key_secret: Secret::new("another-secret"), ..good.clone() };
+    let wrong = Config { access_key_secret: SecretValue::new("another-secret"), ..good.clone() };
     let refused = deliver_once(&wrong, &one, WITHIN).await.unwrap_err();
     assert!(!refused.retry && refused.reason.contains("SignatureDoesNotMatch"), "{refused}");
     let at = async |now_s: u64, nonce: &str| {

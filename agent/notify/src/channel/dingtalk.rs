@@ -8,7 +8,7 @@ use crate::{
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
     message::Message,
-    secret::Secret,
+    secret::SecretValue,
     settings::{Field, PROXY, SECRET_URL, Shape},
     sign, text,
 };
@@ -56,9 +56,9 @@ pub const TYPE: ChannelType = ChannelType {
 #[derive(Clone, Debug)]
 pub struct Config {
     /// It contains the robot's access token.
-    pub url: Secret,
+    pub url: SecretValue,
     /// `SEC…`. `None` if the robot doesn't check signatures.
-    pub secret: Option<Secret>,
+    pub secret: Option<SecretValue>,
     pub at_mobiles: Vec<String>,
     pub at_all: bool,
 }

@@ -14,8 +14,8 @@ const WITHIN: Duration = Duration::from_secs(5);
 
 fn config(base: &str, secret: &str) -> Config {
     Config {
-        url: Secret::new(&format!("{base}/robot/send?access_token={TOKEN}")),
-        secret: Some(Secret::new(secret)),
+        url: SecretValue::new(&format!("{base}/robot/send?access_token={TOKEN}")),
+        secret: Some(SecretValue::new(secret)),
         at_mobiles: vec!["13800000000".into()],
         at_all: false,
     }

@@ -7,7 +7,7 @@ use crate::{
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
     message::Message,
-    secret::Secret,
+    secret::SecretValue,
     settings::{Field, PROXY, SECRET_URL, Shape},
     sign, text,
 };
@@ -45,9 +45,9 @@ pub const TYPE: ChannelType = ChannelType {
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The end of its path is the bot's key.
-    pub url: Secret,
+    pub url: SecretValue,
     /// `None` if the bot doesn't check signatures.
-    pub secret: Option<Secret>,
+    pub secret: Option<SecretValue>,
 }
 
 impl HttpSender for Config {

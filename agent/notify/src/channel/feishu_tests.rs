@@ -13,7 +13,7 @@ const PATH: &str = "/open-apis/bot/v2/hook/0123-4567-89ab";
 const WITHIN: Duration = Duration::from_secs(5);
 
 fn config(base: &str, secret: Option<&str>) -> Config {
-    Config { url: Secret::new(&format!("{base}{PATH}")), secret: secret.map(Secret::new) }
+    Config { url: SecretValue::new(&format!("{base}{PATH}")), secret: secret.map(SecretValue::new) }
 }
 
 fn rules(got: &Received) -> Reply {

@@ -9,7 +9,7 @@ use crate::{
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
     message::Message,
-    secret::Secret,
+    secret::SecretValue,
     settings::{Field, OTHER_URL, PROXY, SECRET_LIKE, Shape},
     text,
 };
@@ -59,7 +59,7 @@ pub const TYPE: ChannelType = ChannelType {
 
 #[derive(Clone, Debug)]
 pub struct Config {
-    pub api_key: Secret,
+    pub api_key: SecretValue,
     /// `URL` unless given. Others are `https://api.eu.opsgenie.com` and
     /// `https://api.atlassian.com/jsm/ops/integration`.
     pub url: Option<String>,

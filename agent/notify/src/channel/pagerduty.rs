@@ -7,7 +7,7 @@ use crate::{
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
     message::Message,
-    secret::Secret,
+    secret::SecretValue,
     settings::{Field, OTHER_URL, PROXY, SECRET_LIKE, Shape},
     text,
 };
@@ -41,7 +41,7 @@ pub const TYPE: ChannelType = ChannelType {
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The integration's key, 32 characters.
-    pub routing_key: Secret,
+    pub routing_key: SecretValue,
     /// `URL` unless given.
     pub url: Option<String>,
 }

@@ -9,7 +9,7 @@ use crate::{
         Message, Style,
         tests::{message, notice, resolved},
     },
-    secret::Secret,
+    secret::SecretValue,
     test_server::{self, Received, Reply, answer, reply},
     words,
 };
@@ -85,7 +85,7 @@ async fn pagerduty_opens_and_resolves_one_incident() {
     let provider = test_server::start(move |got| pagerduty_rules(got, &incidents)).await;
     let of = |key: &str| {
         let url = Some(format!("{}/v2/enqueue", provider.url));
-        pagerduty::Config { routing_key: Secret::new(key), url }
+        pagerduty::Config { routing_key: SecretValue::new(key), url }
     };
     send(of(KEY), &message(vec![notice(1)])).await.unwrap();
     send(of(KEY), &message(vec![notice(1)])).await.unwrap();
@@ -164,7 +164,7 @@ async fn opsgenie_and_its_successor_create_and_close_one_alert() {
         let incidents = Incidents::default();
         let provider = test_server::start(move |got| opsgenie_rules(got, base, &incidents)).await;
         let of = |key: &str| opsgenie::Config {
-            api_key: Secret::new(key),
+            api_key: SecretValue::new(key),
             url: Some(format!("{}{base}", provider.url)),
             responders: vec!["ops".into(), "user:a@example.org".into(), "schedule:night".into()],
             tags: vec!["prod".into()],
@@ -208,7 +208,7 @@ async fn victorops_opens_and_recovers_one_incident() {
     let provider = test_server::start(move |got| victorops_rules(got, &incidents)).await;
     let of = |key: &str| {
         let url = Some(format!("{}/alert", provider.url));
-        victorops::Config { api_key: Secret::new(key), routing_key: "team a".into(), url }
+        victorops::Config { api_key: SecretValue::new(key), routing_key: "team a".into(), url }
     };
     send(of(KEY), &message(vec![notice(1)])).await.unwrap();
     send(of(KEY), &message(vec![resolved(1)])).await.unwrap();
@@ -246,7 +246,7 @@ async fn partial_resolution_opens_no_new_incident() {
         _ => victorops_rules(got, &kept),
     })
     .await;
-    let key = || Secret::new(KEY);
+    let key = || SecretValue::new(KEY);
     let url = |path: &str| Some(format!("{}{path}", provider.url));
     let senders: [(&dyn Sender, usize); 3] = [
         (&pagerduty::Config { routing_key: key(), url: url("/v2/enqueue") }, 0),
@@ -273,12 +273,13 @@ fn severity_is_mapped_for_each_provider() {
     mild.severity = Severity::Warning;
     let mild = message(vec![mild]);
     let body = |text: &str| serde_json::from_str::<Value>(text).unwrap();
-    let config = victorops::Config { api_key: Secret::new("k"), routing_key: "r".into(), url: None };
+    let config = victorops::Config { api_key: SecretValue::new("k"), routing_key: "r".into(), url: None };
     assert_eq!(body(&victorops::request(&config, &mild).body)["message_type"], "WARNING");
-    let config = opsgenie::Config { api_key: Secret::new("k"), url: None, responders: vec![], tags: vec![] };
+    let config =
+        opsgenie::Config { api_key: SecretValue::new("k"), url: None, responders: vec![], tags: vec![] };
     assert_eq!(body(&opsgenie::request(&config, &mild).body)["priority"], "P3");
     assert_eq!(opsgenie::request(&config, &mild).url, "https://api.opsgenie.com/v2/alerts");
-    let config = pagerduty::Config { routing_key: Secret::new("k"), url: None };
+    let config = pagerduty::Config { routing_key: SecretValue::new("k"), url: None };
     assert_eq!(body(&pagerduty::request(&config, &mild).body)["payload"]["severity"], "warning");
 }
 
@@ -288,7 +289,7 @@ fn links_are_in_the_fields_of_each_provider() {
     let of_one = message(vec![Notice { runbook: Some("https://wiki/NodeDead".into()), ..linked(1) }]);
     let of_many = message((1..=20).map(linked).collect());
     let body = |text: &str| serde_json::from_str::<Value>(text).unwrap();
-    let config = pagerduty::Config { routing_key: Secret::new("k"), url: None };
+    let config = pagerduty::Config { routing_key: SecretValue::new("k"), url: None };
     let links = |message: &Message| body(&pagerduty::request(&config, message).body)["links"].clone();
     let expected = json!([
         {"href": "https://x/ack/1", "text": "acknowledge in Holdfast"},
@@ -296,11 +297,12 @@ fn links_are_in_the_fields_of_each_provider() {
     ]);
     assert_eq!(links(&of_one), expected);
     assert_eq!(links(&of_many).as_array().unwrap().len(), 5);
-    let config = opsgenie::Config { api_key: Secret::new("k"), url: None, responders: vec![], tags: vec![] };
+    let config =
+        opsgenie::Config { api_key: SecretValue::new("k"), url: None, responders: vec![], tags: vec![] };
     let details = |message: &Message| body(&opsgenie::request(&config, message).body)["details"].clone();
     assert_eq!(details(&of_one)["ack_url"], "https://x/ack/1");
     assert!(details(&of_many).get("ack_url").is_none());
-    let config = victorops::Config { api_key: Secret::new("k"), routing_key: "r".into(), url: None };
+    let config = victorops::Config { api_key: SecretValue::new("k"), routing_key: "r".into(), url: None };
     let message_text = body(&victorops::request(&config, &of_one).body)["state_message"].clone();
     assert!(message_text.as_str().unwrap().contains("Acknowledge: https://x/ack/1"), "{message_text}");
 }
@@ -327,7 +329,7 @@ async fn opsgenie_fields_are_cut_to_their_limits() {
     let incidents = Incidents::default();
     let provider = test_server::start(move |got| opsgenie_rules(got, "", &incidents)).await;
     let kind = opsgenie::Config {
-        api_key: Secret::new(KEY),
+        api_key: SecretValue::new(KEY),
         url: Some(provider.url.clone()),
         responders: (0..60).map(|i| format!("team-{i}")).collect(),
         tags: (0..30).map(|i| format!("{i}-{}", "t".repeat(60))).collect(),
@@ -339,6 +341,6 @@ async fn opsgenie_fields_are_cut_to_their_limits() {
     let details = provider.received()[0].json()["details"].clone();
     assert_eq!((&details["ack_url"], &details["severity"]), (&json!(link), &json!("critical")));
     assert!(details["label_63"].as_str().unwrap().len() > 90, "{details}");
-    let config = pagerduty::Config { routing_key: Secret::new("k"), url: None };
+    let config = pagerduty::Config { routing_key: SecretValue::new("k"), url: None };
     assert!(pagerduty::request(&config, &message(vec![wordy])).body.len() < 50_000);
 }

@@ -7,7 +7,7 @@ use crate::{
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
     message::Message,
-    secret::Secret,
+    secret::SecretValue,
     settings::{PROXY, SECRET_URL},
     text,
 };
@@ -26,7 +26,7 @@ pub const TYPE: ChannelType = ChannelType::for_people("slack", &[SECRET_URL, PRO
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Its path is the secret.
-    pub url: Secret,
+    pub url: SecretValue,
 }
 
 impl HttpSender for Config {

@@ -34,7 +34,7 @@ fn rules(got: &Received) -> Reply {
 #[test]
 fn attachment_has_the_expected_fields() {
     let of = |notice| {
-        let request = request(&Config { url: Secret::new("https://x") }, &message(vec![notice]));
+        let request = request(&Config { url: SecretValue::new("https://x") }, &message(vec![notice]));
         serde_json::from_str::<Value>(&request.body).unwrap()["attachments"][0].clone()
     };
     let firing = of(notice(1));
@@ -50,7 +50,7 @@ fn attachment_has_the_expected_fields() {
 #[tokio::test]
 async fn valid_requests_are_accepted_and_errors_hide_the_url() {
     let slack = test_server::start(rules).await;
-    let of = |path: &str| Config { url: Secret::new(&format!("{}{path}", slack.url)) };
+    let of = |path: &str| Config { url: SecretValue::new(&format!("{}{path}", slack.url)) };
     assert_eq!(deliver_once(&of(PATH), &message(vec![notice(1)]), WITHIN).await.unwrap(), "200 OK: ok");
     deliver_once(&of(PATH), &message((1..=200).map(notice).collect()), WITHIN).await.unwrap();
     let refused = deliver_once(&of("/services/T00000000/WRONGWRONG"), &message(vec![notice(1)]), WITHIN)
@@ -84,7 +84,7 @@ fn alerts_cannot_mention_channels_or_people() {
         let (id, key) = (odd.message_id(), odd.dedup_key.clone());
         let mut message = Message::new(id, key, vec![odd.clone()], false, false);
         words::write(&mut message, &style, ROOM_BYTES);
-        request(&Config { url: Secret::new("https://x") }, &message).body
+        request(&Config { url: SecretValue::new("https://x") }, &message).body
     };
     let own = "{{ title }} {{ alerts[0].description }}";
     for body in [of(None), of(Some(own))] {

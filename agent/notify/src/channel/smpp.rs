@@ -14,7 +14,7 @@ use crate::{
     channel_type::{Attempt, ChannelType, Sender},
     message::{Message, Style},
     recipients,
-    secret::Secret,
+    secret::SecretValue,
     settings::{CA, Field, NUMBERS, SECRET_LIKE, SettingError, Settings, Shape, written},
     tcp, text, words,
 };
@@ -92,7 +92,7 @@ pub struct Config {
     /// PEM file with the only certificate authorities to trust.
     pub ca: Option<String>,
     pub system_id: String,
-    pub password: Secret,
+    pub password: SecretValue,
     pub system_type: Option<String>,
     /// A number, a short code or a name. Without it, the SMSC uses the account's own sender.
     pub from: Option<String>,

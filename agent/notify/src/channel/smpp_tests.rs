@@ -121,7 +121,7 @@ fn config(server: SocketAddr, to: &[&str]) -> Config {
         tls: Tls::None,
         ca: None,
         system_id: "holdfast".into(),
-        password: Secret::new("secret08"),
+        password: SecretValue::new("secret08"),
         system_type: Some("ALERT".into()),
         from: Some("Holdfast".into()),
         to: to.iter().map(|number| (*number).to_owned()).collect(),
@@ -240,7 +240,7 @@ async fn throttled_messages_are_retried() {
 async fn refused_login_names_the_wrong_setting() {
     let smsc = Smsc::start(ok).await;
     let right = config(smsc.address, &["+8613800000000"]);
-    let password = Config { password: Secret::new("wrong"), ..right.clone() };
+    let password = Config { password: SecretValue::new("wrong"), ..right.clone() };
     let system_id = Config { system_id: "nobody".into(), ..right.clone() };
     let system_type = Config { system_type: None, ..right.clone() };
     for (config, key, code) in [

@@ -12,7 +12,7 @@ use crate::{
     http::{authority_of, root_cause, set_up_tls, shown},
     message::Message,
     recipients,
-    secret::Secret,
+    secret::SecretValue,
     settings::{CA, Field, SettingError, Settings, Shape, written},
 };
 use cluster_core::{ledger::Setting, time::WallTime};
@@ -89,7 +89,7 @@ pub struct Config {
     pub port: Option<u16>,
     pub tls: Tls,
     pub username: Option<String>,
-    pub password: Option<Secret>,
+    pub password: Option<SecretValue>,
     /// `alerts@example.org`, or `Holdfast <alerts@example.org>`.
     pub from: String,
     pub to: Vec<String>,

@@ -176,11 +176,11 @@ async fn tls_and_a_trusted_certificate_are_required() {
             tls: wanted,
             ca: Some(ca.display().to_string()),
             username: Some("me".into()),
-            password: Some(Secret::new("pass-word-1")),
+            password: Some(SecretValue::new("pass-word-1")),
             ..config(address, &["a@example.org"])
         };
         send(&good, &message(vec![notice(1)])).await.unwrap();
-        let bad = Config { password: Some(Secret::new("pass-word-2")), ..good.clone() };
+        let bad = Config { password: Some(SecretValue::new("pass-word-2")), ..good.clone() };
         let refused = send(&bad, &message(vec![notice(1)])).await.unwrap_err();
         assert!(!refused.retry && refused.reason.contains("refused the login: 535"), "{refused}");
         assert!(!format!("{refused} {bad:?}").contains("pass-word"), "{refused}");

@@ -10,7 +10,7 @@ use crate::{
     http::{self, Answer, Request},
     message::{Language, Message},
     recipients,
-    secret::Secret,
+    secret::SecretValue,
     settings::{Field, NUMBERS, OTHER_URL, PARAM_CHARS, PROXY, SECRET_LIKE, Shape},
     sign, words,
 };
@@ -65,7 +65,7 @@ pub const TYPE: ChannelType = ChannelType {
 #[derive(Clone, Debug)]
 pub struct Config {
     pub secret_id: String,
-    pub secret_key: Secret,
+    pub secret_key: SecretValue,
     /// `SmsSdkAppId`.
     pub app_id: String,
     pub sign_name: String,
@@ -113,7 +113,7 @@ impl Sender for Config {
 /// A number or a template is invalid, or numbers were refused. The message names them.
 pub async fn deliver(
     config: &Config,
-    proxy: Option<&Secret>,
+    proxy: Option<&SecretValue>,
     message: &Message,
     now: WallTime,
     within: Duration,
@@ -241,7 +241,7 @@ pub fn ordered(variables: &BTreeMap<String, String>) -> Result<Vec<&str>, String
     })
 }
 
-fn authorization(id: &str, secret: &Secret, host: &str, now_s: u64, body: &str) -> String {
+fn authorization(id: &str, secret: &SecretValue, host: &str, now_s: u64, body: &str) -> String {
     let time = jiff::Timestamp::from_second(i64::try_from(now_s).unwrap_or(0)).unwrap_or_default();
     let date = time.strftime("%Y-%m-%d").to_string();
     let names = "content-type;host";

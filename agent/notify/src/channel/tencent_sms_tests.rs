@@ -15,7 +15,7 @@ fn config(url: Option<String>) -> Config {
     let params = [("1", "{{ alerts[0].labels.node }}"), ("2", "主机失联")];
     Config {
         secret_id: "AKtest".into(),
-        secret_key: Secret::new("SKtest"),
+        secret_key: SecretValue::new("SKtest"),
         app_id: "1400000000".into(),
         sign_name: "运维".into(),
         template_id: "1110".into(),
@@ -89,7 +89,7 @@ fn rules(got: &Received) -> Reply {
 #[test]
 fn the_signature_is_the_published_one() {
     let signed =
-        authorization("AKtest", &Secret::new("SKtest"), "sms.tencentcloudapi.com", 1_700_000_000, "{}");
+        authorization("AKtest", &SecretValue::new("SKtest"), "sms.tencentcloudapi.com", 1_700_000_000, "{}");
     let expected = "TC3-HMAC-SHA256 Credential=AKtest/2023-11-14/sms/tc3_request, SignedHeaders=content-type;host, \
         Signature=9f79c8de092fe4def87e26d4488cee74c21f1b8db247996f1c426fde410be43b";
     assert_eq!(signed, expected);
@@ -149,7 +149,7 @@ async fn invalid_signatures_are_refused() {
     let cloud = test_server::start(rules).await;
     let one = message(vec![notice(1)]);
     let good = config(Some(format!("{}/", cloud.url)));
-    let wrong = Config { secret_key: Secret::new("another"), ..good.clone() };
+    let wrong = Config { secret_key: SecretValue::new("another"), ..good.clone() };
     let refused = deliver_once(&wrong, &one, WITHIN).await.unwrap_err();
     assert!(!refused.retry && refused.reason.contains("AuthFailure.SignatureFailure"), "{refused}");
     let late = WallTime((test_server::now_s() - 400) * 1000);

@@ -8,7 +8,7 @@ use crate::{
     channel_type::{Attempt, ChannelType, Sender},
     http::{self, Answer, Request},
     message::Message,
-    secret::Secret,
+    secret::SecretValue,
     settings::{Field, NUMBERS, OTHER_URL, PROXY, SECRET_LIKE, Shape},
     sign, text,
 };
@@ -53,7 +53,7 @@ pub const TYPE: ChannelType = ChannelType {
 #[derive(Clone, Debug)]
 pub struct Config {
     pub account_sid: String,
-    pub auth_token: Secret,
+    pub auth_token: SecretValue,
     /// A number, or a messaging service (`MG…`).
     pub from: String,
     pub to: Vec<String>,
@@ -130,7 +130,7 @@ pub fn classify(answer: &Answer) -> Result<String, SendError> {
 /// A number is invalid or was refused.
 pub async fn deliver(
     config: &Config,
-    proxy: Option<&Secret>,
+    proxy: Option<&SecretValue>,
     message: &Message,
     within: Duration,
 ) -> Result<String, SendError> {

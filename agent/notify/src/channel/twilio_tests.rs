@@ -14,7 +14,7 @@ const WITHIN: Duration = Duration::from_secs(5);
 fn config(url: Option<String>, to: &[&str]) -> Config {
     Config {
         account_sid: "ACtest".into(),
-        auth_token: Secret::new("tok"),
+        auth_token: SecretValue::new("tok"),
         from: "+15005550006".into(),
         to: to.iter().map(|number| (*number).to_owned()).collect(),
         url,
@@ -69,8 +69,10 @@ async fn each_number_has_its_own_outcome() {
     let none = send(&["+15005550002"]).await.unwrap_err();
     assert_eq!((none.retry, none.after), (true, Some(THROTTLED_FOR)), "{none}");
 
-    let wrong =
-        Config { auth_token: Secret::new("wrong"), ..config(Some(cloud.url.clone()), &["+15005550010"]) };
+    let wrong = Config {
+        auth_token: SecretValue::new("wrong"),
+        ..config(Some(cloud.url.clone()), &["+15005550010"])
+    };
     let refused = deliver_once(&wrong, &group, WITHIN).await.unwrap_err();
     assert!(!refused.retry && refused.reason.contains("20003"), "{refused}");
 }

@@ -7,7 +7,7 @@ use crate::{
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
     message::Message,
-    secret::Secret,
+    secret::SecretValue,
     settings::{Field, OTHER_URL, PROXY, SECRET_LIKE, Shape},
     sign, text,
 };
@@ -45,7 +45,7 @@ pub const TYPE: ChannelType = ChannelType {
 
 #[derive(Clone, Debug)]
 pub struct Config {
-    pub api_key: Secret,
+    pub api_key: SecretValue,
     pub routing_key: String,
     /// `URL` unless given. The two keys are appended to it.
     pub url: Option<String>,

@@ -7,7 +7,7 @@ use crate::{
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
     message::Message,
-    secret::Secret,
+    secret::SecretValue,
     settings::{CA, Field, PROXY, Shape, URL, written},
 };
 use cluster_core::{ledger::Setting, time::WallTime};
@@ -40,7 +40,7 @@ pub const TYPE: ChannelType = ChannelType {
 pub struct Config {
     pub url: String,
     /// `whsec_…`
-    pub secret: Option<Secret>,
+    pub secret: Option<SecretValue>,
     pub headers: BTreeMap<String, String>,
     /// PEM file with the only certificate authority to trust.
     pub ca: Option<String>,
@@ -127,7 +127,7 @@ fn post(config: &Config, message_id: &str, body: String, now: WallTime) -> Resul
     Ok(request)
 }
 
-fn signature(secret: &Secret, id: &str, timestamp: i64, body: &[u8]) -> Result<String, SendError> {
+fn signature(secret: &SecretValue, id: &str, timestamp: i64, body: &[u8]) -> Result<String, SendError> {
     let unusable =
         |_| SendError::permanent("the channel's secret isn't usable: it must be whsec_ followed by base64");
     let webhook = Webhook::new(secret.expose()).map_err(unusable)?;

@@ -32,7 +32,7 @@ async fn receiver(status: u16) -> (SocketAddr, Received) {
     (address, received)
 }
 
-async fn post_to(url: &str, secret: Option<Secret>) -> Result<String, SendError> {
+async fn post_to(url: &str, secret: Option<SecretValue>) -> Result<String, SendError> {
     let headers = BTreeMap::from([("x-team".to_owned(), "ops".to_owned())]);
     let config = Config { url: url.to_owned(), secret, headers, ca: None };
     let request = post(&config, "c-17-firing", r#"{"id":"17"}"#.to_owned(), holdfast_common::clock::wall())?;
@@ -42,11 +42,11 @@ async fn post_to(url: &str, secret: Option<Secret>) -> Result<String, SendError>
 
 #[test]
 fn signature_matches_the_standard() {
-    let secret = Secret::new(SECRET);
+    let secret = SecretValue::new(SECRET);
     let body = br#"{"type":"node.down","data":{"node":"n1"}}"#;
     let signed = signature(&secret, "msg_1", 1_700_000_000, body).unwrap();
     assert_eq!(signed, "v1,ELOGZgM9REOEPUGy0zs3Uy6wXGK6rZSbv35kD1ojNtY=");
-    let refused = signature(&Secret::new("not base64!"), "a", 1, b"{}").unwrap_err();
+    let refused = signature(&SecretValue::new("not base64!"), "a", 1, b"{}").unwrap_err();
     assert!(!refused.retry && !refused.reason.contains("not base64!"), "{refused}");
 }
 
@@ -54,8 +54,8 @@ fn signature_matches_the_standard() {
 async fn a_receiver_can_verify_what_it_gets() {
     let (address, received) = receiver(204).await;
     let url = format!("http://{address}/hook");
-    post_to(&url, Some(Secret::new(SECRET))).await.unwrap();
-    post_to(&url, Some(Secret::new(SECRET))).await.unwrap();
+    post_to(&url, Some(SecretValue::new(SECRET))).await.unwrap();
+    post_to(&url, Some(SecretValue::new(SECRET))).await.unwrap();
     let received = received.lock().await;
     let (headers, body) = &received[0];
     Webhook::new(SECRET).unwrap().verify(body, headers).unwrap();

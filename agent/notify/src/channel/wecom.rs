@@ -7,7 +7,7 @@ use crate::{
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
     message::Message,
-    secret::Secret,
+    secret::SecretValue,
     settings::{PROXY, SECRET_URL},
     text,
 };
@@ -34,7 +34,7 @@ pub const TYPE: ChannelType = ChannelType {
 
 #[derive(Clone, Debug)]
 pub struct Config {
-    pub url: Secret,
+    pub url: SecretValue,
 }
 
 impl HttpSender for Config {

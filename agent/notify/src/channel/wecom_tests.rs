@@ -27,8 +27,9 @@ fn rules(got: &Received) -> Reply {
 #[tokio::test]
 async fn valid_requests_are_accepted_and_invalid_ones_refused() {
     let robot = test_server::start(rules).await;
-    let of =
-        |key: &str| Config { url: Secret::new(&format!("{}/cgi-bin/webhook/send?key={key}", robot.url)) };
+    let of = |key: &str| Config {
+        url: SecretValue::new(&format!("{}/cgi-bin/webhook/send?key={key}", robot.url)),
+    };
     deliver_once(&of(KEY), &message(vec![notice(1)]), WITHIN).await.unwrap();
     let mut long = notice(1);
     long.description = "主机失联".repeat(2_000);

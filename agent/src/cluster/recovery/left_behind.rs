@@ -2,7 +2,7 @@
 //! it doesn't take part in anything until an operator runs `holdfast rejoin` on it. Its agent then ends what still runs
 //! here, puts the old log aside, and joins the recovered cluster.
 
-use super::plan::Plan;
+use super::plan::RecoveryPlan;
 use crate::error::AgentError;
 use cluster_core::ids::{ClusterId, InstanceId};
 use holdfast_common::recovery_files;
@@ -50,7 +50,7 @@ pub async fn follow(
         keeper.retire();
         end_instances(supervisor, guards).await?;
     }
-    Plan::new(cluster, None).save(data_dir).await?;
+    RecoveryPlan::new(cluster, None).save(data_dir).await?;
     recovery_files::end_rejoin(data_dir)?;
     Ok(())
 }

@@ -26,7 +26,7 @@ use holdfast_peer::{
     refused::Refused,
 };
 use holdfast_transport::client::Peers;
-use plan::{Lead, Plan, copy_dir};
+use plan::{Lead, RecoveryPlan, copy_dir};
 use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -92,7 +92,7 @@ struct Reservation {
     until: Instant,
 }
 
-pub struct Recovery {
+pub struct QuorumRecovery {
     pub identity: Identity,
     /// False if the agent keeps its log in memory only.
     pub on_disk: bool,
@@ -120,7 +120,7 @@ pub struct State {
     reservation: Option<Reservation>,
 }
 
-impl Recovery {
+impl QuorumRecovery {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -192,7 +192,7 @@ impl Recovery {
         if !self.on_disk {
             return Err("it keeps its data in memory: start it again".to_owned());
         }
-        let saved = Plan::new(cluster, None).save(&self.identity.data_dir).await;
+        let saved = RecoveryPlan::new(cluster, None).save(&self.identity.data_dir).await;
         saved.map_err(|error| error.to_string())?;
         tracing::warn!(%cluster, "the cluster was recovered on another node; this agent starts anew to follow it");
         self.restart.soon();
@@ -246,7 +246,7 @@ impl Recovery {
             from_copy: found.from_copy,
             lost_minority: found.lost_minority,
         };
-        let plan = Plan::new(ClusterId(rand::random()), Some(lead));
+        let plan = RecoveryPlan::new(ClusterId(rand::random()), Some(lead));
         // From here on, this node recovers the cluster, whatever happens to this process.
         plan.save(data_dir).await.map_err(|error| text(&error))?;
         let _restart = self.restart.when_dropped();
@@ -277,7 +277,7 @@ impl Recovery {
     }
 }
 
-impl holdfast_api::backend::ClusterRecovery for Recovery {
+impl holdfast_api::backend::ClusterRecovery for QuorumRecovery {
     fn preview(&self) -> BoxFuture<'_, Result<RecoveryPreview, String>> {
         Box::pin(async move { Ok(self.survey(RecoveryStep::Inspect).await?.preview(&self.replica)) })
     }

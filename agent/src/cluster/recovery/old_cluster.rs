@@ -1,7 +1,7 @@
 //! Finds nodes that were left behind in a recovery and still run: together they may be a majority of the old voters, and
 //! go on as the old cluster. Neither side stops the other, because the recovery may have been the mistake.
 
-use super::{Recovery, left_behind};
+use super::{QuorumRecovery, left_behind};
 use crate::cluster::join::meeting;
 use cluster_core::{
     ids::{Incarnation, NodeId},
@@ -27,7 +27,7 @@ struct Answer {
     replaced: Option<Box<ReplacedCluster>>,
 }
 
-impl Recovery {
+impl QuorumRecovery {
     /// Asks the lost nodes whether they still run, as long as this node votes and any of them is missing. Runs until the
     /// agent ends.
     pub async fn watch_lost_nodes(self: Arc<Self>) {

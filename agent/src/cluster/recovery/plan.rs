@@ -27,7 +27,7 @@ const FORMAT: u32 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Plan {
+pub struct RecoveryPlan {
     format: u32,
     /// The new id of the cluster.
     pub cluster: ClusterId,
@@ -61,7 +61,7 @@ pub fn copy_dir(data_dir: &Path) -> PathBuf {
     recovery_files::dir(data_dir).join("copy")
 }
 
-impl Plan {
+impl RecoveryPlan {
     #[must_use]
     pub const fn new(cluster: ClusterId, lead: Option<Lead>) -> Self {
         Self { format: FORMAT, cluster, lead }
@@ -106,7 +106,7 @@ impl Plan {
 /// Carries out the plan that the previous process left, if there is one. To be called before consensus is opened.
 /// `address` is that of this node.
 pub async fn carry_out(dir: &mut DataDir, address: &str) -> Result<(), ConsensusError> {
-    let Some(plan) = Plan::load(&dir.path)? else { return Ok(()) };
+    let Some(plan) = RecoveryPlan::load(&dir.path)? else { return Ok(()) };
     let (raft, kept) = (dir.path.join("raft"), plan.kept_in(&dir.path));
     match &plan.lead {
         Some(lead) => {
@@ -164,7 +164,7 @@ fn entry(ledger: &Ledger, me: NodeId, cluster: ClusterId, lead: &Lead, at: LogId
 mod tests {
     use super::*;
 
-    fn plan() -> Plan {
+    fn plan() -> RecoveryPlan {
         let lead = Lead {
             actor: "ops".to_owned(),
             caller: None,
@@ -174,24 +174,27 @@ mod tests {
             from_copy: false,
             lost_minority: false,
         };
-        Plan::new(ClusterId(u64::MAX - 1), Some(lead))
+        RecoveryPlan::new(ClusterId(u64::MAX - 1), Some(lead))
     }
 
     #[tokio::test]
     async fn a_plan_is_read_back_and_a_damaged_one_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(Plan::load(dir.path()).unwrap(), None);
+        assert_eq!(RecoveryPlan::load(dir.path()).unwrap(), None);
         plan().save(dir.path()).await.unwrap();
-        assert_eq!(Plan::load(dir.path()).unwrap(), Some(plan()));
+        assert_eq!(RecoveryPlan::load(dir.path()).unwrap(), Some(plan()));
         let path = recovery_files::dir(dir.path()).join(FILE);
         let good = std::fs::read(&path).unwrap();
         for at in 0..good.len() {
             let mut bad = good.clone();
             bad[at] ^= 1;
             std::fs::write(&path, &bad).unwrap();
-            assert!(matches!(Plan::load(dir.path()), Err(StorageError::Damaged { .. })), "byte {at}");
+            assert!(matches!(RecoveryPlan::load(dir.path()), Err(StorageError::Damaged { .. })), "byte {at}");
             std::fs::write(&path, &good[..at]).unwrap();
-            assert!(matches!(Plan::load(dir.path()), Err(StorageError::Damaged { .. })), "cut to {at}");
+            assert!(
+                matches!(RecoveryPlan::load(dir.path()), Err(StorageError::Damaged { .. })),
+                "cut to {at}"
+            );
         }
     }
 }

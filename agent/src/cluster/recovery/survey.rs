@@ -1,7 +1,7 @@
 //! Finds out whether the cluster must be recovered, and whether this node is the right one: there is no leader, no
 //! majority of the voters answers, and no member has a newer ledger.
 
-use super::{CALL_TIMEOUT, CALLS, Recovery};
+use super::{CALL_TIMEOUT, CALLS, QuorumRecovery};
 use cluster_core::{
     ids::NodeId,
     lease::{Groups, is_enough, is_majority},
@@ -110,7 +110,7 @@ impl Survey {
 }
 
 /// Asks all members. An error is a sentence that says why the cluster isn't recovered here.
-pub async fn survey(recovery: &Recovery, step: RecoveryStep) -> Result<Survey, String> {
+pub async fn survey(recovery: &QuorumRecovery, step: RecoveryStep) -> Result<Survey, String> {
     let Some(cluster) = recovery.membership.cluster() else {
         return Err("this node belongs to no cluster, so there is nothing to recover".to_owned());
     };
@@ -161,7 +161,7 @@ pub async fn survey(recovery: &Recovery, step: RecoveryStep) -> Result<Survey, S
 }
 
 /// Waits until there has been no leader for long enough.
-async fn leaderless_since(recovery: &Recovery) -> Result<WallTime, String> {
+async fn leaderless_since(recovery: &QuorumRecovery) -> Result<WallTime, String> {
     loop {
         if let Some(leader) = recovery.leader() {
             let name = recovery.replica.read(|l| l.node_name(leader));
@@ -178,7 +178,7 @@ async fn leaderless_since(recovery: &Recovery) -> Result<WallTime, String> {
 }
 
 /// The members of the ledger and the voters.
-fn listed_members(recovery: &Recovery) -> Vec<Member> {
+fn listed_members(recovery: &QuorumRecovery) -> Vec<Member> {
     let live = recovery.live.borrow().clone();
     let mut names: BTreeMap<NodeId, String> = recovery.replica.read(|ledger| {
         let members = ledger.nodes.iter().filter(|(_, node)| node.state != NodeState::Left);

@@ -35,7 +35,7 @@ const CHECKS: u32 = 5;
 
 /// The argument of the process, as JSON.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Order {
+pub struct FreezeOrder {
     pub agent: ProcessId,
     pub keeper: ProcessId,
     pub lasts_ms: u64,
@@ -69,7 +69,7 @@ impl Leash {
 
 /// Stops this process and its keeper. Returns once both continue. Must not be called without a second way to end the
 /// drill, because the caller is stopped.
-pub async fn freeze(exe: &Path, order: &Order) -> io::Result<()> {
+pub async fn freeze(exe: &Path, order: &FreezeOrder) -> io::Result<()> {
     let (_own, own_end) = Leash::of(order.agent)?;
     let (_keepers, keepers_end) = Leash::of(order.keeper)?;
     let text = serde_json::to_string(order)?;
@@ -94,7 +94,8 @@ pub fn main(argument: &str) -> ExitCode {
 }
 
 fn run(argument: &str) -> Result<(), String> {
-    let order: Order = serde_json::from_str(argument).map_err(|_| "the agent starts it during a drill")?;
+    let order: FreezeOrder =
+        serde_json::from_str(argument).map_err(|_| "the agent starts it during a drill")?;
     let tls = order.tls.clone().map(|[ca, cert, key]| Tls::load(&TlsFiles { ca, cert, key }));
     let tls = tls.transpose().map_err(|error| error.to_string())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -102,7 +103,7 @@ fn run(argument: &str) -> Result<(), String> {
     runtime.block_on(hold(&order, &Arc::new(Peers::new(tls))))
 }
 
-async fn hold(order: &Order, peers: &Arc<Peers>) -> Result<(), String> {
+async fn hold(order: &FreezeOrder, peers: &Arc<Peers>) -> Result<(), String> {
     let handle = |kind| signal(kind).map_err(|error| error.to_string());
     let (mut term, mut int) = (handle(SignalKind::terminate())?, handle(SignalKind::interrupt())?);
     let confirmation = Confirmation::new(peers, order.cluster, order.drill, &order.voters);

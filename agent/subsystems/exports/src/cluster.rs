@@ -33,7 +33,7 @@ const RECORDS_AT_ONCE: usize = 100;
 /// How long a quorum may take to confirm the leader. Then it is asked again after as long.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(5);
 
-pub struct Cluster {
+pub struct ClusterSource {
     export: Arc<Export>,
     parts: Arc<Parts>,
     progress: Arc<Progress>,
@@ -54,7 +54,7 @@ struct Position {
     written: u64,
 }
 
-impl Cluster {
+impl ClusterSource {
     pub fn new(
         export: Arc<Export>,
         parts: Arc<Parts>,
@@ -138,7 +138,7 @@ fn begin(ledger: &Ledger, term: u64, name: &str, progress: &Progress) -> Positio
     Position { term, recoveries: ledger.recoveries, next, written: next }
 }
 
-impl Source for Cluster {
+impl Source for ClusterSource {
     type Mark = u64;
 
     async fn next(&mut self, most: usize) -> Batch<u64> {

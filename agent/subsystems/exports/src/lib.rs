@@ -149,13 +149,17 @@ pub fn start(tasks: &mut JoinSet<()>, exports: &Exports, parts: Parts) -> Positi
         let (export, counters) = (export.clone(), counters.clone());
         match (part, &streams) {
             (Part::Output, Some(streams)) => {
-                let source = output::Output::new(&export, &parts, streams.clone(), counters.clone());
+                let source = output::OutputSource::new(&export, &parts, streams.clone(), counters.clone());
                 tasks.spawn(async move { sender::run(&export, source, &counters).await });
             }
             (Part::Output, None) => {}
             (Part::Cluster, _) => {
-                let source =
-                    cluster::Cluster::new(export.clone(), parts.clone(), progress.clone(), counters.clone());
+                let source = cluster::ClusterSource::new(
+                    export.clone(),
+                    parts.clone(),
+                    progress.clone(),
+                    counters.clone(),
+                );
                 tasks.spawn(async move { sender::run(&export, source, &counters).await });
             }
         }

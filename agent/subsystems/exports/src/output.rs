@@ -32,7 +32,7 @@ const DIVIDED_WITHIN: usize = 4 * 1024;
 /// A time in a line that is later than the line by more than this is wrong.
 const AHEAD_MS: u64 = 60_000;
 
-pub struct Output {
+pub struct OutputSource {
     reader: Reader,
     streams: Arc<Streams>,
     grown: watch::Receiver<()>,
@@ -63,7 +63,7 @@ struct Reader {
     fields: Fields,
 }
 
-impl Output {
+impl OutputSource {
     pub fn new(export: &Arc<Export>, parts: &Parts, streams: Arc<Streams>, counters: Arc<Counters>) -> Self {
         let mut fields = common_fields(parts, Records::Output);
         fields.extend([
@@ -102,7 +102,7 @@ impl Output {
     }
 }
 
-impl Source for Output {
+impl Source for OutputSource {
     type Mark = Mark;
 
     async fn next(&mut self, most: usize) -> Batch<Mark> {

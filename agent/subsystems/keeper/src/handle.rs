@@ -12,7 +12,7 @@ use holdfast_guard::{
         local::{self, Got},
         process::stderr_path,
         protocol::{Hello, Issued, PACKET_MAX, ToAgent, ToKeeper, Unread},
-        secret::Secret,
+        secret::KeeperSecret,
         state::State,
     },
     sys::{self, ProcessId},
@@ -89,7 +89,7 @@ pub struct Setup {
     pub boot: BootId,
     /// The address of the gRPC server. The keeper uses the same port for UDP.
     pub listen: SocketAddr,
-    pub secret: Secret,
+    pub secret: KeeperSecret,
 }
 
 /// Events for the agent.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::contacts::Contact;
-use holdfast_guard::keeper::secret::Secret;
+use holdfast_guard::keeper::secret::KeeperSecret;
 use holdfast_transport::client::Peers;
 
 const ME: NodeId = NodeId(1);
@@ -14,13 +14,13 @@ struct Rig {
     prober: Prober,
     answers: mpsc::Receiver<Probed>,
     keeper: UdpSocket,
-    secret: Secret,
+    secret: KeeperSecret,
 }
 
 impl Rig {
     async fn new() -> Self {
         let keeper = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let secret = Secret::new([3; 32]);
+        let secret = KeeperSecret::new([3; 32]);
         let contacts = Arc::new(Contacts::new(ME, || None, Arc::new(Peers::new(None))));
         let addresses = vec![keeper.local_addr().unwrap()];
         contacts.know(
@@ -44,7 +44,7 @@ impl Rig {
         (nonce, from)
     }
 
-    async fn answer(&self, secret: &Secret, nonce: u64, to: SocketAddr) {
+    async fn answer(&self, secret: &KeeperSecret, nonce: u64, to: SocketAddr) {
         let message = Message::ProbeAnswer { nonce, agent: AgentState::Stalled };
         let key = secret.key_for(ME, PEER);
         let datagram = datagram::seal(&key, self.secret.id(), PEER, ME, &message);
@@ -92,7 +92,7 @@ async fn answers_to_other_probes_or_with_another_key_are_ignored() {
     rig.prober.probe(PEER, "peer:1", 5, 1, EVERY);
     let (_, from) = rig.probed().await;
     rig.answer(&rig.secret, 6, from).await;
-    rig.answer(&Secret::new([4; 32]), 5, from).await;
+    rig.answer(&KeeperSecret::new([4; 32]), 5, from).await;
     rig.answer(&rig.secret, 5, from).await;
     let reported = tokio::time::timeout(PATIENCE, rig.answers.recv()).await.unwrap().unwrap();
     assert_eq!(reported.nonce, 5);

@@ -18,7 +18,7 @@ const HEAD_BYTES: usize = 64;
 /// How long a file is followed after it was renamed.
 const OLD_FOR: Duration = Duration::from_secs(60);
 
-pub struct Files(Vec<Followed>);
+pub struct LogFiles(Vec<Followed>);
 
 struct Followed {
     path: PathBuf,
@@ -40,7 +40,7 @@ struct Open {
     head: Vec<u8>,
 }
 
-impl Files {
+impl LogFiles {
     pub fn new(paths: Vec<PathBuf>) -> Self {
         let followed = |path: PathBuf| {
             let name = path.display().to_string();
@@ -115,7 +115,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("app.log");
         fs::write(&path, "old\n").unwrap();
-        let mut files = Files::new(vec![path.clone()]);
+        let mut files = LogFiles::new(vec![path.clone()]);
         let mut new = || {
             let mut bytes = Vec::new();
             files.0[0].read_new(&mut bytes).unwrap();
@@ -143,7 +143,7 @@ mod tests {
     fn a_file_that_appears_later_is_read_from_its_beginning() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("app.log");
-        let mut files = Files::new(vec![path.clone()]);
+        let mut files = LogFiles::new(vec![path.clone()]);
         let mut bytes = Vec::new();
         assert!(files.0[0].read_new(&mut bytes).is_err());
         fs::write(&path, "first\n").unwrap();

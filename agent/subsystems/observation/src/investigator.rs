@@ -3,7 +3,7 @@
 //!
 //! What it finds becomes signs, which the diagnosis takes into account.
 
-use crate::Notes;
+use crate::SignQueue;
 use cluster_core::{
     diagnosis::{Sign, SignKind},
     ledger::Cause,
@@ -35,7 +35,7 @@ pub struct Suspect {
 pub struct Investigator {
     pub probes: Arc<ProbeContext>,
     pub suspects: mpsc::Receiver<Suspect>,
-    pub notes: Notes,
+    pub notes: SignQueue,
 }
 
 impl Investigator {

@@ -29,7 +29,7 @@ use holdfast_probes::ProbeContext;
 use holdfast_recording::Recorder;
 use holdfast_workload::{exported::Exported, health_checks::Latencies};
 use investigator::{Investigator, Suspect};
-use notes::Notes;
+use notes::SignQueue;
 pub use sampler::Sampler;
 use std::{path::PathBuf, sync::Arc};
 use teller::Teller;
@@ -75,7 +75,7 @@ pub fn start(
     config: &AgentConfig,
     parts: ObserverParts,
 ) -> std::io::Result<Observer> {
-    let (exported, latencies, notes) = (Exported::default(), Latencies::default(), Notes::default());
+    let (exported, latencies, notes) = (Exported::default(), Latencies::default(), SignQueue::default());
     let (told, observed) = watch::channel(Arc::default());
     let (follows, followed) = watch::channel(Vec::new());
     let sampler = Sampler::start(sampler::Parts {

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 const NOTES_MAX: usize = 64;
 
 #[derive(Clone, Debug, Default)]
-pub struct Notes(Arc<Mutex<Vec<Sign>>>);
+pub struct SignQueue(Arc<Mutex<Vec<Sign>>>);
 
-impl Notes {
+impl SignQueue {
     pub fn add(&self, signs: Vec<Sign>) {
         let mut notes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let room = NOTES_MAX.saturating_sub(notes.len());

@@ -1,15 +1,15 @@
 //! The thread that measures this host once a second.
 
 use crate::{
-    Notes,
+    SignQueue,
     clock_jumps::{self, ClockJumps},
     devices::DeviceThread,
-    files::Files,
+    files::LogFiles,
     host_metrics::SchedulingDelay,
     kernel::Kernel,
     predictions::Predictions,
     unusual::Unusual,
-    workloads::{Followed, Workloads},
+    workloads::{Followed, WorkloadObserver},
 };
 use cluster_core::{
     alerting::measured::{self, Wanted},
@@ -61,7 +61,7 @@ pub struct Parts {
     pub latencies: Latencies,
     /// Log files of this host.
     pub files: Vec<PathBuf>,
-    pub notes: Notes,
+    pub notes: SignQueue,
 }
 
 /// Ends its thread when it is dropped.
@@ -96,8 +96,8 @@ struct State {
     troubles: Troubles,
     unusual: Unusual,
     predictions: Predictions,
-    workloads: Workloads,
-    files: Files,
+    workloads: WorkloadObserver,
+    files: LogFiles,
     facts: Facts,
     facts_at: WallTime,
     /// Signs that have ended, for a while.
@@ -121,14 +121,14 @@ impl State {
             troubles: Troubles::default(),
             unusual: Unusual::default(),
             predictions: Predictions::default(),
-            workloads: Workloads::new(
+            workloads: WorkloadObserver::new(
                 roots,
                 parts.guards.clone(),
                 parts.rules.clone(),
                 parts.exported.clone(),
                 parts.latencies.clone(),
             ),
-            files: Files::new(parts.files.clone()),
+            files: LogFiles::new(parts.files.clone()),
             facts: Facts::new(),
             facts_at: WallTime::default(),
             ended: Vec::new(),

@@ -55,7 +55,7 @@ pub struct Followed {
     pub compared: bool,
 }
 
-pub struct Workloads {
+pub struct WorkloadObserver {
     roots: Roots,
     guards: PathBuf,
     rules: Arc<Rules>,
@@ -76,7 +76,7 @@ struct State {
     stream: Stream,
 }
 
-impl Workloads {
+impl WorkloadObserver {
     pub fn new(
         roots: Roots,
         guards: PathBuf,

@@ -1,6 +1,6 @@
 //! Compares this host's clock with cluster time, and this agent's cluster time with that of other nodes.
 
-use crate::{Finding, Probe, ProbeContext};
+use crate::{Finding, NodeProbe, ProbeContext};
 use cluster_core::time::span;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_common::clock;
@@ -16,8 +16,8 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 /// Clocks that differ by more make times in logs and alerts misleading.
 const TOLERATED_MS: u64 = 1_000;
 
-pub const PROBE: Probe =
-    Probe { name: NAME, within: Duration::from_secs(3), hangs: "Other nodes don't answer.", run };
+pub const PROBE: NodeProbe =
+    NodeProbe { name: NAME, within: Duration::from_secs(3), hangs: "Other nodes don't answer.", run };
 
 fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
     async move { vec![probe(&context).await] }.boxed()

@@ -29,7 +29,7 @@ static PLACES: Semaphore = Semaphore::const_new(IN_FLIGHT);
 
 /// The result of a connection from one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Attempt {
+pub struct ConnectAttempt {
     pub node: String,
     /// How long it took, or why there is none.
     pub result: Result<Duration, String>,
@@ -46,7 +46,7 @@ pub async fn connect(address: &str, within: Duration) -> Result<Duration, String
 }
 
 /// Has up to three other nodes connect to `HOST:PORT`. Nodes that don't answer are left out.
-pub async fn connect_from_others(context: &ProbeContext, address: &str) -> Vec<Attempt> {
+pub async fn connect_from_others(context: &ProbeContext, address: &str) -> Vec<ConnectAttempt> {
     let live = context.live.borrow().clone();
     let Some(cluster) = live.cluster else { return Vec::new() };
     let helps = |member: &&std::sync::Arc<holdfast_node::snapshot::LiveNode>| {
@@ -58,7 +58,7 @@ pub async fn connect_from_others(context: &ProbeContext, address: &str) -> Vec<A
     let asked = helpers.into_iter().take(HELPERS).map(|helper| async {
         let channel = context.client_peers.channel(&helper.address).ok()?;
         let answer = calls::probe(channel, cluster, helper.node, address, CONNECTS_WITHIN).await;
-        Some(Attempt { node: helper.name.clone(), result: answer.ok()? })
+        Some(ConnectAttempt { node: helper.name.clone(), result: answer.ok()? })
     });
     futures::future::join_all(asked).await.into_iter().flatten().collect()
 }

@@ -1,6 +1,6 @@
 //! Connects to every voter and to some neighbours, as heartbeats and Raft do.
 
-use crate::{Finding, Probe, ProbeContext};
+use crate::{Finding, NodeProbe, ProbeContext};
 use cluster_core::{ids::NodeId, ledger::NodeState, membership::DialOutcome, time::span_of};
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_peer::dial::dial;
@@ -15,8 +15,8 @@ const NEIGHBOURS_MAX: usize = 5;
 const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
 const SLOW: Duration = Duration::from_millis(500);
 
-pub const PROBE: Probe =
-    Probe { name: NAME, within: Duration::from_secs(4), hangs: "The network doesn't answer.", run };
+pub const PROBE: NodeProbe =
+    NodeProbe { name: NAME, within: Duration::from_secs(4), hangs: "The network doesn't answer.", run };
 
 fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
     async move { probe(&context).await }.boxed()

@@ -1,6 +1,6 @@
 //! How much room the disk of `data_dir` has, for data and for new files.
 
-use crate::{Finding, Probe, ProbeContext, thread};
+use crate::{Finding, NodeProbe, ProbeContext, thread};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::{sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ const FREE_MIN: u64 = 16 << 20;
 /// Less room than this percentage is worth a warning.
 const FREE_PERCENT: u64 = 5;
 
-pub const PROBE: Probe = Probe {
+pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(3),
     hangs: "The file system of data_dir doesn't answer. Check its mount and `dmesg`.",

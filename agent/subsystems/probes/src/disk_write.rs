@@ -1,6 +1,6 @@
 //! Writes a small file in `data_dir`, with fsync.
 
-use crate::{Finding, Probe, ProbeContext, thread};
+use crate::{Finding, NodeProbe, ProbeContext, thread};
 use cluster_core::time::span_of;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_common::files;
@@ -16,7 +16,7 @@ const NAME: &str = "disk write";
 const SLOW: Duration = Duration::from_millis(200);
 const FILE: &str = "probe";
 
-pub const PROBE: Probe = Probe {
+pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(5),
     hangs: "The disk of data_dir hangs. Check its controller, its mount and `dmesg`.",

@@ -1,6 +1,6 @@
 //! When each neighbour was last heard.
 
-use crate::{Finding, Probe, ProbeContext};
+use crate::{Finding, NodeProbe, ProbeContext};
 use cluster_core::time::span_of;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_node::snapshot::LiveState;
@@ -8,8 +8,8 @@ use std::{sync::Arc, time::Duration};
 
 const NAME: &str = "heartbeats";
 
-pub const PROBE: Probe =
-    Probe { name: NAME, within: Duration::from_secs(1), hangs: "The agent hangs. Restart it.", run };
+pub const PROBE: NodeProbe =
+    NodeProbe { name: NAME, within: Duration::from_secs(1), hangs: "The agent hangs. Restart it.", run };
 
 fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
     async move { vec![probe(&context)] }.boxed()

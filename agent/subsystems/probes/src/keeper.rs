@@ -1,6 +1,6 @@
 //! Whether the keeper and the guards of this node run.
 
-use crate::{Finding, Probe, ProbeContext, thread};
+use crate::{Finding, NodeProbe, ProbeContext, thread};
 use cluster_core::ledger::InstanceState;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_guard::{
@@ -12,7 +12,7 @@ use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
 
 const NAME: &str = "keeper and guards";
 
-pub const PROBE: Probe = Probe {
+pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(3),
     hangs: "The disk of data_dir hangs. Check its mount and `dmesg`.",

@@ -1,13 +1,13 @@
 //! Whether this host can report that the cluster has lost its majority.
 
-use crate::{Finding, Probe, ProbeContext};
+use crate::{Finding, NodeProbe, ProbeContext};
 use cluster_core::ledger::{Ledger, NodeState};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::{sync::Arc, time::Duration};
 
 const NAME: &str = "last resort";
 
-pub const PROBE: Probe = Probe {
+pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(1),
     hangs: "The agent is overloaded. Look at its log.",

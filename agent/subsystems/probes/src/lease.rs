@@ -1,6 +1,6 @@
 //! How long this node's lease lasts, as its guards read it.
 
-use crate::{Finding, Probe, ProbeContext, thread};
+use crate::{Finding, NodeProbe, ProbeContext, thread};
 use cluster_core::{
     ids::LeaseEpoch,
     ledger::{NodeState, Role},
@@ -13,7 +13,7 @@ use std::{sync::Arc, time::Duration};
 
 const NAME: &str = "lease";
 
-pub const PROBE: Probe = Probe {
+pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(2),
     hangs: "The disk of data_dir hangs. Check its mount and `dmesg`.",

@@ -107,7 +107,7 @@ impl Finding {
     }
 }
 
-pub struct Probe {
+pub struct NodeProbe {
     pub name: &'static str,
     pub within: Duration,
     /// What it means if there is no result in time.
@@ -115,7 +115,7 @@ pub struct Probe {
     run: fn(Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>>,
 }
 
-pub const PROBES: &[Probe] = &[
+pub const PROBES: &[NodeProbe] = &[
     clocks::PROBE,
     connections::PROBE,
     disk_space::PROBE,
@@ -146,7 +146,7 @@ pub async fn run_all(context: &Arc<ProbeContext>) -> Vec<Finding> {
     found
 }
 
-impl Probe {
+impl NodeProbe {
     async fn run(&self, context: Arc<ProbeContext>) -> Vec<Finding> {
         // A probe that panics must not end the request.
         let probed = std::panic::AssertUnwindSafe((self.run)(context)).catch_unwind();
@@ -204,7 +204,8 @@ mod tests {
     #[tokio::test]
     async fn a_probe_that_hangs_fails_at_its_deadline() {
         let directory = tempfile::tempdir().unwrap();
-        let probe = Probe { name: "disk", within: Duration::from_millis(20), hangs: "Check it.", run: hang };
+        let probe =
+            NodeProbe { name: "disk", within: Duration::from_millis(20), hangs: "Check it.", run: hang };
         let found = probe.run(context(directory.path())).await;
         assert_eq!(found, [Finding::failed("disk", "There was no result within 20 ms.", "Check it.")]);
     }

@@ -1,6 +1,6 @@
 //! How close this agent is to its limits on open files and processes.
 
-use crate::{Finding, Probe, ProbeContext, thread};
+use crate::{Finding, NodeProbe, ProbeContext, thread};
 use futures::{FutureExt as _, future::BoxFuture};
 use rustix::process::{Resource, getrlimit};
 use std::{fs, path::Path, sync::Arc, time::Duration};
@@ -11,8 +11,12 @@ const USED_PERCENT: u64 = 80;
 /// An agent needs some files for each connection and each instance.
 const OPEN_FILES_MIN: u64 = 1_024;
 
-pub const PROBE: Probe =
-    Probe { name: NAME, within: Duration::from_secs(2), hangs: "/proc doesn't answer. Check `dmesg`.", run };
+pub const PROBE: NodeProbe = NodeProbe {
+    name: NAME,
+    within: Duration::from_secs(2),
+    hangs: "/proc doesn't answer. Check `dmesg`.",
+    run,
+};
 
 fn run(_: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
     async move {

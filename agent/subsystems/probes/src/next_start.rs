@@ -1,6 +1,6 @@
 //! Whether the agent could start again: runs `holdfast agent --check` with this agent's flags and environment.
 
-use crate::{Finding, Probe, ProbeContext};
+use crate::{Finding, NodeProbe, ProbeContext};
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_guard::sys;
 use holdfast_process::Kill;
@@ -10,7 +10,7 @@ const NAME: &str = "next start";
 /// The exit code for unknown flags. The program may have been replaced by an older version.
 const EXIT_USAGE: i32 = 64;
 
-pub const PROBE: Probe = Probe {
+pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(5),
     hangs: "Run `holdfast agent --check` on this host. It may wait for a disk, or for the names in join.seeds.",

@@ -1,6 +1,6 @@
 //! Starts a process, as the agent does for each guard.
 
-use crate::{Finding, Probe, ProbeContext, thread};
+use crate::{Finding, NodeProbe, ProbeContext, thread};
 use cluster_core::time::span_of;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_common::children;
@@ -19,7 +19,7 @@ const SLOW: Duration = Duration::from_millis(500);
 const ENDS_WITHIN: Duration = Duration::from_secs(4);
 const POLL_EVERY: Duration = Duration::from_millis(2);
 
-pub const PROBE: Probe = Probe {
+pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(5),
     hangs: "No program can be started in time. Check the host's load, its memory and the disk of /usr.",

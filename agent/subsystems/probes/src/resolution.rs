@@ -1,6 +1,6 @@
 //! Resolves the host's own name, and the names in the seed list, in members' addresses and in health checks here.
 
-use crate::{Finding, Probe, ProbeContext, thread};
+use crate::{Finding, NodeProbe, ProbeContext, thread};
 use cluster_core::{ledger::Probe as Check, time::span_of};
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_common::addresses::host_of;
@@ -16,7 +16,7 @@ const SLOW: Duration = Duration::from_secs(1);
 const NAMES_MAX: usize = 16;
 const EACH_WITHIN: Duration = Duration::from_secs(4);
 
-pub const PROBE: Probe = Probe {
+pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(5),
     hangs: "The resolver hangs. Check /etc/resolv.conf and the name servers in it.",

@@ -1,12 +1,12 @@
 //! Whether other users of this host can read the agent's tokens and keys.
 
-use crate::{Finding, Probe, ProbeContext, thread};
+use crate::{Finding, NodeProbe, ProbeContext, thread};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::{sync::Arc, time::Duration};
 
 const NAME: &str = "secret files";
 
-pub const PROBE: Probe = Probe {
+pub const PROBE: NodeProbe = NodeProbe {
     name: NAME,
     within: Duration::from_secs(2),
     hangs: "The disk with the agent's settings or keys doesn't answer: look at the kernel's log.",

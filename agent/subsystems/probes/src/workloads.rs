@@ -1,8 +1,8 @@
 //! Whether the ports of the instances here are open, from this node and from others.
 
 use crate::{
-    Finding, Probe, ProbeContext,
-    connect::{Attempt, CONNECTS_WITHIN, connect, connect_from_others, join, ports},
+    Finding, NodeProbe, ProbeContext,
+    connect::{CONNECTS_WITHIN, ConnectAttempt, connect, connect_from_others, join, ports},
     lease,
 };
 use cluster_core::{ids::LeaseEpoch, ledger::InstanceState, time::span_of};
@@ -15,8 +15,8 @@ const INSTANCES_MAX: usize = 50;
 /// Ports that are tried at the same time.
 const AT_ONCE: usize = 8;
 
-pub const PROBE: Probe =
-    Probe { name: "workloads", within: super::LONGEST, hangs: "Some ports don't answer.", run };
+pub const PROBE: NodeProbe =
+    NodeProbe { name: "workloads", within: super::LONGEST, hangs: "Some ports don't answer.", run };
 
 struct Instance {
     name: String,
@@ -106,7 +106,7 @@ fn judge(
     port: u16,
     here: &Result<Duration, String>,
     outside: bool,
-    others: &[Attempt],
+    others: &[ConnectAttempt],
     on_loopback: bool,
 ) -> Finding {
     let took = match here {
@@ -121,8 +121,10 @@ fn judge(
             );
         }
     };
-    let (reached, missed): (Vec<&Attempt>, Vec<&Attempt>) = others.iter().partition(|one| one.result.is_ok());
-    let names = |of: &[&Attempt]| of.iter().map(|one| one.node.as_str()).collect::<Vec<_>>().join(", ");
+    let (reached, missed): (Vec<&ConnectAttempt>, Vec<&ConnectAttempt>) =
+        others.iter().partition(|one| one.result.is_ok());
+    let names =
+        |of: &[&ConnectAttempt]| of.iter().map(|one| one.node.as_str()).collect::<Vec<_>>().join(", ");
     if !outside && !on_loopback {
         let found = format!("Port {port} of {name} is open on loopback only, so no other node reaches it.");
         return Finding::ok(name, found);
@@ -146,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_port_that_only_others_cannot_reach_is_a_warning() {
-        let attempt = |node: &str, result| Attempt { node: node.to_owned(), result };
+        let attempt = |node: &str, result| ConnectAttempt { node: node.to_owned(), result };
         let (fine, refused) = (Ok(Duration::from_millis(1)), Err("refused".to_owned()));
         let others = [attempt("n2", fine.clone()), attempt("n3", refused.clone())];
         let found = judge("web 0", 80, &fine, true, &others, false);

@@ -18,7 +18,7 @@ use std::{
 /// How long downloading an image, or restoring or saving data, may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// What the drivers need to know about this host.
-pub struct Host {
+pub struct DriverHost {
     /// This program.
     pub exe: PathBuf,
     pub guards: PathBuf,
@@ -46,7 +46,7 @@ pub fn complete(
     guard: &mut GuardSpec,
     spec: &WorkloadSpec,
     ports: &BTreeMap<String, u16>,
-    host: &Host,
+    host: &DriverHost,
     restore: Option<&Restoring>,
     data: Option<&holdfast_backup::Settings>,
 ) -> Result<(), String> {
@@ -132,7 +132,7 @@ fn docker(
     guard: &mut GuardSpec,
     spec: &WorkloadSpec,
     ports: &BTreeMap<String, u16>,
-    host: &Host,
+    host: &DriverHost,
 ) -> Result<Step, String> {
     let Driver::Docker(docker) = &spec.driver else { unreachable!("only called for this driver") };
     let engine = host.abilities.docker.as_ref().ok_or("no container engine was found on this node yet")?;
@@ -163,7 +163,7 @@ fn docker(
     Ok(own_step("image download", &["docker-prepare"], &host.exe))
 }
 
-fn systemd(guard: &mut GuardSpec, unit: &str, host: &Host, adopt: bool) -> Result<(), String> {
+fn systemd(guard: &mut GuardSpec, unit: &str, host: &DriverHost, adopt: bool) -> Result<(), String> {
     let Some(path) = host.abilities.units.get(unit) else {
         return Err(format!("the unit {unit} wasn't found on this node yet"));
     };
@@ -187,7 +187,7 @@ fn systemd(guard: &mut GuardSpec, unit: &str, host: &Host, adopt: bool) -> Resul
 }
 
 /// Makes the guard run a client process with these settings, as the agent's user and without limits of its own.
-fn run_client(guard: &mut GuardSpec, host: &Host, command: &str, variable: &str, settings: String) {
+fn run_client(guard: &mut GuardSpec, host: &DriverHost, command: &str, variable: &str, settings: String) {
     guard.command = vec![host.exe.display().to_string(), command.to_owned()];
     guard.env.insert(variable.to_owned(), settings);
     (guard.user, guard.working_dir, guard.resources) = (None, None, Resources::default());
@@ -199,7 +199,7 @@ fn data_step(
     snapshot: Option<&str>,
     settings: &holdfast_backup::Settings,
     spec: &WorkloadSpec,
-    host: &Host,
+    host: &DriverHost,
 ) -> Step {
     let mut request = serde_json::to_value(settings).expect("texts and numbers become JSON");
     request["snapshot"] = snapshot.into();

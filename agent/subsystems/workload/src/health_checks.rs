@@ -1,6 +1,6 @@
 //! Runs the health checks of the instances on this node. Each check has a task, which ends with its instance.
 
-use crate::probe::Prober;
+use crate::probe::CheckProber;
 use cluster_core::{health::Judge, ids::InstanceId, ledger::CheckSpec, time::WallTime};
 use holdfast_common::clock;
 use serde::{Deserialize, Serialize};
@@ -55,14 +55,14 @@ impl Latencies {
 
 pub struct HealthChecks {
     latencies: Latencies,
-    prober: Arc<Prober>,
+    prober: Arc<CheckProber>,
     results: mpsc::Sender<Checked>,
     watched: BTreeMap<InstanceId, Watched>,
 }
 
 /// An instance to check.
 #[derive(Clone, Copy)]
-pub struct Subject<'s> {
+pub struct CheckSubject<'s> {
     pub started_at: WallTime,
     pub checks: &'s [CheckSpec],
     pub process: &'s Process,
@@ -84,16 +84,16 @@ struct Watched {
 impl HealthChecks {
     #[must_use]
     pub fn new(results: mpsc::Sender<Checked>, latencies: Latencies) -> Self {
-        Self { latencies, prober: Arc::new(Prober::new()), results, watched: BTreeMap::new() }
+        Self { latencies, prober: Arc::new(CheckProber::new()), results, watched: BTreeMap::new() }
     }
 
     /// Checks exactly these instances from now on. An instance whose checks are unchanged keeps its tasks.
-    pub fn set(&mut self, wanted: &BTreeMap<InstanceId, Subject<'_>>) {
+    pub fn set(&mut self, wanted: &BTreeMap<InstanceId, CheckSubject<'_>>) {
         self.watched.retain(|instance, watched| {
             wanted.get(instance).is_some_and(|subject| subject.checks == watched.checks)
         });
         self.latencies.lock().retain(|(instance, _), _| self.watched.contains_key(instance));
-        for (instance, Subject { started_at, checks, process }) in wanted {
+        for (instance, CheckSubject { started_at, checks, process }) in wanted {
             if checks.is_empty() || self.watched.contains_key(instance) {
                 continue;
             }
@@ -112,7 +112,7 @@ impl HealthChecks {
 
 /// Probes the instance until it is stopped, and reports each change.
 async fn follow(
-    prober: Arc<Prober>,
+    prober: Arc<CheckProber>,
     instance: InstanceId,
     age: Duration,
     check: CheckSpec,
@@ -180,7 +180,7 @@ mod tests {
         let mut checks = HealthChecks::new(sender, latencies.clone());
         let wanted = [check(&url)];
         let process = Process::default();
-        let subject = Subject { started_at: clock::wall(), checks: &wanted, process: &process };
+        let subject = CheckSubject { started_at: clock::wall(), checks: &wanted, process: &process };
         checks.set(&BTreeMap::from([(InstanceId(1), subject)]));
         let first = results.recv().await.unwrap();
         assert_eq!((first.instance, first.passing, first.output.as_str()), (InstanceId(1), true, "200 OK"));

@@ -15,12 +15,12 @@ use tonic_health::pb::{
 const PAGE_BYTES: usize = 1_024;
 
 /// Makes each probe with a new connection, as a client of the service would.
-pub struct Prober {
+pub struct CheckProber {
     /// Only made if there is an HTTP check.
     http: LazyLock<Result<Client, String>>,
 }
 
-impl Prober {
+impl CheckProber {
     #[must_use]
     pub fn new() -> Self {
         Self { http: LazyLock::new(http_client) }
@@ -127,7 +127,7 @@ mod tests {
 
     async fn http_probe(answer: &'static str, limit: Duration) -> Result<String, String> {
         let url = format!("http://{}/health", server(answer).await);
-        Prober::new().probe(&Probe::Http(url), &Process::default(), limit).await
+        CheckProber::new().probe(&Probe::Http(url), &Process::default(), limit).await
     }
 
     #[tokio::test]
@@ -147,7 +147,10 @@ mod tests {
         let limit = Duration::from_millis(200);
         assert_eq!(http_probe("", limit).await, Err("no answer within 200 ms".to_owned()));
         let open = Probe::Tcp(server("").await);
-        assert_eq!(Prober::new().probe(&open, &Process::default(), LIMIT).await.as_deref(), Ok("connected"));
+        assert_eq!(
+            CheckProber::new().probe(&open, &Process::default(), LIMIT).await.as_deref(),
+            Ok("connected")
+        );
     }
 
     #[tokio::test]
@@ -159,7 +162,7 @@ mod tests {
         for probe in
             [Probe::Http(format!("http://{address}/")), Probe::Tcp(address.clone()), Probe::Grpc(address)]
         {
-            let why = Prober::new().probe(&probe, &Process::default(), LIMIT).await.unwrap_err();
+            let why = CheckProber::new().probe(&probe, &Process::default(), LIMIT).await.unwrap_err();
             assert!(why.contains("refused"), "{probe}: {why}");
         }
     }
@@ -173,7 +176,7 @@ mod tests {
         let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
         tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
         let probe = |target: String| async move {
-            Prober::new().probe(&Probe::Grpc(target), &Process::default(), LIMIT).await
+            CheckProber::new().probe(&Probe::Grpc(target), &Process::default(), LIMIT).await
         };
         assert_eq!(probe(address.clone()).await.as_deref(), Ok("SERVING"));
         assert_eq!(probe(format!("{address}/shop")).await, Err("NOT_SERVING".to_owned()));

@@ -5,7 +5,7 @@ use super::{Evaluation, UNEXAMINED_AFTER, UNPLACEABLE_AFTER};
 use crate::{
     alerting::text,
     ids::{LogId, NodeId},
-    recovery::{self, Heard, View},
+    recovery::{self, Heard, RecoveryView},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ pub(super) struct Unplaceable {
 }
 
 impl Unplaceable {
-    pub fn update(&mut self, view: &View<'_>) {
+    pub fn update(&mut self, view: &RecoveryView<'_>) {
         let (applied, heard) = (view.ledger.applied, &view.live.heard);
         if self.found_from.as_ref().is_some_and(|(at, by)| *at == applied && by == heard) {
             return;

@@ -108,7 +108,7 @@ fn the_plan_matches_the_placements() {
         let mut specs = vec![urgent, replicas("web", 7), replicas("api", 13), replicas("old", 4)];
         specs.extend((0..30).map(|n| singleton(&format!("job-{n}"))));
         play.apply(specs);
-        let planned = plan(&View { ledger: &play.ledger, live: &play.live });
+        let planned = plan(&RecoveryView { ledger: &play.ledger, live: &play.live });
         assert_eq!(planned.len(), 1 + 7 + 13 + 2 + 30);
         play.run(5_000);
         for ((workload, index), node) in planned {

@@ -9,7 +9,7 @@ use crate::{
         Body, CronSchedule, Kind, WorkloadSpec, reads_of_workloads,
         tests::{Script, id, replicas},
     },
-    recovery::{self, Heard, LiveView, Recovery, View},
+    recovery::{self, Heard, LiveView, Recovery, RecoveryView},
     time::Instant,
 };
 
@@ -50,8 +50,10 @@ impl Leader {
 
     fn evaluate(&mut self) {
         self.now_ms += 50;
-        let (now, view) =
-            (Instant::from_millis(self.now_ms), View { ledger: &self.script.ledger, live: &self.live });
+        let (now, view) = (
+            Instant::from_millis(self.now_ms),
+            RecoveryView { ledger: &self.script.ledger, live: &self.live },
+        );
         self.recovery.step(now, &view, recovery::Input::Tick, &mut Vec::new());
         self.diagnoser.step(now, &view, diagnosis::Input::Tick, &mut Vec::new());
         self.alerting.step(now, &view, alerting::Input::Tick, &mut Vec::new());

@@ -36,7 +36,7 @@ fn nodes_that_are_excluded_lack_nothing() {
     assert_eq!(commands(&play), run_by(&["a", "b"], "old"));
     assert_eq!(play.count("alert"), 0, "{:?}", play.trace);
     assert_eq!(play.ledger.workloads["logs"].update, None, "the change is finished");
-    assert_eq!(unplaceable(&View { ledger: &play.ledger, live: &play.live }), []);
+    assert_eq!(unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live }), []);
 }
 
 #[test]

@@ -241,7 +241,7 @@ fn replicas_of_a_unit_run_on_different_nodes_and_first_where_it_runs_already() {
     play.apply(vec![web(4)]);
     play.run(1_000);
     assert_eq!((nodes(&play).len(), play.node_of("web", 3)), (3, None));
-    let found = unplaceable(&View { ledger: &play.ledger, live: &play.live });
+    let found = unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live });
     assert_eq!(found[0].why.to_string(), "no node can run it: 3 whose unit another instance has");
 }
 
@@ -264,7 +264,7 @@ fn a_unit_starts_first_where_it_runs_already() {
     examined(&mut play, 3, true);
     play.run(1_000);
     assert_eq!(play.node_of("db", 0), None, "nobody knows which data is the right one");
-    let view = View { ledger: &play.ledger, live: &play.live };
+    let view = RecoveryView { ledger: &play.ledger, live: &play.live };
     let why = placement::explain(&view, "db", 0);
     assert!(why.iter().all(|(_, why)| why.contains("the unit runs on several nodes")), "{why:?}");
     examined(&mut play, 3, false);

@@ -242,7 +242,7 @@ fn nothing_moves_after_many_deaths_until_enough_nodes_are_back() {
     assert_eq!(play.count("failure job"), 4, "failures are recorded all the same");
     let nobody_heard = LiveView::default();
     assert!(
-        unplaceable(&View { ledger: &play.ledger, live: &nobody_heard }).is_empty(),
+        unplaceable(&RecoveryView { ledger: &play.ledger, live: &nobody_heard }).is_empty(),
         "held back, but not without a node"
     );
     play.return_of(lost[0]);
@@ -387,11 +387,11 @@ fn an_uncommitted_proposal_is_repeated_after_a_second() {
         effects.iter().filter(is_open).count()
     };
     for ms in (0..1_000).step_by(20) {
-        let view = View { ledger: &play.ledger, live: &play.live };
+        let view = RecoveryView { ledger: &play.ledger, live: &play.live };
         recovery.step(Instant::from_millis(ms), &view, Input::Tick, &mut effects);
     }
     assert_eq!(opened(&effects), 1);
-    let view = View { ledger: &play.ledger, live: &play.live };
+    let view = RecoveryView { ledger: &play.ledger, live: &play.live };
     recovery.step(Instant::from_millis(1_000), &view, Input::Tick, &mut effects);
     assert_eq!(opened(&effects), 2);
 }

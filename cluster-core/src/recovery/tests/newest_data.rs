@@ -184,7 +184,7 @@ fn replicas_never_share_a_data_directory() {
     play.lose(&[&host]);
     play.run(20_000);
     assert_eq!(play.where_is("db", 0), "nowhere");
-    let found = unplaceable(&View { ledger: &play.ledger, live: &play.live });
+    let found = unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live });
     assert!(found[0].why.to_string().contains("whose data directory another instance uses"), "{found:?}");
 }
 

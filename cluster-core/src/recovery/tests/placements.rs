@@ -30,7 +30,7 @@ fn many_placements_at_once_spread_and_keep_to_the_limits() {
         assert_eq!(starting(&play, n), placement::MAX_STARTS_PER_NODE as usize);
     }
     assert!(
-        unplaceable(&View { ledger: &play.ledger, live: &play.live }).is_empty(),
+        unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live }).is_empty(),
         "only waiting their turn"
     );
     play.run(1_500);
@@ -84,7 +84,7 @@ fn suspected_unheard_and_draining_nodes_get_no_work() {
     play.apply(vec![singleton("counter")]);
     play.run(500);
     assert_eq!(play.count("placed"), 0);
-    let found = unplaceable(&View { ledger: &play.ledger, live: &play.live });
+    let found = unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live });
     assert_eq!(found[0].why.to_string(), "no node can run it: 1 draining, 2 suspect or not heard");
     play.live.heard.insert(NodeId(1), Heard::Alive);
     play.run(100);

@@ -109,7 +109,7 @@ fn a_sick_node_keeps_its_work_and_gets_no_more() {
     play.live.heard.insert(other, Heard::Sick);
     play.apply(vec![singleton("late")]);
     play.run(300);
-    let found = unplaceable(&View { ledger: &play.ledger, live: &play.live });
+    let found = unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live });
     assert_eq!(found[0].why.to_string(), "no node can run it: 2 sick");
 }
 

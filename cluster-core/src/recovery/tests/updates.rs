@@ -110,7 +110,7 @@ fn three_replicas_on_one_port_use_three_hosts_and_come_back() {
     play.lose(&["n2"]);
     play.run(20_000);
     assert_eq!(nodes(&play).len(), 2, "no other host has the port free");
-    let found = unplaceable(&View { ledger: &play.ledger, live: &play.live });
+    let found = unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live });
     assert_eq!(found[0].why.to_string(), "no node can run it: 1 dead or left, 2 whose port 8080 is taken");
     play.return_of("n2");
     play.run(500);
@@ -135,7 +135,7 @@ fn resources_requirements_and_missing_engines_exclude_nodes() {
     play.apply(vec![db, cache]);
     play.run(300);
     assert_eq!((play.where_is("db", 0), play.where_is("cache", 0)), ("n2".to_owned(), "nowhere".to_owned()));
-    let view = View { ledger: &play.ledger, live: &play.live };
+    let view = RecoveryView { ledger: &play.ledger, live: &play.live };
     let reasons: Vec<String> =
         placement::explain(&view, "cache", 0).into_iter().map(|(_, why)| why).collect();
     assert!(reasons[0].contains("placement.require"), "{reasons:?}");

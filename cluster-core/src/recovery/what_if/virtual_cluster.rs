@@ -11,7 +11,7 @@ use crate::{
     lease::VoterConfig,
     ledger::{AgentState, Body, Command, Death, Ledger, NodeState, Reply, Report},
     recovery::{
-        Heard, LiveView, View,
+        Heard, LiveView, RecoveryView,
         circuit_breaker::{self, CircuitBreaker},
         node_loads::NodeLoads,
         placement,
@@ -214,7 +214,7 @@ impl VirtualCluster {
         if slot_needs::is_move(slot) && circuit_breaker::state(&self.ledger).engaged {
             return Some(Blocked::CircuitBreaker);
         }
-        let view = View { ledger: &self.ledger, live: &self.live };
+        let view = RecoveryView { ledger: &self.ledger, live: &self.live };
         let Err(why) = placement::choose(&view, &NodeLoads::of(&self.ledger), name, index) else {
             return Some(Blocked::Waits);
         };
@@ -251,7 +251,7 @@ impl VirtualCluster {
             return;
         }
         let mut effects = Vec::new();
-        let view = View { ledger: &self.ledger, live: &self.live };
+        let view = RecoveryView { ledger: &self.ledger, live: &self.live };
         let inputs = Inputs { view, wall: self.wall(self.now), is_in_drill: &|_| false };
         // Instants begin late enough for the ages of what began before.
         let now = Instant::from_millis(self.now) + Duration::from_secs(1 << 32);

@@ -16,7 +16,7 @@ use cluster_core::{
     leadership::{Effect, Event, Inputs, Note},
     ledger::{Body, Death},
     membership,
-    recovery::View,
+    recovery::RecoveryView,
     time::WallTime,
 };
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ impl World {
             Some(leader_ledger) => (&leader_ledger.ledger, &leader_ledger.hears),
             None => (&self.raft_model.agents, &self.raft_model.hears_nothing),
         };
-        let inputs = Inputs { view: View { ledger, live }, wall, is_in_drill: &|_| false };
+        let inputs = Inputs { view: RecoveryView { ledger, live }, wall, is_in_drill: &|_| false };
         let mut effects = Vec::new();
         leadership.step(clock, &inputs, event, &mut effects);
         self.nodes[node as usize].leadership = Some(leadership);
