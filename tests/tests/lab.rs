@@ -20,7 +20,7 @@ const HARMLESS_STALL: Duration = Duration::from_secs(1);
 const MOST_RERUNS: usize = 2;
 
 /// How many scenarios run at a time, unless `--test-threads` says otherwise.
-const SIDE_BY_SIDE: usize = 4;
+const SIDE_BY_SIDE: usize = 3;
 /// These measure speed or costs, or need the processors for themselves.
 const ALONE: [&str; 6] = ["causes", "detect", "idle", "many", "starved", "writes"];
 

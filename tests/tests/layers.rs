@@ -32,8 +32,8 @@ fn no_crate_depends_on_a_higher_layer() {
     let crates = workspace.lines().filter_map(|line| line.split_once(" = { path = \""));
     let crates: Vec<(&str, &str)> =
         crates.filter_map(|(name, rest)| Some((name, rest.split_once('"')?.0))).collect();
-    for wanted in 0..LAYERS.len() {
-        assert!(crates.iter().any(|(_, directory)| layer(directory) == Some(wanted)), "{}", LAYERS[wanted]);
+    for (wanted, name) in LAYERS.iter().enumerate() {
+        assert!(crates.iter().any(|(_, directory)| layer(directory) == Some(wanted)), "{name} has no crate");
     }
     for (name, directory) in &crates {
         let manifest = read(format!("{directory}/Cargo.toml"));

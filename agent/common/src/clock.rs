@@ -72,7 +72,7 @@ pub fn host_offset_ms() -> i64 {
     host_wall_ms().saturating_sub(since_boot)
 }
 
-/// Cluster time, for display and for times that users set. `run::timekeeper` keeps it correct.
+/// Cluster time, for display and for times that users set. `cluster::timekeeper` keeps it correct.
 #[must_use]
 pub fn wall() -> WallTime {
     let (since_boot, host_ms) = (since_boot_ms(), host_wall_ms());

@@ -161,10 +161,10 @@ async fn send_resolution(
     }
     let firing = notice.message_id();
     let texts =
-        notice.texts.map(|texts| NoticeTexts { summary: ends::TEST_OVER.with(&[&texts.summary]), ..texts });
+        notice.texts.map(|texts| NoticeTexts { summary: ends::MARKED_OVER.with(&[&texts.summary]), ..texts });
     let over = Notice {
         status: Phase::Resolved,
-        summary: ends::TEST_OVER.with(&[&notice.summary]).to_string(),
+        summary: ends::MARKED_OVER.with(&[&notice.summary]).to_string(),
         texts,
         ends_at: Some(clock::wall()),
         ..notice

@@ -1,5 +1,5 @@
 //! The decisions of a voter and of the leader, connected to this agent: passes their inputs to
-//! `cluster_core::leadership`, and has `run::leader` carry out the effects.
+//! `cluster_core::leadership`, and has `crate::leader` carry out the effects.
 
 use super::{
     gossip::Gossip,

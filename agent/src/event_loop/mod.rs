@@ -9,7 +9,7 @@
 //! - `fitness` judges whether this node is fit for work.
 //! - `view` decides when a new committed view is adopted.
 //! - `snapshot` publishes the cluster snapshot for the rest of the agent.
-//! - `run::instances` and `run::lease` run workloads, and keep the lease that they need.
+//! - `crate::instances` and `lease` run workloads, and keep the lease that they need.
 //!
 //! A component may read another one that the loop passes to it. What changes another one is a `Signal`, which `dispatch`
 //! delivers.

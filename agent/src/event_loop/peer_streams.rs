@@ -1,6 +1,6 @@
 //! The open gossip streams by peer. A peer may have several, opened by either side; the newest one is used.
 //!
-//! `cluster_core::membership` decides which peers to connect, and `wire::gossip` implements the streams.
+//! `cluster_core::membership` decides which peers to connect, and `holdfast_peer::gossip` implements the streams.
 
 use cluster_core::ids::NodeId;
 use holdfast_peer::gossip::{Dialler, GossipMessage, Outbox, StreamId};

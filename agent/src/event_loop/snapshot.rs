@@ -1,4 +1,4 @@
-//! Publishes the cluster snapshot, and tells the last resort whether this node is cut off. `run::live` builds the
+//! Publishes the cluster snapshot, and tells the last resort whether this node is cut off. `live` builds the
 //! snapshot.
 
 use super::{

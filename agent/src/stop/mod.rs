@@ -30,12 +30,13 @@ pub fn start(tasks: &mut JoinSet<()>, base: &Base, dev: bool, stop: watch::Sende
 fn handle_signals(tasks: &mut JoinSet<()>, base: &Base, dev: bool, stop: watch::Sender<bool>) {
     let (inputs, proposer, identity) =
         (base.inputs.clone(), base.proposer.clone(), base.local.identity.clone());
+    // Not in the task: a signal may come before it has run.
+    let (Ok(mut term), Ok(mut int)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
+    else {
+        tracing::error!("can't handle signals; only SIGKILL ends the agent");
+        return;
+    };
     tasks.spawn(async move {
-        let (Ok(mut term), Ok(mut int)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
-        else {
-            tracing::error!("can't handle signals; only SIGKILL ends the agent");
-            return;
-        };
         tokio::select! { _ = term.recv() => {}, _ = int.recv() => {} }
         if host_stop::must_stop_workloads(dev).await {
             tracing::info!("stopping; what runs on this node is moved or stopped first");

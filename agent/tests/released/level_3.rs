@@ -4,7 +4,11 @@ use cluster_core::{
     ids::{BootId, ClusterId, Generation, Incarnation, InstanceId, LeaseEpoch, NodeId, RequestId, SessionId},
     ledger::{
         AccessRole, BackupSpec, Body, Caller, Command, DataSpec, KeepLonger, Kind, LossScope, MoveAfter,
-        NodeProfile, Report, Settings, Snapshot, WorkloadSpec,
+        NodeProfile, Report, Settings, Severity, Snapshot, WorkloadSpec,
+    },
+    text::{
+        Text,
+        catalogue::{alerts, ends, general},
     },
     time::WallTime,
 };
@@ -54,7 +58,24 @@ pub fn commands() -> Vec<Command> {
     commands.extend((60_000..).step_by(1_000).zip(cut_off).map(|(at_ms, body)| command(3, 0, at_ms, body)));
 
     commands.extend(audited());
+    commands.extend(with_ids().map(|body| command(3, 0, 130_000, body)));
     commands
+}
+
+/// An alert whose texts have ids, with a list and a duration among their values.
+fn with_ids() -> [Body; 2] {
+    let moved = ["a", "b"].map(|name| alerts::MOVED.with(&[&Text::literal(name), &Text::literal("n1")]));
+    let (node, dedup_key) = (Text::literal("n2"), "node/2".to_owned());
+    let raised = Body::AlertRaised {
+        name: "NodeDead".to_owned(),
+        severity: Severity::Critical,
+        dedup_key: dedup_key.clone(),
+        failure: None,
+        labels: [].into(),
+        summary: alerts::NODE_DEAD.with(&[&node, &general::CLAUSES.join(&moved)]),
+        description: alerts::LAST_SEEN.with(&[&node, &Text::duration(1_200)]),
+    };
+    [raised, Body::AlertEnded { dedup_key, summary: ends::BACK.with(&[&node]) }]
 }
 
 /// A file with two workloads, and an action that changes nothing else. Each has a person behind it.

@@ -7,7 +7,7 @@ use super::rules;
 use crate::{
     ids::{ClusterId, FailureId},
     ledger::{Alert, Ledger, Phase, Severity},
-    text::Text,
+    text::{Text, catalogue::ends},
     time::WallTime,
 };
 use std::collections::BTreeMap;
@@ -54,7 +54,14 @@ impl Alert {
     /// built in: a user or another system wrote it.
     #[must_use]
     pub fn translatable(&self, text: &Text) -> Text {
-        if text.has_ids() || rules::is_built_in(self) { text.clone() } else { Text::literal(text) }
+        if text.has_ids() || rules::is_built_in(self) {
+            return text.clone();
+        }
+        // The end of a posted alert is its summary, and a word of Holdfast.
+        match text.strip_suffix(": over").filter(|_| *text == self.resolution) {
+            Some(summary) => ends::MARKED_OVER.with(&[&Text::literal(summary)]),
+            None => Text::literal(text),
+        }
     }
 }
 

@@ -304,6 +304,19 @@ pub fn events(
     whole_entries(events.into_iter().filter(|event| finds_event(&words, language, event)))
 }
 
+/// The stored form of the events that repeat the summary of an alert, if the page translates them. Without it, a user's
+/// words would be translated where they resemble a sentence of Holdfast.
+pub fn event_texts(backend: &Backend, language: Language, events: &[v1::Event]) -> Vec<Text> {
+    let text_of = |ledger: &Ledger, event: &v1::Event| {
+        let alert = ledger.alerts.get(&event.fields.get("alert")?.parse().ok()?)?;
+        let stored = [&alert.summary, &alert.resolution].map(|text| alert.translatable(text));
+        let named = stored.clone().map(|text| general::DETAIL.with(&[&alert.name, &text]));
+        stored.into_iter().chain(named).find(|text| text.as_str() == event.summary)
+    };
+    let translated = events.iter().filter(|_| language != Language::English);
+    backend.read(|ledger| translated.filter_map(|event| text_of(ledger, event)).collect())
+}
+
 /// The events or the audit trail, the newest first.
 fn newest(ledger: &Ledger, is_audit: bool) -> Box<dyn Iterator<Item = v1::Event> + '_> {
     match is_audit {

@@ -239,7 +239,8 @@ pub async fn events(State(agent): State<Agent>, visitor: Visitor, Query(query): 
         let (is_audit, search) = (query.contains_key("audit"), query.get("q").map_or("", String::as_str));
         let before = number(&query, "before").unwrap_or(u64::MAX);
         let (events, more) = data::events(backend, is_audit, search, before, frame.language);
-        Some(pages::events(frame, &events, is_audit, search, more))
+        let texts = data::event_texts(backend, frame.language, &events);
+        Some(pages::events(&Frame { texts: &texts, ..*frame }, &events, is_audit, search, more))
     })
     .await
 }

@@ -401,3 +401,21 @@ async fn a_link_ends_with_its_token() {
     let link = format!("/login/{}", site.agent.backend.web.sessions.invite(person));
     assert_eq!((site.get(&link, &[]).await.0, site.post(&link, "", "").await.status().as_u16()), (410, 410));
 }
+
+#[tokio::test]
+async fn events_keep_the_words_of_a_user_in_chinese() {
+    let mut stage = TestCluster::healthy();
+    stage.play(Body::AlertRaised {
+        name: "Mine".into(),
+        severity: cluster_core::ledger::Severity::Warning,
+        dedup_key: "mine".into(),
+        failure: None,
+        labels: [].into(),
+        summary: "web-1 is dead".into(),
+        description: "".into(),
+    });
+    stage.play(Body::AlertEnded { dedup_key: "mine".into(), summary: "web-1 is dead: over".into() });
+    let (_, page) = Site::of(&stage).await.get("/events", &[("accept-language", "zh")]).await;
+    assert_eq!(page.matches("Mine：web-1 is dead").count(), 2, "{page}");
+    assert!(page.contains("加入集群") && !page.contains(": over"), "{page}");
+}

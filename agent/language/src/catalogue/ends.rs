@@ -44,5 +44,5 @@ pub static BY_ID_ONLY: &[Translation] = translations! {
     RULE_REMOVED "规则 {0} 已被移除：不再检查 {1}"
     RULE_OVER "{0} 的条件不再成立：{1}"
     EXPIRED "{0}：没有及时再次提交，已过期"
-    TEST_OVER "{0}：已结束"
+    MARKED_OVER "{0}：已结束"
 };

@@ -463,16 +463,16 @@ const OTHER: [&str; 58] = [
 ];
 /// Reasons of refusals that only agents get.
 const OF_AGENTS: [&str; 10] = [
-    "EPOCH_MISMATCH",
-    "STALE",
-    "DUPLICATE",
-    "NOT_ALIVE",
-    "NOT_CONFIRMED",
-    "NOT_FAILED",
-    "NOT_FENCED",
-    "NOT_HELD_BACK",
-    "NOT_REVOKED",
-    "NODE_NOT_ELIGIBLE",
+    "EpochMismatch",
+    "Stale",
+    "Duplicate",
+    "NotAlive",
+    "NotConfirmed",
+    "NotFailed",
+    "NotFenced",
+    "NotHeldBack",
+    "NotRevoked",
+    "NodeNotEligible",
 ];
 
 /// The string literals of a file, without its tests and comments.
@@ -482,6 +482,13 @@ fn strings(file: &str) -> Vec<String> {
     let code = text.split("#[cfg(test)]").next().unwrap().lines();
     let code: String =
         code.filter(|line| !line.trim_start().starts_with("//")).map(|line| format!("{line}\n")).collect();
+    // The reason of a rejection counts as a literal, too.
+    let mut parts = code.split("RejectionReason::");
+    let mut code = parts.next().unwrap().to_owned();
+    for part in parts {
+        let (reason, after) = part.split_at(part.find(|c: char| !c.is_alphanumeric()).unwrap());
+        code.extend(["\"", reason, "\"", after]);
+    }
     let (mut found, mut rest) = (Vec::new(), code.as_str());
     while let Some((_, after)) = rest.split_once('"') {
         let mut escaped = false;
@@ -521,6 +528,17 @@ fn every_sentence_has_a_translation() {
         }
     }
     assert!(missing.is_empty(), "add to sentences.zh.toml: {missing:#?}");
+}
+
+#[test]
+fn a_failed_start_is_translated_with_and_without_its_node() {
+    let why = "workload.web.exec.command: \"/bin/x\" isn't on this node: install it or correct the path";
+    let chinese = "此节点上没有 /bin/x：请安装它或更正路径";
+    assert_eq!(translate(why), Some(format!("workload.web.exec.command：{chinese}")));
+    assert_eq!(
+        translate(&format!("{why} on n1")),
+        Some(format!("workload.web.exec.command（n1）：{chinese}"))
+    );
 }
 
 #[test]

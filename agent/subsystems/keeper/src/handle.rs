@@ -2,7 +2,7 @@
 //!
 //! A keeper with another address or another secret is retired, and a new one replaces it within milliseconds. If it
 //! doesn't end, it is killed. A keeper of another version stays until this agent knows what the ledger issued to this
-//! node. Without that information, the next keeper couldn't renew the lease in time. `run::lease` decides what the
+//! node. Without that information, the next keeper couldn't renew the lease in time. The event loop decides what the
 //! agent sends to the keeper.
 
 use cluster_core::ids::{BootId, NodeId};

@@ -38,5 +38,5 @@ templates! {
     334 RULE_REMOVED "the rule {0} was removed: it no longer covers {1}"
     335 RULE_OVER "{0} no longer holds: {1}"
     336 EXPIRED "{0}: expired, since it wasn't posted again in time"
-    337 TEST_OVER "{0}: over"
+    337 MARKED_OVER "{0}: over"
 }

@@ -1,6 +1,6 @@
 //! Measures how full the disks of this host are.
 //!
-//! Only file systems on devices of this host are measured, in a loop of their own (`run::serve`): one on the network
+//! Only file systems on devices of this host are measured, in a loop of their own (`tasks`): one on the network
 //! may never answer.
 
 use super::{HostMetrics, Sensor};
