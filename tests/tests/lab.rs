@@ -21,7 +21,7 @@ const MOST_RERUNS: usize = 2;
 
 /// How many scenarios run at a time, unless `--test-threads` says otherwise.
 const SIDE_BY_SIDE: usize = 3;
-/// These measure speed or costs, or need the processors for themselves.
+/// These measure speed or costs, or fail when other scenarios share the processors.
 const ALONE: [&str; 7] = ["causes", "detect", "idle", "many", "starved", "voters-cut", "writes"];
 
 /// Scenarios hold it for reading, or for writing if they run alone.

@@ -17,7 +17,7 @@ use holdfast_recording::Archive;
 use std::{ops::Deref, path::PathBuf, sync::Arc, time::Duration};
 use tokio::sync::broadcast;
 
-/// Dereferences to the node, which most requests need and nothing else.
+/// Dereferences to the node, because most requests need only that.
 pub struct Backend {
     pub local: LocalNode,
     pub probes: Arc<ProbeContext>,

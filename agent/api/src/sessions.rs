@@ -1,4 +1,4 @@
-//! Who has logged in to the dashboard of this agent. Kept in memory only: after a restart people log in again.
+//! The logins to the dashboard of this agent. Kept in memory only: after a restart people log in again.
 //!
 //! `holdfast web login` makes a link that is good once and for a short time. Opening it begins a session with the name
 //! and the role of the person who ran the command. The browser has the session's key in a cookie.
@@ -20,7 +20,7 @@ pub const SESSION_LASTS: Duration = Duration::from_secs(12 * 3_600);
 const LINKS: usize = 256;
 const SESSIONS: usize = 1_024;
 
-/// Who logs in.
+/// A person that logs in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Person {
     pub name: String,

@@ -1,4 +1,4 @@
-//! Who may do what: checks every request, and keeps this node's certificate and the authority's key current.
+//! Access control: checks every request, and keeps this node's certificate and the authority's key current.
 //!
 //! `methods` says what each request needs. `gate` finds out the sender and decides, and `sweep` closes connections
 //! whose certificates have ended. `first_certificate` loads or gets this node's
