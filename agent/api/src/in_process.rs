@@ -90,7 +90,7 @@ impl Client {
     }
 
     pub async fn drain(&self, node: &str) -> Result<(), String> {
-        let message = v1::DrainNodeRequest { node: node.to_owned(), accept_loss: false };
+        let message = v1::DrainNodeRequest { node: node.to_owned(), ..Default::default() };
         let request = self.request("/holdfast.v1.ClusterService/DrainNode", message)?;
         self.changed(ClusterApi(self.api.clone()).drain_node(request).await).await.map(drop)
     }

@@ -257,8 +257,10 @@ async fn agent_of_another_cluster_refuses_a_forwarded_request() {
     let live = follower(&stage, &stranger.serve().await);
     let asked = ours.agent(2, ClusterSnapshot { cluster: Some(ClusterId(7)), ..live });
     let mut cluster = ClusterServiceClient::new(channel(&asked.serve().await).await);
-    let error =
-        cluster.drain_node(v1::DrainNodeRequest { node: "n3".into(), accept_loss: false }).await.unwrap_err();
+    let error = cluster
+        .drain_node(v1::DrainNodeRequest { node: "n3".into(), ..Default::default() })
+        .await
+        .unwrap_err();
     assert_eq!((error.code(), reason(&error).as_str()), (Code::Unavailable, "LEADER_UNREACHABLE"));
     assert!(error.message().contains("another cluster"), "{}", error.message());
     let untouched = theirs.ledger.read().unwrap().nodes[&NodeId(3)].scheduling;

@@ -59,7 +59,9 @@ pub async fn drain(
         eprintln!("holdfast: {warning}");
     }
     let with_data = running_with_data(&workload::all(client).await?, &drained.name);
-    let answer = client.drain_node(DrainNodeRequest { node: name.clone(), accept_loss }).await?;
+    let answer = client
+        .drain_node(DrainNodeRequest { node: name.clone(), accept_loss, stop_jobs_after_ms: None })
+        .await?;
     let mut node = answer.node.unwrap_or_default();
     if no_wait {
         let text = |n: &Node| format!("{} is draining; see holdfast node show {0}\n", or_dash(&n.name));

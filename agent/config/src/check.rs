@@ -30,7 +30,10 @@ pub(super) fn checks(workload: &Section<'_>) -> Result<Vec<ledger::CheckSpec>, F
 }
 
 fn check(section: &Section<'_>) -> Result<ledger::CheckSpec, FileError> {
-    section.only(&["http", "tcp", "grpc", "exec", "interval", "timeout", "failures", "start_period"], &[])?;
+    section.only(
+        &["http", "tcp", "grpc", "exec", "interval", "timeout", "failures", "start_period", "host"],
+        &[],
+    )?;
     let mut check = ledger::CheckSpec::new(probe(section)?);
     if let Some(ms) = time(section, "interval", 1_000..=3_600_000)? {
         check.interval_ms = ms;
@@ -60,6 +63,7 @@ fn probe(section: &Section<'_>) -> Result<Probe, FileError> {
             return Err(section.bad(second, what));
         }
     };
+    let host = host(section, kind)?;
     if kind == "exec" {
         let command = section.texts(kind)?.unwrap_or_default();
         if command.first().is_none_or(String::is_empty) || command.iter().any(|word| word.contains('\0')) {
@@ -71,10 +75,29 @@ fn probe(section: &Section<'_>) -> Result<Probe, FileError> {
     let target = section.text(kind)?.unwrap_or_default().trim().to_owned();
     let address = |address: &str| check_address(address).map_err(|why| section.bad(kind, why));
     match kind {
-        "http" => check_url(&target).map(|()| Probe::Http(target)).map_err(|why| section.bad(kind, why)),
+        "http" => {
+            check_url(&target).map(|()| Probe::http(target, host)).map_err(|why| section.bad(kind, why))
+        }
         "tcp" => address(&target).map(|()| Probe::Tcp(target)),
         _ => address(target.split('/').next().unwrap_or_default()).map(|()| Probe::Grpc(target)),
     }
+}
+
+/// The `Host` header of an HTTP check.
+fn host(section: &Section<'_>, kind: &str) -> Result<Option<String>, FileError> {
+    let Some(host) = section.text("host")?.map(|host| host.trim().to_owned()) else { return Ok(None) };
+    if kind != "http" {
+        return Err(section.bad("host", "only an http check sends a Host header; take it out"));
+    }
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
+    if host.is_empty() || !host.bytes().all(is_allowed) {
+        let what = format!(
+            "\"{}\" isn't the name of a host; write one like \"shop.example.com\"",
+            host.escape_debug()
+        );
+        return Err(section.bad("host", what));
+    }
+    Ok(Some(host))
 }
 
 pub(super) fn check_url(text: &str) -> Result<(), String> {
@@ -128,6 +151,7 @@ mod tests {
             failures: 5,
             start_period_ms: 120_000,
             command: Vec::new(),
+            host: None,
         };
         assert_eq!(checks[0], http);
         assert_eq!((checks[1].kind(), checks[1].target.as_str()), (CheckKind::Grpc, "[::1]:50051/shop.Cart"));

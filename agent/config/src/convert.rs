@@ -39,6 +39,8 @@ pub enum InvalidValue {
     NoBackup,
     #[error("the kind of its check {target} is missing or unknown")]
     CheckKind { target: String },
+    #[error("\"{}\" isn't a stop signal", .0.escape_debug())]
+    StopSignal(String),
     #[error("recovery.then may have the steps restore and migrate, each once")]
     Steps,
     #[error("has a setting \"{}\" without a value", .key.escape_debug())]

@@ -69,7 +69,19 @@ fn systemd(section: &Section<'_>) -> Result<Driver, FileError> {
 }
 
 fn docker(section: &Section<'_>, ports: &BTreeMap<String, u16>) -> Result<(Driver, ExecSpec), FileError> {
-    let keys = ["image", "pull", "command", "user", "working_dir", "env", "volumes", "network", "ports"];
+    let keys = [
+        "image",
+        "pull",
+        "command",
+        "user",
+        "group",
+        "working_dir",
+        "env",
+        "volumes",
+        "network",
+        "ports",
+        "healthcheck",
+    ];
     section.only(&keys, &[])?;
     let image = section.text("image")?.unwrap_or_default();
     if image.trim().is_empty() || image.contains(char::is_whitespace) {
@@ -106,12 +118,13 @@ fn docker(section: &Section<'_>, ports: &BTreeMap<String, u16>) -> Result<(Drive
         volumes: volumes.iter().map(|volume| volume.trim_end_matches(":rw").to_owned()).collect(),
         network: section.text("network")?,
         ports: inner,
+        ignore_healthcheck: section.boolean("healthcheck")? == Some(false),
     };
     Ok((Driver::Docker(docker), process(section)?))
 }
 
 fn exec(section: &Section<'_>) -> Result<ExecSpec, FileError> {
-    section.only(&["command", "user", "working_dir", "env"], &[])?;
+    section.only(&["command", "user", "group", "working_dir", "env"], &[])?;
     let process = process(section)?;
     if process.command.first().is_none_or(String::is_empty) {
         let shape = "write [\"/path/of/program\", \"argument\"]";
@@ -134,8 +147,12 @@ fn process(section: &Section<'_>) -> Result<ExecSpec, FileError> {
     if user.as_deref() == Some("") {
         return Err(section.bad("user", "it is empty; give a user's name, or take it out"));
     }
+    let group = section.text("group")?;
+    if group.as_deref() == Some("") {
+        return Err(section.bad("group", "it is empty; give a group's name, or take it out"));
+    }
     let (env, secrets) = environment(section)?;
-    Ok(ExecSpec { command, user, working_dir, env, secrets })
+    Ok(ExecSpec { command, user, working_dir, env, secrets, group })
 }
 
 type Environment = (BTreeMap<String, String>, BTreeMap<String, Secret>);

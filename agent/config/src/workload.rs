@@ -13,7 +13,9 @@ use super::{
     workload_message::to_wire,
 };
 use cluster_core::lease::LONG_LEASE_MS;
-use cluster_core::ledger::{Driver, Kind, MetricsSpec, MoveAfter, RecoverySpec, Restore, WorkloadSpec};
+use cluster_core::ledger::{
+    Driver, Kind, MetricsSpec, MoveAfter, RecoverySpec, Restore, STOP_TIMEOUT_MS, StopSignal, WorkloadSpec,
+};
 use holdfast_proto::v1;
 use std::collections::BTreeMap;
 
@@ -58,13 +60,14 @@ const KINDS: [(&str, Kind); 5] = [
     ("cron", Kind::Cron),
 ];
 
-const KEYS: [&str; 19] = [
+const KEYS: [&str; 20] = [
     "kind",
     "replicas",
     "priority",
     "schedule",
     "timezone",
     "missed",
+    "deadline",
     "ports",
     "driver",
     "exec",
@@ -108,7 +111,7 @@ fn workload(name: &str, section: &Section<'_>) -> Result<WorkloadSpec, FileError
         priority: priority(section)?,
         ports,
         exec,
-        recovery: recovery(kind, data.is_some(), section)?,
+        recovery: recovery(kind, &driver, data.is_some(), section)?,
         checks,
         driver,
         resources: limits,
@@ -118,7 +121,15 @@ fn workload(name: &str, section: &Section<'_>) -> Result<WorkloadSpec, FileError
         hooks: hooks(section)?,
         data,
         metrics: metrics(section)?,
+        deadline_ms: deadline(runs_to_an_end, section)?,
     })
+}
+
+fn deadline(is_job: bool, section: &Section<'_>) -> Result<Option<u64>, FileError> {
+    if section.has("deadline") && !is_job {
+        return Err(section.bad("deadline", "only kind = \"once\" and \"cron\" have it; take it out"));
+    }
+    time(section, "deadline", 1_000..=LONGEST_WAIT_MS)
 }
 
 fn metrics(section: &Section<'_>) -> Result<Option<MetricsSpec>, FileError> {
@@ -161,7 +172,12 @@ fn ports(section: &Section<'_>) -> Result<BTreeMap<String, u16>, FileError> {
     Ok(ports)
 }
 
-fn recovery(kind: Kind, has_data: bool, section: &Section<'_>) -> Result<RecoverySpec, FileError> {
+fn recovery(
+    kind: Kind,
+    driver: &Driver,
+    has_data: bool,
+    section: &Section<'_>,
+) -> Result<RecoverySpec, FileError> {
     // Replicas may run twice, so a replacement doesn't wait until the instance on a cut-off node has certainly ended.
     let mut spec = RecoverySpec::default_for(kind);
     let Some(recovery) = section.section("recovery")? else { return Ok(spec) };
@@ -171,6 +187,8 @@ fn recovery(kind: Kind, has_data: bool, section: &Section<'_>) -> Result<Recover
             "then",
             "on_isolation",
             "stop_timeout",
+            "stop_signal",
+            "stop_all",
             "isolation_grace",
             "trust_diagnosis",
             "move_after",
@@ -179,7 +197,7 @@ fn recovery(kind: Kind, has_data: bool, section: &Section<'_>) -> Result<Recover
         &[],
     )?;
     if let Some(restart) = recovery.section("restart")? {
-        restarts(&restart, &mut spec)?;
+        restarts(kind, &restart, &mut spec)?;
     }
     if let Some(steps) = recovery.texts("then")? {
         (spec.migrate, spec.restore) = then(&recovery, &steps, has_data)?;
@@ -196,6 +214,14 @@ fn recovery(kind: Kind, has_data: bool, section: &Section<'_>) -> Result<Recover
     }
     if let Some(ms) = time(&recovery, "stop_timeout", 0..=LONGEST_STOP_MS)? {
         spec.stop_timeout_ms = ms;
+        spec.stop_timeout_is_set = ms == STOP_TIMEOUT_MS && *driver != Driver::Exec;
+    }
+    spec.stop_signal = stop_signal(&recovery)?;
+    spec.stop_all = recovery.boolean("stop_all")?;
+    if spec.stop_all == Some(true) && matches!(driver, Driver::Docker(_)) {
+        return Err(
+            recovery.bad("stop_all", "an engine signals only the main process of a container; take it out")
+        );
     }
     spec.move_after = move_after(kind, &recovery)?;
     spec.freeze_for_ms = time(&recovery, "freeze_for", 0..=LONGEST_WAIT_MS)?;
@@ -208,6 +234,15 @@ fn recovery(kind: Kind, has_data: bool, section: &Section<'_>) -> Result<Recover
         spec.isolation_grace_ms = ms;
     }
     Ok(spec)
+}
+
+fn stop_signal(recovery: &Section<'_>) -> Result<Option<StopSignal>, FileError> {
+    let Some(name) = recovery.text("stop_signal")? else { return Ok(None) };
+    let unknown = || {
+        let known = StopSignal::ALL.map(StopSignal::name).join(", ");
+        recovery.bad("stop_signal", format!("\"{}\" isn't known; write one of {known}", name.escape_debug()))
+    };
+    StopSignal::from_name(name.trim()).map(Some).ok_or_else(unknown)
 }
 
 fn move_after(kind: Kind, recovery: &Section<'_>) -> Result<MoveAfter, FileError> {
@@ -258,8 +293,13 @@ fn then(recovery: &Section<'_>, steps: &[String], has_data: bool) -> Result<(boo
     Ok(order)
 }
 
-fn restarts(restart: &Section<'_>, spec: &mut RecoverySpec) -> Result<(), FileError> {
-    restart.only(&["attempts", "within", "backoff"], &[])?;
+fn restarts(kind: Kind, restart: &Section<'_>, spec: &mut RecoverySpec) -> Result<(), FileError> {
+    restart.only(&["on", "attempts", "within", "backoff"], &[])?;
+    let is_job = matches!(kind, Kind::Once | Kind::Cron);
+    match one_of(restart, "on", &[("always", false), ("failure", true)], &[])? {
+        Some(false) if is_job => return Err(restart.bad("on", "exit code 0 completes a job; take it out")),
+        only_failures => spec.restart_on_failure_only = only_failures == Some(true) && !is_job,
+    }
     if let Some(attempts) = restart.number_in("attempts", 0..=100)? {
         spec.restart_attempts = attempts;
     }

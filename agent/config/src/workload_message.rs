@@ -6,7 +6,7 @@ use crate::convert::{
 use cluster_core::ledger::{
     BackupSpec, CheckSpec, CronSchedule, DataSpec, DockerSpec, Driver, ExecSpec, Hook, Hooks, KeepLonger,
     Kind, MetricsSpec, MoveAfter, PlacementSpec, Probe, Pull, RecoverySpec, Resources, Restore, Secret,
-    Spread, UpdateSpec, WorkloadSpec,
+    Spread, StopSignal, UpdateSpec, WorkloadSpec,
 };
 use holdfast_proto::v1::{self, StepAction, secret_source::Source};
 use std::collections::BTreeMap;
@@ -48,6 +48,7 @@ convert_struct! {
         hooks = or_default(message.hooks.as_ref())?,
         data,
         metrics,
+        deadline_ms,
     }
     read { driver = read_driver(message)? }
     write {
@@ -63,7 +64,7 @@ convert_enum! { Kind <=> WorkloadKind { Singleton, Replicas, Daemon, Once, Cron 
 convert_enum! { Pull <=> PullPolicy { Missing, Always, Never } else Ok(Self::Missing) }
 convert_enum! { Spread <=> Spread { Node, Zone } else Ok(Self::Node) }
 convert_oneof! { Secret <=> SecretSource.source: Source { File, Env } }
-convert_struct! { ExecSpec <=> ExecSpec { command, user, working_dir, env, secrets } }
+convert_struct! { ExecSpec <=> ExecSpec { command, user, working_dir, env, secrets, group } }
 convert_struct! { Resources <=> ResourceSpec { cpu_millis, memory_bytes, tasks, open_files } }
 convert_struct! { PlacementSpec <=> PlacementSpec { require, spread } }
 convert_struct! { UpdateSpec <=> UpdateSpec { max_unavailable, healthy_within_ms, rollback } }
@@ -72,7 +73,7 @@ convert_struct! { Hook <=> HookSpec { command, timeout_ms } }
 convert_struct! { MetricsSpec <=> MetricsSpec { url } }
 
 convert_struct! {
-    DockerSpec(docker) <=> DockerSpec(message) { image, pull, volumes, network, ports = read_ports(&message.ports)? }
+    DockerSpec(docker) <=> DockerSpec(message) { image, pull, volumes, network, ports = read_ports(&message.ports)?, ignore_healthcheck }
 }
 
 convert_struct! {
@@ -115,6 +116,7 @@ convert_struct! {
         kind = check.probe.to_wire(),
         target = if matches!(check.probe, Probe::Exec(_)) { String::new() } else { check.probe.target() },
         command = if let Probe::Exec(command) = &check.probe { command.clone() } else { Vec::new() },
+        host = if let Probe::HttpHost { host, .. } = &check.probe { Some(host.clone()) } else { None },
     }
 }
 
@@ -128,6 +130,10 @@ convert_struct! {
         isolation_grace_ms,
         keep_on_isolation,
         freeze_for_ms,
+        stop_timeout_is_set,
+        stop_signal,
+        stop_all,
+        restart_on_failure_only,
     }
     read {
         restart_window_ms = message.restart_within_ms,
@@ -174,7 +180,7 @@ fn read_ports(ports: &BTreeMap<String, u32>) -> Result<BTreeMap<String, u16>, In
 fn read_probe(message: &v1::CheckSpec) -> Result<Probe, InvalidValue> {
     let target = message.target.clone();
     match message.kind() {
-        v1::CheckKind::Http => Ok(Probe::Http(target)),
+        v1::CheckKind::Http => Ok(Probe::http(target, message.host.clone())),
         v1::CheckKind::Tcp => Ok(Probe::Tcp(target)),
         v1::CheckKind::Grpc => Ok(Probe::Grpc(target)),
         v1::CheckKind::Exec => Ok(Probe::Exec(message.command.clone())),
@@ -182,11 +188,23 @@ fn read_probe(message: &v1::CheckSpec) -> Result<Probe, InvalidValue> {
     }
 }
 
+impl ToWire<String> for StopSignal {
+    fn to_wire(&self) -> String {
+        self.name().to_owned()
+    }
+}
+
+impl FromWire<String> for StopSignal {
+    fn from_wire(name: &String) -> Result<Self, InvalidValue> {
+        Self::from_name(name).ok_or_else(|| InvalidValue::StopSignal(name.clone()))
+    }
+}
+
 /// The probe's `CheckKind`.
 impl ToWire<i32> for Probe {
     fn to_wire(&self) -> i32 {
         match self {
-            Self::Http(_) => v1::CheckKind::Http.into(),
+            Self::Http(_) | Self::HttpHost { .. } => v1::CheckKind::Http.into(),
             Self::Tcp(_) => v1::CheckKind::Tcp.into(),
             Self::Grpc(_) => v1::CheckKind::Grpc.into(),
             Self::Exec(_) => v1::CheckKind::Exec.into(),

@@ -66,6 +66,7 @@ fn every_implemented_key_is_read() {
             move_after: MoveAfter::Usual,
             freeze_for_ms: None,
             restore: Restore::Never,
+            ..RecoverySpec::default_for(Kind::Replicas)
         }
     );
 }

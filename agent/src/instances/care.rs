@@ -103,6 +103,7 @@ impl Instances {
         let urls = self.running.keys().filter_map(|id| Some((*id, url(id)?))).collect();
         self.scrapes.set(urls);
         self.update_followed();
+        self.update_readiness();
     }
 
     /// Sets the instances whose output and use of resources are observed.

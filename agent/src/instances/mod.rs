@@ -9,7 +9,9 @@ mod causes;
 mod desired;
 mod ended;
 mod isolation;
+mod memory_kills;
 pub mod output;
+mod readiness;
 mod reporter;
 mod reports;
 mod starts;
@@ -176,6 +178,7 @@ pub struct Instances {
     unreadable: BTreeMap<InstanceId, String>,
     /// What is left of instances whose guard has ended, while their end isn't proven.
     unproven: BTreeMap<InstanceId, String>,
+    memory_kills: memory_kills::MemoryKills,
 }
 
 impl Instances {
@@ -229,6 +232,7 @@ impl Instances {
             apply_all_at: now,
             unreadable: BTreeMap::new(),
             unproven: BTreeMap::new(),
+            memory_kills: memory_kills::MemoryKills::default(),
         };
         for found in adopted {
             this.adopt(now, found);
@@ -437,6 +441,7 @@ impl Instances {
     /// Restarts the instances whose back-off is over.
     pub fn tick(&mut self, now: Instant) {
         self.start_deferred(now);
+        self.report_memory_kills(now);
         let due = |slot: &Slot| slot.wake_at().is_some_and(|at| at <= now);
         let keys: Vec<Key> = self.slots.iter().filter(|(_, s)| due(s)).map(|(k, _)| k.clone()).collect();
         for key in keys {

@@ -4,10 +4,10 @@ use super::{
     apply::Entry,
     apply_instance::ReportedInstance,
     state::Ledger,
-    state_check::{CheckResult, CheckSpec},
+    state_check::{CheckResult, CheckSpec, READY_CHECK},
     state_failure::Method,
     state_spec::WorkloadSpec,
-    state_workload::InstanceState,
+    state_workload::{InstanceState, Placement},
 };
 use crate::{
     limits::{CHECK_OUTPUT_BYTES, clip},
@@ -27,11 +27,19 @@ impl Ledger {
     ) {
         let name = reported.workload;
         // The check may have been removed meanwhile, and the instance may have ended.
-        let spec = self.workloads.get(name).and_then(|workload| workload.spec.check(check));
-        let Some(failed_ms) = spec.map(failed_for_ms) else { return };
+        let Some(workload) = self.workloads.get(name) else { return };
+        let placed = workload.slots.get(&reported.index).and_then(|slot| slot.placement.as_ref());
+        let spec = placed.filter(|_| self.has_level(3)).map_or(&workload.spec, |p| workload.spec_of(p));
+        let is_readiness = check == READY_CHECK && self.has_level(3);
+        let Some(failed_ms) = spec.check(check).map(failed_for_ms).or(is_readiness.then_some(0)) else {
+            return;
+        };
+        // An instance that isn't ready yet must not count as serving when its start is reported.
+        let is_early =
+            |placement: &Placement| is_readiness && starting && placement.state == InstanceState::Starting;
         let placement = self.placement_mut(reported).filter(|placement| {
             placement.instance == reported.instance
-                && placement.state == InstanceState::Running
+                && (placement.state == InstanceState::Running || is_early(placement))
                 && placement
                     .checks
                     .get(check)
@@ -76,7 +84,7 @@ fn failed_for_ms(check: &CheckSpec) -> u64 {
 impl WorkloadSpec {
     /// Whether it has the check that is shown as `check`.
     pub(super) fn has_check(&self, check: &str) -> bool {
-        self.check(check).is_some()
+        self.check(check).is_some() || check == READY_CHECK
     }
 
     fn check(&self, check: &str) -> Option<&CheckSpec> {

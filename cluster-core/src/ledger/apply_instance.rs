@@ -97,6 +97,11 @@ impl Ledger {
             Report::SnapshotFound { newest } => self.apply_snapshot_found(reported, newest),
             Report::StartedEmpty => self.apply_started_empty(entry, reported),
             Report::Paused { ms } => self.apply_paused(entry, reported, *ms),
+            Report::StopTimeout { ms } => {
+                self.placement_mut(reported).into_iter().for_each(|p| p.stop_timeout_ms = Some(*ms));
+            }
+            Report::MemoryKills { count } => self.apply_memory_kills(entry, reported, *count),
+            Report::PortsChosen { .. } | Report::Finished => {}
         }
         Ok(Reply::Done)
     }
@@ -180,6 +185,14 @@ impl Ledger {
         );
         let fields = [("node", on), ("index", reported.index.to_string()), ("paused_ms", ms.to_string())];
         self.event(entry, EventType::NodeBack, reported.workload, summary, &fields);
+    }
+
+    fn apply_memory_kills(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>, count: u32) {
+        let text = match count {
+            1 => "the kernel killed one of its processes: out of memory".to_owned(),
+            _ => format!("the kernel killed {count} of its processes: out of memory"),
+        };
+        self.add_exited_event(entry, reported, &text);
     }
 
     fn apply_restarting(

@@ -93,6 +93,7 @@ impl Ledger {
             restore,
             stays: false,
             data_role,
+            stop_timeout_ms: None,
         });
         if let Some(drained) = self.nodes.get_mut(&node).filter(|node| node.scheduling == Scheduling::Drained)
         {

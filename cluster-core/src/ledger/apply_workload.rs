@@ -6,6 +6,7 @@ use super::{
     command::Reply,
     rejection::{Rejection, RejectionReason},
     state::Ledger,
+    state_check::Probe,
     state_failure::FailureState,
     state_spec::{Driver, Kind, Secret, WorkloadSpec},
     state_workload::{InstanceState, Pause, Slot, Workload},
@@ -319,11 +320,14 @@ impl WorkloadSpec {
         /// Size of a health check without its target.
         const CHECK_BYTES: usize = 128;
         let exec = &self.exec;
-        let texts = exec.command.iter().chain(&exec.user).chain(&exec.working_dir);
+        let texts = exec.command.iter().chain(&exec.user).chain(&exec.group).chain(&exec.working_dir);
         let texts = texts.chain(exec.env.keys()).chain(exec.env.values()).chain(self.ports.keys());
         let texts = texts.chain(exec.secrets.keys()).chain(self.texts_of_level_2());
         let texts: usize = texts.map(|text| text.len() + AROUND_BYTES).sum();
-        let checks = self.checks.iter().map(|check| CHECK_BYTES + check.probe.target().len());
+        let checks = self.checks.iter().map(|check| {
+            let host = if let Probe::HttpHost { host, .. } = &check.probe { host.len() } else { 0 };
+            CHECK_BYTES + check.probe.target().len() + host
+        });
         FIXED_BYTES + 2 * self.name.len() + texts + checks.sum::<usize>()
     }
 }

@@ -4,7 +4,7 @@
 use super::{
     state::{AgentState, Ledger, Node, NodeState, Role, Scheduling},
     state_failure::Method,
-    state_spec::Restore,
+    state_recovery::Restore,
     state_workload::{InstanceState, Slot, Workload},
 };
 use crate::{

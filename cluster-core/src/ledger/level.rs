@@ -11,6 +11,7 @@ use super::{
     rejection::{Rejection, RejectionReason},
     report::Report,
     state::{Ledger, NodeProfile, NodeState},
+    state_check::READY_CHECK,
     state_spec::{KeepLonger, WorkloadSpec},
 };
 use crate::time::span;
@@ -138,9 +139,14 @@ impl Body {
                     Report::StartedFrom { .. }
                     | Report::StartedEmpty
                     | Report::Paused { .. }
+                    | Report::StopTimeout { .. }
+                    | Report::MemoryKills { .. }
+                    | Report::PortsChosen { .. }
+                    | Report::Finished
                     | Report::SnapshotFound { .. },
                 ..
             } => 3,
+            Self::InstanceReported { report: Report::Checked { check, .. }, .. } if check == READY_CHECK => 3,
             Self::AlertRaised { summary, description, .. } if summary.has_ids() || description.has_ids() => 3,
             Self::AlertEnded { summary, .. } if summary.has_ids() => 3,
             Self::FailureDiagnosed { diagnosis, .. }

@@ -3,6 +3,7 @@
 use super::{
     apply_recovery::NO_INDEX,
     state::{AgentState, DeathRecord, HeldInstance, Ledger, Node, NodeState, PastRecovery},
+    state_check::READY_CHECK,
     state_failure::{Failure, FailureState, Subject},
     state_spec::{Kind, WorkloadSpec},
     state_workload::{InstanceState, Placement, Slot, Update, Workload},
@@ -247,6 +248,13 @@ impl Workload {
         !core::ptr::eq(spec, &self.spec) && spec.needs_new_instance(&self.spec)
     }
 
+    /// How long the placed instance may take to end after the order, with the steps around its end.
+    #[must_use]
+    pub fn stops_within_ms(&self, placement: &Placement) -> u64 {
+        let (spec, reported) = (self.spec_of(placement), placement.stop_timeout_ms.unwrap_or_default());
+        spec.stops_within_ms().saturating_add(reported.saturating_sub(spec.recovery.stop_timeout_ms))
+    }
+
     /// The specification by which the placed instance runs.
     #[must_use]
     pub fn spec_of(&self, placement: &Placement) -> &WorkloadSpec {
@@ -272,7 +280,10 @@ impl Placement {
             let result = self.checks.get(&check.probe.to_string()).filter(|result| result.passing)?;
             since = since.max(result.since);
         }
-        Some(since)
+        match self.checks.get(READY_CHECK) {
+            Some(ready) => ready.passing.then(|| since.max(ready.since)),
+            None => Some(since),
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use super::{state_backup::Snapshot, state_diagnosis::LastWords, state_workload::Exit};
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// A node's report on one of its instances.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,4 +80,19 @@ pub enum Report {
     Paused {
         ms: u64,
     },
+    /// How long the unit or the image lets the instance take to stop. Feature level 3.
+    StopTimeout {
+        ms: u64,
+    },
+    /// The kernel has killed processes of the instance for lack of memory, and its main process lives. `count`: since the
+    /// last such report. Feature level 3.
+    MemoryKills {
+        count: u32,
+    },
+    /// Other programs have ports that were assigned to the instance. These are free, by name. Feature level 3.
+    PortsChosen {
+        ports: BTreeMap<String, u16>,
+    },
+    /// The instance of a service has ended with exit code 0 after a healthy run, and starts again. Feature level 3.
+    Finished,
 }

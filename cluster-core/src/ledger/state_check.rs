@@ -4,6 +4,10 @@ use crate::time::WallTime;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
+/// The name of the check that asks systemd or the container engine whether an instance is ready. No file declares it: it
+/// counts once the node has reported a result. From feature level 3 on.
+pub const READY_CHECK: &str = "readiness";
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckSpec {
     pub probe: Probe,
@@ -40,14 +44,24 @@ pub enum Probe {
     Grpc(String),
     /// The command ends with exit code 0. It runs on the node, as the user of the workload.
     Exec(Vec<String>),
+    /// As `Http`, with this `Host` header. From feature level 3 on.
+    HttpHost { url: String, host: String },
 }
 
 impl Probe {
+    #[must_use]
+    pub fn http(url: String, host: Option<String>) -> Self {
+        match host {
+            Some(host) => Self::HttpHost { url, host },
+            None => Self::Http(url),
+        }
+    }
+
     /// The kind, as workload files write it.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
-            Self::Http(_) => "http",
+            Self::Http(_) | Self::HttpHost { .. } => "http",
             Self::Tcp(_) => "tcp",
             Self::Grpc(_) => "grpc",
             Self::Exec(_) => "exec",
@@ -60,13 +74,15 @@ impl Probe {
         match self {
             Self::Http(target) | Self::Tcp(target) | Self::Grpc(target) => target.clone(),
             Self::Exec(command) => command.join(" "),
+            Self::HttpHost { url, .. } => url.clone(),
         }
     }
 }
 
 impl fmt::Display for Probe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.kind(), self.target())
+        write!(f, "{} {}", self.kind(), self.target())?;
+        if let Self::HttpHost { host, .. } = self { write!(f, " (Host: {host})") } else { Ok(()) }
     }
 }
 

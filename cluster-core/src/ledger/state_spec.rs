@@ -3,7 +3,11 @@
 //! Fields that aren't in the first release need feature level 2 (`level.rs`), and are left out of the encoding while
 //! they have their default value.
 
-use super::{state::is_default, state_check::CheckSpec};
+use super::{
+    state::is_default,
+    state_check::{CheckSpec, Probe},
+    state_recovery::{MoveAfter, RecoverySpec, Restore},
+};
 use crate::lease::{LONG_LEASE, LeaseKind};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -68,6 +72,9 @@ pub struct WorkloadSpec {
     pub data: Option<DataSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub metrics: Option<MetricsSpec>,
+    /// For jobs only: how long a run may take, with all of its attempts. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deadline_ms: Option<u64>,
 }
 
 /// How long a host must be lost before an instance with data starts elsewhere. Servers take minutes to boot.
@@ -104,6 +111,7 @@ impl WorkloadSpec {
             hooks: Hooks::default(),
             data: None,
             metrics: None,
+            deadline_ms: None,
         }
     }
 
@@ -129,8 +137,11 @@ impl WorkloadSpec {
     #[must_use]
     pub fn is_of_level_2(&self) -> bool {
         let data = self.data.as_ref();
-        self.recovery.move_after == MoveAfter::Usual
-            && self.recovery.freeze_for_ms.is_none()
+        self.recovery.is_of_level_2()
+            && self.deadline_ms.is_none()
+            && self.exec.group.is_none()
+            && !self.checks.iter().any(|check| matches!(check.probe, Probe::HttpHost { .. }))
+            && !matches!(&self.driver, Driver::Docker(docker) if docker.ignore_healthcheck)
             && data.is_none_or(|data| data.may_lose_ms.is_none() && is_default(&data.backup.keep_longer))
     }
 
@@ -259,6 +270,9 @@ pub struct ExecSpec {
     /// Variables whose values the node reads when it starts the instance. They are never in the ledger.
     #[serde(default, skip_serializing_if = "is_default")]
     pub secrets: BTreeMap<String, Secret>,
+    /// `None`: the primary group of the user. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub group: Option<String>,
 }
 
 /// Where a node finds a value that must not be in the ledger.
@@ -292,6 +306,9 @@ pub struct DockerSpec {
     pub network: Option<String>,
     /// The container's port for a named port of the host. Ports that aren't listed have the same number in both.
     pub ports: BTreeMap<String, u16>,
+    /// The HEALTHCHECK of the image doesn't count. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ignore_healthcheck: bool,
 }
 
 /// When a node downloads an image.
@@ -423,79 +440,4 @@ pub struct KeepLonger {
     pub hourly: u32,
     pub daily: u32,
     pub weekly: u32,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RecoverySpec {
-    pub restart_attempts: u32,
-    pub restart_window_ms: u64,
-    pub backoff_min_ms: u64,
-    pub backoff_max_ms: u64,
-    pub migrate: bool,
-    pub stop_timeout_ms: u64,
-    pub isolation_grace_ms: u64,
-    /// Whether an instance runs on while its node is cut off (`on_isolation = "keep"`, the default for replicas and
-    /// daemons). Never for singletons and jobs.
-    pub keep_on_isolation: bool,
-    /// Whether the newest snapshot is restored when restarts don't help.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub restore: Restore,
-    /// Whether a cause that is clear decides what is tried next.
-    #[serde(default = "yes", skip_serializing_if = "is_yes")]
-    pub trust_diagnosis: bool,
-    /// How long a host must be lost before the instance starts elsewhere. From feature level 3 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub move_after: MoveAfter,
-    /// How long it may wait frozen for its lease. `None`: `FREEZE_FOR_MS`. From feature level 3 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub freeze_for_ms: Option<u64>,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MoveAfter {
-    /// 5 minutes with data, since a server takes minutes to boot; 1 minute for jobs; otherwise at once.
-    #[default]
-    Usual,
-    /// Milliseconds.
-    Lost(u64),
-    /// Only once the host is known to be off.
-    ConfirmedOff,
-}
-
-const fn yes() -> bool {
-    true
-}
-
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-const fn is_yes(value: &bool) -> bool {
-    *value
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Restore {
-    #[default]
-    Never,
-    BeforeMigrate,
-    AfterMigrate,
-}
-
-impl RecoverySpec {
-    /// What applies where a workload says nothing. Replicas keep running on an isolated node.
-    #[must_use]
-    pub fn default_for(kind: Kind) -> Self {
-        Self {
-            restart_attempts: 3,
-            restart_window_ms: 300_000,
-            backoff_min_ms: 500,
-            backoff_max_ms: 30_000,
-            migrate: true,
-            stop_timeout_ms: 10_000,
-            isolation_grace_ms: 0,
-            keep_on_isolation: matches!(kind, Kind::Replicas | Kind::Daemon),
-            restore: Restore::Never,
-            trust_diagnosis: true,
-            move_after: MoveAfter::Usual,
-            freeze_for_ms: None,
-        }
-    }
 }

@@ -249,6 +249,9 @@ pub struct Placement {
     pub stays: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub data_role: DataRole,
+    /// How long its unit or its image lets it take to stop, as its node has reported.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stop_timeout_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 //! line has made them before, and can name file and line. validate_alerting.rs checks the alerting configuration.
 //! Whether a change is allowed in the present state is up to the `apply` files.
 
-use super::state_spec::MoveAfter;
+use super::state_recovery::MoveAfter;
 use super::{
     apply::reject,
     rejection::{Rejection, RejectionReason},

@@ -2,6 +2,7 @@
 //! hooks and data.
 
 use super::{
+    state_check::{CheckSpec, Probe},
     state_spec::{BackupSpec, DockerSpec, Driver, Hook, KeepLonger, Kind, Secret, WorkloadSpec},
     validate::{Checked, ensure},
 };
@@ -35,6 +36,16 @@ pub(super) fn check(spec: &WorkloadSpec) -> Checked {
             says("its schedule or its time zone is empty or too long")
         })?;
     }
+    ensure(
+        spec.deadline_ms.is_none_or(|ms| !spec.is_service() && (1_000..=31 * DAY_MS).contains(&ms)),
+        || says("a deadline belongs to the kinds once and cron, and is 1 s to 31 days"),
+    )?;
+    ensure(spec.exec.group.as_deref().is_none_or(is_text), || says("its group is empty or too long"))?;
+    let has_usable_host = |check: &CheckSpec| match &check.probe {
+        Probe::HttpHost { host, .. } => is_text(host) && host.bytes().all(|byte| byte.is_ascii_graphic()),
+        _ => true,
+    };
+    ensure(spec.checks.iter().all(has_usable_host), || says("the host of a check isn't a name"))?;
     let update = &spec.update;
     ensure((1..=REPLICAS_MAX).contains(&update.max_unavailable), || {
         says("update.max_unavailable is out of range")

@@ -68,7 +68,7 @@ impl Deadlines {
                 }
                 let within = match order {
                     Order::Start => START_WITHIN,
-                    Order::Stop => STOP_WITHIN + Duration::from_millis(workload.spec.stops_within_ms()),
+                    Order::Stop => STOP_WITHIN + Duration::from_millis(workload.stops_within_ms(placement)),
                 };
                 let waited = now.since(since);
                 if waited < within

@@ -141,6 +141,18 @@ pub struct Instance {
     /// The lease that it runs under. Unspecified while it isn't placed.
     #[prost(enumeration = "LeaseKind", tag = "20")]
     pub lease: i32,
+    /// How long its unit or its image lets it take to stop.
+    #[prost(uint64, optional, tag = "21")]
+    pub stop_timeout_ms: ::core::option::Option<u64>,
+    /// For jobs: how often the present or the last run was begun.
+    #[prost(uint32, tag = "22")]
+    pub attempts: u32,
+    /// For jobs: the last run has failed, and isn't repeated.
+    #[prost(bool, tag = "23")]
+    pub run_failed: bool,
+    /// For jobs: how the last attempt that failed has ended. 128 plus the number of the signal, if one killed it.
+    #[prost(int32, optional, tag = "24")]
+    pub exit_code: ::core::option::Option<i32>,
 }
 /// An instance that may run although it isn't placed: its node was lost, or it is surplus after that node has returned.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -238,6 +250,9 @@ pub struct CheckSpec {
     /// For `CHECK_KIND_EXEC` only.
     #[prost(string, repeated, tag = "7")]
     pub command: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For `CHECK_KIND_HTTP` only: the `Host` header. Unset: the host of the URL.
+    #[prost(string, optional, tag = "8")]
+    pub host: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The last result of a health check of one instance.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -363,6 +378,9 @@ pub struct WorkloadSpec {
     pub data: ::core::option::Option<DataSpec>,
     #[prost(message, optional, tag = "17")]
     pub metrics: ::core::option::Option<MetricsSpec>,
+    /// For jobs only: how long a run may take, with all of its attempts. Then it is ended, and has failed.
+    #[prost(uint64, optional, tag = "18")]
+    pub deadline_ms: ::core::option::Option<u64>,
 }
 /// Where an instance exports metrics, in the text format of Prometheus or in that of OpenMetrics.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -395,6 +413,9 @@ pub struct DockerSpec {
         ::prost::alloc::string::String,
         u32,
     >,
+    /// The HEALTHCHECK of the image doesn't count.
+    #[prost(bool, tag = "6")]
+    pub ignore_healthcheck: bool,
 }
 /// 0: no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -522,6 +543,9 @@ pub struct ExecSpec {
         ::prost::alloc::string::String,
         SecretSource,
     >,
+    /// Unset: the primary group of the user.
+    #[prost(string, optional, tag = "6")]
+    pub group: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverySpec {
@@ -558,6 +582,18 @@ pub struct RecoverySpec {
     /// How long a process with the short lease may wait frozen for it. 0: it is killed at once. Unset: 1 minute.
     #[prost(uint64, optional, tag = "13")]
     pub freeze_for_ms: ::core::option::Option<u64>,
+    /// A `stop_timeout_ms` of 10 s is the default, and gives way to the time of the unit or the image, unless this is set.
+    #[prost(bool, tag = "14")]
+    pub stop_timeout_is_set: bool,
+    /// Such as `SIGQUIT`. Unset: the signal of the unit or the image, otherwise SIGTERM.
+    #[prost(string, optional, tag = "15")]
+    pub stop_signal: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether all processes get the stop signal at once. Unset: as the unit says, otherwise the main process first.
+    #[prost(bool, optional, tag = "16")]
+    pub stop_all: ::core::option::Option<bool>,
+    /// Exit code 0 ends an instance of a service for good.
+    #[prost(bool, tag = "17")]
+    pub restart_on_failure_only: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Subject {
@@ -1637,6 +1673,9 @@ pub struct DrainNodeRequest {
     /// Move workloads although their last snapshots fail: what was written after the newest ones stays behind.
     #[prost(bool, tag = "2")]
     pub accept_loss: bool,
+    /// How long jobs that run on the node may go on. Then they are ended. Unset: until they end by themselves.
+    #[prost(uint64, optional, tag = "3")]
+    pub stop_jobs_after_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DrainNodeResponse {

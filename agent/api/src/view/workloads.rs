@@ -202,6 +202,7 @@ impl ApiView<'_> {
             started_at: placement.started_at.map(timestamp),
             restarts: placement.restarts,
             lease: lease_kind(placement.epoch).into(),
+            stop_timeout_ms: placement.stop_timeout_ms,
             detail: renews
                 .or(unconfirmed)
                 .or(unhealthy)

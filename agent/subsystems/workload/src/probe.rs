@@ -33,7 +33,8 @@ impl CheckProber {
     pub async fn probe(&self, probe: &Probe, process: &Process, limit: Duration) -> Result<String, String> {
         let attempt = async {
             match probe {
-                Probe::Http(url) => self.http(url).await,
+                Probe::Http(url) => self.http(url, None).await,
+                Probe::HttpHost { url, host } => self.http(url, Some(host)).await,
                 Probe::Tcp(address) => tcp(address).await,
                 Probe::Grpc(target) => grpc(target).await,
                 Probe::Exec(command) => exec_check::run(command, process).await,
@@ -43,9 +44,10 @@ impl CheckProber {
         tokio::time::timeout(limit, attempt).await.unwrap_or_else(late)
     }
 
-    async fn http(&self, url: &str) -> Result<String, String> {
+    async fn http(&self, url: &str, host: Option<&str>) -> Result<String, String> {
         let client = self.http.as_ref().map_err(Clone::clone)?;
-        let answer = client.get(url).send().await;
+        let request = host.into_iter().fold(client.get(url), |request, host| request.header("host", host));
+        let answer = request.send().await;
         let mut answer = answer.map_err(|error| root_cause(&error.without_url()))?;
         let status = answer.status();
         if status.as_u16() < 400 {

@@ -177,7 +177,7 @@ async fn call(client: &CliClient, request: &Request, id: &str) -> Result<String,
         }
         Request::Drain { node, drained: true } => {
             let answer =
-                client.drain_node(v1::DrainNodeRequest { node: name(node), accept_loss: false }).await?;
+                client.drain_node(v1::DrainNodeRequest { node: name(node), ..Default::default() }).await?;
             json::object(&answer.node.unwrap_or_default())
         }
         Request::Drain { node, drained: false } => {
