@@ -298,6 +298,7 @@ mod tests {
         Node {
             long_epoch: Default::default(),
             stops: false,
+            job_limit: None,
             profile,
             state: NodeState::Alive,
             scheduling: crate::ledger::Scheduling::Eligible,

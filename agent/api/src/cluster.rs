@@ -70,6 +70,13 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<v1::DrainNodeResponse>, Status> {
         let handle = async |call: Call, message: v1::DrainNodeRequest| {
             self.accept_loss(&call, &message.node, message.accept_loss).await?;
+            if let Some(after_ms) = message.stop_jobs_after_ms {
+                self.0
+                    .write_beside(&call, || {
+                        Ok(Body::JobsLimited { node: self.find(&message.node)?, after_ms })
+                    })
+                    .await?;
+            }
             let node = self.write_command(&call, &message.node, |node| Body::NodeDraining { node }).await?;
             Ok(v1::DrainNodeResponse { node: Some(self.node(node)) })
         };

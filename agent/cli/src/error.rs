@@ -31,6 +31,9 @@ pub enum CliError {
     /// The command failed for another reason.
     #[error("{0}")]
     Failed(String),
+    /// A job that the command has waited for has failed, with this exit code if it had one.
+    #[error("{message}")]
+    JobFailed { message: String, exit_code: Option<i32> },
     /// Standard output can't be written, for example because its reader has ended.
     #[error("the output can't be written: {0}")]
     Output(#[from] std::io::Error),
@@ -41,6 +44,10 @@ impl CliError {
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => EXIT_USAGE,
+            Self::JobFailed { exit_code, .. } => exit_code
+                .and_then(|code| u8::try_from(code).ok())
+                .filter(|code| *code != 0)
+                .unwrap_or(EXIT_FAILED),
             Self::TokenVariable(cause) => cause.exit_code(),
             Self::Config(e) | Self::Settings(e) if e.is_usage() => EXIT_USAGE,
             Self::Settings(e) if e.may_pass() => EXIT_FAILED,

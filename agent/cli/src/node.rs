@@ -33,6 +33,9 @@ pub enum NodeCommand {
         /// Move workloads even if their last snapshots fail: what was written after the newest ones is left behind
         #[arg(long)]
         accept_loss: bool,
+        /// End jobs that still run there after this time, such as 10m or 0s. Without it they run to their end
+        #[arg(long, value_name = "DURATION", value_parser = holdfast_config::duration::milliseconds)]
+        stop_jobs_after: Option<u64>,
         /// Don't wait until the workloads have moved
         #[arg(long)]
         no_wait: bool,
@@ -67,8 +70,13 @@ pub async fn run(session: &Session, command: NodeCommand) -> Result<u8, CliError
             session.answer(&node, |node| show(node, session.view))?;
         }
         NodeCommand::Recording { node } => return super::recording::run(session, node).await,
-        NodeCommand::Drain { node, accept_loss, no_wait } => {
-            node_drain::drain(session, &client, node, accept_loss, no_wait).await?;
+        NodeCommand::Drain { node, accept_loss, stop_jobs_after, no_wait } => {
+            let request = holdfast_proto::v1::DrainNodeRequest {
+                node,
+                accept_loss,
+                stop_jobs_after_ms: stop_jobs_after,
+            };
+            node_drain::drain(session, &client, request, no_wait).await?;
         }
         NodeCommand::Undrain { node } => {
             let answer = client.undrain_node(UndrainNodeRequest { node }).await?;

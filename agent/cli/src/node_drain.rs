@@ -48,26 +48,29 @@ fn workloads_warning(nodes: &[Node], drained: &Node) -> Option<String> {
 pub async fn drain(
     session: &Session,
     client: &CliClient,
-    name: String,
-    accept_loss: bool,
+    request: DrainNodeRequest,
     no_wait: bool,
 ) -> Result<(), CliError> {
+    let (name, job_limit_ms) = (request.node.clone(), request.stop_jobs_after_ms);
     let (drained, nodes) = (get(client, &name).await?, all(client).await?);
     for warning in
         workloads_warning(&nodes, &drained).into_iter().chain(majority::warning(&nodes, &drained.id))
     {
         eprintln!("holdfast: {warning}");
     }
-    let with_data = running_with_data(&workload::all(client).await?, &drained.name);
-    let answer = client
-        .drain_node(DrainNodeRequest { node: name.clone(), accept_loss, stop_jobs_after_ms: None })
-        .await?;
+    let workloads = workload::all(client).await?;
+    let (with_data, jobs) =
+        (running_with_data(&workloads, &drained.name), running_jobs(&workloads, &drained.name));
+    let answer = client.drain_node(request).await?;
+    if !jobs.is_empty() {
+        eprintln!("{}", describe_wait(&name, &jobs, job_limit_ms));
+    }
     let mut node = answer.node.unwrap_or_default();
     if no_wait {
         let text = |n: &Node| format!("{} is draining; see holdfast node show {0}\n", or_dash(&n.name));
         return session.answer(&node, text);
     }
-    let began = Instant::now();
+    let mut began = Instant::now();
     let (mut shown_workloads, mut unreachable) = (usize::MAX, None);
     let (mut failed_polls, mut remaining, mut asked_at) = (0, Remaining::default(), began);
     // The workloads of a node that gets no commands run until its lease has expired.
@@ -77,6 +80,10 @@ pub async fn drain(
                 "{name} is no longer draining: it was undrained, or it left; see holdfast node show {name}"
             );
             return Err(CliError::Failed(what));
+        }
+        if node.workloads.iter().any(|name| jobs.contains(name)) {
+            // A job takes as long as it needs.
+            began = Instant::now();
         }
         if began.elapsed() > LIMIT {
             let what = format!(
@@ -143,6 +150,22 @@ fn describe_drained(node: &str, workloads: &[Workload]) -> String {
         false => format!(
             "{node} is drained, but can't be reached. These may still run there: {}.\n",
             away.join(", ")
+        ),
+    }
+}
+
+/// The jobs that the drain of the node waits for. Older releases count no attempts, and don't wait.
+fn running_jobs(workloads: &[Workload], node: &str) -> Vec<String> {
+    let is_there = |i: &Instance| i.node.as_deref() == Some(node) && i.attempts > 0;
+    workloads.iter().filter(|w| w.instances.iter().any(is_there)).map(|w| w.name.clone()).collect()
+}
+
+fn describe_wait(node: &str, jobs: &[String], limit_ms: Option<u64>) -> String {
+    let (node, jobs) = (or_dash(node), workload_names(jobs));
+    match limit_ms {
+        Some(ms) => format!("These jobs are ended if they still run after {}: {jobs}", span(ms)),
+        None => format!(
+            "The drain waits for the end of these jobs: {jobs}. To end them: holdfast node drain {node} --stop-jobs-after 0s"
         ),
     }
 }

@@ -210,7 +210,15 @@ mod tests {
         else {
             panic!()
         };
-        assert_eq!(node, NodeCommand::Drain { node: "n1".into(), accept_loss: false, no_wait: true });
+        assert_eq!(
+            node,
+            NodeCommand::Drain {
+                node: "n1".into(),
+                accept_loss: false,
+                stop_jobs_after: None,
+                no_wait: true
+            }
+        );
         let Command::Demo(demo) = command("holdfast demo --nodes 7 --once").command else { panic!() };
         assert_eq!(demo, DemoArgs { nodes: 7, once: true });
     }

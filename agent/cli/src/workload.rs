@@ -102,6 +102,9 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
             let answer = client.restart_workload(RestartWorkloadRequest { name: workload }).await?;
             let nodes = workload_state::nodes(&client).await;
             let text = |w: &Workload| {
+                if let Some(text) = workload_state::not_restarted(w) {
+                    return text;
+                }
                 let missing = workload_state::missing(w, &nodes).map_or_else(String::new, |text| text + "\n");
                 let place = match w.kind() {
                     WorkloadKind::Daemon => "each stays on its node",

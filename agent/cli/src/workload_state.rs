@@ -27,10 +27,24 @@ pub fn started(workload: &Workload, nodes: &[Node]) -> String {
     let runs = workload.instances.iter().any(|instance| instance.state() == InstanceState::Running);
     match workload.kind() {
         _ if runs => format!("{name} runs.\n"),
+        _ if workload.instances.iter().any(|instance| instance.run_failed) => {
+            format!("The last run of {name} has failed; holdfast workload show {name} says why.\n")
+        }
         WorkloadKind::Cron => format!("{name} runs at its next time.\n"),
         WorkloadKind::Once => format!("{name} has completed.\n"),
         _ => format!("{name} has no instance to run.\n"),
     }
+}
+
+/// The answer of `workload restart` for a job whose run is over.
+pub fn not_restarted(workload: &Workload) -> Option<String> {
+    let is_job = matches!(workload.kind(), WorkloadKind::Once | WorkloadKind::Cron);
+    let name = or_dash(&workload.name);
+    (is_job && workload.desired == 0).then(|| {
+        format!(
+            "{name} doesn't run now, so nothing is restarted. To run it: holdfast workload start {name}\n"
+        )
+    })
 }
 
 /// How many instances run, and a line for each other one. `None` if all run that should.
@@ -55,7 +69,10 @@ pub fn missing(workload: &Workload, nodes: &[Node]) -> Option<String> {
 
 /// Whether the instance should run now, if its node were there.
 fn is_wanted(workload: &Workload, instance: &Instance) -> bool {
-    let is_surplus = workload.spec.as_ref().is_some_and(|spec| instance.index >= spec.replicas.max(1));
+    let has_surplus =
+        workload.spec.as_ref().is_some_and(|spec| workload.instances.len() > spec.replicas.max(1) as usize);
+    let is_surplus =
+        has_surplus && matches!(instance.state(), InstanceState::Stopping | InstanceState::Stopped);
     match workload.kind() {
         _ if workload.stopped => false,
         WorkloadKind::Daemon => true,

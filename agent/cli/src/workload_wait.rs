@@ -1,14 +1,22 @@
 //! `holdfast workload apply --wait`: follows changes until all instances are healthy, or the change is taken back. A
-//! `once` workload must have completed.
+//! `once` workload must have completed; if it fails, the command ends with its exit code.
 
-use super::{error::CliError, text::or_dash, workload_state};
+use super::{
+    error::CliError,
+    text::{or_dash, span},
+    workload_state,
+};
 use crate::client::CliClient;
-use holdfast_proto::v1::{InstanceState, PlanAction, PlannedChange, VersionState, Workload, WorkloadKind};
+use holdfast_proto::v1::{
+    CheckState, Instance, InstanceState, PlanAction, PlannedChange, VersionState, Workload, WorkloadKind,
+};
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(500);
 /// After this time, a person should know what it waits for.
 const TOLD_AFTER: Duration = Duration::from_secs(5);
+/// The longest time without a word.
+const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(30);
 /// The most nodes that are named then.
 const NODES_NAMED: usize = 5;
 /// A change takes at most `healthy_within` for each instance, and this time.
@@ -26,13 +34,16 @@ pub async fn wait(client: &CliClient, changes: &[PlannedChange]) -> Result<Vec<S
         // An earlier change may still be under way.
         let mut waited = change.action() != PlanAction::Unchanged;
         let name = or_dash(&change.workload);
-        let mut told = None;
+        let mut told: Option<(String, Instant)> = None;
         loop {
             let applied = |error| {
                 let what = format!("{name} was applied, but this command can't follow it any more: {error}");
                 CliError::Failed(what)
             };
             let workload = client.follow_workload(&change.workload).await.map_err(applied)?;
+            if let Some(error) = failed_job(&workload, change.version) {
+                return Err(error);
+            }
             match outcome(&workload, change.version) {
                 Some(Ok(state)) => {
                     // The wait leaves out what can't run now, such as a daemon on a node that is away.
@@ -57,11 +68,14 @@ pub async fn wait(client: &CliClient, changes: &[PlannedChange]) -> Result<Vec<S
                 }
                 None => {
                     waited = true;
-                    let why =
-                        Some(obstacle(&workload)).filter(|why| !why.is_empty() && told.as_ref() != Some(why));
-                    if let Some(why) = why.filter(|_| began.elapsed() >= TOLD_AFTER) {
-                        eprintln!("Still waiting: {why}");
-                        told = Some(why);
+                    let why = Some(obstacle(&workload)).filter(|why| !why.is_empty());
+                    let why = why.unwrap_or_else(|| progress(&workload, change.version));
+                    let is_news = told
+                        .as_ref()
+                        .is_none_or(|(last, at)| *last != why || at.elapsed() >= TOLD_AGAIN_AFTER);
+                    if is_news && began.elapsed() >= TOLD_AFTER {
+                        eprintln!("Still waiting after {}: {why}", span(began.elapsed().as_secs() * 1_000));
+                        told = Some((why, Instant::now()));
                     }
                     tokio::time::sleep(POLL).await;
                 }
@@ -71,10 +85,46 @@ pub async fn wait(client: &CliClient, changes: &[PlannedChange]) -> Result<Vec<S
     Ok(done)
 }
 
-/// Whether it is a job that runs now. It may take as long as it needs.
+/// Whether it is a job whose run has begun. It may take as long as it needs.
 fn runs_once(workload: &Workload) -> bool {
-    let runs = |state| state == InstanceState::Running;
-    workload.kind() == WorkloadKind::Once && workload.instances.iter().any(|instance| runs(instance.state()))
+    let has_begun = |instance: &Instance| instance.state() == InstanceState::Running || instance.attempts > 0;
+    workload.kind() == WorkloadKind::Once && workload.instances.iter().any(has_begun)
+}
+
+/// The error for a `once` job whose run in this version has failed for good, also if the file was unchanged.
+fn failed_job(workload: &Workload, version: u64) -> Option<CliError> {
+    let is_current = workload.versions.last().is_some_and(|last| last.version == version);
+    let is_job = workload.kind() == WorkloadKind::Once && !workload.stopped && is_current;
+    let failed = workload.instances.iter().find(|instance| is_job && instance.run_failed)?;
+    let why = or_dash(failed.detail.as_deref().unwrap_or_default());
+    Some(CliError::JobFailed {
+        message: format!("{} has failed: {why}", or_dash(&workload.name)),
+        exit_code: failed.exit_code,
+    })
+}
+
+/// How far it is, while nothing is wrong.
+fn progress(workload: &Workload, version: u64) -> String {
+    let name = or_dash(&workload.name);
+    if let Some(job) = workload.instances.first().filter(|_| workload.kind() == WorkloadKind::Once) {
+        return match &job.node {
+            Some(node) => format!("{name} runs on {}, attempt {}", or_dash(node), job.attempts.max(1)),
+            None => format!("{name} hasn't started yet"),
+        };
+    }
+    let is_new = |i: &&Instance| i.version == Some(version) && i.state() == InstanceState::Running;
+    let (new, all) = (workload.instances.iter().filter(is_new).count(), workload.desired);
+    let mut text = format!(
+        "{name} has {new} of {all} instances in version {version}, and {} are healthy",
+        workload.healthy
+    );
+    let not_passing = workload.checks.iter().filter(|check| check.state() != CheckState::Passing);
+    if let Some((index, output)) =
+        not_passing.filter_map(|check| Some((check.index, check.output.as_ref()?))).next()
+    {
+        text = format!("{text}; the check of instance {index} says: {}", or_dash(output));
+    }
+    text
 }
 
 /// Why an instance isn't healthy yet. Empty if nothing is wrong.
@@ -143,8 +193,9 @@ fn in_force(workload: &Workload) -> Option<Result<&'static str, String>> {
             if all(InstanceState::Completed) {
                 return Some(Ok("has completed"));
             }
-            // After the first failures it is started again.
-            let gives_up = workload.instances.iter().any(|instance| instance.keeps_failing);
+            // Older releases count no attempts, and repeat it for ever.
+            let gives_up =
+                workload.instances.iter().any(|instance| instance.keeps_failing && instance.attempts == 0);
             (gives_up && all(InstanceState::Failed)).then(|| Err(obstacle(workload)))
         }
         _ => (workload.healthy >= workload.desired).then_some(Ok(HEALTHY)),
@@ -154,7 +205,7 @@ fn in_force(workload: &Workload) -> Option<Result<&'static str, String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_proto::v1::{Instance, Unplaced, WorkloadVersion};
+    use holdfast_proto::v1::{Unplaced, WorkloadVersion};
 
     #[test]
     fn a_wait_for_a_node_is_explained() {
@@ -180,6 +231,21 @@ mod tests {
         let taken_back = outcome(&workload(VersionState::RolledBack), 7);
         assert_eq!(taken_back, Some(Err("version 7 was taken back: it exits".to_owned())));
         assert!(outcome(&workload(VersionState::Current), 8).is_some_and(|outcome| outcome.is_err()));
+    }
+
+    #[test]
+    fn a_job_that_has_failed_gives_its_exit_code() {
+        let exit_code_of = |run_failed: bool, exit_code: Option<i32>| {
+            let instance = Instance { attempts: 1, run_failed, exit_code, ..Instance::default() };
+            let versions = vec![WorkloadVersion { version: 7, ..WorkloadVersion::default() }];
+            let kind = WorkloadKind::Once.into();
+            let job = Workload { kind, instances: vec![instance], versions, ..Workload::default() };
+            failed_job(&job, 7).map(|error| error.exit_code())
+        };
+        assert_eq!(exit_code_of(false, Some(42)), None, "it has another attempt");
+        assert_eq!(exit_code_of(true, Some(42)), Some(42));
+        assert_eq!(exit_code_of(true, None), Some(1), "its deadline has passed");
+        assert_eq!(exit_code_of(true, Some(0)), Some(1), "a hook has failed");
     }
 
     #[test]

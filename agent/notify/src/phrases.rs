@@ -73,6 +73,8 @@ const ZH: Phrases = Phrases {
         ("BrakeEngaged", "自动恢复已暂停"),
         ("Unplaceable", "无处可调度"),
         ("CrashLoop", "反复崩溃"),
+        ("JobFailed", "任务失败"),
+        ("JobOverdue", "任务逾期"),
         ("Test", "测试"),
     ],
 };

@@ -24,6 +24,7 @@ impl Instances {
         if self.paused.contains_key(&instance) {
             return;
         }
+        self.note_passed(instance, &check, passing);
         let why = format!("{check} failed: {output}");
         let ago = |at: tokio::time::Instant| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
         let passed_ms_ago = passed_at.filter(|_| !passing).map(ago);

@@ -34,7 +34,9 @@ impl Instances {
             let needed = ledger.workload_at(target, &key.0)?;
             let workload = &ledger.workloads[needed];
             let mut placed = workload.slots.values().filter_map(|slot| slot.placement.as_ref());
-            placed.any(|placement| placement.serves_since(&workload.spec).is_some()).then(|| key.clone())
+            placed
+                .any(|placement| placement.serves_since(workload.spec_of(placement)).is_some())
+                .then(|| key.clone())
         };
         let ready: Vec<Key> = self.awaited.iter().filter_map(serves).collect();
         for key in ready {

@@ -4,8 +4,8 @@
 use super::{Instances, Key, Wanted, stored::StoredInstance};
 use cluster_core::{
     ids::{Generation, LeaseEpoch, NodeId},
-    instance::{Event, Placement, Policy},
-    ledger::{self, Ledger, Workload, WorkloadSpec},
+    instance::{Event, Placement, Policy, Slot},
+    ledger::{self, InstanceState, Ledger, Workload, WorkloadSpec},
     time::Instant,
 };
 use holdfast_workload::{
@@ -88,15 +88,21 @@ impl Instances {
             // A surplus replica makes way for a new placement in its slot.
             let is_replaced = self.wanted.contains_key(&key);
             let is_wanted = workload.is_some_and(|workload| workload.wants(index)) && !is_replaced;
-            let ends = self.stopping || placement.evicted.is_some() || !is_wanted;
+            let is_job = workload.is_some_and(|workload| ledger.counts_attempts(workload));
+            // Each attempt of a job has a placement of its own, so this one must not begin again.
+            let is_over = is_job
+                && placement.state != InstanceState::Pending
+                && self.unidentified.is_empty()
+                && !self.slots.get(&key).is_some_and(Slot::holds_instance);
+            let ends = self.stopping || placement.evicted.is_some() || !is_wanted || is_over;
             if let Some(workload) = workload.filter(|_| !is_replaced) {
                 let wanted = self.wanted_of(ledger, workload, (index, placement), ends);
                 let want = (!ends).then(|| Placement {
                     generation: placement.generation,
                     epoch: placement.epoch,
                     version: placement.version,
-                    restart: policy(&wanted.spec),
-                    completes: !wanted.spec.is_service(),
+                    restart: policy(&wanted.spec, is_job),
+                    completes: wanted.spec.completes(),
                 });
                 desired.insert(key.clone(), want);
                 self.wanted.insert(key.clone(), wanted);
@@ -193,10 +199,11 @@ fn port_variable(name: &str) -> String {
     format!("HOLDFAST_PORT_{}", name.to_ascii_uppercase().replace('-', "_"))
 }
 
-fn policy(spec: &WorkloadSpec) -> Policy {
+/// `is_job`: the leader repeats it, and this node doesn't.
+fn policy(spec: &WorkloadSpec, is_job: bool) -> Policy {
     let r = &spec.recovery;
     Policy {
-        attempts: r.restart_attempts,
+        attempts: if is_job { 0 } else { r.restart_attempts },
         window: Duration::from_millis(spec.restart_window_ms()),
         backoff_min: Duration::from_millis(r.backoff_min_ms),
         backoff_max: Duration::from_millis(r.backoff_max_ms),

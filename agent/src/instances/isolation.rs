@@ -94,7 +94,9 @@ impl Instances {
             let is_same = |live: Placement| {
                 (live.generation, live.version) == (placement.generation, placement.version)
             };
-            if may_run && live.is_none_or(is_same) {
+            // A job that doesn't run may have ended.
+            let may_begin = wanted.spec.is_service() || stored.level < 3;
+            if may_run && live.map_or(may_begin, is_same) {
                 tracing::warn!(
                     workload = key.0,
                     index,

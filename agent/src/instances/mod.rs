@@ -8,9 +8,11 @@ mod care;
 mod causes;
 mod desired;
 mod ended;
+mod exits;
 mod isolation;
 mod memory_kills;
 pub mod output;
+mod ports;
 mod readiness;
 mod reporter;
 mod reports;
@@ -156,6 +158,8 @@ pub struct Instances {
     scrapes: Scrapes,
     suspects: mpsc::Sender<Suspect>,
     pids: BTreeMap<InstanceId, u32>,
+    /// The health checks that each running instance has passed at least once.
+    passed: BTreeMap<InstanceId, BTreeSet<String>>,
     /// The control groups in which another program runs an instance.
     outside: BTreeMap<InstanceId, Vec<String>>,
     /// The workloads that instances here wait for, as their output names them.
@@ -221,6 +225,7 @@ impl Instances {
             scrapes: parts.scrapes,
             suspects: parts.suspects,
             pids: BTreeMap::new(),
+            passed: BTreeMap::new(),
             outside: BTreeMap::new(),
             awaited: BTreeMap::new(),
             wanted: BTreeMap::new(),
@@ -352,7 +357,7 @@ impl Instances {
                 epoch: placement.epoch,
                 version: placement.version,
                 restart: Policy::default(),
-                completes: ledger.workloads.get(&key.0).is_some_and(|workload| !workload.spec.is_service()),
+                completes: ledger.workloads.get(&key.0).is_some_and(|workload| workload.spec.completes()),
             };
             self.step(now, key, Event::Adopted { instance, placement });
         }
@@ -405,7 +410,9 @@ impl Instances {
                 self.ended_at = self.paused_since(now, instance).or(ended_at);
 
                 self.last_words = last_words::read(&last_lines, &outcome, &self.rules);
+                let own_advice = self.advice_for_end(instance, &outcome);
                 self.running.remove(&instance);
+                self.passed.remove(&instance);
                 self.pids.remove(&instance);
                 if confirmed {
                     self.unreadable.remove(&instance);
@@ -418,7 +425,10 @@ impl Instances {
                     if matches!(outcome, Outcome::Ran { cause: Cause::Deadline, .. }) {
                         self.cut_off.insert(key.clone());
                     }
-                    self.advise(now, &key, &outcome);
+                    match own_advice {
+                        Some(advice) => self.step(now, key.clone(), Event::Advised(advice)),
+                        None => self.advise(now, &key, &outcome),
+                    }
                     self.step(now, key, Event::GuardEnded { instance, outcome, confirmed });
                 } else if confirmed {
                     self.forget(instance);

@@ -51,6 +51,9 @@ impl Instances {
                 self.report_last_words(key, generation, instance);
                 self.report(workload, index, generation, instance, ledger::Report::GaveUp { exit, detail });
             }
+            Report::Finished { instance, generation } => {
+                self.report(workload, index, generation, instance, ledger::Report::Finished);
+            }
             Report::Completed { instance, generation } => {
                 self.report(workload, index, generation, instance, ledger::Report::Completed);
             }

@@ -18,7 +18,7 @@ use std::time::Duration;
 /// but not for longer.
 const EXAMINED_WITHIN: Duration = Duration::from_secs(10);
 
-/// A start that waits until the host is examined.
+/// A start that waits until the host is examined, or until the ledger has assigned free ports.
 pub(super) struct Deferred {
     key: Key,
     instance: InstanceId,
@@ -31,21 +31,27 @@ impl Instances {
         self.of_instance.insert(instance, key.clone());
         self.cut_off.remove(key);
         let is_examined = |wanted: &Wanted| drivers::is_examined(&wanted.spec, &self.abilities.borrow());
-        if self.wanted.get(key).is_none_or(is_examined) {
+        let taken = self.taken_ports(key);
+        let has_ports = taken.is_empty();
+        if !has_ports {
+            self.propose_ports(key, placement.generation, instance, taken);
+        }
+        if has_ports && self.wanted.get(key).is_none_or(is_examined) {
             self.launch(now, key, instance, placement);
         } else {
             self.deferred.push(Deferred { key: key.clone(), instance, placement, since: now });
         }
     }
 
-    /// Carries out the starts for which the host is examined by now.
+    /// Carries out the starts that needn't wait any longer.
     pub(super) fn start_deferred(&mut self, now: Instant) {
         for start in core::mem::take(&mut self.deferred) {
             let is_examined = self
                 .wanted
                 .get(&start.key)
                 .is_none_or(|wanted| drivers::is_examined(&wanted.spec, &self.abilities.borrow()));
-            if is_examined || now.since(start.since) >= EXAMINED_WITHIN {
+            let is_ready = is_examined && self.taken_ports(&start.key).is_empty();
+            if is_ready || now.since(start.since) >= EXAMINED_WITHIN {
                 self.launch(now, &start.key, start.instance, start.placement);
             } else {
                 self.deferred.push(start);

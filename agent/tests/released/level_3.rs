@@ -3,8 +3,9 @@
 use cluster_core::{
     ids::{BootId, ClusterId, Generation, Incarnation, InstanceId, LeaseEpoch, NodeId, RequestId, SessionId},
     ledger::{
-        AccessRole, BackupSpec, Body, Caller, Command, DataSpec, KeepLonger, Kind, LossScope, MoveAfter,
-        NodeProfile, Report, Settings, Severity, Snapshot, WorkloadSpec,
+        AccessRole, BackupSpec, Body, Caller, CheckSpec, Command, DataSpec, Exit, KeepLonger, Kind,
+        LossScope, MoveAfter, NodeProfile, Probe, Report, Settings, Severity, Snapshot, StopSignal,
+        WorkloadSpec,
     },
     text::{
         Text,
@@ -59,7 +60,62 @@ pub fn commands() -> Vec<Command> {
 
     commands.extend(audited());
     commands.extend(with_ids().map(|body| command(3, 0, 130_000, body)));
+    let own_terms = own_terms(commands.len() as u64 + 1);
+    commands.extend(own_terms.into_iter().map(|body| command(3, 0, 140_000, body)));
     commands
+}
+
+/// A service takes on a change and loses a replica, and the run of a job fails on a node that is drained. `first` is the
+/// index of the first of these entries.
+fn own_terms(first: u64) -> Vec<Body> {
+    let (node, short, long) = (NodeId(3), LeaseEpoch(first), LeaseEpoch::long(first));
+    let profile = NodeProfile { name: "n3".to_owned(), feature_level: 3, ..NodeProfile::default() };
+    let (boot, session, incarnation) = (BootId(3), SessionId(3), Incarnation(1));
+    let mut pool = WorkloadSpec { replicas: 2, ..WorkloadSpec::new("pool", Kind::Replicas, &["/bin/true"]) };
+    (pool.exec.group, pool.ports) = (Some("shop".to_owned()), [("http".to_owned(), 0)].into());
+    (pool.recovery.stop_signal, pool.recovery.stop_all) = (Some(StopSignal::Quit), Some(true));
+    let checks = vec![CheckSpec::new(Probe::http("http://127.0.0.1/".to_owned(), Some("shop".to_owned())))];
+    let smaller = WorkloadSpec { replicas: 1, checks, ..pool.clone() };
+    let job = WorkloadSpec {
+        deadline_ms: Some(HOUR_MS),
+        ..WorkloadSpec::new("import", Kind::Once, &["/bin/true"])
+    };
+    let placed = |name: &str, index, epoch| Body::Placed {
+        workload: name.to_owned(),
+        index,
+        version: first + 1,
+        node,
+        epoch,
+        restore: false,
+    };
+    let reported = |name: &str, index, generation, report| {
+        let (workload, generation, instance) =
+            (name.to_owned(), Generation(generation), InstanceId::default());
+        Body::InstanceReported { node, workload, index, generation, instance, report }
+    };
+    let now = WallTime(1_700_000_140_000);
+    vec![
+        Body::NodeUp { node, profile, boot, session, incarnation, replaces: None, returning: None },
+        Body::WorkloadsApplied { specs: vec![pool, job], if_version: None },
+        placed("pool", 1, short),
+        reported("pool", 1, 5, Report::PortsChosen { ports: [("http".to_owned(), 25_000)].into() }),
+        reported("pool", 1, 5, Report::Finished),
+        reported("pool", 1, 5, Report::Running { pid: 7, started_at: now, unconfined: false }),
+        reported("pool", 1, 5, Report::StopTimeout { ms: 90_000 }),
+        reported("pool", 1, 5, Report::MemoryKills { count: 2 }),
+        Body::WorkloadsApplied { specs: vec![smaller], if_version: None },
+        Body::InstanceKept {
+            workload: "pool".to_owned(),
+            index: 1,
+            generation: Generation(5),
+            version: first + 8,
+        },
+        placed("import", 0, long),
+        Body::JobsLimited { node, after_ms: 60_000 },
+        Body::NodeDraining { node },
+        reported("import", 0, 6, Report::GaveUp { exit: Exit::Code(3), detail: String::new() }),
+        Body::RunFailed { name: "import".to_owned(), began_at: now, reason: "it is late".to_owned() },
+    ]
 }
 
 /// An alert whose texts have ids, with a list and a duration among their values.

@@ -141,12 +141,14 @@ pub fn of_workload(view: &RecoveryView<'_>, name: &str, workload: &Workload) -> 
     let dead = |id: NodeId| ledger.nodes.get(&id).is_some_and(|node| node.state == NodeState::Dead);
     let runs = |p: &&Placement| p.state == InstanceState::Running && p.evicted.is_none() && !dead(p.node);
     let placements = || workload.slots.values().filter_map(|slot| slot.placement.as_ref());
-    let serves = |p: &&Placement| runs(p) && p.serves_since(&workload.spec).is_some();
+    let serves = |p: &&Placement| runs(p) && p.serves_since(workload.spec_of(p)).is_some();
     let number = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
     let running = [number(placements().filter(runs).count()), number(placements().filter(serves).count())];
     let restarts: i64 = placements().map(|placement| i64::from(placement.restarts)).sum();
-    let mut facts =
-        workload_facts(name, workload.spec.kind, workload.desired(), running, restarts, workload.stopped);
+    // A run that is over, or not due, isn't missing.
+    let idle = workload.slots.values().filter(|slot| slot.idle).count();
+    let desired = workload.desired().saturating_sub(u32::try_from(idle).unwrap_or(u32::MAX));
+    let mut facts = workload_facts(name, workload.spec.kind, desired, running, restarts, workload.stopped);
     for (name, value) in worst_of_instances(view, name) {
         facts.context.add_variable_from_value(name, Value::Float(value));
     }
@@ -234,6 +236,7 @@ pub fn sample(over: Over) -> Facts {
 pub(super) fn sample_node() -> Node {
     Node {
         stops: false,
+        job_limit: None,
         profile: crate::ledger::NodeProfile {
             name: "n1".to_owned(),
             zone: "a".to_owned(),

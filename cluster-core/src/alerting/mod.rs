@@ -34,6 +34,7 @@ mod tests;
 mod text;
 mod text_data;
 mod text_ends;
+mod text_jobs;
 mod text_nodes;
 mod upkeep;
 pub mod user_rules;

@@ -7,6 +7,7 @@
 //! Not here: the texts (`text` and `text_*`), users' rules (`user_rules`), routes, sending (`outbox`).
 
 mod data;
+mod jobs;
 mod outage;
 mod troubles;
 mod unplaceable;
@@ -75,7 +76,7 @@ pub const BACKUPS_MISSED: u32 = 2;
 pub const QUARANTINED_FOR: Duration = Duration::from_mins(1);
 
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
-pub const BUILT_IN: [&str; 24] = [
+pub const BUILT_IN: [&str; 26] = [
     "NodeDead",
     "LeaseLost",
     "AgentDown",
@@ -83,6 +84,8 @@ pub const BUILT_IN: [&str; 24] = [
     "QuorumLost",
     "WorkloadDown",
     "CrashLoop",
+    "JobFailed",
+    "JobOverdue",
     "Unplaceable",
     "UpdateRolledBack",
     "BackupOverdue",
@@ -180,6 +183,7 @@ impl Rules {
         evaluation.unplaceable();
         evaluation.instances();
         evaluation.updates();
+        evaluation.overdue_runs();
         evaluation.backups();
         evaluation.ledger_backup();
         evaluation.data();

@@ -72,7 +72,7 @@ fn cause(failure: &Failure) -> Option<&Text> {
 }
 
 /// What else the diagnosis says: a label for routes, and what to do.
-fn add_cause(failure: &Failure, labels: &mut BTreeMap<String, String>, lines: &mut Vec<Text>) {
+pub(super) fn add_cause(failure: &Failure, labels: &mut BTreeMap<String, String>, lines: &mut Vec<Text>) {
     let Some(diagnosis) = &failure.diagnosis else { return };
     labels.insert("cause".to_owned(), diagnosis.cause.word().to_owned());
     if !diagnosis.recommended.is_empty() {

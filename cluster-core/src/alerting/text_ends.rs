@@ -51,6 +51,18 @@ pub(super) fn ended(ledger: &Ledger, alert: &Alert) -> Text {
         "QuorumAtRisk" => ends::QUORUM_SAFE.text(),
         "QuorumLost" => ends::QUORUM_BACK.text(),
         "UpdateRolledBack" => ends::CHANGED_AGAIN.with(&[&label("workload")]),
+        "JobFailed" if is_wanted && failure.is_some_and(|failure| failure.recovered_at.is_some()) => {
+            ends::JOB_COMPLETED.with(&[&label("workload")])
+        }
+        "JobOverdue" if ledger.desired(label("workload")) > 0 => {
+            ends::NO_RUN_OVERDUE.with(&[&label("workload")])
+        }
+        "WorkloadDown"
+            if is_wanted
+                && ledger.workloads.get(label("workload")).is_some_and(|w| ledger.counts_attempts(w)) =>
+        {
+            ends::JOB_WAITS_NO_LONGER.with(&[&label("workload")])
+        }
         "BackupOverdue" => ends::NEW_SNAPSHOT.with(&[&label("workload")]),
         "LedgerBackupOverdue" => ends::NEW_LEDGER_BACKUP.text(),
         "DataLeft" => ends::DATA_BACK.with(&[&label("workload")]),

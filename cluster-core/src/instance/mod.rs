@@ -60,7 +60,7 @@ impl fmt::Display for Exit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
-    /// It exited by itself, or another process killed it. Any exit code is a failure: a service should run.
+    /// It exited by itself, or another process killed it. That is a failure, except for exit code 0 after a healthy run.
     Exited,
     /// It was told to stop.
     Stopped,
@@ -149,6 +149,11 @@ pub enum Report {
         instance: InstanceId,
         generation: Generation,
         outcome: Outcome,
+    },
+    /// It has ended by plan, and starts again at once.
+    Finished {
+        instance: InstanceId,
+        generation: Generation,
     },
     /// The run is completed. The process tree is proven empty.
     Completed {
@@ -307,6 +312,14 @@ impl Slot {
             self.not_before = None;
             self.given_up = false;
         }
+        // The rules for the end of an instance change without a restart. An adopted one learns them here.
+        if let Some(new) = placement {
+            self.live
+                .iter_mut()
+                .filter(|live| same_run(&live.placement, &new))
+                .for_each(|live| live.placement = new);
+            self.restart.iter_mut().for_each(|restart| restart.set_policy(new.restart));
+        }
         self.desired = Some(placement);
     }
 
@@ -380,16 +393,21 @@ impl Slot {
 
     fn answer_failure(&mut self, now: Instant, live: &Live, outcome: Outcome, effects: &mut Vec<Effect>) {
         let (instance, generation) = (live.instance, live.placement.generation);
-        if live.placement.completes && outcome == (Outcome::Ran { exit: Exit::Code(0), cause: Cause::Exited })
-        {
+        let advice = core::mem::take(&mut self.advice);
+        let has_succeeded = outcome == (Outcome::Ran { exit: Exit::Code(0), cause: Cause::Exited });
+        if has_succeeded && live.placement.completes {
             (self.ended, self.unreported) = (self.ended.max(generation), None);
             return effects.push(Effect::Report(Report::Completed { instance, generation }));
+        }
+        if has_succeeded && advice == Advice::Healthy {
+            self.restart = None;
+            return effects.push(Effect::Report(Report::Finished { instance, generation }));
         }
         // Losing the lease isn't the workload's failure: it starts again as soon as there is a lease.
         let lease_lost = matches!(outcome, Outcome::Ran { cause: Cause::Deadline, .. });
         let restart = self.restart.get_or_insert_with(|| Restart::new(live.placement.restart));
-        let advice = core::mem::take(&mut self.advice);
         let answer = match (lease_lost, self.is_leaderless) {
+            _ if advice == Advice::Final => Answer::GiveUp,
             (true, _) => Answer::StartAt(now),
             (false, true) => restart.failed_without_leader(now),
             (false, false) => restart.failed(now, advice),

@@ -43,6 +43,10 @@ pub enum Advice {
     Elsewhere,
     /// Nothing is wrong with it: it needs something that is away.
     Wait,
+    /// It has had a healthy run, so exit code 0 is no failure.
+    Healthy,
+    /// It is a job whose attempts the cluster counts: this node doesn't repeat it.
+    Final,
 }
 
 /// The wait for something that is away, if nothing tells earlier that it is back.
@@ -72,6 +76,12 @@ impl Restart {
     pub fn new(policy: Policy) -> Self {
         let policy = Policy { attempts: policy.attempts.min(MAX_ATTEMPTS), ..policy };
         Self { policy, failures: VecDeque::new(), waits: None, given_up: false }
+    }
+
+    /// Takes a changed policy. The latest failures go on counting.
+    pub fn set_policy(&mut self, policy: Policy) {
+        self.policy = Policy { attempts: policy.attempts.min(MAX_ATTEMPTS), ..policy };
+        self.failures.drain(..self.failures.len().saturating_sub(self.policy.attempts as usize));
     }
 
     /// The only entry point. `now` must not go backwards.

@@ -57,6 +57,8 @@ fn parse(words: &[&str]) -> Event {
             }),
             confirmed: rest != ["unproven"],
         },
+        ["was", "healthy"] => Event::Advised(Advice::Healthy),
+        ["is", "final"] => Event::Advised(Advice::Final),
         ["tick"] => Event::Tick,
         ref other => panic!("unknown line {other:?}"),
     }
@@ -76,6 +78,7 @@ fn show(effect: &Effect) -> String {
             format!("exited until {}", at.as_millis())
         }
         Effect::Report(Report::Exited { restart_at: None, .. }) => "exited".into(),
+        Effect::Report(Report::Finished { .. }) => "finished".into(),
         Effect::Report(Report::GaveUp { .. }) => "gave up".into(),
         Effect::Report(Report::Completed { .. }) => "completed".into(),
         Effect::Report(Report::Ended { generation, confirmed }) => {
@@ -98,6 +101,43 @@ fn check(script: &str) {
         let played = if shown.is_empty() { input.into() } else { format!("{input} -> {}", shown.join(", ")) };
         assert_eq!(played, line, "line {nth}");
     }
+}
+
+#[test]
+fn exit_code_0_after_a_healthy_run_costs_no_attempt() {
+    check(
+        "0 want g5
+         0 lease 1 -> start #2 g5 e1 v1, starting
+         10 #2 ended exited -> exited until 510, forget #2
+         510 tick -> start #4 g5 e1 v1, starting
+         2000 was healthy
+         2000 #4 ended exited -> finished, forget #4, start #6 g5 e1 v1, starting
+         2010 #6 ended exited -> exited until 2510, forget #6",
+    );
+}
+
+#[test]
+fn a_job_isnt_repeated_here_even_after_the_end_of_its_lease() {
+    check(
+        "0 want g5
+         0 lease 1 -> start #2 g5 e1 v1, starting
+         10 is final
+         10 #2 ended deadline -> gave up, forget #2
+         9000 lease 1",
+    );
+}
+
+#[test]
+fn an_adopted_instance_ends_by_the_policy_of_its_workload() {
+    let (mut slot, mut effects, instance) = (Slot::new(), Vec::new(), InstanceId(1));
+    let own = Placement { restart: Policy { attempts: 0, ..POLICY }, ..placement(1, 1, 1) };
+    let ended = parse(&["#1", "ended", "exited"]);
+    for event in
+        [Event::Adopted { instance, placement: placement(1, 1, 1) }, Event::Desired(Some(own)), ended]
+    {
+        slot.step(Instant::ZERO, event, InstanceId(2), &mut effects);
+    }
+    assert_eq!(effects.iter().map(show).collect::<Vec<_>>(), ["gave up", "forget #1"]);
 }
 
 #[test]

@@ -31,6 +31,7 @@ fn ledger(applied: u64, current: &[(u64, u64)], ended: &[(u64, LogId)]) -> Ledge
     let cluster = Cluster { id: ClusterId(1), name, settings, founded_at, voters: None };
     let node = |epoch: u64| Node {
         stops: false,
+        job_limit: None,
         profile: NodeProfile::default(),
         state: NodeState::Alive,
         scheduling: Scheduling::Eligible,

@@ -105,6 +105,7 @@ impl Ledger {
 
             Body::NodeUp { .. } => self.node_up(entry, body),
             Body::NodeDraining { node } => self.node_draining(entry, *node),
+            Body::JobsLimited { node, after_ms } => self.jobs_limited(entry, *node, *after_ms),
             Body::NodeUndrained { node } => self.node_undrained(entry, *node),
             Body::NodeHeldBack { node, drain, evidence } => {
                 self.node_held_back(entry, *node, *drain, evidence)
@@ -154,6 +155,10 @@ impl Ledger {
             Body::WorkloadRestarted { name } => self.workload_restarted(entry, name),
             Body::WorkloadRolledBack { name, to, failed } => {
                 self.workload_rolled_back(entry, name, *to, failed.as_ref())
+            }
+            Body::RunFailed { name, began_at, reason } => self.run_failed(entry, name, *began_at, reason),
+            Body::InstanceKept { workload, index, generation, version } => {
+                self.instance_kept(entry, workload, (*index, *generation), *version)
             }
             Body::UpdateFinished { name, version } => self.update_finished(entry, name, *version),
             Body::WorkloadMoved { name, index, to } => self.workload_moved(entry, name, *index, *to),

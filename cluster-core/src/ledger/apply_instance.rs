@@ -9,7 +9,7 @@ use super::{
     report::Report,
     state::{Ledger, Revocation},
     state_failure::{Action, EventType, Method},
-    state_workload::{Exit, InstanceState, Placement},
+    state_workload::{Exit, InstanceState, Placement, Slot},
 };
 use crate::{
     ids::{Generation, InstanceId, NodeId},
@@ -101,7 +101,8 @@ impl Ledger {
                 self.placement_mut(reported).into_iter().for_each(|p| p.stop_timeout_ms = Some(*ms));
             }
             Report::MemoryKills { count } => self.apply_memory_kills(entry, reported, *count),
-            Report::PortsChosen { .. } | Report::Finished => {}
+            Report::PortsChosen { ports } => self.apply_ports_chosen(reported, ports),
+            Report::Finished => self.apply_finished(entry, reported),
         }
         Ok(Reply::Done)
     }
@@ -169,10 +170,35 @@ impl Ledger {
             ("pid", pid.to_string()),
         ];
         let summary = format!("{} on {on}, generation {generation}", reported.workload);
-        self.event(entry, EventType::InstanceStarted, reported.workload, summary, &fields);
+        // Workers that end by plan would push everything else out of the events.
+        let is_routine = self.slot(reported.workload, reported.index).is_some_and(Slot::cycles);
+        if !is_routine {
+            self.event(entry, EventType::InstanceStarted, reported.workload, summary, &fields);
+        }
         self.note_data_in_use(entry, reported);
         if wanted {
             self.record_instance_start(entry, reported.workload, reported.index, started);
+        }
+    }
+
+    /// The instance of a service has ended by plan after a healthy run. That also ends an earlier failure.
+    fn apply_finished(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>) {
+        self.note_short_run(entry, reported);
+        let Some(slot) = self.slot_mut(reported.workload, reported.index) else { return };
+        let Some(placement) = &mut slot.placement else { return };
+        let is_first = placement.finished_at.replace(entry.now).is_none();
+        let started_at = placement.started_at.unwrap_or(entry.now);
+        slot.ordered_at = entry.now;
+        if let Some(failure) = slot.failure {
+            self.recover_failure(entry, failure, "serving", started_at);
+        }
+        self.apply_starting(reported);
+        if is_first {
+            self.add_exited_event(
+                entry,
+                reported,
+                "exited with code 0 and starts again; further such ends aren't listed",
+            );
         }
     }
 
@@ -247,12 +273,16 @@ impl Ledger {
         let failed = self.free_slot(entry, reported);
         let level_2 = self.has_level(2);
         let detail = clip(detail, SENTENCE_BYTES);
+        let is_job =
+            self.workloads.get(reported.workload).is_some_and(|workload| self.counts_attempts(workload));
+        let (how, on) = (describe_exit(exit), self.node_name(reported.node));
         let mut evidence =
-            format!("{} on {}, restarts used up", describe_exit(exit), self.node_name(reported.node));
+            if is_job { format!("{how} on {on}") } else { format!("{how} on {on}, restarts used up") };
         if !detail.is_empty() {
             evidence = format!("{evidence}: {detail}");
         }
         self.add_exited_event(entry, reported, &evidence);
+        self.end_attempt(entry, reported, Some(exit), &evidence);
         if failed {
             let slot =
                 self.workloads.get_mut(reported.workload).and_then(|w| w.slots.get_mut(&reported.index));
@@ -284,11 +314,16 @@ impl Ledger {
     /// The node has recorded durably that the process tree of the instance is empty, so the slot can be placed again at
     /// once. It is a failure if the slot should run and the instance wasn't asked to end.
     fn apply_ended(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>, exit: Option<Exit>) {
+        let evicted = self.placement_mut(reported).and_then(|placement| placement.evicted.clone());
         let failed = self.free_slot(entry, reported);
-        let how = exit.map_or("ended".to_owned(), describe_exit);
+        let (how, on) = (exit.map_or("ended".to_owned(), describe_exit), self.node_name(reported.node));
         self.add_exited_event(entry, reported, &how);
+        let evidence = match evicted {
+            Some(reason) => format!("stopped on {on}: {reason}"),
+            None => format!("{how} on {on} without being asked to"),
+        };
+        self.end_attempt(entry, reported, exit, &evidence);
         if failed {
-            let evidence = format!("{how} on {} without being asked to", self.node_name(reported.node));
             let failure = self.record_instance_failure(
                 entry,
                 reported.workload,

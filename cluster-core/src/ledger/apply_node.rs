@@ -67,6 +67,7 @@ impl Ledger {
                 off: None,
                 fence_failure: None,
                 stops: false,
+                job_limit: None,
             };
             self.nodes.insert(*node, node_record);
             self.view_epoch = ViewEpoch(self.view_epoch.0 + 1);
@@ -243,6 +244,7 @@ impl Ledger {
     pub(super) fn set_scheduling(&mut self, id: NodeId, scheduling: Scheduling) {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.scheduling = scheduling;
+            node.job_limit = node.job_limit.filter(|_| scheduling.is_drained());
             node.held_back = None;
         }
     }

@@ -68,6 +68,7 @@ impl Ledger {
             if self.has_level(2) { self.assign_ports(name, node, generation)? } else { Default::default() };
         self.generation = generation;
         let runs_there = self.unit_runs(name, node);
+        self.count_attempt(entry, name, index);
         let slot = self.workloads.get_mut(name).and_then(|w| w.slots.get_mut(&index));
         let slot = slot.expect("check_slot found it");
         (slot.moving, slot.preparation) = (None, None);
@@ -94,6 +95,8 @@ impl Ledger {
             stays: false,
             data_role,
             stop_timeout_ms: None,
+            kept_through: 0,
+            finished_at: None,
         });
         if let Some(drained) = self.nodes.get_mut(&node).filter(|node| node.scheduling == Scheduling::Drained)
         {
@@ -135,6 +138,9 @@ impl Ledger {
                 format!("{name} has {desired} instances, none with index {index}"),
             ));
         };
+        if slot.placement.is_none() && !slot.run.may_repeat(&workload.spec.recovery) {
+            return Err(reject(RejectionReason::NotWanted, format!("{name} has no attempt left")));
+        }
         if let Some(placement) = &slot.placement {
             let (on, generation) = (self.node_name(placement.node), placement.generation);
             let message = format!("{name} {index} is placed on {on} (generation {generation})");
@@ -232,6 +238,15 @@ impl Ledger {
                 RejectionReason::Invalid,
                 format!("{name} runs once on each node, so it can't move"),
             ));
+        }
+        let is_last_attempt =
+            |slot: &Slot| slot.placement.is_some() && !slot.run.may_repeat(&workload.spec.recovery);
+        if workload.slots.values().any(is_last_attempt) {
+            let message = format!(
+                "{name} is a job without another attempt, so a move would end it for good: wait for its end, or begin it \
+                 anew with `holdfast workload restart {name}`"
+            );
+            return Err(reject(RejectionReason::Invalid, message));
         }
         let mut moves = false;
         for (at, slot) in &mut workload.slots {

@@ -2,9 +2,10 @@
 
 use super::{
     apply::reject,
+    apply_instance::ReportedInstance,
     rejection::{Rejection, RejectionReason},
     state::Ledger,
-    state_workload::{Placement, Workload},
+    state_workload::{InstanceState, Placement, Workload},
 };
 use crate::{
     ids::{Generation, NodeId},
@@ -22,6 +23,33 @@ impl Workload {
 }
 
 impl Ledger {
+    /// Replaces assigned ports that other programs have by those that the node has found free. A port that another
+    /// instance there has, or that a workload asks for, isn't taken.
+    pub(super) fn apply_ports_chosen(
+        &mut self,
+        reported: ReportedInstance<'_>,
+        chosen: &BTreeMap<String, u16>,
+    ) {
+        let placed = self
+            .placements_on(reported.node)
+            .flat_map(|(name, _, p)| self.workloads[name].ports_of(p).values());
+        let fixed = self.workloads.values().flat_map(|workload| workload.spec.ports.values());
+        let mut taken: BTreeSet<u16> = placed.chain(fixed).copied().collect();
+        let placement = self.slot(reported.workload, reported.index).and_then(|slot| slot.placement.as_ref());
+        let Some(placement) = placement.filter(|placement| placement.state != InstanceState::Running) else {
+            return;
+        };
+        let asked = &self.workloads[reported.workload].spec_of(placement).ports;
+        let is_usable = |(name, port): &(&String, &u16)| {
+            asked.get(*name) == Some(&0) && ASSIGNED_PORTS.contains(*port) && taken.insert(**port)
+        };
+        let usable: Vec<(String, u16)> =
+            chosen.iter().filter(is_usable).map(|(name, port)| (name.clone(), *port)).collect();
+        if let Some(placement) = self.placement_mut(reported) {
+            placement.ports.extend(usable);
+        }
+    }
+
     /// The ports of an instance of this workload on this node. Port 0 becomes a free one, which changes with the
     /// generation, so that clients of an earlier instance don't reach another one.
     pub(super) fn assign_ports(

@@ -3,6 +3,7 @@
 use super::{
     apply::Entry,
     state::{Ledger, Node, NodeState, Role},
+    state_run::Run,
     state_spec::Kind,
     state_workload::{InstanceState, Slot, Workload},
     workloads::Mark,
@@ -24,7 +25,7 @@ impl Ledger {
             let nodes = self.nodes.iter().filter(|(_, node)| runs_daemons(node)).map(|(id, _)| *id);
             workload.pin_slots(nodes.collect(), &new);
         } else {
-            for index in 0..workload.spec.replicas {
+            for index in workload.indexes().collect::<Vec<u32>>() {
                 workload.slots.entry(index).or_insert_with(|| new.clone());
             }
         }
@@ -113,7 +114,7 @@ impl Workload {
             match &mut slot.placement {
                 Some(placement) if ordered_at.is_some() => {
                     placement.evict("restarted by an operator");
-                    (slot.idle, slot.run_again) = (idle, false);
+                    (slot.idle, slot.run_again, slot.run) = (idle, false, Run::default());
                     slot.forget_moves();
                 }
                 Some(placement) if placement.evicted.is_none() => {

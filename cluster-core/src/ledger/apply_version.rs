@@ -180,7 +180,13 @@ impl Workload {
     }
 
     fn replace_spec(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec, note: &str) {
-        let version = entry.id;
+        let (version, level_3) = (entry.id, entry.level >= 3);
+        if level_3 && self.deleted {
+            (self.gaps, self.overdue) = Default::default();
+        } else if level_3 {
+            self.note_kept_instances();
+            self.gaps = self.gaps_with(spec);
+        }
         let old = core::mem::replace(&mut self.spec, spec.clone());
         if core::mem::take(&mut self.deleted) {
             self.stopped = false;
@@ -204,18 +210,42 @@ impl Workload {
         }
         self.version = version;
         self.begin_version(entry, note);
-        for placement in self.slots.values_mut().filter_map(|slot| slot.placement.as_mut()) {
-            placement.checks.retain(|check, _| spec.has_check(check));
-        }
         if old.schedule != spec.schedule {
-            self.scheduled_through = entry.now;
+            (self.scheduled_through, self.overdue) = (entry.now, None);
         }
         let new_instances = old.needs_new_instance(spec);
         if spec.is_service() && (new_instances || old.checks != spec.checks) {
             self.update = Some(Update { version, since: entry.now });
         }
-        if new_instances && matches!(spec.kind, Kind::Singleton | Kind::Once) {
-            self.restart_in_place(entry, &old);
+        if !level_3 {
+            for placement in self.slots.values_mut().filter_map(|slot| slot.placement.as_mut()) {
+                placement.checks.retain(|check, _| spec.has_check(check));
+            }
+            if new_instances && matches!(spec.kind, Kind::Singleton | Kind::Once) {
+                self.restart_in_place(entry, &old);
+            }
+            return;
+        }
+        match spec.kind {
+            Kind::Once if old.changes_program(spec) => self.run_new_program(entry),
+            Kind::Once | Kind::Cron => {}
+            Kind::Singleton if old.changes_process(spec) => self.restart_in_place(entry, &old),
+            _ if old.changes_process(spec) || !spec.completes() => {
+                self.slots.values_mut().filter(|slot| slot.idle).for_each(|slot| slot.begin_run(entry.now));
+            }
+            _ => {}
+        }
+        self.forget_removed_checks();
+    }
+
+    /// Begins a new run of a `once` workload. An attempt of the earlier program is ended, and doesn't count.
+    fn run_new_program(&mut self, entry: &Entry<'_>) {
+        let reason = format!("replaced by version {}", self.version);
+        for slot in self.slots.values_mut() {
+            // That attempt may complete before it gets the order.
+            slot.run_again = !slot.idle;
+            slot.begin_run(entry.now);
+            slot.placement.iter_mut().for_each(|placement| placement.evict(&reason));
         }
     }
 
@@ -231,7 +261,7 @@ impl Workload {
                 slot.last = InstanceState::Pending;
             }
             if let Some(placement) = slot.placement.as_mut().filter(|_| stays) {
-                placement.version = self.version;
+                (placement.version, placement.finished_at) = (self.version, None);
                 slot.ordered_at = entry.now;
             }
         }

@@ -125,6 +125,7 @@ impl Ledger {
         let is_unrecoverable =
             |id: FailureId| self.failures.get(&id).is_some_and(|f| f.state == FailureState::Unrecoverable);
         let unrecoverable: Vec<(u32, FailureId)> = slots
+            .filter(|(_, slot)| !slot.run.has_failed)
             .filter_map(|(index, slot)| Some((*index, slot.failure.filter(|id| is_unrecoverable(*id))?)))
             .collect();
         for (index, failure) in unrecoverable {
@@ -143,7 +144,8 @@ impl Ledger {
         }
         let is_unrecoverable = |slot: &Slot| {
             let failure = slot.failure.and_then(|id| self.failures.get(&id));
-            slot.placement.is_none() && failure.is_some_and(|f| f.state == FailureState::Unrecoverable)
+            let is_given_up = failure.is_some_and(|f| f.state == FailureState::Unrecoverable);
+            slot.placement.is_none() && is_given_up && !slot.run.has_failed
         };
         let unsettled = self.workloads.marked(Mark::Unsettled).filter(|(_, workload)| workload.desired() > 0);
         let unrecoverable: Vec<(String, u32)> = unsettled
@@ -165,6 +167,11 @@ impl Ledger {
     /// Starts what should run but doesn't, because an operator asks for it: unrecoverable instances are retried, and
     /// those that wait for a restart on their node are started now.
     fn start_failed(&mut self, entry: &Entry<'_>, name: &str) {
+        if self.has_level(3) {
+            let slots =
+                self.workloads.get_mut(name).into_iter().flat_map(|workload| workload.slots.values_mut());
+            slots.for_each(|slot| slot.start_run_again(entry.now));
+        }
         self.retry_unrecoverable(name);
         let Some(workload) = self.workloads.get_mut(name) else { return };
         let is_outdated = |slot: &Slot| slot.placement.as_ref().is_some_and(|p| workload.is_outdated(p));
@@ -208,7 +215,7 @@ impl Ledger {
         if workload.stopped {
             return Ok(Reply::Done);
         }
-        workload.stopped = true;
+        (workload.stopped, workload.overdue) = (true, None);
         workload.version = entry.id;
         if workload.pauses.len() >= PAUSES_MAX {
             workload.pauses.remove(0);
@@ -248,11 +255,18 @@ impl Ledger {
     /// Restarts a workload. The leader replaces running instances one at a time; those that don't run are started at
     /// once.
     pub(super) fn workload_restarted(&mut self, entry: &Entry<'_>, name: &str) -> Outcome {
-        let newest = self.generation;
+        let (newest, level_3) = (self.generation, self.has_level(3));
         let workload = self.workload_mut(name)?;
         if workload.stopped {
             let message = format!("{name} is stopped: run it again with `holdfast workload start {name}`");
             return Err(reject(RejectionReason::NotWanted, message));
+        }
+        if level_3 && !workload.spec.is_service() {
+            // Only `workload start` repeats a run that is over.
+            if workload.slots.values().all(|slot| slot.idle || slot.run.has_failed) {
+                return Ok(Reply::Done);
+            }
+            workload.slots.values_mut().for_each(|slot| slot.begin_run(entry.now));
         }
         workload.restart_through = newest;
         self.start_failed(entry, name);

@@ -191,6 +191,11 @@ pub enum Body {
     NodeDraining {
         node: NodeId,
     },
+    /// The drain of the node ends its jobs after this time. Feature level 3.
+    JobsLimited {
+        node: NodeId,
+        after_ms: u64,
+    },
     NodeUndrained {
         node: NodeId,
     },
@@ -297,6 +302,14 @@ pub enum Body {
         name: String,
         version: u64,
     },
+    /// The instance takes on this version without a restart: the change doesn't touch its process, and its node still
+    /// fits. Feature level 3.
+    InstanceKept {
+        workload: String,
+        index: u32,
+        generation: Generation,
+        version: u64,
+    },
     /// Moves instances to another node, one at a time.
     WorkloadMoved {
         name: String,
@@ -337,6 +350,13 @@ pub enum Body {
         name: String,
         at: WallTime,
         runs: bool,
+    },
+    /// The run of a job that began at `began_at` has failed: it has no attempt left, or its deadline has passed. Feature
+    /// level 3.
+    RunFailed {
+        name: String,
+        began_at: WallTime,
+        reason: String,
     },
     /// Places an instance on this node under this epoch, with the next generation. Rejected if another one may still
     /// run that excludes it. The epoch is zero for an instance without a lease.

@@ -123,6 +123,9 @@ impl Body {
         match self {
             Self::Evicted { stays: true, .. }
             | Self::LossAccepted(_)
+            | Self::JobsLimited { .. }
+            | Self::InstanceKept { .. }
+            | Self::RunFailed { .. }
             | Self::HostLost { .. }
             | Self::HostRenews { .. }
             | Self::LongLeaseRevoked { .. }

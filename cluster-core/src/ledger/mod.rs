@@ -19,6 +19,7 @@ mod apply_export;
 mod apply_failure;
 mod apply_health;
 mod apply_instance;
+mod apply_keep;
 mod apply_lease;
 mod apply_ledger_backup;
 mod apply_long_lease;
@@ -60,6 +61,7 @@ mod state_diagnosis;
 mod state_failure;
 mod state_recovery;
 mod state_restore;
+mod state_run;
 mod state_spec;
 mod state_workload;
 #[cfg(test)]
@@ -90,6 +92,7 @@ pub use state_diagnosis::*;
 pub use state_failure::*;
 pub use state_recovery::*;
 pub use state_restore::*;
+pub use state_run::*;
 pub use state_spec::*;
 pub use state_workload::*;
 #[cfg(test)]

@@ -50,6 +50,8 @@ impl Body {
             | Self::UpdateFinished { .. }
             | Self::PreparationOrdered { .. }
             | Self::RunDue { .. }
+            | Self::RunFailed { .. }
+            | Self::InstanceKept { .. }
             | Self::Placed { .. }
             | Self::Evicted { .. }
             | Self::AlertRaised { .. }
@@ -65,6 +67,7 @@ impl Body {
             Self::VotersSet { .. }
             | Self::NodeConfirmedOff { .. }
             | Self::NodeDraining { .. }
+            | Self::JobsLimited { .. }
             | Self::NodeUndrained { .. }
             | Self::NodeRemoved { .. }
             | Self::FailureAcknowledged { .. }

@@ -38,6 +38,12 @@ impl Ledger {
         self.workloads.get(workload)?.slots.get(&index)
     }
 
+    /// Whether the workload is a job whose attempts the ledger counts.
+    #[must_use]
+    pub const fn counts_attempts(&self, workload: &Workload) -> bool {
+        self.has_level(3) && !workload.spec.is_service()
+    }
+
     /// The workload at this target, as programs name it: by its name, or by a port that only it has. `except`: the
     /// workload that names it.
     #[must_use]
@@ -192,7 +198,8 @@ impl Workload {
     /// The indexes of the instances that the specification asks for, even if the workload is stopped.
     pub fn indexes(&self) -> impl Iterator<Item = u32> {
         let daemon = self.spec.kind == Kind::Daemon;
-        let counted = 0..if daemon { 0 } else { self.spec.replicas };
+        let counted =
+            (0..if daemon { 0 } else { self.index_end() }).filter(|index| !self.gaps.contains(index));
         let pinned = self.slots.iter().filter(move |(_, slot)| daemon && slot.pinned.is_some());
         counted.chain(pinned.map(|(index, _)| *index))
     }
@@ -202,8 +209,13 @@ impl Workload {
     pub fn has_index(&self, index: u32) -> bool {
         match self.spec.kind {
             Kind::Daemon => self.slots.get(&index).is_some_and(|slot| slot.pinned.is_some()),
-            _ => index < self.spec.replicas,
+            _ => index < self.index_end() && !self.gaps.contains(&index),
         }
+    }
+
+    /// One more than the highest index of a replica.
+    fn index_end(&self) -> u32 {
+        self.spec.replicas.saturating_add(u32::try_from(self.gaps.len()).unwrap_or(u32::MAX))
     }
 
     /// Whether an instance with this index should run.
@@ -236,16 +248,19 @@ impl Workload {
     /// The number of the specification by which the placed instance runs.
     #[must_use]
     pub fn version_of(&self, placement: &Placement) -> u64 {
-        let newest = if self.is_outdated(placement) { placement.version } else { u64::MAX };
+        let newest = if self.is_outdated(placement) { placement.newest_version() } else { u64::MAX };
         let found = self.versions.iter().rev().find(|known| known.version <= newest);
         found.or(self.versions.first()).map_or(self.version, |known| known.version)
     }
 
-    /// Whether the placed instance runs by an earlier specification, and must be replaced.
+    /// Whether the placed instance runs by an earlier specification, and must be replaced or take on the present one.
     #[must_use]
     pub fn is_outdated(&self, placement: &Placement) -> bool {
-        let spec = self.spec_at(placement.version);
-        !core::ptr::eq(spec, &self.spec) && spec.needs_new_instance(&self.spec)
+        let spec = self.spec_at(placement.newest_version());
+        // From feature level 3 on, the instances of a daemon get new checks one after the other, too.
+        let gets_checks =
+            || placement.kept_through != 0 && spec.kind == Kind::Daemon && spec.checks != self.spec.checks;
+        !core::ptr::eq(spec, &self.spec) && (spec.needs_new_instance(&self.spec) || gets_checks())
     }
 
     /// How long the placed instance may take to end after the order, with the steps around its end.
@@ -258,7 +273,7 @@ impl Workload {
     /// The specification by which the placed instance runs.
     #[must_use]
     pub fn spec_of(&self, placement: &Placement) -> &WorkloadSpec {
-        if self.is_outdated(placement) { self.spec_at(placement.version) } else { &self.spec }
+        if self.is_outdated(placement) { self.spec_at(placement.newest_version()) } else { &self.spec }
     }
 }
 
@@ -271,6 +286,10 @@ impl DeathRecord {
 }
 
 impl Placement {
+    fn newest_version(&self) -> u64 {
+        self.version.max(self.kept_through)
+    }
+
     /// Since when the instance serves: it runs, wasn't asked to end, and passes all its health checks.
     #[must_use]
     pub fn serves_since(&self, spec: &WorkloadSpec) -> Option<WallTime> {

@@ -11,6 +11,7 @@ use super::{
     state_backup::BackupStatus,
     state_failure::{Failure, FailureState, Subject},
     state_restore::{SavedContent, SavedOrigin},
+    state_run::Run,
     state_workload::{InstanceState, Pause, Slot, Version, Workload},
 };
 use crate::{
@@ -83,7 +84,8 @@ impl Workload {
             });
             // The restore looks for a node of that name.
             let data = slot.data.take();
-            *slot = Slot { idle, last, completed_at, backup, data, left, ..Slot::default() };
+            let run = if idle { core::mem::take(&mut slot.run) } else { Run::default() };
+            *slot = Slot { idle, last, completed_at, backup, data, left, run, ..Slot::default() };
         }
         if !self.stopped {
             // Nobody knows how long it ran after that.
@@ -165,7 +167,9 @@ impl SavedContent {
     /// Leaves out what feature level 2 doesn't know.
     pub fn reduce_to_level_2(&mut self) {
         for workload in self.workloads.values_mut() {
+            (workload.gaps, workload.overdue) = Default::default();
             workload.slots.retain(|_, slot| slot.idle);
+            workload.slots.values_mut().for_each(|slot| slot.run = Run::default());
             workload
                 .slots
                 .values_mut()

@@ -12,6 +12,7 @@ use super::{
     state_backup::{LedgerBackup, RetiredData},
     state_failure::{Event, Failure, FailureTotals, Method, Subject},
     state_restore::LedgerRestore,
+    state_run::JobLimit,
     workloads::Workloads,
 };
 use crate::{
@@ -335,6 +336,9 @@ pub struct Node {
     /// The host shuts down: nothing can start there until its next agent has joined. From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stops: bool,
+    /// How long its drain waits for jobs. `None`: until they end. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub job_limit: Option<JobLimit>,
 }
 
 /// The latest failed attempt to have the host of a node switched off, or to ask the device for its power state.

@@ -20,7 +20,7 @@ pub enum Kind {
     Replicas,
     /// One instance on each node that may run it.
     Daemon,
-    /// One run, repeated until it ends with exit code 0.
+    /// One run. An attempt that doesn't end with exit code 0 is repeated, as often as `restart_attempts` allows.
     Once,
     /// As `Once`, again and again by its schedule. Never two runs at a time.
     Cron,
@@ -195,7 +195,8 @@ impl WorkloadSpec {
         if may_freeze && !stops_when_isolated { recovery.freeze_for_ms.unwrap_or(FREEZE_FOR_MS) } else { 0 }
     }
 
-    /// Whether a running instance must be replaced when `new` replaces this specification.
+    /// Whether a running instance is outdated when `new` replaces this specification. From feature level 3 on it is only
+    /// replaced if `changes_process`, or if its node no longer fits.
     #[must_use]
     pub fn needs_new_instance(&self, new: &Self) -> bool {
         self.needs_new_place(new)
@@ -205,6 +206,37 @@ impl WorkloadSpec {
             || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms
             // A wrong check would end all replicas at the same time.
             || (self.kind == Kind::Replicas && self.checks != new.checks)
+    }
+
+    /// Whether `new` runs another program, or the same one in another way. A job runs again then.
+    #[must_use]
+    pub fn changes_program(&self, new: &Self) -> bool {
+        let is_same_driver = match (&self.driver, &new.driver) {
+            (Driver::Docker(old), Driver::Docker(new)) => {
+                (&old.image, &old.volumes, &old.network, &old.ports)
+                    == (&new.image, &new.volumes, &new.network, &new.ports)
+            }
+            (old, new) => old == new,
+        };
+        !is_same_driver || self.exec != new.exec || self.hooks != new.hooks
+    }
+
+    /// Whether a process that was started by this specification can't take on `new`.
+    #[must_use]
+    pub fn changes_process(&self, new: &Self) -> bool {
+        // The resources of a unit only choose its node.
+        let has_limits = !matches!(self.driver, Driver::Systemd { .. });
+        self.changes_program(new)
+            || self.ports != new.ports
+            || (has_limits && self.resources != new.resources)
+            || self.data.as_ref().map(|data| &data.path) != new.data.as_ref().map(|data| &data.path)
+            || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms
+    }
+
+    /// Whether exit code 0 ends an instance for good.
+    #[must_use]
+    pub const fn completes(&self) -> bool {
+        !self.is_service() || self.recovery.restart_on_failure_only
     }
 
     /// Whether its node must be chosen again, since the present one may not be fit for `new`.

@@ -5,6 +5,7 @@ use super::{
     state_backup::{BackupStatus, DataRole, LeftData, LossAccepted, NewestData, Restoring},
     state_check::CheckResult,
     state_diagnosis::LastWords,
+    state_run::{OverdueRun, Run},
     state_spec::WorkloadSpec,
 };
 use crate::{
@@ -12,7 +13,7 @@ use crate::{
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Workload {
@@ -49,6 +50,12 @@ pub struct Workload {
     /// The time of the last run that was started. If the clock goes back, that run isn't repeated.
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_run_due: WallTime,
+    /// Indexes that have no replica although a higher one has: scaling down removes the least healthy replicas. From
+    /// feature level 3 on, as what follows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub gaps: BTreeSet<u32>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub overdue: Option<OverdueRun>,
 }
 
 impl Workload {
@@ -70,6 +77,8 @@ impl Workload {
             rolled_back: None,
             scheduled_through: WallTime::default(),
             last_run_due: WallTime::default(),
+            gaps: BTreeSet::new(),
+            overdue: None,
         }
     }
 }
@@ -178,6 +187,15 @@ pub struct Slot {
     pub discarded: Vec<Generation>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub loss_accepted: Option<LossAccepted>,
+    /// The present or the last run of a job.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub run: Run,
+    /// When a new instance of a change ended with exit code 0 before it had proved to work.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ended_early_at: Option<WallTime>,
+    /// Its instances have done so before the change, too. So that is their way to work.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_short_runs: bool,
 }
 
 /// Done by the next node, before the present instance is asked to end.
@@ -252,6 +270,13 @@ pub struct Placement {
     /// How long its unit or its image lets it take to stop, as its node has reported.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stop_timeout_ms: Option<u64>,
+    /// A later version than `version` that the instance has taken on without a restart. Zero: none. From feature level 3
+    /// on, as what follows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kept_through: u64,
+    /// When it last ended with exit code 0 after a healthy run, and was started again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub finished_at: Option<WallTime>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

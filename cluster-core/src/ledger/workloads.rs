@@ -32,12 +32,15 @@ pub enum Mark {
     Data,
     /// Its last change was taken back.
     RolledBack,
+    /// A run of it didn't begin at its time.
+    Overdue,
     /// It runs once on each node.
     Daemon,
 }
 
 impl Mark {
-    const ALL: [Self; 5] = [Self::Unsettled, Self::Scheduled, Self::Data, Self::RolledBack, Self::Daemon];
+    const ALL: [Self; 6] =
+        [Self::Unsettled, Self::Scheduled, Self::Data, Self::RolledBack, Self::Overdue, Self::Daemon];
 
     fn is_of(self, workload: &Workload) -> bool {
         match self {
@@ -45,6 +48,7 @@ impl Mark {
             Self::Scheduled => workload.spec.schedule.is_some(),
             Self::Data => workload.spec.data.is_some(),
             Self::RolledBack => workload.rolled_back.is_some(),
+            Self::Overdue => workload.overdue.is_some(),
             Self::Daemon => workload.spec.kind == Kind::Daemon,
         }
     }
@@ -356,6 +360,7 @@ impl Workload {
                     && placement.evicted.is_none()
                     && placement.state == InstanceState::Running
                     && placement.generation > self.restart_through
+                    && self.spec.deadline_ms.is_none()
                     && (self.spec.kind == Kind::Cron || !self.is_outdated(placement))
             }
             None => slot.idle || !self.wants(index),

@@ -13,8 +13,10 @@ mod away;
 mod choices;
 pub mod circuit_breaker;
 mod deadlines;
+mod evictions;
 #[cfg(test)]
 pub(crate) mod harness;
+mod jobs;
 pub mod node_loads;
 pub mod placement;
 pub mod places;
@@ -43,12 +45,13 @@ use crate::{
 use choices::Choices;
 use core::time::Duration;
 use deadlines::{Deadlines, Overdue};
+use evictions::Missing;
 use node_loads::NodeLoads;
 use placement::WhyNot;
 use promises::Promises;
 use quarantine::{Quarantine, QuarantineDecision};
 use runs::Runs;
-use slot_needs::{BeforeMove, Need, Ready};
+use slot_needs::Need;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use away::lease_for;
@@ -126,6 +129,10 @@ enum Wait {
     Surplus(Generation, WallTime),
     /// This instance under a long lease has been away since this time.
     Lease(Generation, WallTime),
+    /// The run of a job began at this time.
+    Run(WallTime),
+    /// At this time an operator limited how long a drain waits for this job.
+    Job(Generation, WallTime),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,6 +211,8 @@ enum Key {
     EndLease(LeaseEpoch),
     Update(String, u64),
     Run(String),
+    FailRun(String),
+    Keep(String, u32, u64),
     Prepare(String, u32, u64),
     Backup(String, u32),
     AcceptLoss(String, u32),
@@ -280,6 +289,7 @@ impl Recovery {
         }
         round.open_node_failures();
         round.decide_updates();
+        round.decide_deadlines();
         round.decide_slots();
         let wanted = round.wanted;
         (self.waits, self.refused.workloads) = (round.waits, round.refused);
@@ -407,12 +417,12 @@ impl Round<'_, '_> {
             let known = workload.slots.keys().copied();
             let indices: BTreeSet<u32> = workload.indexes().chain(known).collect();
             // Found once, if an instance is to be replaced.
-            let (mut away, mut unhealthy) = (None, None);
+            let mut missing = Missing::default();
             for index in indices {
                 let need = slot_needs::need(ledger, workload, index);
                 is_refused &= need == Need::Place && !braked;
                 match need {
-                    Need::Nothing => {}
+                    Need::Nothing | Need::AwaitJob { limit: None, .. } => {}
                     need @ (Need::Place | Need::Restore) => {
                         if !(braked && workload.slots.get(&index).is_some_and(slot_needs::is_move)) {
                             let mut turn = slot_needs::turn(ledger, workload, index);
@@ -451,7 +461,7 @@ impl Round<'_, '_> {
                             self.propose(Key::AcceptLoss(name.to_owned(), index), Body::LossAccepted(scope));
                         }
                     }
-                    Need::AwaitEnd(_) if braked => {}
+                    Need::AwaitEnd(_) | Need::Evict { .. } if braked => {}
                     Need::AwaitEnd(epoch) => _ = awaited.insert(epoch),
                     Need::CallBack { generation, reason } => {
                         let workload = name.to_owned();
@@ -460,41 +470,15 @@ impl Round<'_, '_> {
                         self.propose(Key::Evict(name.to_owned(), index, generation), body);
                     }
                     Need::Evict { generation, reason } => {
-                        let under_way =
-                            |key: &Key| matches!(key, Key::Evict(of, i, _) if of == name && *i != index);
-                        let under_way = self.proposed.keys().filter(|key| under_way(key)).count();
-                        let away = away.get_or_insert_with(|| slot_needs::away(self.choices, workload));
-                        if braked
-                            || !slot_needs::may_disturb(self.choices, workload, index, under_way, away)
-                            || !self.may_change_next(workload, index, &mut unhealthy)
-                        {
-                            continue;
-                        }
-                        let stays = workload.spec.data.is_some()
-                            && ledger.next_level() >= 3
-                            && slot_needs::stays(self.choices, workload, index);
-                        let next = slot_needs::next_node(self.choices, workload, index);
-                        let mut is_due =
-                            |since, pause| self.has_lasted(Wait::Ready(generation, since), since, pause);
-                        let order = match next {
-                            Ready::Yes => None,
-                            Ready::YesAfter { since, pause } if is_due(since, pause) => None,
-                            Ready::OrderAfter { node, since, pause } if is_due(since, pause) => Some(node),
-                            Ready::Order(node) => Some(node),
-                            Ready::YesAfter { .. } | Ready::OrderAfter { .. } => continue,
-                        };
-                        if let Some(node) = order {
-                            let (version, workload) = (workload.version, name.to_owned());
-                            let key = Key::Prepare(name.to_owned(), index, version);
-                            self.propose(key, Body::PreparationOrdered { workload, index, version, node });
-                            continue;
-                        }
-                        if !stays && !self.may_leave(workload, index, generation) {
-                            continue;
-                        }
-                        let body =
-                            Body::Evicted { workload: name.to_owned(), index, generation, reason, stays };
-                        self.propose(Key::Evict(name.to_owned(), index, generation), body);
+                        self.evict(workload, (index, generation), reason, &mut missing)
+                    }
+                    Need::Keep { generation } => self.keep(workload, (index, generation), &mut missing),
+                    Need::AwaitJob { generation, limit: Some(limit), reason } => {
+                        self.end_job_after(limit, name, generation, reason);
+                    }
+                    Need::FailRun { began_at, reason } => {
+                        let body = Body::RunFailed { name: name.to_owned(), began_at, reason };
+                        self.propose(Key::FailRun(name.to_owned()), body);
                     }
                 }
             }
@@ -505,22 +489,6 @@ impl Round<'_, '_> {
         self.decide_away(&awaited);
         to_place.sort();
         self.place_slots(to_place);
-    }
-
-    /// Whether the data of a running instance is safe enough to ask it to leave its node. If not, orders a snapshot.
-    fn may_leave(&mut self, workload: &Workload, index: u32, generation: Generation) -> bool {
-        let (tried_at, again, is_safe) = match slot_needs::before_move(self.view.ledger, workload, index) {
-            BeforeMove::Nothing => return true,
-            BeforeMove::Wait | BeforeMove::Returned => return false,
-            BeforeMove::Recent(at) => (at, SNAPSHOT_IS_RECENT, true),
-            BeforeMove::Failed(at) => (at, SNAPSHOT_AGAIN, false),
-        };
-        if !self.has_lasted(Wait::Snapshot(generation, tried_at), tried_at, again) {
-            return is_safe;
-        }
-        let name = workload.spec.name.clone();
-        self.propose(Key::Backup(name.clone(), index), Body::BackupOrdered { name, index });
-        false
     }
 
     /// The nodes that have as many starts under way as they may, none of which ends.

@@ -5,12 +5,12 @@
 //! The node for a slot is chosen in `placement`, the order and limits of many placements are in `recovery`, and
 //! restarts in `instance`.
 
-use super::{choices::Choices, placement, places};
+use super::{choices::Choices, jobs, placement, places};
 use crate::{
     ids::{FailureId, Generation, LeaseEpoch, NodeId},
     ledger::{
-        DataPlace, DataRole, DataSpec, Driver, Failure, FailureState, InstanceState, Kind, Ledger, Lost,
-        Mark, Node, NodeState, Placement, Readiness, Restore, Role, Scheduling, Slot, Subject, Wait,
+        DataPlace, DataRole, DataSpec, Driver, Failure, FailureState, InstanceState, JobLimit, Kind, Ledger,
+        Lost, Mark, Node, NodeState, Placement, Readiness, Restore, Role, Scheduling, Slot, Subject, Wait,
         Workload,
     },
     time::WallTime,
@@ -62,6 +62,21 @@ pub enum Need {
     /// It runs where it shouldn't. Ending it can wait for a good moment.
     Evict {
         generation: Generation,
+        reason: String,
+    },
+    /// It is outdated, but can take on the present version without a restart.
+    Keep {
+        generation: Generation,
+    },
+    /// It is a job on a drained node, and may run to its end, or until `limit`.
+    AwaitJob {
+        generation: Generation,
+        limit: Option<JobLimit>,
+        reason: String,
+    },
+    /// It is a job whose run has no attempt left.
+    FailRun {
+        began_at: WallTime,
         reason: String,
     },
     /// The moves are used up: a person is alerted, and the next try follows after a pause.
@@ -132,7 +147,7 @@ pub fn need(ledger: &Ledger, workload: &Workload, index: u32) -> Need {
     match &slot.placement {
         Some(placement) => placed(ledger, workload, index, slot, placement),
         None => match unplaced(ledger, workload, index, slot) {
-            need @ (Need::Place | Need::Restore | Need::Retry { .. }) => {
+            need @ (Need::Place | Need::Restore | Need::Retry { .. } | Need::FailRun { .. }) => {
                 let blocking = ledger.blocking_away(&workload.spec.name, index);
                 blocking.map_or(need, |(_, away)| Need::AwaitEnd(away.placement.epoch))
             }
@@ -155,7 +170,7 @@ fn waits_for_its_node(ledger: &Ledger, slot: &Slot) -> bool {
 
 /// Whether a planned eviction may happen now. It waits until enough other instances of the workload serve, and until
 /// there is a node to move to. If no node can take it, not even later, it doesn't wait, since a person asked for it.
-/// `under_way`: other instances that are about to be evicted. `away`: the instances that don't serve.
+/// `under_way`: other instances that serve, and are about to be evicted. `away`: the instances that don't serve.
 #[must_use]
 pub fn may_disturb(
     choices: &Choices<'_, '_>,
@@ -168,7 +183,7 @@ pub fn may_disturb(
     let Some(slot) = workload.slots.get(&index) else { return false };
     let is_away = away.contains(&index);
     let most = usize::try_from(workload.spec.update.max_unavailable).unwrap_or(usize::MAX);
-    if under_way.max(away.len() - usize::from(is_away)) >= most && !is_away {
+    if under_way + away.len() >= most && !is_away {
         return false;
     }
     let next = choices.next(workload, index);
@@ -365,6 +380,9 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
     if placement.evicted.is_some() || !workload.wants(index) {
         return Need::Nothing;
     }
+    if ledger.counts_attempts(workload) {
+        return jobs::placed(ledger, workload, slot, placement);
+    }
     if ledger.has_data_back(slot) {
         let host = slot.data.as_ref().map(|newest| ledger.node_name(newest.node)).unwrap_or_default();
         let reason = format!("{host} is back with its newest data");
@@ -387,12 +405,27 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
         evict("restarted by an operator".to_owned())
     } else if slot.moving.is_some_and(|order| order.from == placement.node) {
         evict("moved by an operator".to_owned())
+    } else if may_keep(ledger, workload, placement) {
+        Need::Keep { generation: placement.generation }
     } else if workload.spec.kind != Kind::Cron && workload.is_outdated(placement) {
         // A cron run ends as it began. The next one has the new specification.
         evict(format!("replaced by version {}", workload.version))
     } else {
         runs_again(ledger, workload, slot)
     }
+}
+
+/// Whether the instance is outdated by a change that doesn't touch its process, and its node still fits.
+#[must_use]
+pub fn may_keep(ledger: &Ledger, workload: &Workload, placement: &Placement) -> bool {
+    if !ledger.has_level(3) || !workload.is_outdated(placement) {
+        return false;
+    }
+    let (old, new) = (workload.spec_of(placement), &workload.spec);
+    let fits = |node| {
+        old.placement.require == new.placement.require || places::fulfils(&new.placement.require, node)
+    };
+    !old.changes_process(new) && ledger.nodes.get(&placement.node).is_some_and(fits)
 }
 
 fn runs_again(ledger: &Ledger, workload: &Workload, slot: &Slot) -> Need {
@@ -424,6 +457,13 @@ fn unplaced(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot) -> Ne
     let is_unwanted = slot.idle || places::is_excluded(ledger, workload, slot);
     if !workload.wants(index) || is_unwanted || waits_for_its_node(ledger, slot) {
         return Need::Nothing;
+    }
+    if ledger.counts_attempts(workload) {
+        return match (&slot.lost, slot.failure, slot.waits_for) {
+            (Some(lost), None, _) => open_failure(ledger, lost),
+            (_, _, Some(_)) => Need::Nothing,
+            _ => jobs::next_attempt(workload, slot),
+        };
     }
     match failure_of(ledger, slot) {
         Some((id, failure)) if failure.state == FailureState::Unrecoverable => {

@@ -73,26 +73,32 @@ impl Round<'_, '_> {
     /// were replaced have stayed so for a while. So a bad change harms no more instances than may be missing. An
     /// instance that doesn't serve anyway can't be harmed.
     ///
-    /// `unhealthy`: the instances that aren't healthy, once they were asked for.
+    /// `under_way`: other instances that are about to be changed. `unhealthy`: the instances that aren't healthy, once they were asked for.
     pub(super) fn may_change_next(
         &mut self,
         workload: &Workload,
         index: u32,
+        under_way: &BTreeSet<u32>,
         unhealthy: &mut Option<BTreeSet<u32>>,
     ) -> bool {
         let slot = workload.slots.get(&index);
         let Some(placement) = slot.and_then(|slot| slot.placement.as_ref()) else { return true };
-        if !is_old(workload, placement) || placement.serves_since(workload.spec_of(placement)).is_none() {
+        let works =
+            slot.is_some_and(Slot::cycles) || placement.serves_since(workload.spec_of(placement)).is_some();
+        if !is_old(workload, placement) || !works {
             return true;
         }
         let find = || workload.indexes().filter(|index| !self.is_healthy(workload, *index)).collect();
         let unhealthy = unhealthy.get_or_insert_with(find);
-        let others = unhealthy.len() - usize::from(unhealthy.contains(&index));
+        let others = unhealthy.len() - usize::from(unhealthy.contains(&index))
+            + under_way.difference(unhealthy).count();
         others < usize::try_from(workload.spec.update.max_unavailable).unwrap_or(usize::MAX)
     }
 
     fn is_healthy(&mut self, workload: &Workload, index: u32) -> bool {
-        let Some(slot) = workload.slots.get(&index) else { return false };
+        let Some(slot) = workload.slots.get(&index).filter(|slot| !ended_early(workload, slot)) else {
+            return false;
+        };
         let Some(placement) = &slot.placement else {
             return slot_needs::is_skipped(self.choices, workload, index);
         };
@@ -100,6 +106,7 @@ impl Round<'_, '_> {
         let Some(since) = placement.serves_since(spec) else { return false };
         // Without a check, only time shows whether it works.
         is_old(workload, placement)
+            || slot.cycles()
             || !spec.checks.is_empty()
             || self.has_lasted(Wait::Healthy(placement.generation), since, SETTLED_AFTER)
     }
@@ -108,6 +115,11 @@ impl Round<'_, '_> {
 /// Whether a change or a restart by an operator is to replace the instance.
 fn is_old(workload: &Workload, placement: &Placement) -> bool {
     workload.is_outdated(placement) || placement.generation <= workload.restart_through
+}
+
+/// Whether a new instance of the present change has ended with exit code 0 before it proved to work.
+fn ended_early(workload: &Workload, slot: &Slot) -> bool {
+    workload.update.is_some_and(|update| slot.ended_early_at >= Some(update.since))
 }
 
 /// `is_late`: the change began so long ago that it isn't to wait for nodes that are ill.
@@ -119,6 +131,11 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
     for index in workload.indexes() {
         let Some(slot) = workload.slots.get(&index) else { return Progress::Waits };
         let placement = slot.placement.as_ref();
+        if ended_early(workload, slot) {
+            return Progress::Failed(format!("instance {index} exited with code 0 before it was healthy"));
+        }
+        // It has done its work.
+        serving += usize::from(slot.idle);
         // Such as the instance of a node that is away.
         if placement.is_none() && slot_needs::is_skipped(choices, workload, index) {
             continue;
@@ -151,7 +168,10 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
             }
             continue;
         }
-        if let Some(since) = placement.and_then(|placement| placement.serves_since(&workload.spec)) {
+        // An instance that ends by plan may never serve for long at a time.
+        let cycles = placement.filter(|p| slot.cycles() && p.finished_at >= Some(update.since));
+        let serves_since = placement.and_then(|placement| placement.serves_since(&workload.spec));
+        if let Some(since) = cycles.map(|placement| placement.placed_at).or(serves_since) {
             healthy = healthy.map(|before| before.max(since));
             serving += 1;
             continue;

@@ -226,6 +226,7 @@ impl Runner {
                 self.ended(key, generation, env);
                 (instance, generation, ledger::Report::GaveUp { exit, detail: "it fails".to_owned() })
             }
+            Report::Finished { instance, generation } => (instance, generation, ledger::Report::Finished),
             Report::Completed { instance, generation } => (instance, generation, ledger::Report::Completed),
             Report::Ended { generation, confirmed: true } => {
                 self.ended(key, generation, env);

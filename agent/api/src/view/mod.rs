@@ -11,6 +11,7 @@ mod data;
 mod events;
 mod failures;
 pub mod forecasts;
+mod jobs;
 mod nodes;
 mod recordings;
 mod status;

@@ -117,6 +117,7 @@ impl ApiView<'_> {
         self.check_versions(&mut verdict);
         self.check_leases(&mut verdict);
         self.check_scheduling(&mut verdict);
+        self.check_jobs(&mut verdict);
         self.check_failures(&mut verdict);
         self.check_alerting(&mut verdict);
         if !consistent {

@@ -136,7 +136,8 @@ impl ApiView<'_> {
 
     fn instance(&self, workload: &Workload, index: u32, slot: Option<&Slot>) -> v1::Instance {
         if let Some((slot, placement)) = slot.and_then(|s| Some((s, s.placement.as_ref()?))) {
-            return self.with_data(self.placed(workload, index, slot, placement), workload, Some(slot));
+            let shown = super::jobs::with_run(self.placed(workload, index, slot, placement), slot);
+            return self.with_data(shown, workload, Some(slot));
         }
         let (state, detail) = self.unplaced(workload, index, slot);
         let completed_at = slot.and_then(|slot| slot.completed_at).map(timestamp);
@@ -144,19 +145,23 @@ impl ApiView<'_> {
         let state = state.into();
         let shown =
             v1::Instance { index, state, detail, completed_at, keeps_failing, ..v1::Instance::default() };
-        self.with_data(shown, workload, slot)
+        self.with_data(slot.into_iter().fold(shown, super::jobs::with_run), workload, slot)
     }
 
     /// Why the instance last failed, until its failure is over.
-    fn last_reason(&self, slot: &Slot) -> Option<&str> {
+    pub(super) fn last_reason(&self, slot: &Slot) -> Option<&str> {
         let failure = slot.failure.and_then(|id| self.ledger.failures.get(&id))?;
-        failure.last_reason().filter(|_| failure.method.is_of_instance())
+        failure.last_reason().filter(|_| failure.method.is_of_instance() || slot.run.has_failed)
     }
 
     /// Why an instance that is to move still runs here.
     fn why_it_stays(&self, workload: &Workload, index: u32, slot: &Slot) -> Option<String> {
         // An order may be left from a move that isn't wanted any more.
-        let is_to_move = matches!(need(self.ledger, workload, index), Need::Evict { .. });
+        let need = need(self.ledger, workload, index);
+        if matches!(need, Need::AwaitJob { .. }) {
+            return Some("the drain of its node waits for its end".to_owned());
+        }
+        let is_to_move = matches!(need, Need::Evict { .. });
         if let Some(why) = why_it_cant_leave(self.ledger, workload, index).filter(|_| is_to_move) {
             return Some(why);
         }
@@ -252,6 +257,9 @@ impl ApiView<'_> {
         if slot.idle {
             return match slot.last {
                 InstanceState::Completed => (v1::InstanceState::Completed, None),
+                _ if slot.run.has_failed => {
+                    (v1::InstanceState::Failed, Some(self.why_run_failed(workload, slot)))
+                }
                 _ => (v1::InstanceState::Pending, Some("waits for its next run".to_owned())),
             };
         }

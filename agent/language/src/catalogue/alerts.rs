@@ -81,6 +81,13 @@ pub static WITH_PATTERN: &[Translation] = translations! {
     AT_ONCE "同时有 {0} 条：{1*}"
     MORE_ALERTS "另有 {0} 条"
     MORE_IN_STATUS "另有 {0} 条：参见 `holdfast status`。"
+    JOB_FAILED "任务 {0} 已失败：{1}"
+    JOB_FAILED_ADVICE "它不会再自动重试。参见 `holdfast workload logs {0}` 和 `holdfast failure show {1}`。`holdfast workload start {0}` 会再次运行它。"
+    CRON_FAILED_ADVICE "它会在下一个计划时间再次运行。参见 `holdfast workload logs {0}` 和 `holdfast failure show {1}`。`holdfast workload start {0}` 会立即运行它。"
+    RUN_NOT_STARTED "{0} 的一次运行已被跳过：没有节点能及时启动它"
+    RUN_SKIPPED "{0} 的一次运行已被跳过：上一次运行尚未结束"
+    RUN_DELAYED "{0} 的一次运行已逾期：上一次运行尚未结束"
+    RUN_OVERDUE_ADVICE "`holdfast workload show {0}` 会显示它当前的状态。在其文件中设置 `deadline` 可以结束卡住的运行。"
 };
 
 pub static BY_ID_ONLY: &[Translation] = translations! {

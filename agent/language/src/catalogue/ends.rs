@@ -38,6 +38,9 @@ pub static WITH_PATTERN: &[Translation] = translations! {
     BRAKE_RELEASED "迁移已恢复：失联节点的工作负载会在别处启动"
     SERVES "{0} 已恢复服务"
     SERVES_AFTER "{0} 已恢复服务，距最后一次正常 {1}"
+    JOB_COMPLETED "任务 {0} 已完成"
+    NO_RUN_OVERDUE "{0} 已没有逾期的运行"
+    JOB_WAITS_NO_LONGER "任务 {0} 不再等待节点"
 };
 
 pub static BY_ID_ONLY: &[Translation] = translations! {

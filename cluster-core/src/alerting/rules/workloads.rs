@@ -38,8 +38,12 @@ impl<'a> Evaluation<'a> {
                 if failure.has_ended() {
                     continue;
                 }
-                let is_unplaceable = self.unplaceable.contains(name, *index);
-                self.instance(name, *index, slot, id, failure, is_unplaceable);
+                if ledger.counts_attempts(workload) {
+                    self.job(workload, slot, id, failure);
+                } else {
+                    let is_unplaceable = self.unplaceable.contains(name, *index);
+                    self.instance(name, *index, slot, id, failure, is_unplaceable);
+                }
             }
         }
     }

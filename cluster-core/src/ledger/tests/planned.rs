@@ -27,7 +27,6 @@ fn evict(script: &Script) -> Body {
         generation,
         reason: "n1 is drained".to_owned(),
         stays: false,
-        stop_timeout_ms: None,
     }
 }
 

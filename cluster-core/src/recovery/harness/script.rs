@@ -180,14 +180,20 @@ impl Play {
 
     /// The run of a job ends with success.
     pub fn complete(&mut self, name: &str) {
-        let placement = self.ledger.slot(name, 0).and_then(|slot| slot.placement.clone()).expect("it runs");
+        self.report(name, 0, crate::ledger::Report::Completed);
+    }
+
+    /// The node of a placed instance reports this.
+    pub fn report(&mut self, name: &str, index: u32, report: crate::ledger::Report) {
+        let placement =
+            self.ledger.slot(name, index).and_then(|slot| slot.placement.clone()).expect("it runs");
         self.commit(Body::InstanceReported {
             node: placement.node,
             workload: name.to_owned(),
-            index: 0,
+            index,
             generation: placement.generation,
             instance: placement.instance,
-            report: crate::ledger::Report::Completed,
+            report,
         });
     }
 

@@ -8,6 +8,8 @@ mod daemons;
 pub(crate) mod data;
 pub(crate) mod data_moves;
 mod deadlines;
+mod jobs;
+mod keep;
 pub(crate) mod newest_data;
 mod orders;
 mod placements;

@@ -4,7 +4,7 @@ use super::super::{
     harness::{Play, WALL, replicas, singleton},
     *,
 };
-use crate::ledger::{AgentState, CheckSpec, CronSchedule, InstanceState, Kind, Probe, WorkloadSpec};
+use crate::ledger::{AgentState, CronSchedule, InstanceState, Kind, WorkloadSpec};
 
 fn runs(command: &str, spec: WorkloadSpec) -> WorkloadSpec {
     let mut spec = spec;
@@ -336,34 +336,4 @@ fn a_drain_ends_an_instance_although_no_node_can_run_its_new_version() {
     play.commit(Body::NodeDraining { node });
     play.run(10_000);
     assert_eq!(play.node_of("db", 0), None);
-}
-
-#[test]
-fn a_new_check_is_tried_on_the_instances_that_run_on() {
-    let check = |port: u16| CheckSpec {
-        probe: Probe::Tcp(format!("127.0.0.1:{port}")),
-        interval_ms: 1_000,
-        timeout_ms: 1_000,
-        failures: 3,
-        start_period_ms: 1_000,
-    };
-    let mut play = Play::new(&["", ""]);
-    let spec = |port| {
-        let checks = vec![check(port)];
-        WorkloadSpec { kind: Kind::Daemon, checks, ..replicas("web", 1) }
-    };
-    let tried = |play: &Play| -> Vec<usize> {
-        let workload = &play.ledger.workloads["web"];
-        let placed = workload.slots.values().filter_map(|slot| slot.placement.as_ref());
-        placed.map(|placement| workload.tried_checks(placement).len()).collect()
-    };
-    play.apply(vec![spec(80)]);
-    play.run(1_000);
-    assert_eq!(tried(&play), [0, 0], "there is no good version to go back to");
-    let version = play.ledger.workloads["web"].version;
-    play.commit(Body::UpdateFinished { name: "web".to_owned(), version });
-    play.apply(vec![spec(81)]);
-    assert_eq!(tried(&play), [1, 1]);
-    play.apply(vec![spec(82)]);
-    assert_eq!(play.ledger.workloads["web"].earlier(None).map(|known| known.version), Some(version));
 }

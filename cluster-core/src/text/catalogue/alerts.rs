@@ -100,4 +100,13 @@ templates! {
     182 MORE_IN_STATUS "And {0} more: see `holdfast status`."
     183 TEST "Test of channel {0}"
     184 TEST_DETAILS "An operator asked for this; nothing is wrong."
+    185 JOB_FAILED "the job {0} has failed: {1}"
+    186 JOB_FAILED_ADVICE "It isn't repeated. See `holdfast workload logs {0}` and `holdfast failure show {1}`. \
+        `holdfast workload start {0}` runs it again."
+    187 CRON_FAILED_ADVICE "It runs again at its next time. See `holdfast workload logs {0}` and `holdfast failure show {1}`. \
+        `holdfast workload start {0}` runs it now."
+    188 RUN_NOT_STARTED "a run of {0} was skipped: no node could start it in time"
+    189 RUN_SKIPPED "a run of {0} was skipped: the one before it isn't over"
+    190 RUN_DELAYED "a run of {0} is overdue: the one before it isn't over"
+    191 RUN_OVERDUE_ADVICE "`holdfast workload show {0}` says what it does now. A `deadline` in its file ends a run that hangs."
 }

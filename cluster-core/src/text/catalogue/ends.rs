@@ -39,4 +39,7 @@ templates! {
     335 RULE_OVER "{0} no longer holds: {1}"
     336 EXPIRED "{0}: expired, since it wasn't posted again in time"
     337 MARKED_OVER "{0}: over"
+    338 JOB_COMPLETED "the job {0} has completed"
+    339 NO_RUN_OVERDUE "no run of {0} is overdue any more"
+    340 JOB_WAITS_NO_LONGER "the job {0} no longer waits for a node"
 }

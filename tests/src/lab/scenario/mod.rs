@@ -19,6 +19,7 @@ mod histories;
 mod hung;
 mod idle;
 mod isolation;
+mod jobs;
 mod keeper;
 mod leader;
 mod leaderless;
@@ -266,6 +267,15 @@ pub const ALL: &[Scenario] = &[
         namespaces: true,
         peer: None,
         run: orders::run,
+    },
+    Scenario {
+        name: "jobs",
+        about: "jobs aren't repeated by a drain or a new agent, and exit code 0 of a worker is no failure",
+        short: 1,
+        usual: 3,
+        namespaces: true,
+        peer: None,
+        run: jobs::run,
     },
     Scenario {
         name: "data",

@@ -1,0 +1,54 @@
+//! The ends of instances that this node doesn't treat as failures to repair: those of jobs, which the leader repeats, and
+//! exit code 0 of a service after a healthy run. From feature level 3 on.
+
+use super::{Instances, Key};
+use cluster_core::{
+    ids::InstanceId,
+    instance::{Advice, Cause, Exit, Outcome},
+    ledger::{Driver, WorkloadSpec},
+};
+use holdfast_common::clock;
+
+/// A process without checks that ends sooner hasn't worked: it may have put itself into the background.
+const PROCESS_WORKED_AFTER_MS: u64 = 1_000;
+/// The same for a unit or a container, whose start takes some of that time.
+const SERVICE_WORKED_AFTER_MS: u64 = 5_000;
+
+impl Instances {
+    pub(super) fn note_passed(&mut self, instance: InstanceId, check: &str, is_passing: bool) {
+        if is_passing && self.running.contains_key(&instance) {
+            self.passed.entry(instance).or_default().insert(check.to_owned());
+        }
+    }
+
+    /// What this end asks for, whatever its cause is. The instance must still be listed as running.
+    pub(super) fn advice_for_end(&self, instance: InstanceId, outcome: &Outcome) -> Option<Advice> {
+        let spec = self.spec_at_level_3(self.of_instance.get(&instance)?)?;
+        if !spec.is_service() {
+            return Some(Advice::Final);
+        }
+        let has_succeeded = *outcome == Outcome::Ran { exit: Exit::Code(0), cause: Cause::Exited };
+        (has_succeeded && self.was_healthy(instance, spec)).then_some(Advice::Healthy)
+    }
+
+    /// An instance may end before a new agent knows the ledger. Then what the earlier agent stored counts.
+    fn spec_at_level_3(&self, key: &Key) -> Option<&WorkloadSpec> {
+        let Some(stored) = &self.earlier else {
+            return self.wanted.get(key).filter(|_| self.level >= 3).map(|wanted| &wanted.spec);
+        };
+        let found = stored.instances.iter().find(|one| (&one.wanted.spec.name, one.index) == (&key.0, key.1));
+        found.filter(|_| stored.level >= 3).map(|one| &one.wanted.spec)
+    }
+
+    fn was_healthy(&self, instance: InstanceId, spec: &WorkloadSpec) -> bool {
+        let Some(started_at) = self.running.get(&instance) else { return false };
+        if spec.checks.is_empty() {
+            let least_ms =
+                if spec.driver == Driver::Exec { PROCESS_WORKED_AFTER_MS } else { SERVICE_WORKED_AFTER_MS };
+            return self.ended_at.unwrap_or_else(clock::wall).since_ms(*started_at) >= least_ms;
+        }
+        let has_passed =
+            |name: String| self.passed.get(&instance).is_some_and(|passed| passed.contains(&name));
+        spec.checks.iter().all(|check| has_passed(check.probe.to_string()))
+    }
+}
