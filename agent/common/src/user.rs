@@ -13,6 +13,8 @@ use std::{
 pub const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Buffer size for one entry of the user database.
 const ENTRY_BYTES: usize = 64 << 10;
+/// The same for the group database. An entry lists all members.
+const GROUP_ENTRY_BYTES: usize = 1 << 20;
 /// The most groups that Linux allows a user. More are ignored.
 const MAX_GROUPS: usize = 65_536;
 
@@ -45,6 +47,13 @@ impl User {
         })
     }
 
+    /// The user of this process.
+    #[must_use]
+    pub fn current() -> Option<Self> {
+        // SAFETY: only reads, and can't fail.
+        Self::of(unsafe { libc::geteuid() })
+    }
+
     fn look_up(
         call: impl FnOnce(*mut libc::passwd, *mut libc::c_char, usize, *mut *mut libc::passwd) -> i32,
     ) -> Option<Self> {
@@ -64,10 +73,25 @@ impl User {
         }
     }
 
+    /// The user with another primary group. It keeps the groups that list it as a member.
+    #[must_use]
+    pub fn with_group(self, gid: libc::gid_t) -> Self {
+        let groups =
+            CString::new(self.name.as_str()).map_or_else(|_| vec![gid], |name| groups_of(&name, gid));
+        Self { gid, groups, ..self }
+    }
+
     #[must_use]
     pub fn is_current(&self) -> bool {
         // SAFETY: only reads, and can't fail.
         unsafe { libc::geteuid() == self.uid }
+    }
+
+    /// Whether this process must call `switch` to run as the user. Only root can change its group.
+    #[must_use]
+    pub fn needs_switch(&self) -> bool {
+        // SAFETY: only reads, and can't fail.
+        !self.is_current() || self.uid == 0 && unsafe { libc::getegid() } != self.gid
     }
 
     /// Gives this process the user's rights. Makes only system calls, so a forked child may call it.
@@ -83,6 +107,22 @@ impl User {
             check(libc::setresuid(self.uid, self.uid, self.uid))
         }
     }
+}
+
+/// Finds a group by name. A number needs no entry in the group database.
+#[must_use]
+pub fn find_group(name: &str) -> Option<libc::gid_t> {
+    let c_name = CString::new(name).ok()?;
+    let mut buffer = vec![0; GROUP_ENTRY_BYTES];
+    // SAFETY: all-zero is a valid group, and the arguments are those of getgrnam_r.
+    let found = unsafe {
+        let mut entry: libc::group = mem::zeroed();
+        let mut found = ptr::null_mut();
+        libc::getgrnam_r(c_name.as_ptr(), &raw mut entry, buffer.as_mut_ptr(), buffer.len(), &raw mut found);
+        (!found.is_null()).then_some(entry.gr_gid)
+    };
+    // The kernel reads the highest number as "no change".
+    found.or_else(|| name.parse().ok().filter(|gid| *gid != libc::gid_t::MAX))
 }
 
 /// A command with this user's rights. Of this process's environment it gets nothing but what `env` has. It leads a
@@ -101,7 +141,7 @@ pub fn command(
         command.env("HOME", &user.home).env("USER", &user.name).env("LOGNAME", &user.name);
     }
     command.envs(env);
-    let switch = user.filter(|user| !user.is_current());
+    let switch = user.filter(User::needs_switch);
     // SAFETY: only system calls, which may be made between fork and exec.
     unsafe {
         command.pre_exec(move || {
@@ -140,5 +180,16 @@ mod tests {
         assert_eq!(User::find("0").unwrap(), root);
         assert_eq!(User::find("nobody-of-this-name"), None);
         assert_eq!(User::find("a\0b"), None);
+    }
+
+    #[test]
+    fn a_group_is_found_by_name_and_number() {
+        let found = ["root", "4711", "no-group-of-this-name", "4294967295", "-1"].map(find_group);
+        assert_eq!(found, [Some(0), Some(4711), None, None, None]);
+        let root = User::find("root").unwrap();
+        let changed = root.clone().with_group(4711);
+        assert_eq!((changed.uid, changed.gid), (0, 4711));
+        assert!(changed.groups.contains(&4711));
+        assert!(root.groups.iter().all(|gid| *gid == root.gid || changed.groups.contains(gid)));
     }
 }
