@@ -3,6 +3,7 @@
 //! The cgroup is a second way to kill the tree, beside its PID namespace. Without a namespace it is the only proof that
 //! the tree is empty. `limits` limits the resources of a tree by cgroups.
 
+mod contents;
 mod hierarchy;
 pub mod limits;
 

@@ -6,7 +6,7 @@
 use cluster_core::{
     ids::{BootId, Generation, InstanceId, LeaseEpoch},
     instance::Outcome,
-    ledger::{Resources, Secret},
+    ledger::{RecoverySpec, Resources, Secret, StopSignal},
     time::{WallTime, span, span_of},
 };
 use serde::{Deserialize, Serialize};
@@ -34,9 +34,9 @@ pub struct GuardSpec {
     pub env: BTreeMap<String, String>,
     pub user: Option<String>,
     pub working_dir: Option<String>,
-    /// Time between SIGTERM and SIGKILL when the workload is stopped.
+    /// Time between the stop signal and SIGKILL when the workload is stopped.
     pub stop_timeout_ms: u64,
-    /// How long before the end of the lease the workload gets SIGTERM. 0: no SIGTERM.
+    /// How long before the end of the lease the workload gets the stop signal. 0: no signal.
     pub isolation_grace_ms: u64,
     /// The length of a lease. The guard caps deadlines that are further ahead.
     pub lease_ms: u64,
@@ -63,6 +63,60 @@ pub struct GuardSpec {
     /// The process id of an agent that the workload must not outlive. Set with `--dev`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ends_with: Option<u32>,
+    /// The primary group of the workload, if it isn't that of its user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// `None`: the process group of the guard's child gets SIGTERM, whatever the agent says later. That is for client
+    /// processes, and for the instances that an agent of an earlier release started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_method: Option<StopMethod>,
+}
+
+/// How a workload is asked to end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StopMethod {
+    pub signal: StopSignal,
+    /// Whether all processes get the signal. Otherwise the main process gets it, and the others get SIGTERM once that
+    /// has ended.
+    pub all: bool,
+}
+
+impl StopMethod {
+    /// The bit of `all` in the value of `sys::SET_STOP_METHOD`. The lower bits are the number of the signal.
+    const ALL: i32 = 1 << 8;
+
+    #[must_use]
+    pub fn of(recovery: &RecoverySpec) -> Self {
+        Self { signal: recovery.stop_signal.unwrap_or_default(), all: recovery.stop_all.unwrap_or(false) }
+    }
+
+    #[must_use]
+    pub const fn signal_number(self) -> i32 {
+        match self.signal {
+            StopSignal::Term => libc::SIGTERM,
+            StopSignal::Int => libc::SIGINT,
+            StopSignal::Quit => libc::SIGQUIT,
+            StopSignal::Hup => libc::SIGHUP,
+            StopSignal::Usr1 => libc::SIGUSR1,
+            StopSignal::Usr2 => libc::SIGUSR2,
+            StopSignal::Winch => libc::SIGWINCH,
+            StopSignal::Abrt => libc::SIGABRT,
+            StopSignal::Kill => libc::SIGKILL,
+        }
+    }
+
+    /// The value of `sys::SET_STOP_METHOD`.
+    #[must_use]
+    pub const fn encode(self) -> i32 {
+        self.signal_number() | if self.all { Self::ALL } else { 0 }
+    }
+
+    /// `None` for a signal that only a later release knows.
+    #[must_use]
+    pub fn decode(value: i32) -> Option<Self> {
+        let all = value & Self::ALL != 0;
+        StopSignal::ALL.into_iter().map(|signal| Self { signal, all }).find(|method| method.encode() == value)
+    }
 }
 
 /// Commands that the guard runs around the workload, in this order.
@@ -164,6 +218,19 @@ impl GuardSpec {
         secrets.chain(steps.flat_map(|step| &step.inherit))
     }
 
+    /// The variables by which a workload knows its instance.
+    #[must_use]
+    pub fn instance_variables(&self) -> [(String, String); 6] {
+        [
+            ("HOLDFAST_WORKLOAD".into(), self.workload.clone()),
+            ("HOLDFAST_INSTANCE".into(), self.instance.to_string()),
+            ("HOLDFAST_INDEX".into(), self.index.to_string()),
+            ("HOLDFAST_NODE".into(), self.node.clone()),
+            ("HOLDFAST_GENERATION".into(), self.generation.to_string()),
+            ("HOLDFAST_ADDR".into(), self.agent_addr.clone()),
+        ]
+    }
+
     /// Finds errors that don't depend on the machine.
     pub fn check(&self) -> Result<(), SpecError> {
         let name = &self.workload;
@@ -182,6 +249,7 @@ impl GuardSpec {
             ("env", self.env.iter().any(|(name, value)| zero(name) || zero(value))),
             ("env", self.secrets.keys().any(zero)),
             ("user", self.user.iter().any(zero)),
+            ("group", self.group.iter().any(zero)),
             ("working_dir", self.working_dir.iter().any(zero)),
         ];
         if let Some((key, _)) = keys.into_iter().find(|&(_, bad)| bad) {
@@ -316,7 +384,20 @@ pub(crate) mod tests {
             completes: false,
             freeze_for_ms: 0,
             ends_with: None,
+            group: None,
+            stop_method: None,
         }
+    }
+
+    #[test]
+    fn a_stop_method_fits_into_the_value_of_a_signal() {
+        for signal in StopSignal::ALL {
+            for method in [false, true].map(|all| StopMethod { signal, all }) {
+                assert_eq!(StopMethod::decode(method.encode()), Some(method));
+            }
+        }
+        assert_eq!(StopMethod { signal: StopSignal::Quit, all: true }.encode(), 259);
+        assert_eq!(StopMethod::decode(libc::SIGSEGV), None);
     }
 
     #[test]

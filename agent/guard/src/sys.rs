@@ -71,6 +71,11 @@ fn parse_stat(text: &str) -> Option<(char, u64)> {
 /// have the shorter time-out. It is a fixed number, because it is part of the guard's protocol and C libraries differ
 /// in where real-time signals begin.
 pub const STOP_ORDER: i32 = 40;
+/// Replaces `GuardSpec::stop_method` of a guard that runs. Its value is that of `StopMethod::encode`. Guards of earlier
+/// releases ignore it.
+pub const SET_STOP_METHOD: i32 = 39;
+/// The same for `GuardSpec::stop_timeout_ms`.
+pub const SET_STOP_TIMEOUT: i32 = 38;
 
 /// Sends `signal` with a value to the process of `pidfd`, as sigqueue(3) does.
 pub fn queue_signal(pidfd: &OwnedFd, signal: i32, value: i32) -> io::Result<()> {

@@ -80,6 +80,12 @@ fn locate_v1(mountinfo: &str, cgroup: &str, controller: &str) -> Option<PathBuf>
         let (_, rest) = line.split_once(':')?;
         rest.split_once(':').filter(|(list, _)| names(list)).map(|(_, path)| path)
     })?;
+    directory_v1(mountinfo, path, controller)
+}
+
+/// The directory of the group `path` in the hierarchy of version 1 that has this controller.
+pub fn directory_v1(mountinfo: &str, path: &str, controller: &str) -> Option<PathBuf> {
+    let names = |list: &str| list.split(',').any(|name| name == controller);
     let is_it = |kind: &str| kind.starts_with("cgroup ") && kind.rsplit(' ').next().is_some_and(names);
     directories(mountinfo, path, is_it).next()
 }

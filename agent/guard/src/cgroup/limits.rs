@@ -7,6 +7,7 @@
 
 use super::{
     Cgroup, PREFIX, caller_cgroup,
+    contents::count,
     hierarchy::{HierarchyError, PASSED_ON, caller_cgroup_v1, create_dir, pass_on, top, words, write},
 };
 use cluster_core::{ids::InstanceId, ledger::Resources};
@@ -243,17 +244,18 @@ impl Limits {
     #[must_use]
     pub fn exceeded_memory(&self) -> Option<u64> {
         let Memory { dir, limit } = self.memory.as_ref()?;
-        let count = |file: &str, key: &str| {
-            let text = fs::read_to_string(dir.join(file)).unwrap_or_default();
-            let value = text.lines().find_map(|line| line.strip_prefix(key)?.trim().parse().ok());
-            value.unwrap_or(0u64)
-        };
         // A process may also be killed because the host has no memory left. Then the limit wasn't reached. Version 1
         // has no count of this, but knows the highest use.
         let near = limit - limit / 16;
-        let reached = count("memory.events", "oom ") > 0 || count("memory.max_usage_in_bytes", "") >= near;
-        let killed = count("memory.events", "oom_kill ") > 0 || count("memory.oom_control", "oom_kill ") > 0;
-        (reached && killed).then_some(*limit)
+        let reached = count(dir, "memory.events", "oom ") > Some(0)
+            || count(dir, "memory.max_usage_in_bytes", "") >= Some(near);
+        (reached && self.memory_kills() > 0).then_some(*limit)
+    }
+
+    /// How many processes the kernel has killed for lack of memory. 0 without a limit of memory.
+    #[must_use]
+    pub fn memory_kills(&self) -> u64 {
+        self.memory.as_ref().and_then(|memory| Cgroup::at(&memory.dir).memory_kills()).unwrap_or(0)
     }
 
     /// Removes the cgroups that are left. They must have no processes.

@@ -58,7 +58,7 @@ pub fn set_up(last_pid: &CStr) -> ! {
 
 /// Mounts a /proc that shows the caller's PID namespace, in a new mount namespace. All other mounts stay shared with
 /// the host.
-unsafe fn mount_proc() -> libc::c_int {
+pub fn mount_proc() -> libc::c_int {
     const FLAGS: libc::c_ulong = libc::MS_NOSUID | libc::MS_NODEV | libc::MS_NOEXEC;
     // SAFETY: constant strings; null where the kernel ignores the argument.
     unsafe {

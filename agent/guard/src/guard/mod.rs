@@ -6,16 +6,19 @@
 //! that waits for a disk can't be killed and would outlive its lease. Its recorder writes the files.
 //!
 //! A kernel timer enforces the deadline. It kills the guard even if the guard is stopped, and the process tree dies
-//! with the guard. The guard outlives the agent. On SIGTERM, it first lets the workload end by itself. It also runs the
+//! with the guard. The guard outlives the agent. On SIGTERM, it first lets the workload end by itself (`stop`). It also runs the
 //! steps around the workload, in the same process tree (`steps`).
 //!
 //! The agent decides what runs and restarts it. The keeper renews the lease.
 
+pub mod check;
 mod child;
 mod fork;
 pub(crate) mod harden;
 mod last_words;
 mod lease;
+mod members;
+mod memory_kills;
 mod namespace;
 mod output;
 mod pause;
@@ -25,6 +28,7 @@ mod reaper;
 mod recorder;
 mod secrets;
 mod steps;
+mod stop;
 mod tree;
 mod watch;
 
@@ -39,6 +43,7 @@ use cluster_core::{
     instance::{Cause, Exit, Outcome},
     time::Instant,
 };
+use memory_kills::MemoryKills;
 use output::Output;
 use plan::Plan;
 use recorder::{RecordError, Recorder};
@@ -149,7 +154,7 @@ fn run_workload(
             spec.boot
         )));
     }
-    let signals = Signals::block_all()?;
+    let mut signals = Signals::block_all(&spec)?;
     let mut missing = harden::harden("guard");
     let plan = Plan::new(&spec)?;
     let mut steps = Steps::new(&spec.steps, &plan);
@@ -166,14 +171,10 @@ fn run_workload(
     state.init = tree.init().map(ProcessId::of).transpose()?;
     state.confinement = Some(tree.confinement(missing));
     let written = recorder.order(state).and_then(|()| recorder.await_answers(|| !watch.is_over()));
-    let stop_timeout = Duration::from_millis(spec.stop_timeout_ms);
     let before = &mut steps.before_start;
     let started = written
         .map_err(StartFailed::from)
-        .and_then(|()| {
-            let inputs = (&mut watch, &signals);
-            steps::run_before_start(before, &mut tree, &mut output, inputs, stop_timeout)
-        })
+        .and_then(|()| steps::run_before_start(before, &mut tree, &mut output, &mut watch, &mut signals))
         .and_then(|()| tree.start(&plan, &output, &mut watch));
     output.close_write_end();
     let workload = match started {
@@ -198,7 +199,8 @@ fn run_workload(
         steps,
         stop: None,
         lease_term_sent: false,
-        term_sent: false,
+        asked_groups: Vec::new(),
+        memory_kills: MemoryKills::default(),
         ended: None,
         next_check: None,
         ending: None,
@@ -245,10 +247,11 @@ struct Run<'a> {
     steps: Steps,
     /// Set once the process tree was asked to end: the CLOCK_BOOTTIME at which SIGKILL is due.
     stop: Option<Instant>,
-    /// SIGTERM was sent because the lease is about to end.
+    /// The stop signal was sent because the lease is about to end.
     lease_term_sent: bool,
-    /// SIGTERM was sent to the workload's process group.
-    term_sent: bool,
+    /// The process groups in which all processes got the stop signal.
+    asked_groups: Vec<u32>,
+    memory_kills: MemoryKills,
     /// Why the workload's own process ended. Processes that it left behind may still be ending by themselves.
     ended: Option<Cause>,
     /// When to check next whether any process is left.
@@ -267,6 +270,7 @@ impl Run<'_> {
             let recorded = self.recorder.answer();
             self.check_recorder(recorded);
             self.output.drain();
+            self.memory_kills.update(&self.tree);
             let children_left = self.tree.reap();
             self.advance_steps();
             if self.tree.exit().is_some() && self.ending.is_none() && !self.steps.delay_end() {
@@ -294,34 +298,16 @@ impl Run<'_> {
         // A shell exits with this code if the kernel kills its last command.
         const KILLED: i32 = 128 + libc::SIGKILL;
         let is_killed = matches!(exit, Exit::Signal(libc::SIGKILL) | Exit::Code(KILLED));
+        let follows_kill = exit != Exit::Code(0) && self.memory_kills.is_recent(&self.tree);
         let why = match cause {
             Cause::Stopped => self.steps.failed.take(),
-            Cause::Exited if is_killed => self
+            Cause::Exited if is_killed || follows_kill => self
                 .tree
                 .exceeded_memory()
                 .map(|limit| format!("{EXCEEDED_MEMORY} {}", crate::cgroup::limits::memory(limit))),
             _ => None,
         };
         why.map_or(Outcome::Ran { exit, cause }, |why| Outcome::Unhealthy { exit, why })
-    }
-
-    /// Called once the workload's own process has ended. Asks the processes that it left behind to end, such as the
-    /// service that a start script started. They have the rest of the stop's time-out for it.
-    fn await_survivors(&mut self, children_left: bool) {
-        let now = holdfast_common::clock::now().boot;
-        if self.next_check.is_some_and(|at| now < at) {
-            return;
-        }
-        self.next_check = Some(now + SURVIVORS_CHECK_EVERY);
-        let cause = self.ended.unwrap_or_else(|| self.cause());
-        if !self.tree.has_survivors(children_left) {
-            self.ending = Some(cause);
-        } else if self.ended.is_none() {
-            self.tree.terminate_survivors(self.term_sent);
-            let timeout = Duration::from_millis(self.spec.stop_timeout_ms);
-            self.stop.get_or_insert(now + timeout);
-        }
-        self.ended = Some(cause);
     }
 
     /// How long the guard may wait for events.
@@ -350,9 +336,9 @@ impl Run<'_> {
         {
             self.ending.get_or_insert(self.ended.unwrap_or(Cause::Deadline));
         } else if self.watch.within_grace(grace) && !self.lease_term_sent {
-            // SIGTERM is sent only once: after a second one, many programs exit without saving.
+            // The signal is sent only once: after a second one, many programs exit without saving.
             if self.stop.is_none() {
-                self.terminate();
+                self.send_stop_signal();
             }
             self.lease_term_sent = true;
         }
@@ -368,29 +354,5 @@ impl Run<'_> {
             // The recorder, which writes standard error to a file, may have ended.
             let _ignored = writeln!(std::io::stderr(), "holdfast guard: {e}");
         }
-    }
-
-    fn handle_signals(&mut self) {
-        if let Some(asked) = self.signals.stop_asked() {
-            self.order_stop(asked.unwrap_or(Duration::from_millis(self.spec.stop_timeout_ms)));
-        }
-        if self.stop.is_some_and(|kill_at| holdfast_common::clock::now().boot >= kill_at) {
-            self.ending.get_or_insert(self.ended.unwrap_or(Cause::Stopped));
-        }
-    }
-
-    /// Sends SIGTERM, and lets SIGKILL follow after the time-out.
-    fn begin_stop(&mut self, timeout: Duration) {
-        let kill_at = holdfast_common::clock::now().boot + timeout;
-        if self.stop.is_none() && !self.lease_term_sent && !timeout.is_zero() {
-            self.terminate();
-        }
-        // A second order can only shorten the time-out.
-        self.stop = Some(self.stop.map_or(kill_at, |before| before.min(kill_at)));
-    }
-
-    fn terminate(&mut self) {
-        self.term_sent |= self.tree.exit().is_none();
-        self.tree.terminate();
     }
 }

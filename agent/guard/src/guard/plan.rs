@@ -3,7 +3,7 @@
 
 use super::{StartFailed, secrets};
 use crate::spec::{GuardSpec, Step};
-use holdfast_common::user::{DEFAULT_PATH, User};
+use holdfast_common::user::{DEFAULT_PATH, User, find_group};
 use std::{collections::BTreeMap, ffi::CString};
 
 pub struct Plan {
@@ -28,22 +28,7 @@ pub struct Plan {
 impl Plan {
     pub fn new(spec: &GuardSpec) -> Result<Self, StartFailed> {
         let own_uid = rustix::process::geteuid().as_raw();
-        let user = match &spec.user {
-            Some(name) => Some(User::find(name).ok_or_else(|| {
-                StartFailed(format!(
-                    "workload.{}.exec.user: this node has no user \"{name}\": create it or name another",
-                    spec.workload
-                ))
-            })?),
-            None => User::of(own_uid),
-        };
-        let switch = user.as_ref().filter(|user| user.uid != own_uid);
-        if let Some(user) = switch.filter(|_| own_uid != 0) {
-            return Err(StartFailed(format!(
-                "workload.{}.exec.user: this agent isn't root and can't become \"{}\": remove the key, or run the agent as root",
-                spec.workload, user.name
-            )));
-        }
+        let user = find_user(spec)?;
         let secrets = secrets::read(spec)?;
         let environment = environment(spec, &secrets, user.as_ref());
         let path = environment.get("PATH").map_or(DEFAULT_PATH, String::as_str).to_owned();
@@ -60,9 +45,9 @@ impl Plan {
                 .collect(),
             path,
             working_dir: c_string(spec.working_dir.as_deref().unwrap_or("/")),
-            switch: switch.cloned(),
+            switch: user.filter(User::needs_switch),
             open_files: Some(spec.resources.open_files.into()).filter(|most| *most > 0),
-            secrets: secrets::to_hide(&secrets),
+            secrets: secrets::to_hide(secrets.values()),
         })
     }
 
@@ -99,6 +84,41 @@ impl Plan {
     }
 }
 
+/// The user of the workload, with the workload's group. `None` if that is the caller's user, and the host has no entry
+/// for it.
+pub fn find_user(spec: &GuardSpec) -> Result<Option<User>, StartFailed> {
+    let failed =
+        |key: &str, why: String| StartFailed(format!("workload.{}.exec.{key}: {why}", spec.workload));
+    let missing = |key: &str, name: &str| {
+        failed(key, format!("this node has no {key} \"{name}\": create it or name another"))
+    };
+    let not_root = |key: &str, what: String| {
+        failed(
+            key,
+            format!("this agent isn't root and can't {what}: remove the key, or run the agent as root"),
+        )
+    };
+    let (own_uid, own_gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+    let user = match &spec.user {
+        Some(name) => Some(User::find(name).ok_or_else(|| missing("user", name))?),
+        None => User::of(own_uid),
+    };
+    if let Some(user) = user.as_ref().filter(|user| own_uid != 0 && user.uid != own_uid) {
+        return Err(not_root("user", format!("become \"{}\"", user.name)));
+    }
+    let Some(name) = &spec.group else {
+        // A workload with the agent's user also has the agent's group.
+        return Ok(user.map(|user| if user.uid == own_uid { User { gid: own_gid, ..user } } else { user }));
+    };
+    let gid = find_group(name).ok_or_else(|| missing("group", name))?;
+    if own_uid != 0 && gid != own_gid {
+        return Err(not_root("group", format!("change to the group \"{name}\"")));
+    }
+    let unlisted =
+        || User { name: own_uid.to_string(), home: "/".into(), uid: own_uid, gid, groups: Vec::new() };
+    Ok(Some(user.unwrap_or_else(unlisted).with_group(gid)))
+}
+
 fn c_string(text: &str) -> CString {
     CString::new(text).expect("GuardSpec::check refuses zero bytes")
 }
@@ -113,7 +133,7 @@ fn candidates(program: &str, path: &str) -> Vec<String> {
 
 /// The workload's environment. Nothing is inherited from the agent. Variables of the workload's file override the
 /// defaults, and Holdfast's own variables override both.
-fn environment(
+pub fn environment(
     spec: &GuardSpec,
     secrets: &BTreeMap<String, String>,
     user: Option<&User>,
@@ -126,14 +146,7 @@ fn environment(
     }
     all.extend(spec.env.clone());
     all.extend(secrets.clone());
-    all.extend([
-        ("HOLDFAST_WORKLOAD".into(), spec.workload.clone()),
-        ("HOLDFAST_INSTANCE".into(), spec.instance.to_string()),
-        ("HOLDFAST_INDEX".into(), spec.index.to_string()),
-        ("HOLDFAST_NODE".into(), spec.node.clone()),
-        ("HOLDFAST_GENERATION".into(), spec.generation.to_string()),
-        ("HOLDFAST_ADDR".into(), spec.agent_addr.clone()),
-    ]);
+    all.extend(spec.instance_variables());
     all
 }
 
@@ -169,5 +182,14 @@ mod tests {
         let Err(StartFailed(text)) = Plan::new(&spec) else { panic!("there is no such user") };
         assert!(text.contains("workload.web.exec.user"), "{text}");
         assert!(text.contains("nobody-of-this-name"), "{text}");
+    }
+
+    #[test]
+    fn an_unknown_group_names_the_key() {
+        let spec = GuardSpec { group: Some("no-such-group".into()), ..example() };
+        let Err(StartFailed(text)) = Plan::new(&spec) else { panic!("there is no such group") };
+        let expected =
+            "workload.web.exec.group: this node has no group \"no-such-group\": create it or name another";
+        assert_eq!(text, expected);
     }
 }

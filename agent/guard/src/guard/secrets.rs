@@ -19,20 +19,23 @@ const MIN_HIDDEN_BYTES: usize = 4;
 pub fn read(spec: &GuardSpec) -> Result<BTreeMap<String, String>, StartFailed> {
     let mut values = BTreeMap::new();
     for (name, secret) in &spec.secrets {
-        let value = match secret {
-            Secret::File(path) => read_file(path).map_err(|why| format!("{path} {why}")),
-            Secret::Env(variable) => read_variable(variable),
-        };
-        let value =
-            value.map_err(|why| StartFailed(format!("workload.{}.exec.env.{name}: {why}", spec.workload)))?;
+        let value = read_one(secret)
+            .map_err(|why| StartFailed(format!("workload.{}.exec.env.{name}: {why}", spec.workload)))?;
         values.insert(name.clone(), value);
     }
     Ok(values)
 }
 
+pub fn read_one(secret: &Secret) -> Result<String, String> {
+    match secret {
+        Secret::File(path) => read_file(path).map_err(|why| format!("{path} {why}")),
+        Secret::Env(variable) => read_variable(variable),
+    }
+}
+
 /// The texts that messages must not quote, the longest ones first.
-pub fn to_hide(values: &BTreeMap<String, String>) -> Vec<String> {
-    let lines = values.values().flat_map(|value| value.lines().map(str::trim));
+pub fn to_hide<'v>(values: impl IntoIterator<Item = &'v String>) -> Vec<String> {
+    let lines = values.into_iter().flat_map(|value| value.lines().map(str::trim));
     let mut texts: Vec<String> =
         lines.filter(|line| line.len() >= MIN_HIDDEN_BYTES).map(str::to_owned).collect();
     texts.sort_by_key(|text| std::cmp::Reverse(text.len()));
@@ -133,6 +136,6 @@ mod tests {
             ("A".to_owned(), "abc\nlong line\n".to_owned()),
             ("B".into(), "a longer line".into()),
         ]);
-        assert_eq!(to_hide(&values), ["a longer line", "long line"]);
+        assert_eq!(to_hide(values.values()), ["a longer line", "long line"]);
     }
 }

@@ -193,8 +193,8 @@ pub fn run_before_start(
     steps: &mut Sequence,
     tree: &mut Tree,
     output: &mut Output,
-    (watch, signals): (&mut Watch, &Signals),
-    stop_timeout: Duration,
+    watch: &mut Watch,
+    signals: &mut Signals,
 ) -> Result<(), StartFailed> {
     let mut stop: Option<Instant> = None;
     while !steps.is_done() {
@@ -202,8 +202,8 @@ pub fn run_before_start(
             return Err(StartFailed("the lease ended before the program ran".into()));
         }
         let now = holdfast_common::clock::now().boot;
-        if let Some(asked) = signals.stop_asked() {
-            let kill_at = now + asked.unwrap_or(stop_timeout);
+        if let Some(timeout) = signals.stop_asked() {
+            let kill_at = now + timeout;
             if stop.is_none() && kill_at > now {
                 tree.signal_step(libc::SIGTERM);
             }
@@ -254,7 +254,7 @@ impl Run<'_> {
             let progress = self.steps.after_start.advance(&mut self.tree, &mut self.output);
             if let Progress::Failed(why) = progress {
                 self.steps.failed = Some(why);
-                self.begin_stop(Duration::from_millis(self.spec.stop_timeout_ms));
+                self.begin_stop(self.signals.stop_timeout);
             }
         }
     }

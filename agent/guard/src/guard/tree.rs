@@ -14,6 +14,7 @@
 use super::{
     StartFailed, child,
     fork::{exit, fork_as, pipe, run_in_child},
+    members::{self, Member},
     namespace::unshare,
     output::Output,
     plan::Plan,
@@ -25,7 +26,6 @@ use crate::{
     spec::{Confinement, GuardSpec, Namespace},
 };
 use cluster_core::{ids::InstanceId, instance::Exit};
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use std::{
     ffi::CString,
     fs, io,
@@ -208,11 +208,14 @@ impl Tree {
         }
     }
 
-    /// Sends SIGTERM to the workload's process group, or only to its process if there is no such group.
-    pub fn terminate(&self) {
-        if let Some(pid) = self.workload.filter(|_| self.exit.is_none()) {
-            signal_group(pid, libc::SIGTERM);
-        }
+    /// The workload's own process, until it has ended. Its id is also that of its process group.
+    pub fn main_process(&self) -> Option<libc::pid_t> {
+        self.workload.filter(|_| self.exit.is_none())
+    }
+
+    /// The process group of the last step, while the step runs.
+    pub fn step_group(&self) -> Option<u32> {
+        self.step.as_ref().filter(|step| step.exit.is_none()).map(|step| step.pid.cast_unsigned())
     }
 
     /// Whether other processes are left once the workload's own process has ended. `children_left` is the result of
@@ -226,36 +229,9 @@ impl Tree {
         }
     }
 
-    /// Sends SIGTERM to the processes that the workload left behind. Skips its process group if that was `asked` to end
-    /// before.
-    pub fn terminate_survivors(&self, asked: bool) {
-        let workload = self.workload.map(libc::pid_t::cast_unsigned);
-        for pid in self.members() {
-            let Ok(pidfd) = pidfd_open(pid, PidfdFlags::empty()) else { continue };
-            // Read after the pidfd was opened, so that a reused pid can't lead to a signal to another process.
-            let Some((_, group)) = parent_and_group(pid) else { continue };
-            if !(asked && Some(group) == workload) && self.has_member(pid) {
-                // The process may have ended already.
-                let _gone = pidfd_send_signal(pidfd, Signal::TERM);
-            }
-        }
-    }
-
     /// The processes of the tree that /proc shows, without the namespace's init.
-    fn members(&self) -> Vec<Pid> {
-        processes().filter(|pid| self.has_member(*pid)).collect()
-    }
-
-    fn has_member(&self, pid: Pid) -> bool {
-        let number = pid.as_raw_nonzero().get();
-        match self.init {
-            Some(init) => {
-                let own = fs::read_link("/proc/self/ns/pid_for_children");
-                let theirs = fs::read_link(format!("/proc/{number}/ns/pid"));
-                number != init && own.is_ok_and(|own| theirs.is_ok_and(|theirs| own == theirs))
-            }
-            None => parent_and_group(pid).is_some_and(|(parent, _)| parent == std::process::id()),
-        }
+    pub fn members(&self) -> Vec<Member> {
+        members::of_tree(self.init())
     }
 
     /// Whether the tree has a cgroup to freeze, and a namespace that shows whether all its processes are in there.
@@ -277,10 +253,12 @@ impl Tree {
         let Some(name) = self.cgroup.as_ref().and_then(|cgroup| cgroup.path().file_name()?.to_str()) else {
             return true;
         };
-        self.members().into_iter().any(|pid| {
-            let groups = fs::read_to_string(format!("/proc/{}/cgroup", pid.as_raw_nonzero()));
+        self.members().into_iter().any(|member| {
+            let groups = fs::read_to_string(format!("/proc/{}/cgroup", member.id.pid));
             let is_inside = |line: &str| line.starts_with("0::") && line.split('/').any(|part| part == name);
+            // A health check enters the namespace from outside. It is no part of the workload.
             groups.is_ok_and(|groups| !groups.lines().any(is_inside))
+                && members::descends_from(member.id.pid, std::process::id()) != Some(false)
         })
     }
 
@@ -305,7 +283,7 @@ impl Tree {
                 kill(workload);
             }
             // A detached process is already the guard's child, or becomes one when its parent dies.
-            self.members().into_iter().for_each(|pid| kill(pid.as_raw_nonzero().get()));
+            members::children_of(std::process::id()).for_each(|child| kill(child.id.pid.cast_signed()));
         }
     }
 
@@ -365,6 +343,11 @@ impl Tree {
         self.limits.exceeded_memory()
     }
 
+    /// How many processes of a tree with a limit of memory the kernel has killed for lack of memory.
+    pub fn memory_kills(&self) -> u64 {
+        self.limits.memory_kills()
+    }
+
     pub fn clean_up(&mut self) {
         if let Err(e) = std::mem::take(&mut self.limits).remove() {
             eprintln!("holdfast guard: cannot remove the cgroups with its limits: {e}");
@@ -390,7 +373,7 @@ impl Drop for Tree {
 }
 
 /// Signals the process group of a child that isn't reaped yet, or only the child if it has no group of its own yet.
-fn signal_group(child: libc::pid_t, signal: libc::c_int) {
+pub fn signal_group(child: libc::pid_t, signal: libc::c_int) {
     // SAFETY: system calls on numbers. The pid isn't reaped yet, so it can't have been reused.
     unsafe {
         if libc::kill(-child, signal) != 0 {
@@ -414,16 +397,4 @@ fn await_exec(failure: &OwnedFd, watch: &mut Watch) -> Result<Option<child::Fail
             return Err(StartFailed("the lease ended before the program ran".into()));
         }
     }
-}
-
-fn processes() -> impl Iterator<Item = Pid> {
-    let entries = fs::read_dir("/proc").into_iter().flatten();
-    entries.filter_map(|entry| Pid::from_raw(entry.ok()?.file_name().to_str()?.parse().ok()?))
-}
-
-fn parent_and_group(pid: Pid) -> Option<(u32, u32)> {
-    let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_whitespace().skip(1);
-    Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
 }

@@ -6,7 +6,11 @@ use super::{
     lease::{Lease, Verdict},
     output::Output,
 };
-use crate::{page::PageReader, spec::GuardSpec, sys};
+use crate::{
+    page::PageReader,
+    spec::{GuardSpec, StopMethod},
+    sys,
+};
 use cluster_core::{ids::LeaseEpoch, time::Instant};
 use std::{
     io, mem,
@@ -150,10 +154,15 @@ impl KillTimer {
 }
 
 /// All signals, blocked and read from a descriptor. Only SIGKILL and SIGSTOP still take effect.
-pub struct Signals(OwnedFd);
+pub struct Signals {
+    fd: OwnedFd,
+    /// As in the specification, until the agent sets other values.
+    pub stop_method: Option<StopMethod>,
+    pub stop_timeout: Duration,
+}
 
 impl Signals {
-    pub fn block_all() -> io::Result<Self> {
+    pub fn block_all(spec: &GuardSpec) -> io::Result<Self> {
         // SAFETY: the set is filled before it is used, and nothing else owns the new descriptor.
         unsafe {
             let mut all: libc::sigset_t = mem::zeroed();
@@ -162,7 +171,14 @@ impl Signals {
                 return Err(io::Error::last_os_error());
             }
             let fd = libc::signalfd(-1, &raw const all, libc::SFD_NONBLOCK | libc::SFD_CLOEXEC);
-            if fd < 0 { Err(io::Error::last_os_error()) } else { Ok(Self(OwnedFd::from_raw_fd(fd))) }
+            if fd < 0 {
+                return Err(io::Error::last_os_error());
+            }
+            Ok(Self {
+                fd: OwnedFd::from_raw_fd(fd),
+                stop_method: spec.stop_method,
+                stop_timeout: Duration::from_millis(spec.stop_timeout_ms),
+            })
         }
     }
 
@@ -170,30 +186,35 @@ impl Signals {
     pub fn wait(&self, output: &Output, max_wait: Duration) {
         let interest = |fd| libc::pollfd { fd, events: libc::POLLIN, revents: 0 };
         let [first, second] = output.interest();
-        let mut fds = [interest(self.0.as_raw_fd()), first, second];
+        let mut fds = [interest(self.fd.as_raw_fd()), first, second];
         // Rounded up, so that the loop doesn't spin during the last millisecond.
         let ms = i32::try_from(max_wait.as_micros().div_ceil(1_000)).unwrap_or(i32::MAX);
         // SAFETY: three pollfds that live through the call. The result is ignored, because the loop checks everything.
         unsafe { libc::poll(fds.as_mut_ptr(), 3, ms) };
     }
 
-    /// Reads the pending signals. Returns `Some` if the guard must stop. The inner value is the time-out of the agent's
-    /// order, or `None` for an ordinary SIGTERM.
-    pub fn stop_asked(&self) -> Option<Option<Duration>> {
-        let mut asked: Option<Option<Duration>> = None;
+    /// Reads the pending signals. Returns the time-out of the stop, if the guard must stop.
+    pub fn stop_asked(&mut self) -> Option<Duration> {
+        let (mut terminated, mut ordered) = (false, None::<Duration>);
         for _ in 0..MAX_SIGNALS_A_ROUND {
             let Some(info) = self.next() else { break };
-            let ordered =
-                info.ssi_signo == sys::STOP_ORDER.cast_unsigned() && info.ssi_code == libc::SI_QUEUE;
-            if ordered || info.ssi_signo == libc::SIGTERM.cast_unsigned() {
-                let timeout = u64::try_from(info.ssi_int).ok().filter(|_| ordered).map(Duration::from_millis);
-                asked = Some(match asked.flatten() {
-                    Some(before) => Some(timeout.map_or(before, |new| new.min(before))),
-                    None => timeout,
-                });
+            let timeout = u64::try_from(info.ssi_int).ok().map(Duration::from_millis);
+            match info.ssi_signo.cast_signed() {
+                libc::SIGTERM => terminated = true,
+                _ if info.ssi_code != libc::SI_QUEUE => {}
+                sys::STOP_ORDER => {
+                    terminated = true;
+                    ordered = ordered.into_iter().chain(timeout).min();
+                }
+                _ if self.stop_method.is_none() => {}
+                sys::SET_STOP_METHOD => {
+                    self.stop_method = StopMethod::decode(info.ssi_int).or(self.stop_method)
+                }
+                sys::SET_STOP_TIMEOUT => self.stop_timeout = timeout.unwrap_or(self.stop_timeout),
+                _ => {}
             }
         }
-        asked
+        terminated.then(|| ordered.unwrap_or(self.stop_timeout))
     }
 
     fn next(&self) -> Option<libc::signalfd_siginfo> {
@@ -201,7 +222,7 @@ impl Signals {
         // SAFETY: all-zero is a valid signalfd_siginfo, and the kernel writes whole ones.
         unsafe {
             let mut info: libc::signalfd_siginfo = mem::zeroed();
-            let got = libc::read(self.0.as_raw_fd(), (&raw mut info).cast(), SIZE);
+            let got = libc::read(self.fd.as_raw_fd(), (&raw mut info).cast(), SIZE);
             (usize::try_from(got) == Ok(SIZE)).then_some(info)
         }
     }
