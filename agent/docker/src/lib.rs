@@ -5,6 +5,7 @@
 //! So the guard also needs the container's control group (`cgroup`) to kill it when the lease ends.
 
 mod cgroup;
+mod check;
 mod client;
 mod container;
 mod discard;
@@ -18,6 +19,7 @@ mod settings;
 mod text;
 
 pub use cgroup::cgroup;
+pub use check::CheckedContainer;
 pub use client::{NOT_RUN, prepare, run};
 pub use container::INSTANCE_LABEL;
 pub use discard::discard;

@@ -3,6 +3,7 @@
 //! This program is also the client process that it tests.
 
 mod cases;
+mod checks;
 mod client;
 mod dockerd;
 mod registry;
@@ -22,6 +23,7 @@ fn main() -> ExitCode {
     match env::args().nth(1).as_deref() {
         Some(client::RUN) => return holdfast_docker::run(),
         Some(client::PREPARE) => return holdfast_docker::prepare(),
+        Some(checks::CHECK) => return checks::main(),
         Some(registry::SERVE) => {
             let dir = env::args_os().nth(2).unwrap_or_default();
             return registry::serve(dir.as_ref()).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
@@ -43,7 +45,7 @@ fn main() -> ExitCode {
             case(engine).map(|()| Completion::Completed)
         })
     };
-    let trials = cases::ALL.iter().map(trial).collect();
+    let trials = checks::ALL.iter().chain(cases::ALL).map(trial).collect();
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
