@@ -6,7 +6,7 @@ use holdfast_common::{files::sync_parent, user};
 use std::{
     fs, io,
     os::unix::process::CommandExt as _,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread,
     time::{Duration, Instant},
@@ -82,6 +82,10 @@ fn run(name: &'static str, hook: Option<&Hook>, settings: &Settings) -> Result<(
         .env("HOLDFAST_INDEX", settings.index.to_string())
         .env("HOLDFAST_NODE", &settings.node)
         .env("HOLDFAST_GENERATION", settings.generation.to_string());
+    // A service runs on if its directory is removed.
+    if let Some(dir) = settings.working_dir.as_ref().filter(|dir| Path::new(dir).is_dir()) {
+        command.current_dir(dir);
+    }
     let mut child = command.spawn().map_err(|error| failed(format!("can't run {program:?}: {error}")))?;
     let _watch = Watch::of(&child);
     let until = Instant::now() + Duration::from_millis(hook.timeout_ms);
@@ -96,6 +100,20 @@ fn run(name: &'static str, hook: Option<&Hook>, settings: &Settings) -> Result<(
                 let _status = child.wait();
                 return Err(failed(format!("didn't end within {} and was killed", span(hook.timeout_ms))));
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hook_runs_in_the_directory_of_the_workload_while_that_exists() {
+        for (dir, expected) in [("/usr", "/usr"), ("/no/such/dir", "/")] {
+            let command = ["/bin/sh", "-c", "test $(pwd -P) = $0", expected].map(str::to_owned).to_vec();
+            let settings = Settings { working_dir: Some(dir.into()), ..Settings::default() };
+            run("before", Some(&Hook { command, timeout_ms: 20_000 }), &settings).unwrap();
         }
     }
 }

@@ -6,7 +6,7 @@ use cluster_core::{
     ledger::{BackupSpec, Hook, Secret},
     time::WallTime,
 };
-use holdfast_common::user::User;
+use holdfast_common::user::{User, find_group};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -58,6 +58,12 @@ pub struct Settings {
     /// The workload's user. It owns a data directory that is created, and runs the hooks.
     #[serde(default)]
     pub user: Option<String>,
+    /// The workload's group, if it isn't that of its user.
+    #[serde(default)]
+    pub group: Option<String>,
+    /// The directory in which the hooks run. `/` if there is none.
+    #[serde(default)]
+    pub working_dir: Option<String>,
     /// Environment of the hooks, beside `HOLDFAST_*`. They inherit nothing of this process.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
@@ -201,11 +207,18 @@ impl Settings {
             || self.former_clusters.contains(&cluster)
     }
 
-    /// The workload's user, if it names one.
+    /// The workload's user with the workload's group, if it names one of them.
     pub(crate) fn find_user(&self) -> Result<Option<User>, DataError> {
-        let Some(name) = &self.user else { return Ok(None) };
-        let unknown = || DataError::Settings(format!("there is no user {name:?} on this host"));
-        User::find(name).map(Some).ok_or_else(unknown)
+        let unknown =
+            |what, name: &String| DataError::Settings(format!("there is no {what} {name:?} on this host"));
+        let user = self
+            .user
+            .as_ref()
+            .map(|name| User::find(name).ok_or_else(|| unknown("user", name)))
+            .transpose()?;
+        let Some(name) = &self.group else { return Ok(user) };
+        let gid = find_group(name).ok_or_else(|| unknown("group", name))?;
+        Ok(user.or_else(User::current).map(|user| user.with_group(gid)))
     }
 
     pub(crate) fn read_password(&self, repository: &Repository) -> Result<String, DataError> {

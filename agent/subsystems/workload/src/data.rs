@@ -2,7 +2,7 @@
 
 use cluster_core::{
     ids::{Generation, NodeId},
-    ledger::{Ledger, NodeState, Slot, Workload, WorkloadSpec},
+    ledger::{Driver, Ledger, NodeState, Slot, Workload, WorkloadSpec},
 };
 use holdfast_backup::{Known, KnownSnapshot, Settings};
 use holdfast_node::Identity;
@@ -51,6 +51,9 @@ pub fn settings(
         before: backup.before.clone(),
         after: backup.after.clone(),
         user: spec.exec.user.clone(),
+        // Those of a container are inside of it.
+        group: spec.exec.group.clone().filter(|_| spec.driver == Driver::Exec),
+        working_dir: spec.exec.working_dir.clone().filter(|_| spec.driver == Driver::Exec),
         env: spec.exec.env.clone(),
         former_clusters: former_clusters(ledger),
         former_stores: slot.map(|slot| former_stores(slot, &backup.to)).unwrap_or_default(),
