@@ -1,5 +1,6 @@
 //! Signs of trouble in the messages of the kernel.
 
+use crate::memory_kills::Victim;
 use cluster_core::{
     diagnosis::{Sign, SignKind},
     ledger::Cause,
@@ -8,23 +9,32 @@ use cluster_core::{
 use holdfast_logs::known::{Rules, Severity};
 use holdfast_metrics::{KernelLog, Level, Record, Roots, kernel_time};
 use holdfast_workload::known_messages::{cause, clause};
-use std::{sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 /// Messages of the last moments before the agent started may explain why it was started.
 const BACK: Duration = Duration::from_secs(30);
 /// The weight of what happens to an instance. It isn't why its host fails.
 pub const OF_INSTANCE: u8 = 40;
+/// The kernel's messages have the process ids of this PID namespace, which is the first one.
+const HOST_PID_NAMESPACE: &str = "pid:[4026531836]";
 
 pub struct Kernel {
     log: KernelLog,
+    opened_at: Duration,
     rules: Arc<Rules>,
+    /// Those of the last reading. `None` if this process has other process ids than the kernel.
+    victims: Option<Vec<Victim>>,
 }
 
 impl Kernel {
     /// `None` if the messages can't be read here. The agent's log says why, once.
     pub fn open(roots: &Roots, rules: Arc<Rules>) -> Option<Self> {
         match KernelLog::open(roots, BACK) {
-            Ok(log) => Some(Self { log, rules }),
+            Ok(log) => {
+                let namespace = std::fs::read_link("/proc/self/ns/pid");
+                let is_on_host = namespace.is_ok_and(|link| link == Path::new(HOST_PID_NAMESPACE));
+                Some(Self { log, opened_at: kernel_time(), rules, victims: is_on_host.then(Vec::new) })
+            }
             Err(error) => {
                 tracing::info!(%error, "the kernel's messages aren't used");
                 None
@@ -32,8 +42,18 @@ impl Kernel {
         }
     }
 
+    /// The processes that were killed for lack of memory, by the messages of the last call of `signs`.
+    pub fn victims(&self) -> Option<&[Victim]> {
+        self.victims.as_deref()
+    }
+
     pub fn signs(&mut self, at: WallTime) -> Vec<Sign> {
         let records = self.log.read().records;
+        if let Some(victims) = &mut self.victims {
+            // The first reading has messages that an earlier agent has seen.
+            let is_news = |record: &&Record| record.is_kernel && record.at >= self.opened_at;
+            *victims = records.iter().filter(is_news).filter_map(|record| Victim::of(&record.text)).collect();
+        }
         // Programs can write there too, and must not be able to feign a failing disk.
         let of_kernel = records.iter().filter(|record| record.is_kernel && record.level <= Level::Notice);
         let now = kernel_time();

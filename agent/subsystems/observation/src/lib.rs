@@ -11,6 +11,7 @@ mod files;
 pub mod host_metrics;
 pub mod investigator;
 mod kernel;
+mod memory_kills;
 mod notes;
 mod predictions;
 mod sampler;
@@ -19,6 +20,7 @@ mod teller;
 mod unusual;
 mod workloads;
 
+pub use memory_kills::KillCounter;
 pub use workloads::{COMPARED, Followed};
 
 use holdfast_config::AgentConfig;

@@ -7,6 +7,7 @@ use crate::{
     files::LogFiles,
     host_metrics::SchedulingDelay,
     kernel::Kernel,
+    memory_kills::MemoryKills,
     predictions::Predictions,
     unusual::Unusual,
     workloads::{Followed, WorkloadObserver},
@@ -91,6 +92,7 @@ struct State {
     /// What the devices were at their last measurement.
     device_readings: Readings,
     kernel: Option<Kernel>,
+    memory_kills: MemoryKills,
     delay: SchedulingDelay,
     clock: ClockJumps,
     troubles: Troubles,
@@ -116,6 +118,7 @@ impl State {
             devices: DeviceThread::start(&roots, vec![parts.data_dir.clone()]),
             device_readings: Readings::default(),
             kernel: Kernel::open(&roots, parts.rules.clone()),
+            memory_kills: MemoryKills::default(),
             delay: SchedulingDelay::default(),
             clock: ClockJumps::default(),
             troubles: Troubles::default(),
@@ -156,6 +159,8 @@ impl State {
         signs.extend(self.kernel.iter_mut().flat_map(|kernel| kernel.signs(at)));
         self.update_wanted();
         let followed = self.parts.followed.borrow().clone();
+        let victims = self.kernel.as_ref().and_then(Kernel::victims);
+        signs.extend(self.memory_kills.observe(at, &followed, victims));
         let mut output = self.workloads.observe(at, &followed, &self.wanted[1]);
         self.files.observe(at, &self.parts.rules, &mut output);
         signs.extend(output.signs);

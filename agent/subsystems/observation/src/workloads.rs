@@ -1,7 +1,7 @@
 //! Observes the instances that run on this node: their output, and what they use.
 
 use crate::{
-    kernel::OF_INSTANCE,
+    memory_kills::KillCounter,
     stream::{Output, Stream},
 };
 use cluster_core::{
@@ -53,6 +53,7 @@ pub struct Followed {
     pub outside: Vec<PathBuf>,
     /// Whether it is one of several replicas.
     pub compared: bool,
+    pub memory_kills: KillCounter,
 }
 
 pub struct WorkloadObserver {
@@ -68,7 +69,6 @@ pub struct WorkloadObserver {
 struct State {
     usage: Instance,
     readings: Readings,
-    oom_kills: f64,
     /// When it was last said that its metrics can't be read.
     unread_at: WallTime,
     /// The end of the output that was read.
@@ -113,7 +113,6 @@ impl WorkloadObserver {
             if let Some(table) = &mut table {
                 state.readings = state.usage.sample(table);
                 state.readings.add(Metric::InstanceCheckLatency, self.latencies.worst(followed.instance));
-                output.signs.extend(state.killed(at, &name));
             }
             if let Some(problem) = self.exported.problem(followed.instance) {
                 output.signs.extend(state.unread_metrics(at, &name, &problem));
@@ -145,25 +144,10 @@ impl State {
         Self {
             usage: Instance::new(roots, Members { cgroups, root: Some(followed.pid) }),
             readings: Readings::default(),
-            oom_kills: 0.0,
             unread_at: WallTime::default(),
             offset: u64::MAX,
             stream: Stream::default(),
         }
-    }
-
-    fn killed(&mut self, at: WallTime, name: &str) -> Option<Sign> {
-        let kills = self.readings.value(Metric::InstanceOomKills).unwrap_or_default();
-        let more = kills > core::mem::replace(&mut self.oom_kills, kills);
-        more.then(|| Sign {
-            kind: SignKind::Trouble,
-            at,
-            until: Some(at),
-            cause: Cause::OutOfMemory,
-            weight: OF_INSTANCE,
-            subject: name.to_owned(),
-            text: format!("the kernel killed a process of {name} for lack of memory"),
-        })
     }
 
     /// Users' rules about these metrics stay silent. So this is repeated while it lasts.
