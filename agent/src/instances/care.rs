@@ -13,9 +13,13 @@ use holdfast_observation::{Followed, investigator::Suspect};
 use holdfast_workload::{
     backups::{Data, DataEvent, DataNews},
     drivers,
+    exec_check::{Runner, Target},
     health_checks::{CheckSubject, Checked},
 };
 use std::time::Duration;
+
+/// The program of this process. Its file may have been replaced by another release.
+const OWN_PROGRAM: &str = "/proc/self/exe";
 
 impl Instances {
     /// Reports a changed health check. An instance whose check fails is stopped, and its end counts as a failure.
@@ -89,10 +93,13 @@ impl Instances {
 
     /// Cares for the instances that run and aren't being stopped, as their workloads ask for it now.
     pub(super) fn update_care(&mut self) {
-        let Self { of_instance, wanted, running, paused, checks, .. } = self;
+        let Self { of_instance, wanted, running, paused, checks, supervisor, .. } = self;
         let checks_of = |(instance, started_at): (&InstanceId, &WallTime)| {
             let Wanted { spec, process, .. } = wanted.get(of_instance.get(instance)?)?;
-            Some((*instance, CheckSubject { started_at: *started_at, checks: &spec.checks, process }))
+            let runner = Runner::of(&spec.driver);
+            let target =
+                supervisor.started(*instance).map(|state| Target { exe: OWN_PROGRAM.into(), state, runner });
+            Some((*instance, CheckSubject { started_at: *started_at, checks: &spec.checks, process, target }))
         };
         let active = running.iter().filter(|(instance, _)| !paused.contains_key(instance));
         checks.set(&active.filter_map(checks_of).collect());
@@ -108,7 +115,7 @@ impl Instances {
     }
 
     /// Sets the instances whose output and use of resources are observed.
-    fn update_followed(&self) {
+    fn update_followed(&mut self) {
         let followed = |(instance, (workload, index)): (&InstanceId, &super::Key)| {
             let pid = *self.pids.get(instance)?;
             let spec = self.wanted.get(&(workload.clone(), *index)).map(|wanted| &wanted.spec);
@@ -121,6 +128,9 @@ impl Instances {
                 pid,
                 outside: outside.filter_map(directory).collect(),
                 compared: spec.is_some_and(|spec| spec.kind == ledger::Kind::Replicas && spec.replicas >= 3),
+                memory_kills: self
+                    .memory_kills
+                    .counter(*instance, self.supervisor.started(*instance).as_deref()),
             })
         };
         let all: Vec<Followed> = self.of_instance.iter().filter_map(followed).collect();
@@ -136,8 +146,13 @@ impl Instances {
     fn data_of(&self, instance: InstanceId) -> Option<(Data, Option<WallTime>)> {
         let key = self.of_instance.get(&instance)?;
         let generation = self.slots.get(key)?.generation_of(instance)?;
-        let Wanted { spec, restore, order, data, .. } = self.wanted.get(key)?;
-        let settings = Settings { generation, ..data.clone()? };
+        let Wanted { spec, restore, order, data, process, .. } = self.wanted.get(key)?;
+        let mut settings = Settings { generation, ..data.clone()? };
+        // Its hooks get the variables of the instance.
+        settings.env.clone_from(&process.env);
+        settings.env.extend(
+            self.supervisor.started(instance).iter().flat_map(|state| state.spec.instance_variables()),
+        );
         let data = Data {
             settings,
             variables: drivers::store_variables(spec),

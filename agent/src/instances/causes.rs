@@ -12,9 +12,12 @@ use cluster_core::{
 };
 
 impl Instances {
-    /// Tells the slot what the cause of the end that comes next asks for.
+    /// Completes the cause of the end that comes next, and tells the slot what that asks for.
     pub(super) fn advise(&mut self, now: Instant, key: &Key, outcome: &Outcome) {
         self.awaited.remove(key);
+        if let Some(clue) = self.memory_clue(now, key, outcome) {
+            self.last_words.clue = Some(clue);
+        }
         let Some(wanted) = self.wanted.get(key) else { return };
         if !matches!(outcome, Outcome::Ran { cause: Cause::Exited, .. }) {
             return;

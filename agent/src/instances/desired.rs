@@ -38,6 +38,7 @@ impl Instances {
         self.lease_ms = ledger.cluster.as_ref().map_or(0, |c| c.settings.lease_ms);
         self.identify(now, ledger);
         self.held_ends.clear();
+        self.update_stop_settings(ledger);
         let desired = self.read_desired(ledger);
         if !self.stopping {
             let stored = |(key, want): (&Key, &Option<Placement>)| {

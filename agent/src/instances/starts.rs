@@ -5,9 +5,10 @@ use cluster_core::{
     ids::InstanceId,
     instance::{Event, Outcome, Placement},
     lease::LONG_LEASE_MS,
+    ledger::Driver,
     time::Instant,
 };
-use holdfast_guard::spec::{GuardSpec, LogLimits, Origin, Steps};
+use holdfast_guard::spec::{GuardSpec, LogLimits, Origin, Steps, StopMethod};
 use holdfast_workload::{
     drivers::{self, DriverHost},
     units,
@@ -99,6 +100,7 @@ impl Instances {
         instance: InstanceId,
         placement: Placement,
     ) -> Result<GuardSpec, String> {
+        let is_process = spec.driver == Driver::Exec;
         let mut guard = GuardSpec {
             instance,
             workload: spec.name.clone(),
@@ -130,6 +132,8 @@ impl Instances {
                 0
             },
             ends_with: self.dev.then(std::process::id),
+            group: spec.exec.group.clone().filter(|_| is_process),
+            stop_method: is_process.then(|| StopMethod::of(&spec.recovery)),
         };
         let host = DriverHost {
             exe: self.exe.clone(),

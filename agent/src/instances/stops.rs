@@ -1,8 +1,13 @@
 //! Stops instances, tells their guards about the last snapshot, and removes what is left of them.
 
-use super::{Instances, Key};
-use cluster_core::{ids::InstanceId, ledger::Driver, time::Instant};
+use super::{Instances, Key, desired::instances_here};
+use cluster_core::{
+    ids::InstanceId,
+    ledger::{Driver, Ledger},
+    time::Instant,
+};
 use holdfast_common::files;
+use holdfast_guard::spec::StopMethod;
 use holdfast_workload::drivers;
 use std::time::Duration;
 
@@ -10,6 +15,28 @@ use std::time::Duration;
 const STOP_FILE_WITHIN: Duration = Duration::from_secs(2);
 
 impl Instances {
+    /// Tells the guards of processes how they are stopped by now. A change of that restarts no instance.
+    pub(super) fn update_stop_settings(&self, ledger: &Ledger) {
+        for (name, index, placement) in instances_here(ledger, self.identity.node) {
+            // An instance that waits for its replacement keeps the settings that it has.
+            let current = ledger.workloads.get(name).filter(|workload| !workload.is_outdated(placement));
+            let Some(spec) =
+                current.map(|workload| &workload.spec).filter(|spec| spec.driver == Driver::Exec)
+            else {
+                continue;
+            };
+            let key = (name.to_owned(), index);
+            let live = self.slots.get(&key).and_then(|slot| slot.live_placement());
+            let Some(live) = live.filter(|live| live.generation == placement.generation) else { continue };
+            // The signal of another version may be meant for another program.
+            let method = (live.version == placement.version).then(|| StopMethod::of(&spec.recovery));
+            let timeout = Duration::from_millis(spec.recovery.stop_timeout_ms);
+            for (instance, _) in self.of_instance.iter().filter(|(_, of)| **of == key) {
+                let _not_started = self.supervisor.set_stop(*instance, method, timeout);
+            }
+        }
+    }
+
     pub(super) fn stop_instance(&mut self, now: Instant, key: &Key, instance: InstanceId) {
         if self.cancel_deferred(now, instance) {
             return;
@@ -17,11 +44,12 @@ impl Instances {
         self.running.remove(&instance);
         // The client process of an engine needs a little longer than the service.
         let wanted = self.wanted.get(key).filter(|wanted| wanted.spec.driver == Driver::Exec);
-        let timeout = wanted.map(|wanted| wanted.spec.recovery.stop_timeout_ms);
+        let timeout = wanted.map(|wanted| Duration::from_millis(wanted.spec.recovery.stop_timeout_ms));
+        let timeout = self.supervisor.stop_timeout(instance).or(timeout);
         let supervisor = self.supervisor.clone();
         let stop = move || {
             let stopped = match timeout {
-                Some(ms) => supervisor.stop(instance, Duration::from_millis(ms)),
+                Some(timeout) => supervisor.stop(instance, timeout),
                 None => supervisor.stop_with_default_timeout(instance),
             };
             if let Err(error) = stopped {
@@ -54,6 +82,7 @@ impl Instances {
     pub(super) fn forget(&mut self, instance: InstanceId) {
         self.data_paths.remove(&instance);
         self.may_pause.remove(&instance);
+        self.memory_kills.forget(instance);
         self.of_instance.remove(&instance);
         self.outside.remove(&instance);
         self.unconfined.remove(&instance);

@@ -74,3 +74,20 @@ async fn a_workload_inherits_nothing_of_the_agent_and_owns_its_output() {
         ["1024", "8192", "0022", "0", "0", "4", "written"]
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_workload_and_its_hooks_run_with_its_group() {
+    if !is_root() {
+        println!("not tested: only root may change its group");
+        return;
+    }
+    let mut rig = Rig::new();
+    let _renewer = rig.renew();
+    for user in [None, Some(NOBODY)] {
+        let script = "echo $(id -u) $(id -g)";
+        let mut spec = GuardSpec { group: Some("4711".into()), ..rig.spec(&["sh", "-c", script]) };
+        spec.user = user.map(|uid| uid.to_string());
+        spec.steps.before_start.push(steps::step("pre_start", script));
+        assert_eq!(run_to_end(&mut rig, &spec).await, format!("{} 4711\n", user.unwrap_or(0)).repeat(2));
+    }
+}

@@ -8,6 +8,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod adoption;
+mod checks;
 mod environment;
 mod outside;
 mod pause;
@@ -15,6 +16,7 @@ mod resources;
 mod rig;
 mod secrets;
 mod steps;
+mod stop;
 
 use cluster_core::{
     ids::{BootId, LeaseEpoch},
@@ -100,7 +102,7 @@ fn as_nobody(script: &str) -> Option<Rig> {
     let text = format!(
         "#!/bin/sh\nPATH=/usr/sbin:/usr/bin:/sbin:/bin\n\
          # Files are closed to other users, and the supervisor runs as root here.\n\
-         chown {NOBODY}:{NOBODY} \"${{2%.json}}\".*\n\
+         [ \"$1\" != guard ] || chown {NOBODY}:{NOBODY} \"${{2%.json}}\".*\n\
          exec setpriv --reuid={NOBODY} --regid={NOBODY} --clear-groups sh -c '{script}' {} \"$@\"\n",
         binary.display()
     );

@@ -76,7 +76,13 @@ async fn a_workload_that_needs_too_much_memory_ends_with_this_reason() {
     }
     let resources = Resources { memory_bytes: MEMORY, ..Resources::default() };
     // tail keeps its input in memory until it finds the end of a line.
-    for script in ["exec tail -n 1 /dev/zero", "tail -n 1 /dev/zero; exit $?"] {
+    let loses_worker = "tail -n 1 /dev/zero; sleep 1.5; exit 1";
+    for script in [
+        "exec tail -n 1 /dev/zero",
+        "tail -n 1 /dev/zero; exit $?",
+        "tail -n 1 /dev/zero; exit 1",
+        loses_worker,
+    ] {
         let spec = GuardSpec { resources, ..rig.spec(&["/bin/sh", "-c", script]) };
         rig.supervisor.start(spec.clone()).unwrap();
         let outcome = loop {

@@ -7,7 +7,7 @@ use cluster_core::{
 };
 use holdfast_guard::{
     page::{self, DeadlinePage},
-    spec::{Confinement, GuardEvent, GuardSpec, LogLimits, Origin},
+    spec::{Confinement, GuardEvent, GuardSpec, LogLimits, Origin, StopMethod},
     state::State,
 };
 use holdfast_workload::supervisor::Supervisor;
@@ -204,6 +204,8 @@ impl Rig {
             completes: false,
             freeze_for_ms: 0,
             ends_with: None,
+            group: None,
+            stop_method: Some(StopMethod::default()),
         }
     }
 

@@ -5,7 +5,7 @@ use holdfast_guard::spec::{Step, Steps};
 
 const POLITE_WORKLOAD: &str = "trap 'echo got TERM; exit 0' TERM; echo running; while :; do sleep 0.01; done";
 
-fn step(name: &str, script: &str) -> Step {
+pub fn step(name: &str, script: &str) -> Step {
     let command = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
     Step { name: name.into(), command, timeout_ms: 20_000, ..Step::default() }
 }
@@ -15,7 +15,7 @@ fn with_steps(rig: &mut Rig, script: &str, steps: Steps) -> GuardSpec {
 }
 
 /// Without the line that a shell writes when SIGTERM ends its present command.
-async fn output(rig: &Rig, spec: &GuardSpec) -> String {
+pub async fn output(rig: &Rig, spec: &GuardSpec) -> String {
     let output = rig.supervisor.logs("web", spec.index, None, From::Offset(0), 10_000).await.unwrap();
     String::from_utf8(output.bytes).unwrap().replace("Terminated\n", "")
 }
@@ -240,6 +240,8 @@ async fn without_namespaces_steps_run_as_well() {
     until_output(&rig, &spec, "second").await;
     rig.supervisor.stop(spec.instance, Duration::from_millis(100)).unwrap();
     assert_eq!(rig.ended().await, killed(Cause::Stopped));
-    assert_eq!(output(&rig, &spec).await, "first\nsecond\nthird\nfourth\n");
+    let text = output(&rig, &spec).await;
+    let of_steps: Vec<_> = text.lines().filter(|line| !line.starts_with("[holdfast: ")).collect();
+    assert_eq!(of_steps, ["first", "second", "third", "fourth"]);
     assert_eq!(alive(&spec), [0; 0]);
 }

@@ -1,65 +1,262 @@
-//! A health check by a command: runs it once, as the workload's user and with its variables.
+//! A health check by a command: runs it where the service runs.
+//!
+//! Earlier releases ran each command on the host, and files rely on that: a check of a container may use `curl` of the
+//! host and the published port. So for containers, units, and processes that an earlier release started, a command that
+//! fails inside is also tried on the host. Once it has passed inside, it runs only there. If it passes only on the host,
+//! it stays there from the end of the start period on.
 
 use crate::health_checks::Process;
+use cluster_core::{
+    instance::Exit,
+    ledger::{Driver, Secret},
+};
 use holdfast_common::user::{self, User};
-use holdfast_notify::http::shown;
+use holdfast_docker::CheckedContainer;
+use holdfast_guard::{
+    guard::check::{self, Answer, Output, Reply, Request, Service},
+    spec::Steps,
+    state::State,
+    sys::ProcessId,
+};
 use holdfast_process::Kill;
-use std::{os::unix::process::ExitStatusExt as _, process::Stdio};
-use tokio::io::AsyncReadExt as _;
+use std::{
+    collections::BTreeMap,
+    ffi::OsString,
+    io,
+    os::unix::process::{CommandExt as _, ExitStatusExt as _},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
+    time::timeout,
+};
 
-/// How much of the command's output is read.
-const OUTPUT_BYTES: u64 = 1_024;
+/// How much longer than the command `holdfast exec-check` may take.
+const RUNNER_MARGIN: Duration = Duration::from_secs(1);
+/// The longest answer of it that is read.
+const ANSWER_BYTES: u64 = 16 << 10;
 
-/// Returns the last line of the command's output. The caller limits the time: when this future is dropped, the command
-/// is killed. All processes of its group end with it.
-///
-/// # Errors
-/// It can't be started, or its exit code isn't 0.
-pub async fn run(command: &[String], process: &Process) -> Result<String, String> {
-    let [program, arguments @ ..] = command else { return Err("its command is empty".to_owned()) };
-    let find = |name: &String| User::find(name).ok_or_else(|| format!("this node has no user \"{name}\""));
-    let user = process.user.as_ref().map(find).transpose()?;
-    let mut command = user::command(program, arguments, user, &process.env);
-    command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let started = holdfast_process::start(command, Kill::GroupAlways).await;
-    let mut child = started.map_err(|error| format!("can't start {program}: {error}"))?;
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let stdout = child.stdout.take().map(|stdout| stdout.take(OUTPUT_BYTES));
-    let stderr = child.stderr.take().map(|stderr| stderr.take(OUTPUT_BYTES));
-    if let (Some(mut stdout), Some(mut stderr)) = (stdout, stderr) {
-        let _ended = tokio::join!(stdout.read_to_end(&mut out), stderr.read_to_end(&mut err));
-    }
-    let status = child.wait().await.map_err(|error| error.to_string())?;
-    let said = last_line(&out).or_else(|| last_line(&err)).unwrap_or_default();
-    let how = match (status.code(), status.signal()) {
-        (Some(0), _) => return Ok(if said.is_empty() { "exit code 0".to_owned() } else { said }),
-        (Some(code), _) => format!("exit code {code}"),
-        (None, signal) => format!("killed by signal {}", signal.unwrap_or_default()),
-    };
-    Err(if said.is_empty() { how } else { format!("{how}: {said}") })
+/// An instance that runs, as its checks need to know it.
+#[derive(Clone)]
+pub struct Target {
+    /// The program that has the subcommand `exec-check`.
+    pub exe: PathBuf,
+    /// The state of its guard.
+    pub state: Arc<State>,
+    pub runner: Runner,
 }
 
-fn last_line(output: &[u8]) -> Option<String> {
-    let text = String::from_utf8_lossy(output);
-    text.lines().rev().map(shown).find(|line| !line.is_empty())
+/// What runs the service.
+#[derive(Clone)]
+pub enum Runner {
+    Guard,
+    Systemd,
+    Engine,
+}
+
+impl Runner {
+    #[must_use]
+    pub const fn of(driver: &Driver) -> Self {
+        match driver {
+            Driver::Exec => Self::Guard,
+            Driver::Systemd { .. } => Self::Systemd,
+            Driver::Docker(_) => Self::Engine,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Place {
+    /// The command runs only inside.
+    Inside,
+    Undecided,
+    /// It has passed inside, with this `Reply::beside`. That holds until the unit has another main process or user.
+    PassedInside(Option<(ProcessId, Option<u32>)>),
+    Host,
+}
+
+/// One check of one instance.
+pub struct ExecCheck {
+    /// How the command runs on the host.
+    process: Process,
+    target: Option<Target>,
+    place: Place,
+}
+
+impl ExecCheck {
+    /// Without a target, the command runs on the host.
+    #[must_use]
+    pub fn new(mut process: Process, target: Option<Target>) -> Self {
+        process.env.extend(target.iter().flat_map(|target| target.state.spec.instance_variables()));
+        let place = match &target {
+            None => Place::Host,
+            Some(target) if target.state.spec.stop_method.is_some() => Place::Inside,
+            Some(_) => Place::Undecided,
+        };
+        Self { process, target, place }
+    }
+
+    /// Runs the command, for at most `limit` in each place. `is_starting`: the instance is in its start period.
+    pub async fn run(&mut self, command: &[String], limit: Duration, is_starting: bool) -> Answer {
+        let Some(target) = self.target.as_ref().filter(|_| self.place != Place::Host) else {
+            return run_on_host(command, &self.process, limit).await;
+        };
+        let Reply { answer: inside, beside } = target.run(command, &self.process.env, limit).await;
+        let is_decided = match self.place {
+            Place::PassedInside(before) => {
+                before == beside || beside.is_none() && !matches!(inside, Answer::NotRun(_))
+            }
+            place => place == Place::Inside,
+        };
+        if is_decided {
+            return inside;
+        }
+        if matches!(inside, Answer::Passed(_)) {
+            self.place = Place::PassedInside(beside);
+            return inside;
+        }
+        let on_host = run_on_host(command, &self.process, limit).await;
+        if matches!(on_host, Answer::Passed(_)) && !is_starting && inside != Answer::Unknown {
+            let (workload, instance) = (&target.state.spec.workload, target.state.spec.instance);
+            tracing::info!(workload, %instance, ?inside, "a check passes only on the host, and runs there from now on");
+            self.place = Place::Host;
+        }
+        match (&inside, &on_host) {
+            (_, Answer::Passed(_)) | (Answer::NotRun(_), Answer::Failed(_)) => on_host,
+            (Answer::NotRun(inside), Answer::NotRun(on_host)) if inside != on_host => {
+                Answer::NotRun(format!("{on_host}; {inside}"))
+            }
+            _ => inside,
+        }
+    }
+}
+
+impl Target {
+    async fn run(&self, command: &[String], env: &BTreeMap<String, String>, limit: Duration) -> Reply {
+        let spec = &self.state.spec;
+        let cgroup = spec.outside.first().cloned().unwrap_or_default();
+        let service = match self.runner {
+            Runner::Guard => {
+                let mut state = State::clone(&self.state);
+                state.spec.steps = Steps::default();
+                Service::Process(Box::new(state))
+            }
+            Runner::Systemd => Service::Unit { cgroup, env: env.clone() },
+            Runner::Engine => {
+                let Some(container) = self.container(cgroup) else {
+                    return Answer::NotRun("its container isn't known".to_owned()).into();
+                };
+                // The task kills a command that hangs, even if nothing waits for its answer any more.
+                let command = command.to_vec();
+                let task = tokio::spawn(async move { container.check(&command, limit).await });
+                return task.await.unwrap_or(Answer::Unknown).into();
+            }
+        };
+        let variable = |secret: &Secret| match secret {
+            Secret::Env(name) => Some((name.clone(), std::env::var_os(name)?)),
+            Secret::File(_) => None,
+        };
+        let inherited = spec.secrets.values().filter_map(variable).collect();
+        let timeout_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
+        let request = Request { command: command.to_vec(), timeout_ms, service };
+        match timeout(limit + RUNNER_MARGIN, ask_runner(&self.exe, &request, inherited)).await {
+            Ok(Ok(reply)) => reply,
+            Ok(Err(error)) => {
+                Answer::NotRun(format!("can't start holdfast {}: {error}", check::COMMAND)).into()
+            }
+            Err(_) => Answer::late(limit).into(),
+        }
+    }
+
+    fn container(&self, cgroup: String) -> Option<CheckedContainer> {
+        let spec = &self.state.spec;
+        let settings: holdfast_docker::Settings =
+            serde_json::from_str(spec.env.get(holdfast_docker::VARIABLE)?).ok()?;
+        let secrets = spec.secrets.keys().cloned().collect();
+        Some(CheckedContainer { socket: settings.socket?, name: settings.name, cgroup, secrets })
+    }
+}
+
+/// If this future is dropped, the input of the process is closed, and it kills the command.
+async fn ask_runner(exe: &Path, request: &Request, env: Vec<(String, OsString)>) -> io::Result<Reply> {
+    let mut command = Command::new(exe);
+    command.arg0("holdfast").arg(check::COMMAND).env_clear().envs(env).current_dir("/").process_group(0);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut process = holdfast_process::start(command, Kill::Nothing).await?;
+    let (Some(mut input), Some(output)) = (process.stdin.take(), process.stdout.take()) else {
+        unreachable!("both are pipes")
+    };
+    let mut line = serde_json::to_vec(request)?;
+    line.push(b'\n');
+    input.write_all(&line).await?;
+    let mut answer = Vec::new();
+    output.take(ANSWER_BYTES).read_to_end(&mut answer).await?;
+    // The runner was killed, alone or with the service's namespace.
+    Ok(serde_json::from_slice(&answer)
+        .unwrap_or_else(|_| Answer::Failed("killed by signal 9".to_owned()).into()))
+}
+
+/// Runs the command in `/`, as the workload's user, and without its secrets. All processes of its group end with it.
+async fn run_on_host(command: &[String], process: &Process, limit: Duration) -> Answer {
+    let attempt = async {
+        let [program, arguments @ ..] = command else { return Err("its command is empty".to_owned()) };
+        let find =
+            |name: &String| User::find(name).ok_or_else(|| format!("this node has no user \"{name}\""));
+        let user = process.user.as_ref().map(find).transpose()?;
+        let mut command = user::command(program, arguments, user, &process.env);
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let started = holdfast_process::start(command, Kill::GroupAlways).await;
+        let mut child = started.map_err(|error| format!("can't start {program}: {error}"))?;
+        let (stdout, stderr) = tokio::join!(read_end(child.stdout.take()), read_end(child.stderr.take()));
+        let status = child.wait().await.map_err(|error| error.to_string())?;
+        let mut output = Output::default();
+        output.push_stdout(&stdout);
+        output.push_stderr(&stderr);
+        Ok(output.answer(status.code().map_or(Exit::Signal(status.signal().unwrap_or_default()), Exit::Code)))
+    };
+    timeout(limit, attempt)
+        .await
+        .map_or_else(|_| Answer::late(limit), |ran| ran.unwrap_or_else(Answer::NotRun))
+}
+
+/// Reads a stream to its end, and returns the last part of it.
+async fn read_end(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
+    const PART_BYTES: usize = 4 << 10;
+    let (mut end, mut part) = (Vec::new(), vec![0; PART_BYTES]);
+    let Some(mut stream) = stream else { return end };
+    while let Ok(length @ 1..) = stream.read(&mut part).await {
+        end.drain(..end.len().saturating_sub(PART_BYTES));
+        end.extend_from_slice(&part[..length]);
+    }
+    end
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    async fn shell(script: &str) -> Result<String, String> {
+    const LIMIT: Duration = Duration::from_secs(20);
+
+    async fn shell(script: &str) -> Answer {
         let process = Process { env: [("MODE".to_owned(), "prod".to_owned())].into(), user: None };
-        run(&["/bin/sh".to_owned(), "-c".to_owned(), script.to_owned()], &process).await
+        run_on_host(&["/bin/sh".to_owned(), "-c".to_owned(), script.to_owned()], &process, LIMIT).await
     }
 
     #[tokio::test]
     async fn the_exit_code_decides_and_the_last_line_is_shown() {
-        assert_eq!(shell("echo first; echo $MODE").await.as_deref(), Ok("prod"));
-        assert_eq!(shell("true").await.as_deref(), Ok("exit code 0"));
-        assert_eq!(shell("echo no database >&2; exit 3").await, Err("exit code 3: no database".to_owned()));
-        assert_eq!(shell("kill -9 $$").await, Err("killed by signal 9".to_owned()));
-        let child = shell("sleep 1000 > /dev/null 2>&1 & echo $!").await.unwrap();
+        assert_eq!(shell("seq 100000; echo $MODE").await, Answer::Passed("prod".into()));
+        assert_eq!(shell("true").await, Answer::Passed("exit code 0".into()));
+        assert_eq!(
+            shell("echo no database >&2; exit 3").await,
+            Answer::Failed("exit code 3: no database".into())
+        );
+        assert_eq!(shell("kill -9 $$").await, Answer::Failed("killed by signal 9".into()));
+        let Answer::Passed(child) = shell("sleep 1000 > /dev/null 2>&1 & echo $!").await else {
+            panic!("the shell ends at once")
+        };
         // A zombie has ended, too.
         let runs = || {
             let status = std::fs::read_to_string(format!("/proc/{child}/stat"));
@@ -67,13 +264,16 @@ mod tests {
         };
         let begun = std::time::Instant::now();
         while runs() {
-            assert!(begun.elapsed().as_secs() < 20, "the check's processes end with it");
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            assert!(begun.elapsed() < LIMIT, "the check's processes end with it");
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
         let stranger = Process { user: Some("nobody-of-this-name".to_owned()), ..Process::default() };
-        let unknown = run(&["true".to_owned()], &stranger).await;
-        assert_eq!(unknown, Err("this node has no user \"nobody-of-this-name\"".to_owned()));
-        let missing = run(&["/no/such/check".to_owned()], &Process::default()).await.unwrap_err();
-        assert!(missing.starts_with("can't start /no/such/check: "), "{missing}");
+        let unknown = run_on_host(&["true".to_owned()], &stranger, LIMIT).await;
+        assert_eq!(unknown, Answer::NotRun("this node has no user \"nobody-of-this-name\"".into()));
+        let missing = run_on_host(&["/no/such/check".to_owned()], &Process::default(), LIMIT).await;
+        assert!(
+            matches!(&missing, Answer::NotRun(why) if why.starts_with("can't start /no/such/check: ")),
+            "{missing:?}"
+        );
     }
 }

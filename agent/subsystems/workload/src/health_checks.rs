@@ -1,8 +1,18 @@
 //! Runs the health checks of the instances on this node. Each check has a task, which ends with its instance.
 
-use crate::probe::CheckProber;
-use cluster_core::{health::Judge, ids::InstanceId, ledger::CheckSpec, time::WallTime};
+use crate::{
+    exec_check::{ExecCheck, Target},
+    probe::CheckProber,
+};
+use cluster_core::{
+    health::Judge,
+    ids::InstanceId,
+    ledger::{CheckSpec, Probe},
+    time::WallTime,
+};
 use holdfast_common::clock;
+use holdfast_guard::guard::check::Answer;
+use holdfast_notify::http::shown;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -61,14 +71,15 @@ pub struct HealthChecks {
 }
 
 /// An instance to check.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct CheckSubject<'s> {
     pub started_at: WallTime,
     pub checks: &'s [CheckSpec],
     pub process: &'s Process,
+    pub target: Option<Target>,
 }
 
-/// How the commands of health checks run.
+/// How the command of a health check runs on the host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Process {
     pub env: BTreeMap<String, String>,
@@ -93,7 +104,7 @@ impl HealthChecks {
             wanted.get(instance).is_some_and(|subject| subject.checks == watched.checks)
         });
         self.latencies.lock().retain(|(instance, _), _| self.watched.contains_key(instance));
-        for (instance, CheckSubject { started_at, checks, process }) in wanted {
+        for (instance, CheckSubject { started_at, checks, process, target }) in wanted {
             if checks.is_empty() || self.watched.contains_key(instance) {
                 continue;
             }
@@ -102,8 +113,8 @@ impl HealthChecks {
                 let (prober, results) = (self.prober.clone(), self.results.clone());
                 let latencies = self.latencies.clone();
                 let age = Duration::from_millis(clock::wall().since_ms(*started_at));
-                let process = (*process).clone();
-                tasks.spawn(follow(prober, *instance, age, check.clone(), process, results, latencies));
+                let exec = ExecCheck::new((*process).clone(), target.clone());
+                tasks.spawn(follow(prober, *instance, age, check.clone(), exec, results, latencies));
             }
             self.watched.insert(*instance, Watched { checks: checks.to_vec(), _tasks: tasks });
         }
@@ -116,14 +127,14 @@ async fn follow(
     instance: InstanceId,
     age: Duration,
     check: CheckSpec,
-    process: Process,
+    mut exec: ExecCheck,
     results: mpsc::Sender<Checked>,
     latencies: Latencies,
 ) {
     let interval = Duration::from_millis(check.interval_ms);
     let limit = Duration::from_millis(check.timeout_ms);
     let mut judge = Judge::new(&check, clock::raw(), age);
-    let (begun, mut shown) = (Instant::now(), false);
+    let (begun, mut is_shown) = (Instant::now(), false);
     let (mut next, mut passed_at) = (begun, None);
     loop {
         let pause = if judge.is_starting(clock::raw()) { interval.min(START_PAUSE) } else { interval };
@@ -131,11 +142,19 @@ async fn follow(
         next = (next + pause).max(Instant::now());
         sleep_until(next).await;
         let asked = Instant::now();
-        let outcome = prober.probe(&check.probe, &process, limit).await;
+        let is_young = age + begun.elapsed() < Duration::from_millis(check.start_period_ms);
+        let outcome = match &check.probe {
+            Probe::Exec(command) => match exec.run(command, limit, is_young).await {
+                Answer::Passed(said) => Ok(shown(&said)),
+                Answer::Failed(why) | Answer::NotRun(why) => Err(shown(&why)),
+                Answer::Unknown => continue,
+            },
+            probe => prober.probe(probe, limit).await,
+        };
         latencies.lock().insert((instance, check.probe.to_string()), asked.elapsed().as_secs_f64() * 1e3);
         passed_at = if outcome.is_ok() { Some(Instant::now()) } else { passed_at };
         let changed = judge.step(clock::raw(), outcome.is_ok());
-        let late = begun.elapsed() >= START_SHOWN_AFTER && !core::mem::replace(&mut shown, true);
+        let late = begun.elapsed() >= START_SHOWN_AFTER && !core::mem::replace(&mut is_shown, true);
         let starting = changed.is_none() && late && judge.is_starting(clock::raw());
         if changed.is_none() && !starting {
             continue;
@@ -153,7 +172,6 @@ async fn follow(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster_core::ledger::Probe;
     use tokio::{io::AsyncWriteExt as _, net::TcpListener};
 
     fn check(url: &str) -> CheckSpec {
@@ -180,7 +198,8 @@ mod tests {
         let mut checks = HealthChecks::new(sender, latencies.clone());
         let wanted = [check(&url)];
         let process = Process::default();
-        let subject = CheckSubject { started_at: clock::wall(), checks: &wanted, process: &process };
+        let subject =
+            CheckSubject { started_at: clock::wall(), checks: &wanted, process: &process, target: None };
         checks.set(&BTreeMap::from([(InstanceId(1), subject)]));
         let first = results.recv().await.unwrap();
         assert_eq!((first.instance, first.passing, first.output.as_str()), (InstanceId(1), true, "200 OK"));

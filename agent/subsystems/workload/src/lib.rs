@@ -9,7 +9,7 @@ mod child;
 pub mod data;
 pub mod deleted_logs;
 pub mod drivers;
-mod exec_check;
+pub mod exec_check;
 pub mod exported;
 pub mod health_checks;
 pub mod known_messages;

@@ -1,6 +1,5 @@
-//! Probes a service once, as a health check asks for it.
+//! Probes a service once over the network, as a health check asks for it.
 
-use crate::{exec_check, health_checks::Process};
 use cluster_core::{ledger::Probe, time::span_of};
 use holdfast_notify::http::{root_cause, shown};
 use reqwest::{Client, redirect::Policy};
@@ -30,14 +29,14 @@ impl CheckProber {
     ///
     /// # Errors
     /// The service doesn't answer within `limit`, or says that it isn't healthy.
-    pub async fn probe(&self, probe: &Probe, process: &Process, limit: Duration) -> Result<String, String> {
+    pub async fn probe(&self, probe: &Probe, limit: Duration) -> Result<String, String> {
         let attempt = async {
             match probe {
                 Probe::Http(url) => self.http(url, None).await,
                 Probe::HttpHost { url, host } => self.http(url, Some(host)).await,
                 Probe::Tcp(address) => tcp(address).await,
                 Probe::Grpc(target) => grpc(target).await,
-                Probe::Exec(command) => exec_check::run(command, process).await,
+                Probe::Exec(_) => unreachable!("`ExecCheck` runs commands"),
             }
         };
         let late = |_| Err(format!("no answer within {}", span_of(limit)));
@@ -129,7 +128,7 @@ mod tests {
 
     async fn http_probe(answer: &'static str, limit: Duration) -> Result<String, String> {
         let url = format!("http://{}/health", server(answer).await);
-        CheckProber::new().probe(&Probe::Http(url), &Process::default(), limit).await
+        CheckProber::new().probe(&Probe::Http(url), limit).await
     }
 
     #[tokio::test]
@@ -149,10 +148,7 @@ mod tests {
         let limit = Duration::from_millis(200);
         assert_eq!(http_probe("", limit).await, Err("no answer within 200 ms".to_owned()));
         let open = Probe::Tcp(server("").await);
-        assert_eq!(
-            CheckProber::new().probe(&open, &Process::default(), LIMIT).await.as_deref(),
-            Ok("connected")
-        );
+        assert_eq!(CheckProber::new().probe(&open, LIMIT).await.as_deref(), Ok("connected"));
     }
 
     #[tokio::test]
@@ -164,7 +160,7 @@ mod tests {
         for probe in
             [Probe::Http(format!("http://{address}/")), Probe::Tcp(address.clone()), Probe::Grpc(address)]
         {
-            let why = CheckProber::new().probe(&probe, &Process::default(), LIMIT).await.unwrap_err();
+            let why = CheckProber::new().probe(&probe, LIMIT).await.unwrap_err();
             assert!(why.contains("refused"), "{probe}: {why}");
         }
     }
@@ -177,9 +173,8 @@ mod tests {
         reporter.set_service_status("shop", tonic_health::ServingStatus::NotServing).await;
         let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
         tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
-        let probe = |target: String| async move {
-            CheckProber::new().probe(&Probe::Grpc(target), &Process::default(), LIMIT).await
-        };
+        let probe =
+            |target: String| async move { CheckProber::new().probe(&Probe::Grpc(target), LIMIT).await };
         assert_eq!(probe(address.clone()).await.as_deref(), Ok("SERVING"));
         assert_eq!(probe(format!("{address}/shop")).await, Err("NOT_SERVING".to_owned()));
         let unknown = probe(format!("{address}/bank")).await.unwrap_err();

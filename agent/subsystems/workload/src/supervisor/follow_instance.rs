@@ -26,7 +26,7 @@ use std::{
     os::{fd::OwnedFd, unix::process::CommandExt},
     process::{Command, Stdio},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -52,6 +52,7 @@ struct Follower {
     instance: InstanceId,
     orders: watch::Receiver<Orders>,
     ended: Arc<AtomicBool>,
+    started: Arc<OnceLock<Arc<State>>>,
 }
 
 /// Returns once the end of the instance is reported, and proven if it can be.
@@ -61,8 +62,9 @@ pub(super) async fn follow_instance(
     new: Option<GuardSpec>,
     orders: watch::Receiver<Orders>,
     ended: Arc<AtomicBool>,
+    started: Arc<OnceLock<Arc<State>>>,
 ) {
-    let mut follower = Follower { shared: Arc::clone(&shared), instance, orders, ended };
+    let mut follower = Follower { shared: Arc::clone(&shared), instance, orders, ended, started };
     let guard = match new {
         Some(spec) => match blocking(move || launch(&shared, spec)).await {
             Ok(Some(guard)) => Some(guard),
@@ -219,12 +221,18 @@ impl Follower {
                 error!(instance = %self.instance, "cannot order the guard to stop: {e}");
             }
         };
+        let millis = |timeout: Duration| i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+        if let Some(method) = orders.method {
+            log_error(sys::queue_signal(guard, sys::SET_STOP_METHOD, method.encode()));
+        }
+        if let Some(timeout) = orders.default_timeout {
+            log_error(sys::queue_signal(guard, sys::SET_STOP_TIMEOUT, millis(timeout)));
+        }
         if orders.stop {
             log_error(pidfd_send_signal(guard, Signal::TERM).map_err(io::Error::from));
         }
         if let Some(timeout) = orders.stop_within {
-            let ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-            log_error(sys::queue_signal(guard, sys::STOP_ORDER, ms));
+            log_error(sys::queue_signal(guard, sys::STOP_ORDER, millis(timeout)));
         }
     }
 
@@ -234,7 +242,8 @@ impl Follower {
         // The error was logged when the instance was adopted.
         let Ok(state) = self.read().await else { return Some(DISK_RETRY) };
         let Phase::Running { workload, started_at } = state.phase else { return Some(START_CHECK_EVERY) };
-        let Some(confinement) = state.confinement else { return Some(START_CHECK_EVERY) };
+        let Some(confinement) = state.confinement.clone() else { return Some(START_CHECK_EVERY) };
+        self.started.get_or_init(|| Arc::new(state));
         let (instance, pid) = (self.instance, workload.pid);
         self.send_event(GuardEvent::Started { instance, pid, started_at, confinement }).await;
         None

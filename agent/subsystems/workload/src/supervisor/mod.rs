@@ -19,7 +19,7 @@ use cluster_core::{
 use holdfast_common::clock;
 use holdfast_guard::{
     logs, page,
-    spec::{GuardEvent, GuardSpec},
+    spec::{GuardEvent, GuardSpec, StopMethod},
     state::{self, Phase, State, StateError},
 };
 use holdfast_node::data_dir::DISK_TRIAL;
@@ -28,7 +28,7 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -85,13 +85,19 @@ struct Instance {
     slot: Option<(String, u32)>,
     orders: watch::Sender<Orders>,
     ended: Arc<AtomicBool>,
+    /// The state of its guard, once the workload runs.
+    started: Arc<OnceLock<Arc<State>>>,
     _follower: AbortOnDropHandle<()>,
 }
 
 /// The orders to a guard to stop. A later order can only make it stop sooner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Orders {
-    /// Stop, with the time-out that the instance was started with.
+    /// How every later stop asks the workload to end, if that isn't as at its start.
+    method: Option<StopMethod>,
+    /// The same for the time-out of a stop that doesn't name one.
+    default_timeout: Option<Duration>,
+    /// Stop, with the default time-out.
     stop: bool,
     /// Stop, with this time-out.
     stop_within: Option<Duration>,
@@ -175,7 +181,7 @@ impl Supervisor {
         }
     }
 
-    /// Stops an instance: SIGTERM now, and SIGKILL to the whole process tree after `timeout`. The guard does this even
+    /// Stops an instance: its stop signal now, and SIGKILL to the whole process tree after `timeout`. The guard does this even
     /// if the agent ends. A later order can only make it sooner.
     pub fn stop(&self, instance: InstanceId, timeout: Duration) -> Result<(), SupervisorError> {
         self.order(instance, |orders| {
@@ -183,7 +189,32 @@ impl Supervisor {
         })
     }
 
-    /// As `stop`, with the time-out that the instance was started with.
+    /// Changes how a process is stopped from now on, also at the end of its lease. `None` keeps the method. The guard of
+    /// a client process, and one of an earlier release, ignores it.
+    pub fn set_stop(
+        &self,
+        instance: InstanceId,
+        method: Option<StopMethod>,
+        timeout: Duration,
+    ) -> Result<(), SupervisorError> {
+        self.order(instance, |orders| {
+            (orders.method, orders.default_timeout) = (method.or(orders.method), Some(timeout))
+        })
+    }
+
+    /// The time-out of the last `set_stop`.
+    #[must_use]
+    pub fn stop_timeout(&self, instance: InstanceId) -> Option<Duration> {
+        self.lock().get(&instance)?.orders.borrow().default_timeout
+    }
+
+    /// The state of the instance's guard at the start of the workload. It is known before `GuardEvent::Started` comes.
+    #[must_use]
+    pub fn started(&self, instance: InstanceId) -> Option<Arc<State>> {
+        self.lock().get(&instance)?.started.get().cloned()
+    }
+
+    /// As `stop`, with the time-out of the instance's start or of `set_stop`.
     pub fn stop_with_default_timeout(&self, instance: InstanceId) -> Result<(), SupervisorError> {
         self.order(instance, |orders| orders.stop = true)
     }
@@ -245,15 +276,17 @@ impl Supervisor {
     fn follow_instance(&self, instance: InstanceId, slot: Option<(String, u32)>, new: Option<GuardSpec>) {
         let (orders, receiver) = watch::channel(Orders::default());
         let ended = Arc::new(AtomicBool::new(false));
+        let started = Arc::default();
         let follower = follow_instance::follow_instance(
             Arc::clone(&self.shared),
             instance,
             new,
             receiver,
             Arc::clone(&ended),
+            Arc::clone(&started),
         );
         let task = AbortOnDropHandle::new(tokio::spawn(follower));
-        let known = Instance { slot, orders, ended, _follower: task };
+        let known = Instance { slot, orders, ended, started, _follower: task };
         self.lock().insert(instance, known);
     }
 
