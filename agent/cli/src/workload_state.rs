@@ -21,6 +21,15 @@ pub async fn nodes(client: &CliClient) -> Vec<Node> {
 /// The answer of `workload start`.
 pub fn started(workload: &Workload, nodes: &[Node]) -> String {
     let name = or_dash(&workload.name);
+    let is_job = matches!(workload.kind(), WorkloadKind::Once | WorkloadKind::Cron);
+    let is_next = |instance: &Instance| instance.state() == InstanceState::Pending;
+    if is_job
+        && workload.desired > 0
+        && workload.placement.is_empty()
+        && workload.instances.iter().all(is_next)
+    {
+        return format!("{name} begins its run. Its output: holdfast workload logs -f {name}\n");
+    }
     if let Some(missing) = missing(workload, nodes) {
         return format!("{missing}\n");
     }

@@ -35,6 +35,14 @@ pub fn diagnose(evidence: Evidence<'_>, failure: &Failure, name: &str, index: u3
     let ledger = evidence.ledger;
     let workload = ledger.workloads.get(name);
     let slot = workload.and_then(|workload| workload.slots.get(&index));
+    let run = slot.filter(|slot| slot.run.has_failed).map(|slot| &slot.run);
+    let is_late = run.is_some_and(|run| run.is_late);
+    let stopped = run.and_then(|run| run.last_end.as_ref()).filter(|end| end.was_stopped);
+    if let Some(end) = stopped.filter(|_| !is_late && failure.exit.is_none()) {
+        // Nothing was wrong with it.
+        let summary = causes::RUN_STOPPED.with(&[&Text::from(end.how.as_str())]);
+        return Diagnosis { summary, ..Diagnosis::unknown() };
+    }
     let node = node_of(failure, slot);
     let recording = node.and_then(|node| evidence.recordings.get(&node));
     let mut found = Candidates::default();
@@ -45,6 +53,9 @@ pub fn diagnose(evidence: Evidence<'_>, failure: &Failure, name: &str, index: u3
         .then(|| lease_end::explain(evidence, failure, node));
     match &lease_end {
         Some(end) => case.add_lease_end(&mut found, end),
+        None if is_late && failure.exit.is_none() => {
+            found.add(Cause::WorkloadHung, 80, failure.detected_at, causes::RUN_LATE.text());
+        }
         None => case.add_end(&mut found),
     }
     case.add_change(&mut found);

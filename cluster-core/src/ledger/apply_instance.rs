@@ -282,7 +282,7 @@ impl Ledger {
             evidence = format!("{evidence}: {detail}");
         }
         self.add_exited_event(entry, reported, &evidence);
-        self.end_attempt(entry, reported, Some(exit), &evidence);
+        self.end_attempt(entry, reported, (Some(exit), false), &evidence);
         if failed {
             let slot =
                 self.workloads.get_mut(reported.workload).and_then(|w| w.slots.get_mut(&reported.index));
@@ -318,11 +318,11 @@ impl Ledger {
         let failed = self.free_slot(entry, reported);
         let (how, on) = (exit.map_or("ended".to_owned(), describe_exit), self.node_name(reported.node));
         self.add_exited_event(entry, reported, &how);
-        let evidence = match evicted {
+        let evidence = match &evicted {
             Some(reason) => format!("stopped on {on}: {reason}"),
             None => format!("{how} on {on} without being asked to"),
         };
-        self.end_attempt(entry, reported, exit, &evidence);
+        self.end_attempt(entry, reported, (exit, evicted.is_some()), &evidence);
         if failed {
             let failure = self.record_instance_failure(
                 entry,

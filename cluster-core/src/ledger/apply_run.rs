@@ -134,7 +134,7 @@ impl Ledger {
         &mut self,
         entry: &Entry<'_>,
         reported: ReportedInstance<'_>,
-        exit: Option<Exit>,
+        (exit, was_stopped): (Option<Exit>, bool),
         how: &str,
     ) {
         let slot = self.slot_mut(reported.workload, reported.index);
@@ -143,7 +143,7 @@ impl Ledger {
             (run.attempts, run.failed_starts) =
                 (run.attempts.saturating_sub(1), run.failed_starts.saturating_add(1));
         }
-        run.last_end = Some(AttemptEnd { at: entry.now, exit, how: clip(how, SENTENCE_BYTES) });
+        run.last_end = Some(AttemptEnd { at: entry.now, exit, was_stopped, how: clip(how, SENTENCE_BYTES) });
     }
 
     /// Gives a run up. An attempt that still runs is ended, and the leader repeats the entry after that. The failure
@@ -156,7 +156,7 @@ impl Ledger {
         reason: &str,
     ) -> Outcome {
         let workload = self.workload_mut(name)?;
-        let is_wanted = workload.wants(0);
+        let (is_wanted, recovery) = (workload.wants(0), workload.spec.recovery);
         let slot = workload
             .slots
             .get_mut(&0)
@@ -164,7 +164,9 @@ impl Ledger {
         let Some(slot) = slot else {
             return Err(reject(RejectionReason::Stale, format!("that run of {name} is over")));
         };
-        let is_new = !core::mem::replace(&mut slot.run.has_failed, true);
+        let is_new = !slot.run.has_failed;
+        slot.run.is_late |= is_new && (slot.placement.is_some() || slot.run.may_repeat(&recovery));
+        slot.run.has_failed = true;
         match &mut slot.placement {
             Some(placement) => placement.evict(reason),
             None => slot.end_run(InstanceState::Failed),
@@ -212,7 +214,7 @@ impl Ledger {
         let slot = self.slot_mut(reported.workload, reported.index);
         let failure = slot.and_then(|slot| {
             slot.completed_at = Some(entry.now);
-            slot.run.has_failed = false;
+            (slot.run.has_failed, slot.run.is_late) = (false, false);
             slot.end_run(InstanceState::Completed);
             slot.lost = None;
             slot.forget_moves();

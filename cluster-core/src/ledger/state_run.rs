@@ -26,13 +26,19 @@ pub struct Run {
     /// The run isn't repeated any more.
     #[serde(skip_serializing_if = "is_default")]
     pub has_failed: bool,
+    /// It has failed because its deadline has passed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_late: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptEnd {
     pub at: WallTime,
-    /// `None` if it was stopped, or if its exit isn't known.
+    /// `None` if it isn't known.
     pub exit: Option<Exit>,
+    /// It was asked to end.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub was_stopped: bool,
     /// For people.
     pub how: String,
 }

@@ -151,7 +151,11 @@ impl ApiView<'_> {
     /// Why the instance last failed, until its failure is over.
     pub(super) fn last_reason(&self, slot: &Slot) -> Option<&str> {
         let failure = slot.failure.and_then(|id| self.ledger.failures.get(&id))?;
-        failure.last_reason().filter(|_| failure.method.is_of_instance() || slot.run.has_failed)
+        // The failure of a job lasts through its next run.
+        let is_of_earlier_run =
+            slot.run.last_end.is_none() && failure.steps.iter().any(|step| step.action == Action::Page);
+        let is_told = failure.method.is_of_instance() && !(is_of_earlier_run && slot.run.began_at.is_some());
+        failure.last_reason().filter(|_| is_told || slot.run.has_failed)
     }
 
     /// Why an instance that is to move still runs here.

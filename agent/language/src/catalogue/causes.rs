@@ -48,6 +48,8 @@ pub static WITH_PATTERN: &[Translation] = translations! {
     DEPENDENCY_STOPPED "连不上 {0}，它已停止"
     DEPENDENCY_LOST "连不上 {0}，它先失联了（故障 {1}）"
     DEPENDENCY_DOWN "连不上依赖的服务：{0*}"
+    RUN_LATE "到截止时间时仍在运行"
+    RUN_STOPPED "被中断，且已没有剩余的尝试次数：{0}"
 };
 
 pub static BY_ID_ONLY: &[Translation] = translations! {

@@ -1,7 +1,7 @@
 //! Scripts of jobs: their attempts, deadlines, drains and alerts.
 
 use super::super::harness::{Play, singleton};
-use crate::ledger::{Body, CronSchedule, Exit, InstanceState, Kind, Reply, Report, WorkloadSpec};
+use crate::ledger::{Body, Cause, CronSchedule, Exit, InstanceState, Kind, Reply, Report, WorkloadSpec};
 
 const MINUTE: u64 = 60_000;
 
@@ -158,6 +158,21 @@ fn a_drain_waits_for_a_job_as_long_as_the_operator_allows() {
         };
         let counts = (play.count("evicted"), play.count("placed job"), play.count("alert JobFailed"));
         assert_eq!(counts, expected, "{:?}", play.trace);
+    }
+}
+
+#[test]
+fn a_job_that_is_stopped_isnt_said_to_have_crashed() {
+    for (deadline_ms, cause) in [(Some(5_000), Cause::WorkloadHung), (None, Cause::Unknown)] {
+        let mut play = running(WorkloadSpec { deadline_ms, ..job(0) });
+        play.diagnoses = true;
+        let node = play.node_of("job", 0).unwrap();
+        play.commit(Body::JobsLimited { node, after_ms: 10_000 });
+        play.commit(Body::NodeDraining { node });
+        play.run(30_000);
+        let diagnosis = play.failure("job/0").1.diagnosis.clone().unwrap();
+        assert_eq!(diagnosis.cause, cause, "{}", diagnosis.summary);
+        assert_eq!(diagnosis.summary.to_string().contains("is drained"), deadline_ms.is_none());
     }
 }
 

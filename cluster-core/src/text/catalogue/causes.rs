@@ -49,4 +49,6 @@ templates! {
     445 DEPENDENCY_STOPPED "can't reach {0}, which is stopped"
     446 DEPENDENCY_LOST "can't reach {0}, which was lost first (failure {1})"
     447 DEPENDENCY_DOWN "can't reach what it needs: {0}"
+    448 RUN_LATE "still ran at its deadline"
+    449 RUN_STOPPED "was interrupted, and had no attempt left: {0}"
 }
