@@ -2769,6 +2769,9 @@ pub struct PlannedChange {
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "5")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For a dry run: the start would fail on each node that was asked. `notes` says why.
+    #[prost(bool, tag = "6")]
+    pub cannot_start: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApplyWorkloadsResponse {
@@ -2948,8 +2951,37 @@ pub struct StreamLogsRequest {
     /// How many bytes before the end to begin with. 0: 64 KiB.
     #[prost(uint64, tag = "3")]
     pub tail_bytes: u64,
+    /// Goes on with new output, until a `once` job has ended for good or the instance doesn't exist any more.
     #[prost(bool, tag = "4")]
     pub follow: bool,
+    /// Unset: exactly `tail_bytes`, and no message without a chunk. Older agents ignore it, and send no `start`.
+    #[prost(message, optional, tag = "5")]
+    pub selection: ::core::option::Option<LogSelection>,
+}
+/// Where the output begins: at the beginning of a line. `tail_bytes` counts unless one of the first four fields is set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogSelection {
+    /// At most this many of the newest lines.
+    #[prost(uint64, optional, tag = "1")]
+    pub lines: ::core::option::Option<u64>,
+    /// Only what was written since this time, exact to a second.
+    #[prost(message, optional, tag = "2")]
+    pub since: ::core::option::Option<::prost_types::Timestamp>,
+    /// All that is kept.
+    #[prost(bool, tag = "3")]
+    pub all: bool,
+    /// Continues an earlier stream exactly at its last `next_offset`. Needs `node`.
+    #[prost(uint64, optional, tag = "4")]
+    pub offset: ::core::option::Option<u64>,
+    /// Name or id of the node whose output is read. Empty: the node that runs the instance, or ran it last.
+    #[prost(string, tag = "5")]
+    pub node: ::prost::alloc::string::String,
+    /// Reads the instance with the lowest index, and ignores `index`.
+    #[prost(bool, tag = "6")]
+    pub lowest_index: bool,
+    /// Begins exactly `tail_bytes` before the end, even within a line.
+    #[prost(bool, tag = "7")]
+    pub exact_bytes: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamLogsResponse {
@@ -2958,6 +2990,63 @@ pub struct StreamLogsResponse {
     /// The node that the output comes from. It changes when a followed instance moves.
     #[prost(string, tag = "2")]
     pub node: ::prost::alloc::string::String,
+    /// Set in the first message from each node.
+    #[prost(message, optional, tag = "3")]
+    pub start: ::core::option::Option<LogStart>,
+    /// The position after `chunk` in the output that this node stores.
+    #[prost(uint64, tag = "4")]
+    pub next_offset: u64,
+    /// Bytes before `chunk` that the node dropped before they were read.
+    #[prost(uint64, tag = "5")]
+    pub skipped_bytes: u64,
+    /// Set in the last message of a followed stream.
+    #[prost(enumeration = "LogEnd", tag = "6")]
+    pub end: i32,
+}
+/// What the selected output leaves out.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogStart {
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// How many instances the workload has.
+    #[prost(uint32, tag = "2")]
+    pub instances: u32,
+    /// Older output that is kept on this node.
+    #[prost(uint64, tag = "3")]
+    pub omitted_bytes: u64,
+    /// The selection reaches back to output that isn't kept any more.
+    #[prost(bool, tag = "4")]
+    pub dropped: bool,
+    /// The node has no exact times for this output, so it may begin before `since`.
+    #[prost(bool, tag = "5")]
+    pub begins_early: bool,
+    /// Other nodes that are known to have run the instance.
+    #[prost(string, repeated, tag = "6")]
+    pub other_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExamineWorkloadsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub specs: ::prost::alloc::vec::Vec<WorkloadSpec>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExamineWorkloadsResponse {
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub problems: ::prost::alloc::vec::Vec<StartProblem>,
+}
+/// Something that a workload needs, and a host lacks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartProblem {
+    #[prost(string, tag = "1")]
+    pub workload: ::prost::alloc::string::String,
+    /// Begins with the key of the workload's file.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    /// False if the start may succeed nevertheless, such as after a hook has created what is missing.
+    #[prost(bool, tag = "3")]
+    pub certain: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2987,6 +3076,44 @@ impl PlanAction {
             "PLAN_ACTION_CREATE" => Some(Self::Create),
             "PLAN_ACTION_UPDATE" => Some(Self::Update),
             "PLAN_ACTION_UNCHANGED" => Some(Self::Unchanged),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum LogEnd {
+    Unspecified = 0,
+    Completed = 1,
+    /// The job has failed, and isn't repeated.
+    Failed = 2,
+    /// The workload was deleted, or has no such instance any more.
+    Removed = 3,
+    /// The instance is on another node than `LogSelection.node`.
+    Moved = 4,
+}
+impl LogEnd {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "LOG_END_UNSPECIFIED",
+            Self::Completed => "LOG_END_COMPLETED",
+            Self::Failed => "LOG_END_FAILED",
+            Self::Removed => "LOG_END_REMOVED",
+            Self::Moved => "LOG_END_MOVED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "LOG_END_UNSPECIFIED" => Some(Self::Unspecified),
+            "LOG_END_COMPLETED" => Some(Self::Completed),
+            "LOG_END_FAILED" => Some(Self::Failed),
+            "LOG_END_REMOVED" => Some(Self::Removed),
+            "LOG_END_MOVED" => Some(Self::Moved),
             _ => None,
         }
     }
@@ -3468,6 +3595,34 @@ pub mod workload_service_client {
                 .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "StreamLogs"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Looks for the users, groups, programs and directories of workloads on the host of the agent that is asked. Changes
+        /// nothing. A dry run calls it on the nodes that may run the workloads.
+        pub async fn examine_workloads(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExamineWorkloadsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExamineWorkloadsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/ExamineWorkloads",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.v1.WorkloadService", "ExamineWorkloads"),
+                );
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
     }
 }
 /// Generated server implementations.
@@ -3601,6 +3756,15 @@ pub mod workload_service_server {
             &self,
             request: tonic::Request<super::StreamLogsRequest>,
         ) -> std::result::Result<tonic::Response<Self::StreamLogsStream>, tonic::Status>;
+        /// Looks for the users, groups, programs and directories of workloads on the host of the agent that is asked. Changes
+        /// nothing. A dry run calls it on the nodes that may run the workloads.
+        async fn examine_workloads(
+            &self,
+            request: tonic::Request<super::ExamineWorkloadsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExamineWorkloadsResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct WorkloadServiceServer<T> {
@@ -4360,6 +4524,52 @@ pub mod workload_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/ExamineWorkloads" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExamineWorkloadsSvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::ExamineWorkloadsRequest>
+                    for ExamineWorkloadsSvc<T> {
+                        type Response = super::ExamineWorkloadsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExamineWorkloadsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::examine_workloads(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExamineWorkloadsSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

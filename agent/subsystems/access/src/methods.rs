@@ -126,6 +126,8 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("DiscardData", Needs::Role(Admin)),
             ("TakeOverSnapshots", Needs::Role(Admin)),
             ("StreamLogs", Needs::Role(Viewer)),
+            // The answer says which files exist on the host.
+            ("ExamineWorkloads", Needs::Role(Admin)),
         ],
     ),
     (
