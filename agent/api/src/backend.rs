@@ -25,7 +25,8 @@ pub struct Backend {
     pub archive: Arc<Archive>,
     pub recovery: Arc<dyn ClusterRecovery>,
     pub tester: Arc<dyn ChannelTester>,
-    pub logs: Arc<dyn LogReader>,
+    /// The directory of the guards, which has the output of the instances on this node.
+    pub guards: PathBuf,
     pub drills: Arc<Drills>,
     /// The authority's key, if this node has it.
     pub signer: Arc<Signer>,
@@ -100,18 +101,4 @@ pub trait ClusterRecovery: Send + Sync {
     fn recover(&self, actor: Actor, off: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, String>>;
     /// A sentence if the agent of this dead node answers, so that its host can't be off.
     fn why_not_off(&self, node: NodeId) -> BoxFuture<'_, Option<String>>;
-}
-
-/// Reads the output of instances on this node.
-pub trait LogReader: Send + Sync {
-    /// The newest `tail_bytes` of an instance's output, and the offset just after them.
-    fn tail(
-        &self,
-        workload: &str,
-        index: u32,
-        tail_bytes: u64,
-    ) -> BoxFuture<'_, Result<(Vec<u8>, u64), String>>;
-    /// What was written after `offset`, and the new offset; empty when nothing is new.
-    fn after(&self, workload: &str, index: u32, offset: u64)
-    -> BoxFuture<'_, Result<(Vec<u8>, u64), String>>;
 }

@@ -158,12 +158,16 @@ impl Client {
 
     /// The end of an instance's output.
     pub async fn output(&self, workload: &str, index: u32, tail_bytes: u64) -> Result<String, String> {
-        let message = v1::StreamLogsRequest { name: workload.to_owned(), index, tail_bytes, follow: false };
+        let selection = Some(v1::LogSelection::default());
+        let message =
+            v1::StreamLogsRequest { name: workload.to_owned(), index, tail_bytes, follow: false, selection };
         let request = self.request("/holdfast.v1.WorkloadService/StreamLogs", message)?;
         let streamed = WorkloadApi(self.api.clone()).stream_logs(request).await.map_err(sentence)?;
         let (mut stream, mut bytes) = (streamed.into_inner(), Vec::new());
         while let Some(part) = stream.next().await {
             bytes.extend(part.map_err(sentence)?.chunk);
+            // The last line is sent whole, however long it is.
+            bytes.drain(..bytes.len().saturating_sub(usize::try_from(tail_bytes).unwrap_or(usize::MAX)));
         }
         Ok(terminal::plain(&String::from_utf8_lossy(&bytes)))
     }

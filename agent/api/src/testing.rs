@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use crate::{
-    backend::{Backend, ClusterRecovery, LogReader, RecoveredCluster, RecoveryPreview},
+    backend::{Backend, ClusterRecovery, RecoveredCluster, RecoveryPreview},
     routes,
     view::ApiView,
     web::{WebSettings, WebState},
@@ -66,17 +66,6 @@ impl ClusterRecovery for Stub {
     }
 }
 
-impl LogReader for Stub {
-    fn tail(&self, workload: &str, index: u32, _: u64) -> BoxFuture<'_, Result<(Vec<u8>, u64), String>> {
-        let text = format!("log of {workload} {index}\n").into_bytes();
-        Box::pin(async move { Ok((text, 1)) })
-    }
-
-    fn after(&self, _: &str, _: u32, offset: u64) -> BoxFuture<'_, Result<(Vec<u8>, u64), String>> {
-        Box::pin(async move { Ok((Vec::new(), offset)) })
-    }
-}
-
 pub struct TestAgent {
     pub backend: Arc<Backend>,
     pub live: watch::Sender<Arc<ClusterSnapshot>>,
@@ -99,7 +88,7 @@ impl Agents for SharedLedger {
             archive: Arc::new(Archive::new(&local)),
             recovery: Arc::new(Stub),
             tester: Arc::new(Stub),
-            logs: Arc::new(Stub),
+            guards: "/nowhere".into(),
             drills: Arc::default(),
             web: WebState::new(web_settings(), Arc::new(LocalRules::new(None))),
             signer: Arc::new(Signer::open(Path::new("/nowhere"), None).unwrap()),

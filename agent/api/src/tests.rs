@@ -290,25 +290,6 @@ async fn events_are_in_order_and_can_be_followed() {
 }
 
 #[tokio::test]
-async fn logs_come_from_the_node_that_runs_the_instance() {
-    let stage = TestCluster::healthy();
-    let replica = SharedLedger::of(&stage);
-    let host = replica.agent(2, ClusterSnapshot { is_leader: false, ..stage.live.clone() });
-    let at_host = host.serve().await;
-    let mut live = stage.live.clone();
-    Arc::make_mut(Arc::make_mut(&mut live.members).get_mut(&NodeId(2)).unwrap()).address = at_host;
-    let asked = replica.agent(1, live);
-    let mut workloads = WorkloadServiceClient::new(channel(&asked.serve().await).await);
-    let request = v1::StreamLogsRequest { name: "counter".into(), ..Default::default() };
-    let mut logs = workloads.stream_logs(request).await.unwrap().into_inner();
-    let first = logs.message().await.unwrap().unwrap();
-    assert_eq!((first.chunk, first.node.as_str()), (b"log of counter 0\n".to_vec(), "n2"));
-    assert_eq!(logs.message().await.unwrap(), None);
-    let wrong = v1::StreamLogsRequest { name: "counter".into(), index: 5, ..Default::default() };
-    assert_eq!(workloads.stream_logs(wrong).await.unwrap_err().code(), Code::NotFound);
-}
-
-#[tokio::test]
 async fn agent_is_healthy_while_it_knows_a_leader() {
     let stage = TestCluster::healthy();
     let agent = SharedLedger::of(&stage).agent(1, stage.live.clone());

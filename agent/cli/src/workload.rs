@@ -2,22 +2,22 @@
 
 use super::{
     error::CliError,
-    session::{Session, pages, print, print_bytes},
+    session::{Session, pages},
     text::or_dash,
     workload_changes,
+    workload_logs::{self, LogsArgs},
     workload_move::{self, MigrateArgs},
     workload_state,
     workload_stop::{self, StopArgs},
     workload_text::{history, show, table, workload_row},
     workload_wait,
 };
-use crate::{client::CliClient, json};
+use crate::client::CliClient;
 use clap::Subcommand;
-use futures::StreamExt as _;
 use holdfast_proto::v1::{
     ApplyWorkloadsRequest, ApplyWorkloadsResponse, DeleteWorkloadRequest, GetWorkloadRequest,
     ListWorkloadsRequest, PlanAction, PlannedChange, RestartWorkloadRequest, RollbackWorkloadRequest,
-    StartWorkloadRequest, StreamLogsRequest, Workload, WorkloadKind, WorkloadSpec,
+    StartWorkloadRequest, Workload, WorkloadKind, WorkloadSpec,
 };
 use std::{collections::BTreeSet, path::PathBuf};
 
@@ -42,15 +42,7 @@ pub enum WorkloadCommand {
     /// Everything about one workload
     Show { workload: String },
     /// Print the output of an instance
-    Logs {
-        workload: String,
-        /// Keep printing new output
-        #[arg(short, long)]
-        follow: bool,
-        /// The index of the instance
-        #[arg(long, default_value_t = 0)]
-        index: u32,
-    },
+    Logs(LogsArgs),
     /// Stop all instances, wait until they have ended, and keep the workload
     Stop(StopArgs),
     /// Start a stopped workload, and retry at once what failed or was given up
@@ -89,9 +81,7 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
             let answer = client.get_workload(GetWorkloadRequest { name: workload }).await?;
             session.answer(&answer.workload.unwrap_or_default(), |w| show(w, session.view))?;
         }
-        WorkloadCommand::Logs { workload, follow, index } => {
-            logs(session, &client, workload, follow, index).await?;
-        }
+        WorkloadCommand::Logs(args) => workload_logs::print(session, &client, args).await?,
         WorkloadCommand::Stop(args) => return workload_stop::stop(session, &client, args).await,
         WorkloadCommand::Start { workload, accept_loss } => {
             let answer = client.start_workload(StartWorkloadRequest { name: workload, accept_loss }).await?;
@@ -277,34 +267,4 @@ async fn list(session: &Session, client: &CliClient) -> Result<(), CliError> {
         }
         table.render(0, session.view.color)
     })
-}
-
-async fn logs(
-    session: &Session,
-    client: &CliClient,
-    name: String,
-    follow: bool,
-    index: u32,
-) -> Result<(), CliError> {
-    let request = StreamLogsRequest { name: name.clone(), index, tail_bytes: 0, follow };
-    let mut stream = client.stream_logs(request).await?;
-    let mut node = String::new();
-    let mut empty = true;
-    while let Some(answer) = stream.next().await {
-        let answer = answer?;
-        if session.json() {
-            print(&format!("{}\n", json::line(&answer)))?;
-            continue;
-        }
-        if !node.is_empty() && node != answer.node {
-            eprintln!("-- {name} now runs on {} --", or_dash(&answer.node));
-        }
-        node = answer.node;
-        empty &= answer.chunk.is_empty();
-        print_bytes(&answer.chunk)?;
-    }
-    if empty && !session.json() {
-        eprintln!("holdfast: instance {index} of {name} has written nothing yet");
-    }
-    Ok(())
 }

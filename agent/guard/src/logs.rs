@@ -1,14 +1,19 @@
 //! Stores the output of a slot: one byte stream across all restarts, in segment files of which the newest are kept.
 //!
 //! A segment file is named by the stream offset of its first byte. So no file is renamed, an offset stays valid after a
-//! rotation, and a reader sees which part of the stream is gone. The stream has no notion of lines or times.
+//! rotation, and a reader sees which part of the stream is gone. The stream has no notion of lines.
+//! `times` records when it was written, and `select` finds where a reader begins.
 //!
 //! The stream also goes on if the workload is deleted and another one gets its name. An empty file marks where the
 //! output of another origin begins.
 
+pub mod select;
+mod times;
+
+use self::times::TimeIndex;
 use super::spec::{LogLimits, Origin};
 use cluster_core::time::WallTime;
-use holdfast_common::files;
+use holdfast_common::{clock, files};
 use std::{
     fs, io,
     io::{Read, Seek, SeekFrom, Write},
@@ -152,6 +157,7 @@ pub struct Writer {
     file: fs::File,
     start: u64,
     length: u64,
+    times: TimeIndex,
 }
 
 impl Writer {
@@ -160,7 +166,9 @@ impl Writer {
         fs::create_dir_all(dir)?;
         let (start, length) = segments(dir)?.last().copied().unwrap_or((0, 0));
         let file = open_segment(dir, start)?;
-        Ok(Self { dir: dir.to_owned(), limits, file, start, length })
+        let last_write = file.metadata().and_then(|about| about.modified()).map(times::wall_time);
+        let times = TimeIndex::new(dir, last_write.unwrap_or_else(|_| clock::host_wall()));
+        Ok(Self { dir: dir.to_owned(), limits, file, start, length, times })
     }
 
     /// Marks where the output of this origin begins, unless the run before had the same. Must be called before the
@@ -183,7 +191,14 @@ impl Writer {
 
     /// Appends `bytes`. After an error the rest of them is lost, and the next call continues the stream. Output is
     /// never held up.
-    pub fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+    pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.write_at(bytes, clock::host_wall())
+    }
+
+    fn write_at(&mut self, mut bytes: &[u8], now: WallTime) -> io::Result<()> {
+        if !bytes.is_empty() {
+            self.times.note_write(self.start + self.length, now);
+        }
         while !bytes.is_empty() {
             let room = self.limits.segment_bytes.max(1).saturating_sub(self.length);
             if room == 0 {
@@ -246,6 +261,9 @@ fn read_after(dir: &Path, begin: u64, from: From, max: usize) -> io::Result<Chun
         From::Offset(offset) => offset,
     };
     let offset = offset.max(begin).clamp(oldest, end);
+    // A crash of the host may have shortened a segment that isn't the last one.
+    let has_more = segments.iter().find(|(start, length)| start + length > offset);
+    let offset = has_more.map_or(end, |(start, _)| offset.max(*start));
     let mut bytes = Vec::new();
     for (start, length) in segments {
         let at = offset + bytes.len() as u64;
@@ -328,6 +346,15 @@ mod tests {
         }
         assert!(marks(dir.path()).unwrap().len() <= MARKS_MAX);
         assert_eq!(output(99, all).1, "x");
+    }
+
+    #[test]
+    fn reading_goes_on_after_a_shortened_segment() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(segment_path(dir.path(), 0), "on").unwrap();
+        fs::write(segment_path(dir.path(), 4), "two\n").unwrap();
+        let chunk = read(dir.path(), From::Offset(2), 100).unwrap();
+        assert_eq!(chunk, Chunk { offset: 4, bytes: b"two\n".to_vec(), end: 8 });
     }
 
     #[test]

@@ -6,7 +6,6 @@ use crate::{
     cluster::ClusterLink,
     context::LoopContext,
     event_loop::lease::{self, KeeperLink},
-    instances::output::InstanceLogs,
 };
 use holdfast_access::AccessControl;
 use holdfast_api::{backend::Backend, web::WebState};
@@ -49,7 +48,7 @@ pub fn backend(
         archive: Arc::new(Archive::new(local)),
         recovery: cluster.recovery.clone(),
         tester: Arc::new(Tester::new(&local.identity.name, local.ledger.clone(), move || live.borrow().term)),
-        logs: Arc::new(InstanceLogs::new(base.supervisor.clone(), base.replica.clone())),
+        guards: base.supervisor.dir().to_owned(),
         drills: Arc::default(),
         signer: startup.signer.clone(),
         web: WebState::new(web, access.gate.local.clone()),

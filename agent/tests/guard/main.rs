@@ -273,7 +273,8 @@ async fn an_exit_is_noticed_soon_and_the_output_is_in_bounded_files() {
     let tail = rig.supervisor.logs("web", spec.index, None, From::Tail(21), 100).await.unwrap();
     assert_eq!(String::from_utf8(tail.bytes).unwrap(), "line 1999 of a flood\n");
     let files = fs::read_dir(slot_dir(&rig.guards(), "web", spec.index)).unwrap();
-    let kept_bytes: u64 = files.map(|f| f.unwrap().metadata().unwrap().len()).sum();
+    let segments = files.map(Result::unwrap).filter(|file| file.file_name() != "times");
+    let kept_bytes: u64 = segments.map(|file| file.metadata().unwrap().len()).sum();
     assert!((4_096..=8_192).contains(&kept_bytes), "{kept_bytes}");
 }
 
