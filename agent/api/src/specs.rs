@@ -3,11 +3,10 @@
 use crate::errors::invalid;
 use cluster_core::{
     alerting::Condition,
-    cron::Times,
     ledger::{Ledger, WorkloadSpec},
 };
 use holdfast_common::limits::SPECS_PER_APPLY;
-use holdfast_config::workload_message::from_wire;
+use holdfast_config::{check_schedule, workload_message::from_wire};
 use holdfast_proto::v1;
 use holdfast_workload::units::{placed_units, unit_of};
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,9 +70,7 @@ fn check_texts(spec: &WorkloadSpec) -> Result<(), String> {
     if !spec.placement.require.is_empty() {
         Condition::of_place(&spec.placement.require).map_err(|why| format!("placement.require: {why}"))?;
     }
-    spec.schedule
-        .as_ref()
-        .map_or(Ok(()), |schedule| Times::of(schedule).map(drop).map_err(|why| why.to_string()))
+    spec.schedule.as_ref().map_or(Ok(()), check_schedule)
 }
 
 #[cfg(test)]
@@ -137,6 +134,10 @@ mod tests {
         assert!(refused(|s| s.priority = 300).contains("priority"));
         assert!(refused(|s| s.ports = [("http".to_owned(), 65_536)].into()).contains("port http"));
         assert!(refused(|s| s.checks = vec![v1::CheckSpec::default()]).contains("check"));
+        let never = |spec: &mut v1::WorkloadSpec| {
+            spec.schedule = Some(v1::ScheduleSpec { cron: "0 0 30 2 *".into(), ..Default::default() });
+        };
+        assert!(refused(never).contains("never comes"));
         assert!(workloads(vec![spec("a"), spec("a")]).is_err());
         assert!(workloads(Vec::new()).is_err());
     }

@@ -58,6 +58,7 @@ mod upgrade;
 mod web;
 mod workload;
 mod workload_changes;
+mod workload_files;
 mod workload_logs;
 mod workload_move;
 mod workload_state;

@@ -4,7 +4,7 @@ use super::{
     error::CliError,
     session::{Session, pages},
     text::or_dash,
-    workload_changes,
+    workload_changes, workload_files,
     workload_logs::{self, LogsArgs},
     workload_move::{self, MigrateArgs},
     workload_state,
@@ -17,7 +17,7 @@ use clap::Subcommand;
 use holdfast_proto::v1::{
     ApplyWorkloadsRequest, ApplyWorkloadsResponse, DeleteWorkloadRequest, GetWorkloadRequest,
     ListWorkloadsRequest, PlanAction, PlannedChange, RestartWorkloadRequest, RollbackWorkloadRequest,
-    StartWorkloadRequest, Workload, WorkloadKind, WorkloadSpec,
+    StartWorkloadRequest, Workload, WorkloadKind,
 };
 use std::{collections::BTreeSet, path::PathBuf};
 
@@ -149,7 +149,7 @@ async fn apply(
     if_version: Option<u64>,
     wait: bool,
 ) -> Result<u8, CliError> {
-    let specs = read_all(files)?;
+    let specs = workload_files::read_all(files)?;
     if if_version.is_some() && specs.len() != 1 {
         let what = format!("--if-version is for one workload, but the files have {}", specs.len());
         return Err(CliError::Usage(what));
@@ -190,22 +190,6 @@ async fn apply(
         }
     }
     Ok(0)
-}
-
-fn read_all(files: &[PathBuf]) -> Result<Vec<WorkloadSpec>, CliError> {
-    let mut specs: Vec<WorkloadSpec> = Vec::new();
-    for path in files {
-        let file = path.display().to_string();
-        for spec in holdfast_config::workload::parse(&file, &holdfast_config::read(path)?)? {
-            if specs.iter().any(|s| s.name == spec.name) {
-                let what =
-                    format!("{file}: workload.{} is also in an earlier file; keep one of them", spec.name);
-                return Err(CliError::Failed(what));
-            }
-            specs.push(spec);
-        }
-    }
-    Ok(specs)
 }
 
 fn plan(answer: &ApplyWorkloadsResponse, dry_run: bool) -> String {

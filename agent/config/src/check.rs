@@ -2,6 +2,7 @@
 
 use super::{
     document::{FileError, Section},
+    mistakes::Mistakes,
     names::check_address,
     workload::time,
 };
@@ -12,58 +13,66 @@ use cluster_core::{
 use reqwest::Url;
 
 const KINDS: [&str; 4] = ["http", "tcp", "grpc", "exec"];
+const KEYS: [&str; 9] =
+    ["http", "tcp", "grpc", "exec", "interval", "timeout", "failures", "start_period", "host"];
 
-pub(super) fn checks(workload: &Section<'_>) -> Result<Vec<ledger::CheckSpec>, FileError> {
+pub(super) fn checks(workload: &Section<'_>, mistakes: &mut Mistakes) -> Vec<ledger::CheckSpec> {
     let mut specs: Vec<ledger::CheckSpec> = Vec::new();
-    for section in workload.sections("check")? {
-        let check = check(&section)?;
+    for section in mistakes.or_default(workload.sections("check")) {
+        let Some(check) = check(&section, mistakes) else { continue };
         let (kind, target) = (check.probe.kind(), check.probe.target());
         if specs.iter().any(|other| other.probe == check.probe) {
-            return Err(section.bad(kind, format!("{target} is checked twice; take one check out")));
+            mistakes.add(section.bad(kind, format!("{target} is checked twice; take one check out")));
+        } else if specs.len() == CHECKS_MAX {
+            mistakes.add(section.bad(kind, format!("a workload has at most {CHECKS_MAX} checks; take it out")));
+            break;
+        } else {
+            specs.push(check);
         }
-        if specs.len() == CHECKS_MAX {
-            return Err(section.bad(kind, format!("a workload has at most {CHECKS_MAX} checks; take it out")));
-        }
-        specs.push(check);
     }
-    Ok(specs)
+    specs
 }
 
-fn check(section: &Section<'_>) -> Result<ledger::CheckSpec, FileError> {
-    section.only(
-        &["http", "tcp", "grpc", "exec", "interval", "timeout", "failures", "start_period", "host"],
-        &[],
-    )?;
-    let mut check = ledger::CheckSpec::new(probe(section)?);
-    if let Some(ms) = time(section, "interval", 1_000..=3_600_000)? {
-        check.interval_ms = ms;
-    }
-    if let Some(ms) = time(section, "timeout", 10..=600_000)? {
-        check.timeout_ms = ms;
-    }
-    if let Some(failures) = section.number_in("failures", 1..=1_000)? {
-        check.failures = failures;
-    }
-    if let Some(ms) = time(section, "start_period", 0..=86_400_000)? {
-        check.start_period_ms = ms;
-    }
-    Ok(check)
+/// `None` after a mistake in what it asks.
+fn check(section: &Section<'_>, mistakes: &mut Mistakes) -> Option<ledger::CheckSpec> {
+    mistakes.only(section, &KEYS);
+    let probe = kind(section, mistakes).and_then(|kind| {
+        let host = mistakes.value(host(section, kind));
+        let probe = mistakes.value(probe(section, kind, host.clone().flatten()));
+        host.and(probe)
+    });
+    let interval_ms = mistakes.or_default(time(section, "interval", 1_000..=3_600_000));
+    let timeout_ms = mistakes.or_default(time(section, "timeout", 10..=600_000));
+    let failures = mistakes.or_default(section.number_in("failures", 1..=1_000));
+    let start_period_ms = mistakes.or_default(time(section, "start_period", 0..=86_400_000));
+    let usual = ledger::CheckSpec::new(probe?);
+    Some(ledger::CheckSpec {
+        interval_ms: interval_ms.unwrap_or(usual.interval_ms),
+        timeout_ms: timeout_ms.unwrap_or(usual.timeout_ms),
+        failures: failures.unwrap_or(usual.failures),
+        start_period_ms: start_period_ms.unwrap_or(usual.start_period_ms),
+        ..usual
+    })
 }
 
-fn probe(section: &Section<'_>) -> Result<Probe, FileError> {
+fn kind(section: &Section<'_>, mistakes: &mut Mistakes) -> Option<&'static str> {
     let given: Vec<&str> = KINDS.into_iter().filter(|kind| section.has(kind)).collect();
-    let kind = match given[..] {
-        [kind] => kind,
+    match given[..] {
+        [kind] => return Some(kind),
+        [] if KINDS.iter().any(|kind| section.may_be_misspelled(kind, &KEYS)) => {}
         [] => {
             let example = "add http = \"http://127.0.0.1:8080/health\", or tcp or grpc = \"127.0.0.1:8080\"";
-            return Err(section.wrong(format!("has no target; {example}")));
+            mistakes.add(section.wrong(format!("has no target; {example}")));
         }
         [first, second, ..] => {
             let what = format!("this check has {first} already; write another [[check]] for it");
-            return Err(section.bad(second, what));
+            mistakes.add(section.bad(second, what));
         }
-    };
-    let host = host(section, kind)?;
+    }
+    None
+}
+
+fn probe(section: &Section<'_>, kind: &str, host: Option<String>) -> Result<Probe, FileError> {
     if kind == "exec" {
         let command = section.texts(kind)?.unwrap_or_default();
         if command.first().is_none_or(String::is_empty) || command.iter().any(|word| word.contains('\0')) {

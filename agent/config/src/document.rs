@@ -22,6 +22,14 @@ pub enum FileError {
     At { file: String, line: usize, what: String },
 }
 
+impl FileError {
+    /// `None` for an error about the whole file.
+    #[must_use]
+    pub const fn line(&self) -> Option<usize> {
+        if let Self::At { line, .. } = self { Some(*line) } else { None }
+    }
+}
+
 /// Reads a whole file as text, without its byte-order mark.
 pub fn read(path: &Path) -> Result<String, FileError> {
     /// In UTF-16 a text has up to twice the bytes that it has in UTF-8.
@@ -97,24 +105,33 @@ impl<'d> Section<'d> {
     /// Rejects every key that isn't in `known`. Keys in `unbuilt` are documented but not implemented yet, and have an
     /// error of their own.
     pub fn only(&self, known: &[&str], unbuilt: &[&str]) -> Result<(), FileError> {
-        for (offset, key) in self.keys() {
-            if known.contains(&key) {
-                continue;
+        self.refused(known, unbuilt).into_iter().next().map_or(Ok(()), Err)
+    }
+
+    /// As `only`, with an error for each key.
+    #[must_use]
+    pub fn refused(&self, known: &[&str], unbuilt: &[&str]) -> Vec<FileError> {
+        let error = |(offset, key): (usize, &str)| {
+            if !unbuilt.contains(&key) {
+                return self.unknown_key(offset, key, known);
             }
-            if unbuilt.contains(&key) {
-                let what = format!("{} isn't supported by this version yet; take it out", self.full_key(key));
-                return Err(self.error_at(offset, what));
-            }
-            return Err(self.unknown_key(offset, key, known));
-        }
-        Ok(())
+            let what = format!("{} isn't supported by this version yet; take it out", self.full_key(key));
+            self.error_at(offset, what)
+        };
+        self.keys().into_iter().filter(|(_, key)| !known.contains(key)).map(error).collect()
     }
 
     /// An error for each key that isn't in `known`.
     #[must_use]
     pub fn unknown(&self, known: &[&str]) -> Vec<FileError> {
-        let unknown = self.keys().into_iter().filter(|(_, key)| !known.contains(key));
-        unknown.map(|(offset, key)| self.unknown_key(offset, key, known)).collect()
+        self.refused(known, &[])
+    }
+
+    /// Whether `key` is missing, and an unknown key may be meant as it: one that resembles it, or no known key.
+    #[must_use]
+    pub fn may_be_misspelled(&self, key: &str, known: &[&str]) -> bool {
+        let may_mean = |name: &str| nearest(name, known.iter().copied()).is_none_or(|near| near == key);
+        !self.has(key) && self.names().into_iter().any(|name| !known.contains(&name) && may_mean(name))
     }
 
     fn unknown_key(&self, offset: usize, key: &str, known: &[&str]) -> FileError {

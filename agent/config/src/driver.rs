@@ -3,7 +3,8 @@
 use super::{
     alerting::secret,
     document::{FileError, Section},
-    workload::one_of,
+    mistakes::Mistakes,
+    workload::{COMMAND_SHAPE, KEYS as WORKLOAD_KEYS, command, one_of},
 };
 use cluster_core::ledger::{DockerSpec, Driver, ExecSpec, Pull, Secret, SecretRef};
 use std::collections::BTreeMap;
@@ -17,41 +18,52 @@ enum Kind {
 
 const KINDS: [(&str, Kind); 3] = [("exec", Kind::Exec), ("systemd", Kind::Systemd), ("docker", Kind::Docker)];
 
-/// The driver, and what it runs. `ports`: the named ports of the workload.
-pub(super) fn driver(
-    workload: &Section<'_>,
-    ports: &BTreeMap<String, u16>,
-) -> Result<(Driver, ExecSpec), FileError> {
+const EXEC_KEYS: [&str; 5] = ["command", "user", "group", "working_dir", "env"];
+const DOCKER_KEYS: [&str; 11] =
+    ["image", "pull", "command", "user", "group", "working_dir", "env", "volumes", "network", "ports", "healthcheck"];
+
+/// The driver, and what it runs.
+pub(super) fn driver(workload: &Section<'_>, mistakes: &mut Mistakes) -> (Driver, ExecSpec) {
     let given: Vec<(&str, Kind)> = KINDS.into_iter().filter(|(key, _)| workload.has(key)).collect();
     if let [(first, _), (second, _), ..] = given[..] {
-        return Err(workload.bad(second, format!("the workload has {first} already; keep one of them")));
+        mistakes.add(workload.bad(second, format!("the workload has {first} already; keep one of them")));
     }
-    let asked = one_of(workload, "driver", &KINDS, &[])?;
-    let kind = match (asked, given.first()) {
-        (Some(asked), Some((key, kind))) if asked != *kind => {
-            return Err(workload.bad("driver", format!("the workload has a section {key}; write \"{key}\"")));
+    let asked = mistakes.value(one_of(workload, "driver", &KINDS, &[]));
+    match (asked, &given[..]) {
+        (Some(Some(asked)), [(key, kind)]) if asked != *kind => {
+            mistakes.add(workload.bad("driver", format!("the workload has a section {key}; write \"{key}\"")));
         }
-        (asked, given) => asked.or(given.map(|(_, kind)| *kind)).unwrap_or(Kind::Exec),
-    };
-    match kind {
-        Kind::Exec => match workload.section("exec")? {
-            Some(section) => Ok((Driver::Exec, exec(&section)?)),
-            None => Err(workload.wrong("has no command; add exec.command = [\"/path/of/program\"]")),
-        },
-        Kind::Systemd => match workload.section("systemd")? {
-            Some(section) => Ok((systemd(&section)?, ExecSpec::default())),
-            None => Err(workload.wrong("has no unit; add systemd.unit = \"NAME.service\"")),
-        },
-        Kind::Docker => match workload.section("docker")? {
-            Some(section) => docker(&section, ports),
-            None => Err(workload.wrong("has no image; add docker.image = \"NAME:TAG\"")),
-        },
+        (Some(asked), []) if !KINDS.iter().any(|(key, _)| workload.may_be_misspelled(key, &WORKLOAD_KEYS)) => {
+            mistakes.add(workload.wrong(match asked.unwrap_or(Kind::Exec) {
+                Kind::Exec => "has no command; add exec.command = [\"/path/of/program\"]",
+                Kind::Systemd => "has no unit; add systemd.unit = \"NAME.service\"",
+                Kind::Docker => "has no image; add docker.image = \"NAME:TAG\"",
+            }));
+        }
+        _ => {}
     }
+    let read = match given[..] {
+        [(key, Kind::Exec)] => mistakes.table(workload, key, &EXEC_KEYS).map(|section| {
+            let command = command(&section, &EXEC_KEYS, mistakes);
+            (Driver::Exec, process(&section, command, mistakes))
+        }),
+        [(key, Kind::Systemd)] => mistakes.table(workload, key, &["unit"]).map(|section| {
+            let unit = mistakes.or_default(unit(&section));
+            (Driver::Systemd { unit }, ExecSpec::default())
+        }),
+        [(key, Kind::Docker)] => {
+            mistakes.table(workload, key, &DOCKER_KEYS).map(|section| docker(&section, workload, mistakes))
+        }
+        _ => None,
+    };
+    read.unwrap_or((Driver::Exec, ExecSpec::default()))
 }
 
-fn systemd(section: &Section<'_>) -> Result<Driver, FileError> {
-    section.only(&["unit"], &[])?;
+fn unit(section: &Section<'_>) -> Result<String, FileError> {
     let unit = section.text("unit")?.unwrap_or_default();
+    if section.may_be_misspelled("unit", &["unit"]) {
+        return Ok(unit);
+    }
     if unit.is_empty() {
         return Err(section.wrong("has no unit; add unit = \"NAME.service\""));
     }
@@ -65,30 +77,30 @@ fn systemd(section: &Section<'_>) -> Result<Driver, FileError> {
     if is_of_systemd || ["holdfast.service", "dbus.service", "dbus-broker.service"].contains(&unit.as_str()) {
         return Err(section.bad("unit", "Holdfast itself needs this service; name another one"));
     }
-    Ok(Driver::Systemd { unit })
+    Ok(unit)
 }
 
-fn docker(section: &Section<'_>, ports: &BTreeMap<String, u16>) -> Result<(Driver, ExecSpec), FileError> {
-    let keys = [
-        "image",
-        "pull",
-        "command",
-        "user",
-        "group",
-        "working_dir",
-        "env",
-        "volumes",
-        "network",
-        "ports",
-        "healthcheck",
-    ];
-    section.only(&keys, &[])?;
-    let image = section.text("image")?.unwrap_or_default();
-    if image.trim().is_empty() || image.contains(char::is_whitespace) {
-        return Err(section.bad("image", "name an image, like \"nginx:1.28\""));
+fn docker(section: &Section<'_>, workload: &Section<'_>, mistakes: &mut Mistakes) -> (Driver, ExecSpec) {
+    let image = mistakes.value(section.text("image")).map(Option::unwrap_or_default);
+    if image.as_ref().is_some_and(|image| image.is_empty() || image.contains(char::is_whitespace)) {
+        let mistake = section.bad("image", "name an image, like \"nginx:1.28\"");
+        mistakes.required(section, "image", &DOCKER_KEYS, mistake);
     }
     let policies = [("missing", Pull::Missing), ("always", Pull::Always), ("never", Pull::Never)];
-    let volumes = section.texts("volumes")?.unwrap_or_default();
+    let docker = DockerSpec {
+        image: image.unwrap_or_default(),
+        volumes: volumes(section, mistakes),
+        ports: container_ports(section, workload, mistakes),
+        pull: mistakes.or_default(one_of(section, "pull", &policies, &[])).unwrap_or_default(),
+        network: mistakes.or_default(section.text("network")),
+        ignore_healthcheck: mistakes.or_default(section.boolean("healthcheck")) == Some(false),
+    };
+    let command = mistakes.or_default(section.texts("command")).unwrap_or_default();
+    (Driver::Docker(docker), process(section, command, mistakes))
+}
+
+fn volumes(section: &Section<'_>, mistakes: &mut Mistakes) -> Vec<String> {
+    let volumes = mistakes.or_default(section.texts("volumes")).unwrap_or_default();
     for volume in &volumes {
         let parts: Vec<&str> = volume.split(':').collect();
         let paths = parts.len() >= 2 && parts[..2].iter().all(|path| path.starts_with('/'));
@@ -97,85 +109,80 @@ fn docker(section: &Section<'_>, ports: &BTreeMap<String, u16>) -> Result<(Drive
                 "\"{}\" isn't a volume; write \"/HOST/PATH:/CONTAINER/PATH\", with \":ro\" if it is read only",
                 volume.escape_debug()
             );
-            return Err(section.bad("volumes", what));
+            mistakes.add(section.bad("volumes", what));
         }
     }
+    // Volumes are writable unless they say otherwise.
+    volumes.iter().map(|volume| volume.trim_end_matches(":rw").to_owned()).collect()
+}
+
+fn container_ports(
+    section: &Section<'_>,
+    workload: &Section<'_>,
+    mistakes: &mut Mistakes,
+) -> BTreeMap<String, u16> {
     let mut inner = BTreeMap::new();
-    if let Some(table) = section.section("ports")? {
-        for name in table.names() {
-            let port = table.number_in(name, 1..=65_535)?.expect("a name that was just read");
-            if !ports.contains_key(name) {
-                let what = "the workload has no port with this name; add it to its ports";
-                return Err(table.bad(name, what));
-            }
-            inner.insert(name.to_owned(), u16::try_from(port).expect("within the range"));
-        }
-    }
-    let docker = DockerSpec {
-        image,
-        pull: one_of(section, "pull", &policies, &[])?.unwrap_or_default(),
-        // Volumes are writable unless they say otherwise.
-        volumes: volumes.iter().map(|volume| volume.trim_end_matches(":rw").to_owned()).collect(),
-        network: section.text("network")?,
-        ports: inner,
-        ignore_healthcheck: section.boolean("healthcheck")? == Some(false),
+    let Some(table) = mistakes.or_default(section.section("ports")) else { return inner };
+    let may_have = |name: &str| match workload.section("ports") {
+        Ok(Some(ports)) => ports.has(name),
+        Ok(None) => workload.may_be_misspelled("ports", &WORKLOAD_KEYS),
+        Err(_) => true,
     };
-    Ok((Driver::Docker(docker), process(section)?))
-}
-
-fn exec(section: &Section<'_>) -> Result<ExecSpec, FileError> {
-    section.only(&["command", "user", "group", "working_dir", "env"], &[])?;
-    let process = process(section)?;
-    if process.command.first().is_none_or(String::is_empty) {
-        let shape = "write [\"/path/of/program\", \"argument\"]";
-        return Err(section.bad("command", format!("the program is missing; {shape}")));
+    for name in table.names() {
+        let Some(port) = mistakes.or_default(table.number_in(name, 1..=65_535)) else { continue };
+        if !may_have(name) {
+            mistakes.add(table.bad(name, "the workload has no port with this name; add it to its ports"));
+        }
+        inner.insert(name.to_owned(), u16::try_from(port).expect("within the range"));
     }
-    Ok(process)
+    inner
 }
 
-fn process(section: &Section<'_>) -> Result<ExecSpec, FileError> {
-    let command = section.texts("command")?.unwrap_or_default();
+fn process(section: &Section<'_>, command: Vec<String>, mistakes: &mut Mistakes) -> ExecSpec {
     if command.iter().any(|word| word.contains('\0')) {
-        let shape = "write [\"/path/of/program\", \"argument\"]";
-        return Err(section.bad("command", format!("no argument can hold a zero byte; {shape}")));
+        mistakes.add(section.bad("command", format!("no argument can hold a zero byte; {COMMAND_SHAPE}")));
     }
-    let working_dir = section.text("working_dir")?;
+    let working_dir = mistakes.or_default(section.text("working_dir"));
     if working_dir.as_deref().is_some_and(|dir| !dir.starts_with('/')) {
-        return Err(section.bad("working_dir", "the path is relative; begin it with \"/\""));
+        mistakes.add(section.bad("working_dir", "the path is relative; begin it with \"/\""));
     }
-    let user = section.text("user")?;
-    if user.as_deref() == Some("") {
-        return Err(section.bad("user", "it is empty; give a user's name, or take it out"));
+    let [user, group] = ["user", "group"].map(|key| {
+        let name = mistakes.or_default(section.text(key));
+        if name.as_deref() == Some("") {
+            mistakes.add(section.bad(key, format!("it is empty; give a {key}'s name, or take it out")));
+        }
+        name
+    });
+    let mut process = ExecSpec { command, user, working_dir, group, ..ExecSpec::default() };
+    if let Some(env) = mistakes.or_default(section.section("env")) {
+        for name in env.names() {
+            mistakes.value(add_variable(section, &env, name, &mut process));
+        }
     }
-    let group = section.text("group")?;
-    if group.as_deref() == Some("") {
-        return Err(section.bad("group", "it is empty; give a group's name, or take it out"));
-    }
-    let (env, secrets) = environment(section)?;
-    Ok(ExecSpec { command, user, working_dir, env, secrets, group })
+    process
 }
 
-type Environment = (BTreeMap<String, String>, BTreeMap<String, Secret>);
-
-fn environment(section: &Section<'_>) -> Result<Environment, FileError> {
-    let (mut values, mut secrets) = (BTreeMap::new(), BTreeMap::new());
-    let Some(env) = section.section("env")? else { return Ok((values, secrets)) };
-    for name in env.names() {
-        let wrong = |why: &str| section.bad("env", format!("\"{}\" {why}", name.escape_debug()));
-        let unfit = "can't be in an environment; names have no \"=\", and nothing has a zero byte";
-        if name.is_empty() || name.contains(['=', '\0']) {
-            return Err(wrong(unfit));
-        }
-        if name.starts_with("HOLDFAST_") {
-            return Err(wrong("is reserved for the agent; choose a name that doesn't begin with HOLDFAST_"));
-        }
-        match secret(&env, name)? {
-            Some(SecretRef::Inline(value)) if value.contains('\0') => return Err(wrong(unfit)),
-            Some(SecretRef::Inline(value)) => drop(values.insert(name.to_owned(), value)),
-            Some(SecretRef::File(path)) => drop(secrets.insert(name.to_owned(), Secret::File(path))),
-            Some(SecretRef::Env(variable)) => drop(secrets.insert(name.to_owned(), Secret::Env(variable))),
-            None => {}
-        }
+fn add_variable(
+    section: &Section<'_>,
+    env: &Section<'_>,
+    name: &str,
+    process: &mut ExecSpec,
+) -> Result<(), FileError> {
+    let wrong = |why: &str| section.bad("env", format!("\"{}\" {why}", name.escape_debug()));
+    let unfit = "can't be in an environment; names have no \"=\", and nothing has a zero byte";
+    if name.is_empty() || name.contains(['=', '\0']) {
+        return Err(wrong(unfit));
     }
-    Ok((values, secrets))
+    if name.starts_with("HOLDFAST_") {
+        return Err(wrong("is reserved for the agent; choose a name that doesn't begin with HOLDFAST_"));
+    }
+    let ExecSpec { env: values, secrets, .. } = process;
+    match secret(env, name)? {
+        Some(SecretRef::Inline(value)) if value.contains('\0') => return Err(wrong(unfit)),
+        Some(SecretRef::Inline(value)) => drop(values.insert(name.to_owned(), value)),
+        Some(SecretRef::File(path)) => drop(secrets.insert(name.to_owned(), Secret::File(path))),
+        Some(SecretRef::Env(variable)) => drop(secrets.insert(name.to_owned(), Secret::Env(variable))),
+        None => {}
+    }
+    Ok(())
 }

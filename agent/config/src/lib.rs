@@ -14,7 +14,9 @@ mod export;
 pub mod fencing;
 mod hooks;
 mod layers;
+mod mistakes;
 pub mod names;
+mod recovery;
 pub mod scenario;
 mod scheduling;
 mod size;
@@ -27,6 +29,7 @@ pub use agent::{
 };
 pub use document::{FileError, read};
 pub use layers::{ConfigError, FlagValue, Origin};
+pub use scheduling::check_schedule;
 
 use std::path::{Path, PathBuf};
 

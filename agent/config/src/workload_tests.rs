@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::workload_message::from_wire;
-use cluster_core::ledger::{Driver, Pull, Secret, Spread};
+use cluster_core::ledger::{MoveAfter, Probe, Pull, RecoverySpec, Restore, Secret, Spread, StopSignal};
 
 const EXEC: &str = "exec.command = [\"/bin/true\"]\n";
 
@@ -297,6 +297,76 @@ fn the_keys_for_a_cut_choose_the_lease() {
     assert!(needless.contains("never paused"), "{needless}");
     let too_short = error_text(&format!("recovery.move_after = \"59s\"\n{EXEC}"));
     assert!(too_short.contains("at least \"1m\""), "{too_short}");
+}
+
+#[test]
+fn the_keys_for_stops_and_restarts_are_read_and_survive_the_message() {
+    let read = |body: &str| {
+        let spec = one(body);
+        assert_eq!(from_wire(&to_wire(&spec)).as_ref(), Ok(&spec), "{body}");
+        spec
+    };
+    let spec = read(&format!(
+        "{EXEC}exec.group = \"shop\"\nrecovery = {{ stop_all = true, restart.on = \"failure\" }}\n\
+         check = [{{ http = \"http://127.0.0.1/\", host = \"shop.example:80\" }}, {{ http = \"http://127.0.0.1/\" }}]"
+    ));
+    assert_eq!((spec.exec.group.as_deref(), spec.recovery.stop_all), (Some("shop"), Some(true)));
+    assert!(spec.recovery.restart_on_failure_only);
+    let url = "http://127.0.0.1/".to_owned();
+    assert_eq!(spec.checks[0].probe, Probe::HttpHost { url: url.clone(), host: "shop.example:80".into() });
+    assert_eq!(spec.checks[1].probe, Probe::Http(url));
+    for name in ["SIGQUIT", "QUIT", "sigquit", " quit "] {
+        let spec = read(&format!("{EXEC}recovery.stop_signal = \"{name}\""));
+        assert_eq!(spec.recovery.stop_signal, Some(StopSignal::Quit));
+    }
+    assert_eq!(read(&format!("{EXEC}recovery.restart.on = \"always\"")), one(EXEC));
+    let job = read(&format!("{EXEC}kind = \"once\"\ndeadline = \"2h\"\nrecovery.restart.on = \"failure\""));
+    assert_eq!((job.deadline_ms, job.recovery.restart_on_failure_only), (Some(7_200_000), false));
+
+    let image = |keys: &str| read(&format!("docker.image = \"shop\"\n{keys}"));
+    let ignores = |keys: &str| matches!(image(keys).driver, Driver::Docker(docker) if docker.ignore_healthcheck);
+    assert!(ignores("docker.healthcheck = false") && !ignores("docker.healthcheck = true") && !ignores(""));
+    assert_eq!(image("docker.group = \"33\"").exec.group.as_deref(), Some("33"));
+    assert_eq!(image("recovery.stop_all = false").recovery.own_stop_timeout_ms(), None);
+    assert_eq!(image("recovery.stop_timeout = \"10s\"").recovery.own_stop_timeout_ms(), Some(10_000));
+    assert_eq!(read(&format!("{EXEC}recovery.stop_timeout = \"10s\"")), one(EXEC), "needs no feature level");
+}
+
+#[test]
+fn wrong_values_for_stops_and_restarts_are_refused() {
+    for (keys, sentence) in [
+        ("recovery.stop_signal = \"SIGSTOP\"", "stop_signal: \"SIGSTOP\" isn't known; write one of SIGTERM, SIGINT"),
+        ("recovery.stop_signal = 15", "stop_signal: found integer; write a text in quotes"),
+        ("recovery.stop_all = \"yes\"", "stop_all: found string; write true or false"),
+        ("recovery.restart.on = \"failur\"", "restart.on: \"failur\" isn't known; did you mean \"failure\"?"),
+        ("kind = \"once\"\nrecovery.restart.on = \"always\"", "restart.on: exit code 0 completes a job"),
+        ("deadline = \"1h\"", "deadline: only kind = \"once\" and \"cron\" have it"),
+        ("kind = \"once\"\ndeadline = \"0s\"", "deadline: \"0s\" is out of range"),
+        ("kind = \"once\"\ndeadline = \"32d\"", "deadline: \"32d\" is out of range"),
+        ("exec.group = \"\"", "group: it is empty; give a group's name"),
+        ("check = [{ tcp = \"a:1\", host = \"a\" }]", "host: only an http check sends a Host header"),
+        ("check = [{ http = \"http://a\", host = \"a\\r\\nb: c\" }]", "isn't the name of a host"),
+        ("check = [{ http = \"http://a\", host = \"\" }]", "isn't the name of a host"),
+    ] {
+        let message = error_text(&format!("{EXEC}{keys}"));
+        assert!(message.contains(sentence), "{message}");
+    }
+    let image = |keys: &str| error_text(&format!("docker.image = \"shop\"\n{keys}"));
+    assert!(image("recovery.stop_all = true").contains("only the main process of a container"));
+    assert!(image("docker.healthcheck = \"no\"").contains("write true or false"));
+}
+
+#[test]
+fn a_schedule_that_never_comes_is_refused() {
+    let job = |cron: &str| format!("kind = \"cron\"\nschedule = \"{cron}\"\n{EXEC}");
+    for cron in ["0 0 30 2 *", "0 0 31 4,6,9,11 *", "* * 30,31 FEB *"] {
+        let message = error_text(&job(cron));
+        assert!(message.starts_with(&format!("w.toml:3: workload.web.schedule: \"{cron}\" never comes")), "{message}");
+    }
+    // With a day and a weekday, either of them is enough.
+    for cron in ["0 0 29 2 *", "0 0 31 * *", "0 0 30 2 1", "0 0 * 2 1#5"] {
+        assert!(one(&job(cron)).schedule.is_some());
+    }
 }
 
 /// What people copy from the manual.

@@ -1,5 +1,6 @@
 //! Reads `[channel.NAME]`: the settings of its type, and those of every channel.
 
+use crate::mistakes::Mistakes;
 use super::{
     super::{
         document::{FileError, Section},
@@ -8,7 +9,6 @@ use super::{
     },
     channel_message::default_timeout_ms,
     check_exists,
-    mistakes::Mistakes,
 };
 use cluster_core::{
     ledger::{Channel, Rate, SecretRef, Setting},

@@ -11,7 +11,6 @@ pub mod findings;
 mod lints;
 pub mod matchers;
 pub mod message;
-mod mistakes;
 mod route;
 mod rule;
 mod schedule;
@@ -19,9 +18,10 @@ mod watchdog;
 
 pub use self::channel::TIMEOUT_MS;
 pub(crate) use self::channel::{secret, setting};
-use self::{message::to_wire, mistakes::Mistakes};
+use self::message::to_wire;
 use super::{
     document::{Document, FileError, Section},
+    mistakes::Mistakes,
     names::check_name,
 };
 use cluster_core::{

@@ -1,9 +1,9 @@
 //! Reads `[[route]]` with its `[[route.escalate]]`, and `[[inhibit]]`.
 
+use crate::mistakes::Mistakes;
 use super::{
     super::{document::Section, workload::time},
     channels, check_count, condition_at, labels,
-    mistakes::Mistakes,
     needed_condition, schedule_of,
 };
 use cluster_core::{

@@ -1,5 +1,6 @@
 //! Reads `[[rule]]`, which defines a user's own alert.
 
+use crate::mistakes::Mistakes;
 use super::{
     super::{
         document::{FileError, Section},
@@ -8,7 +9,6 @@ use super::{
     },
     condition::check_rule_condition,
     link,
-    mistakes::Mistakes,
     short,
 };
 use cluster_core::{

@@ -1,12 +1,12 @@
 //! Reads `[schedule.NAME]`, which defines recurring times, and `[[maintenance]]`, which suppresses alerts during
 //! planned work.
 
+use crate::mistakes::Mistakes;
 use super::{
     super::document::{FileError, Section},
     check_count, check_exists,
     condition::check_timezone,
     condition_at,
-    mistakes::Mistakes,
     schedule_of, short,
 };
 use cluster_core::{

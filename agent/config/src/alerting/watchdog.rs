@@ -1,9 +1,9 @@
 //! Reads `[watchdog]`: the URL that the leader requests as a sign of life, and how often.
 
+use crate::mistakes::Mistakes;
 use super::{
     super::{document::Section, workload::time},
     channel::secret,
-    mistakes::Mistakes,
 };
 use cluster_core::{
     ledger::{SecretRef, Watchdog},

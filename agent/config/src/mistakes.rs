@@ -1,11 +1,11 @@
-//! Collects the errors of an alerting file. Reading goes on after an error as if the invalid value were missing, so
+//! Collects the errors of an alerting or workload file. Reading goes on after an error as if the invalid value were missing, so
 //! that all errors are found.
 
 use crate::document::{FileError, Section};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
-pub(super) struct Mistakes {
+pub(crate) struct Mistakes {
     all: Vec<FileError>,
     /// The lines of sections with an unknown key. A key that seems to be missing there may be misspelled.
     misspelled: BTreeSet<usize>,
@@ -42,6 +42,20 @@ impl Mistakes {
             self.misspelled.insert(section.line(""));
         }
         self.all.extend(unknown);
+    }
+
+    /// The table at `key`, if there is one. Records its unknown keys.
+    pub fn table<'d>(&mut self, parent: &Section<'d>, key: &str, known: &[&str]) -> Option<Section<'d>> {
+        let section = self.or_default(parent.section(key))?;
+        self.only(&section, known);
+        Some(section)
+    }
+
+    /// Records an error about a required key, unless an unknown key of the section may be meant as that one.
+    pub fn required(&mut self, section: &Section<'_>, key: &str, known: &[&str], mistake: FileError) {
+        if !section.may_be_misspelled(key, known) {
+            self.add(mistake);
+        }
     }
 
     /// Records that a section lacks a required key, unless one of its keys is misspelled.
