@@ -26,6 +26,7 @@ mod logs;
 pub mod moves;
 mod page;
 mod plan;
+mod plan_hosts;
 mod preview;
 mod raft;
 mod read;

@@ -37,6 +37,7 @@ pub fn changes(before: &BTreeMap<String, u64>, after: &[(String, u64)]) -> Vec<v
         version: *version,
         nodes: Vec::new(),
         notes: Vec::new(),
+        cannot_start: false,
     };
     after.iter().map(change).collect()
 }

@@ -5,7 +5,7 @@ use crate::{
     call::Call,
     errors,
     leader::{Api, client},
-    logs, moves, page, plan,
+    logs, moves, page, plan, plan_hosts,
     read::Reading,
     specs,
 };
@@ -247,6 +247,15 @@ impl WorkloadService for WorkloadApi {
         backups::list(&self.0, call, request.into_inner()).await.map(respond)
     }
 
+    async fn examine_workloads(
+        &self,
+        request: Request<v1::ExamineWorkloadsRequest>,
+    ) -> Result<Response<v1::ExamineWorkloadsResponse>, Status> {
+        Call::check_origin(&request, &self.0.backend)?;
+        let problems = plan_hosts::examine(specs::workloads(request.into_inner().specs)?).await?;
+        Ok(Response::new(v1::ExamineWorkloadsResponse { node: self.0.backend.identity.name.clone(), problems }))
+    }
+
     type StreamLogsStream = BoxStream<'static, logs::Item>;
 
     /// Forwarded to the node that stores the log.
@@ -278,8 +287,9 @@ impl WorkloadApi {
             self.0.confirm(call).await?;
             check()?;
             let (live, actor) = (self.0.live(), &call.sender.name);
-            let changes =
-                self.0.backend.read(|ledger| plan::dry_run(ledger, &live, actor, specs, if_version))?;
+            let mut changes =
+                self.0.backend.read(|ledger| plan::dry_run(ledger, &live, actor, specs.clone(), if_version))?;
+            plan_hosts::add_problems(&self.0, call, &specs, &mut changes).await;
             return Ok(v1::ApplyWorkloadsResponse { changes });
         }
         let before = self.0.backend.read(|ledger| plan::versions(ledger, &specs));

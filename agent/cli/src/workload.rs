@@ -27,7 +27,7 @@ pub enum WorkloadCommand {
     Apply {
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
-        /// Only show what would change
+        /// Only show what would change; fail if no node has the user, program or directory of a workload
         #[arg(long)]
         dry_run: bool,
         /// Apply only if this is the workload's current version; 0: only if the workload is new
@@ -182,6 +182,13 @@ async fn apply(
             .iter()
             .filter(|known| updated.contains(&known.name))
             .for_each(workload_stop::warn_of_lost_nodes);
+    }
+    let failing = answer.changes.iter().filter(|change| change.cannot_start);
+    let failing: Vec<String> = failing.map(|change| or_dash(&change.workload)).collect();
+    if !failing.is_empty() {
+        let names = failing.join(", ");
+        let what = format!("{names} would start on no node that was asked; correct the file, or prepare the hosts");
+        return Err(CliError::Failed(what));
     }
 
     if wait {

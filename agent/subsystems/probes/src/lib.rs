@@ -17,6 +17,7 @@ mod next_start;
 mod process;
 mod resolution;
 mod secret_files;
+pub mod start_problems;
 mod thread;
 mod workloads;
 

@@ -1,0 +1,301 @@
+//! Looks for what the start of a workload needs on this host: user, group, directory, programs and secrets. Runs nothing.
+
+use crate::thread;
+use cluster_core::ledger::{Driver, Probe, Secret, WorkloadSpec};
+use holdfast_common::user::{DEFAULT_PATH, User, find_group};
+use std::{
+    fs,
+    io::{self, Read as _},
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+/// How much of a script's first line Linux reads.
+const FIRST_LINE_BYTES: u64 = 256;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    pub workload: String,
+    /// Begins with the key of the workload's file.
+    pub text: String,
+    /// False if the start may succeed nevertheless.
+    pub certain: bool,
+}
+
+/// # Errors
+/// Why the host couldn't be examined.
+pub async fn find(specs: Vec<WorkloadSpec>) -> Result<Vec<Problem>, String> {
+    // A directory service or a file system may hang.
+    thread::run(move || specs.iter().flat_map(problems_of).collect()).await
+}
+
+fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
+    let mut search = Search { spec, user: None, dir: Path::new("/"), found: Vec::new() };
+    // The user, the directory and the program of a container or a unit are in the image or the unit.
+    if spec.driver == Driver::Exec {
+        search.check_identity();
+        search.check_working_dir();
+        search.check_program("exec.command", &spec.exec.command, true);
+    }
+    search.check_secrets();
+    let hooks = &spec.hooks;
+    for (name, hook) in [
+        ("pre_start", &hooks.pre_start),
+        ("post_start", &hooks.post_start),
+        ("pre_stop", &hooks.pre_stop),
+        ("post_stop", &hooks.post_stop),
+    ] {
+        if let Some(hook) = hook {
+            search.check_program(&format!("hooks.{name}.command"), &hook.command, name == "pre_start");
+        }
+    }
+    for check in spec.checks.iter().filter(|_| spec.driver == Driver::Exec) {
+        if let Probe::Exec(command) = &check.probe {
+            search.check_program("check.exec", command, false);
+        }
+    }
+    search.found
+}
+
+/// What is wrong with a file or a directory.
+struct Fault {
+    what: String,
+    /// False if it rests on the mode alone: an access control list may allow more.
+    certain: bool,
+}
+
+impl Fault {
+    fn certain(what: String) -> Self {
+        Self { what, certain: true }
+    }
+}
+
+struct Search<'s> {
+    spec: &'s WorkloadSpec,
+    /// The user of the workload, once it is found.
+    user: Option<User>,
+    /// Where relative paths begin.
+    dir: &'s Path,
+    found: Vec<Problem>,
+}
+
+impl Search<'_> {
+    fn add(&mut self, key: &str, what: &str, certain: bool) {
+        self.found.push(Problem { workload: self.spec.name.clone(), text: format!("{key}: {what}"), certain });
+    }
+
+    fn check_identity(&mut self) {
+        let (own_uid, own_gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+        let exec = &self.spec.exec;
+        self.user = exec.user.as_deref().map_or_else(|| User::of(own_uid), User::find);
+        if let Some(name) = exec.user.as_deref().map(str::escape_debug) {
+            match self.user.as_ref().map(|user| user.uid) {
+                None => self.add("exec.user", &format!("there is no user \"{name}\""), true),
+                Some(uid) if own_uid != 0 && uid != own_uid => {
+                    self.add("exec.user", &format!("the agent isn't root, so it can't become \"{name}\""), true);
+                }
+                Some(_) => {}
+            }
+        }
+        let Some(group) = &exec.group else { return };
+        let name = group.escape_debug();
+        match find_group(group) {
+            None => self.add("exec.group", &format!("there is no group \"{name}\""), true),
+            Some(gid) if own_uid != 0 && gid != own_gid => {
+                self.add("exec.group", &format!("the agent isn't root, so it can't change to \"{name}\""), true);
+            }
+            Some(gid) => self.user = self.user.take().map(|user| user.with_group(gid)),
+        }
+    }
+
+    fn check_working_dir(&mut self) {
+        let Some(dir) = self.spec.exec.working_dir.as_deref().map(Path::new) else { return };
+        self.dir = dir;
+        let fault = match fs::metadata(dir) {
+            Ok(about) if about.is_dir() => self.forbidden(dir),
+            Ok(_) => Some(Fault::certain(format!("{} isn't a directory", dir.display()))),
+            Err(error) => Some(unreadable(dir, &error)),
+        };
+        if let Some(fault) = fault {
+            self.add_fault("exec.working_dir", fault, &[dir.to_owned()], true);
+        }
+    }
+
+    /// `is_for_start`: it runs before the workload itself can create anything.
+    fn check_program(&mut self, key: &str, command: &[String], is_for_start: bool) {
+        let Some(program) = command.first() else { return };
+        let exec = &self.spec.exec;
+        let is_path = program.contains('/');
+        if !is_path && exec.secrets.contains_key("PATH") {
+            return;
+        }
+        let path = exec.env.get("PATH").map_or(DEFAULT_PATH, String::as_str);
+        let dirs = if is_path { vec!["."] } else { path.split(':').filter(|dir| !dir.is_empty()).collect() };
+        let mut needed: Vec<PathBuf> =
+            dirs.iter().map(|dir| self.dir.join(dir).join(program).components().collect()).collect();
+        let present: Vec<PathBuf> = needed.iter().filter(|file| is_path || file.exists()).cloned().collect();
+        let faults: Option<Vec<Fault>> = present.iter().map(|file| self.program_fault(file, &mut needed)).collect();
+        let Some(faults) = faults else { return };
+        let fault = faults.into_iter().min_by_key(|fault| fault.certain).unwrap_or_else(|| {
+            Fault::certain(format!("\"{}\" is in no directory of the workload's PATH", program.escape_debug()))
+        });
+        self.add_fault(key, fault, &needed, is_for_start);
+    }
+
+    /// Adds the interpreter of a script to `needed`.
+    fn program_fault(&self, file: &Path, needed: &mut Vec<PathBuf>) -> Option<Fault> {
+        match fs::metadata(file) {
+            Err(error) => return Some(unreadable(file, &error)),
+            Ok(about) if !about.is_file() || about.mode() & 0o111 == 0 => {
+                return Some(Fault::certain(format!("{} isn't an executable file", file.display())));
+            }
+            Ok(_) => {}
+        }
+        let is_missing = |name: &String| self.dir.join(name).try_exists().is_ok_and(|exists| !exists);
+        let Some(name) = interpreter(file).filter(is_missing) else { return self.forbidden(file) };
+        needed.push(self.dir.join(&name));
+        let (file, name) = (file.display(), name.escape_debug());
+        Some(Fault::certain(format!("the interpreter \"{name}\" of {file} doesn't exist")))
+    }
+
+    /// Whether a mode keeps the user from executing or entering `path`, or a directory above it.
+    fn forbidden(&self, path: &Path) -> Option<Fault> {
+        let user = self.user.as_ref().filter(|user| user.uid != 0)?;
+        let is_closed = |about: fs::Metadata| {
+            let for_others = if user.groups.contains(&about.gid()) { 0o010 } else { 0o001 };
+            about.mode() & (if about.uid() == user.uid { 0o100 } else { for_others }) == 0
+        };
+        let closed = path.ancestors().find(|path| fs::metadata(path).is_ok_and(is_closed))?;
+        let what = format!("the mode of {} doesn't permit user \"{}\" to use it", closed.display(), user.name);
+        Some(Fault { what, certain: false })
+    }
+
+    /// `paths`: the files of which one could correct the fault.
+    fn add_fault(&mut self, key: &str, fault: Fault, paths: &[PathBuf], is_for_start: bool) {
+        let Fault { what, certain } = fault;
+        let is_restored = self.spec.data.as_ref().is_some_and(|data| {
+            // A link that leads nowhere may lead into the data.
+            let dangles = |path: &Path| path.is_symlink() && !path.exists();
+            let dir = Path::new(&data.path);
+            paths.iter().any(|path| path.starts_with(dir) || dir.starts_with(path) || path.ancestors().any(dangles))
+        });
+        if is_restored {
+            self.add(key, &format!("{what}, unless it comes with the workload's data"), false);
+        } else if self.spec.hooks.pre_start.is_some() && key != "hooks.pre_start.command" {
+            self.add(key, &format!("{what}, unless the pre_start hook changes that"), false);
+        } else {
+            self.add(key, &what, certain && is_for_start);
+        }
+    }
+
+    /// The guard reads them before any hook runs.
+    fn check_secrets(&mut self) {
+        let section = if self.spec.driver == Driver::Exec { "exec" } else { "docker" };
+        for (name, secret) in &self.spec.exec.secrets {
+            let fault = match secret {
+                Secret::File(path) => fs::metadata(path).err().map(|error| unreadable(Path::new(path), &error)),
+                Secret::Env(variable) => std::env::vars_os().all(|(set, _)| set != variable.as_str()).then(|| {
+                    Fault::certain(format!("the agent has no variable \"{}\"", variable.escape_debug()))
+                }),
+            };
+            if let Some(Fault { what, certain }) = fault {
+                self.add(&format!("{section}.env.{name}"), &what, certain);
+            }
+        }
+    }
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> Fault {
+    match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
+            Fault::certain(format!("{} doesn't exist", path.display()))
+        }
+        _ => Fault { what: format!("{} can't be examined: {error}", path.display()), certain: false },
+    }
+}
+
+/// The program after `#!`. A carriage return belongs to its name, as for Linux.
+fn interpreter(script: &Path) -> Option<String> {
+    let mut begin = Vec::new();
+    fs::File::open(script).ok()?.take(FIRST_LINE_BYTES).read_to_end(&mut begin).ok()?;
+    let line = begin.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
+    let name = line.split(|byte| b" \t".contains(byte)).find(|word| !word.is_empty())?;
+    String::from_utf8(name.to_vec()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_config::{workload::parse, workload_message::from_wire};
+    use std::os::unix::fs::PermissionsExt as _;
+
+    /// The problems of a workload with these keys. `@` stands for a directory with some files; `?` marks doubt.
+    fn problems(keys: &str) -> Vec<String> {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, text, mode) in [("run", "#!/bin/sh -e\n", 0o755), ("dos", "#!/bin/sh\r\n", 0o755), ("text", "", 0o644)] {
+            fs::write(dir.path().join(name), text).unwrap();
+            fs::set_permissions(dir.path().join(name), fs::Permissions::from_mode(mode)).unwrap();
+        }
+        let dir = dir.path().to_str().unwrap();
+        let message = parse("w.toml", &format!("[workload.w]\n{}", keys.replace('@', dir))).unwrap().remove(0);
+        let shown = |found: Problem| found.text.replace(dir, "@") + if found.certain { "" } else { "?" };
+        problems_of(&from_wire(&message).unwrap()).into_iter().map(shown).collect()
+    }
+
+    #[test]
+    fn programs_are_found_as_at_a_start() {
+        for keys in [
+            r#"exec.command = ["sh"]"#,
+            r#"exec = { command = ["./run"], working_dir = "@" }"#,
+            r#"exec = { command = ["run"], env.PATH = "/nowhere:@" }"#,
+            r#"exec = { command = ["elsewhere"], env.PATH.file = "@/text" }"#,
+            r#"docker = { image = "a", command = ["/in/it"], user = "in-it", working_dir = "/in" }"#,
+        ] {
+            assert_eq!(problems(keys), [""; 0], "{keys}");
+        }
+    }
+
+    #[test]
+    fn each_problem_names_its_key() {
+        for (exec, text) in [
+            (r#"command = ["@/gone"]"#, "exec.command: @/gone doesn't exist"),
+            (r#"command = ["@/text"]"#, "exec.command: @/text isn't an executable file"),
+            (r#"command = ["@"]"#, "exec.command: @ isn't an executable file"),
+            (r#"command = ["@/dos"]"#, r#"exec.command: the interpreter "/bin/sh\r" of @/dos doesn't exist"#),
+            (r#"command = ["sh"], env.PATH = "@""#, r#"exec.command: "sh" is in no directory of the workload's PATH"#),
+            (r#"command = ["sh"], user = "no-such-user""#, r#"exec.user: there is no user "no-such-user""#),
+            (r#"command = ["sh"], group = "no-such-group""#, r#"exec.group: there is no group "no-such-group""#),
+            (r#"command = ["sh"], working_dir = "@/gone""#, "exec.working_dir: @/gone doesn't exist"),
+            (r#"command = ["sh"], working_dir = "@/run""#, "exec.working_dir: @/run isn't a directory"),
+            (r#"command = ["sh"], env.KEY.file = "@/gone""#, "exec.env.KEY: @/gone doesn't exist"),
+            (r#"command = ["sh"], env.KEY.env = "NOT_SET""#, r#"exec.env.KEY: the agent has no variable "NOT_SET""#),
+        ] {
+            assert_eq!(problems(&format!("exec = {{ {exec} }}")), [text]);
+        }
+    }
+
+    #[test]
+    fn what_a_hook_or_a_restore_may_create_is_in_doubt() {
+        let with = |keys: &str| problems(&format!("exec.command = [\"@/new/run\"]\n{keys}"));
+        let missing = "exec.command: @/new/run doesn't exist";
+        let by_hook = format!("{missing}, unless the pre_start hook changes that?");
+        assert_eq!(with(r#"hooks.pre_start.command = ["sh"]"#), [by_hook.as_str()]);
+        let hook = "hooks.pre_start.command: @/gone doesn't exist";
+        assert_eq!(with(r#"hooks.pre_start.command = ["@/gone"]"#), [by_hook.as_str(), hook]);
+        let data = |path: &str| with(&format!("data = {{ path = \"{path}\", backup.to = \"/mnt/backup\" }}"));
+        assert_eq!(data("@/new"), [format!("{missing}, unless it comes with the workload's data?")]);
+        assert_eq!(data("@/other"), [missing]);
+        assert_eq!(with(r#"check = [{ exec = ["@/gone"] }]"#), [missing, "check.exec: @/gone doesn't exist?"]);
+    }
+
+    #[test]
+    fn a_mode_that_excludes_the_user_is_in_doubt() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o700)).unwrap();
+        let spec = WorkloadSpec::new("w", cluster_core::ledger::Kind::Once, &["sh"]);
+        let user = User { name: "shop".into(), home: "/".into(), uid: 54_321, gid: 54_321, groups: Vec::new() };
+        let search = Search { spec: &spec, user: Some(user), dir: Path::new("/"), found: Vec::new() };
+        assert!(search.forbidden(&dir.path().join("run")).is_some_and(|fault| !fault.certain));
+        assert!(search.forbidden(Path::new("/bin/sh")).is_none());
+    }
+}
