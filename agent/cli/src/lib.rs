@@ -61,6 +61,7 @@ mod workload_changes;
 mod workload_files;
 mod workload_logs;
 mod workload_move;
+mod workload_spec_text;
 mod workload_state;
 mod workload_stop;
 mod workload_text;

@@ -1,14 +1,13 @@
 //! Workloads as text: tables, and everything about one of them.
 
 use super::{
-    backup_left,
+    backup_left, json,
     table::{Cell, Table, field_lines},
     text::{NOTHING, RenderContext, Tone, absolute, ago, count, or_dash, span, word},
+    workload_spec_text::describe,
 };
-use cluster_core::lease::{LONG_LEASE_MS, LeaseKind};
 use holdfast_proto::v1::{
-    AwayInstance, CheckState, Instance, InstanceState, LeftData, StepAction, VersionState, Workload,
-    WorkloadKind, WorkloadSpec, WorkloadVersion, secret_source::Source,
+    AwayInstance, CheckState, Instance, InstanceState, LeftData, VersionState, Workload, WorkloadKind, WorkloadVersion,
 };
 
 /// The number of instances named in one cell. The others are only counted.
@@ -102,8 +101,10 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
     {
         lines.push(("Update", "its instances are being replaced, or aren't all healthy yet".to_owned()));
     }
-    if workload.next_run_at.is_some() {
-        lines.push(("Next run", workload.next_run_at.as_ref().map(absolute).unwrap_or_default()));
+    if let Some(at) = &workload.next_run_at {
+        let schedule = workload.spec.as_ref().and_then(|spec| spec.schedule.as_ref());
+        let local = schedule.and_then(|schedule| json::time_in_zone(at.seconds, &schedule.timezone));
+        lines.push(("Next run", local.unwrap_or_else(|| absolute(at))));
     }
     if let Some(spec) = &workload.spec {
         describe(spec, &mut lines);
@@ -124,6 +125,8 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         notes.extend(instance.completed_at.is_some().then_some(completed.as_str()));
         let backup = backup_note(instance, view);
         notes.extend(backup.as_deref());
+        let (run, stop) = (run_note(instance, workload), stop_note(instance, workload));
+        notes.extend(run.as_deref().into_iter().chain(stop.as_deref()));
         if running && !instance.confined {
             notes.push("not confined: the host has no PID namespace for it");
         }
@@ -164,6 +167,28 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         out.push_str(&table.render(0, view.color));
     }
     out
+}
+
+/// The attempts of a job's present or failed run.
+fn run_note(instance: &Instance, workload: &Workload) -> Option<String> {
+    let code = |before: &str| instance.exit_code.map(|code| format!("{before} exit code {code}")).unwrap_or_default();
+    if !instance.run_failed {
+        let is_repeated = instance.attempts > 1 && instance.node.is_some();
+        return is_repeated.then(|| format!("attempt {}{}", instance.attempts, code("; the last one ended with")));
+    }
+    let next = match workload.kind() {
+        WorkloadKind::Once => format!("; `holdfast workload start {}` runs it again", workload.name),
+        _ => String::new(),
+    };
+    Some(format!("the last run failed after {}{}{next}", count(instance.attempts, "attempt"), code(", with")))
+}
+
+/// The stop timeout of its unit or its image, unless the workload has one of its own.
+fn stop_note(instance: &Instance, workload: &Workload) -> Option<String> {
+    let ms = instance.stop_timeout_ms?;
+    let spec = workload.spec.as_ref().and_then(|spec| holdfast_config::workload_message::from_wire(spec).ok());
+    let own = spec.and_then(|spec| spec.recovery.own_stop_timeout_ms());
+    own.is_none().then(|| format!("may take {} to stop", span(ms)))
 }
 
 fn away_line(away: &AwayInstance) -> String {
@@ -249,147 +274,10 @@ fn checks(workload: &Workload, view: RenderContext) -> String {
     table.render(0, view.color)
 }
 
-fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
-    lines.push(("Priority", spec.priority.to_string()));
-    let port = |(name, port): (&String, &u32)| match port {
-        0 => format!("{name} (assigned)"),
-        port => format!("{name} {port}"),
-    };
-    let mut ports: Vec<String> = spec.ports.iter().map(port).collect();
-    ports.sort();
-    lines.push(("Ports", or_dash(&ports.join(", "))));
-    if let Some(systemd) = &spec.systemd {
-        lines.push(("Unit", or_dash(&systemd.unit)));
-    }
-    if let Some(docker) = &spec.docker {
-        lines.push(("Image", or_dash(&docker.image)));
-        if !docker.volumes.is_empty() {
-            lines.push(("Volumes", or_dash(&docker.volumes.join(" "))));
-        }
-    }
-    if let Some(exec) = spec.exec.as_ref().filter(|_| spec.systemd.is_none()) {
-        lines.push(("Command", or_dash(&exec.command.join(" "))));
-        let secrets = exec.secrets.iter().map(|(name, from)| match &from.source {
-            Some(Source::File(path)) => format!("{name} (from {path})"),
-            Some(Source::Env(variable)) => format!("{name} (from ${variable})"),
-            None => name.clone(),
-        });
-        let mut env: Vec<String> = exec.env.keys().cloned().chain(secrets).collect();
-        env.sort_unstable();
-        // Values may be secrets.
-        lines.push(("Environment", or_dash(&env.join(" "))));
-        if let Some(user) = &exec.user {
-            lines.push(("User", or_dash(user)));
-        }
-    }
-    limits(spec, lines);
-    for check in &spec.checks {
-        let start = match check.start_period_ms {
-            0 => String::new(),
-            ms => format!("; a start may take {}", span(ms)),
-        };
-        lines.push((
-            "Check",
-            format!(
-                "{} {}, every {}; unhealthy after {} in a row{start}",
-                word(check.kind().as_str_name(), "CHECK_KIND"),
-                or_dash(
-                    if check.command.is_empty() { check.target.clone() } else { check.command.join(" ") }
-                        .as_str()
-                ),
-                span(check.interval_ms),
-                count(check.failures, "failure")
-            ),
-        ));
-    }
-    if let Some(recovery) = &spec.recovery {
-        let restarts = format!(
-            "{} within {}, {} to {} apart",
-            count(recovery.restart_attempts, "restart"),
-            span(recovery.restart_within_ms),
-            span(recovery.backoff_min_ms),
-            span(recovery.backoff_max_ms)
-        );
-        // Each instance of a daemon belongs to its node.
-        let is_daemon = spec.kind() == WorkloadKind::Daemon;
-        let moves = recovery.migrate && !is_daemon;
-        let steps = recovery.then().filter(|step| moves || *step != StepAction::Migrate);
-        let then = match steps.collect::<Vec<_>>()[..] {
-            [StepAction::Restore, StepAction::Migrate] => "then its data is restored, then on another node",
-            [StepAction::Migrate, StepAction::Restore] => "then on another node, then its data is restored",
-            [StepAction::Restore] => "then its data is restored, then it needs a person",
-            _ if moves => "then on another node",
-            _ => "then it needs a person",
-        };
-        lines.push(("Recovery", format!("{restarts}, {then}")));
-        if let Ok(spec) = holdfast_config::workload_message::from_wire(spec) {
-            lines.push(("Cut off", when_cut_off(&spec)));
-        }
-    }
-}
-
-/// What becomes of an instance whose host loses contact.
-fn when_cut_off(spec: &cluster_core::ledger::WorkloadSpec) -> String {
-    let here = match (spec.lease(), spec.freeze_for_ms()) {
-        (LeaseKind::None, _) => "runs on".to_owned(),
-        (LeaseKind::Long, _) => format!("runs on for {}", span(LONG_LEASE_MS)),
-        (LeaseKind::Short, 0) => "ends within seconds".to_owned(),
-        (LeaseKind::Short, ms) => format!("is paused within seconds, for up to {}", span(ms)),
-    };
-    let next = match spec.move_after() {
-        _ if spec.kind == cluster_core::ledger::Kind::Daemon => return format!("an instance {here}"),
-        None => "once its host is known to be off".to_owned(),
-        Some(after) if !after.is_zero() => format!("after {}", cluster_core::time::span_of(after)),
-        Some(_) if spec.is_exclusive() => "once it certainly doesn't work any more".to_owned(),
-        Some(_) => "at once".to_owned(),
-    };
-    format!("an instance {here}; its replacement starts {next}")
-}
-
-fn limits(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
-    let resources = spec.resources.unwrap_or_default();
-    let asked = [
-        (resources.cpu_millis > 0, format!("{} CPUs", f64::from(resources.cpu_millis) / 1_000.0)),
-        (resources.memory_bytes > 0, format!("{} MiB of memory", resources.memory_bytes >> 20)),
-        (resources.tasks > 0, format!("{} tasks", resources.tasks)),
-        (resources.open_files > 0, format!("{} open files", resources.open_files)),
-    ];
-    let asked: Vec<String> = asked.into_iter().filter(|(is_set, _)| *is_set).map(|(_, text)| text).collect();
-    if !asked.is_empty() {
-        lines.push(("Limits", asked.join(", ")));
-    }
-    if let Some(placement) = spec.placement.as_ref().filter(|placement| !placement.require.is_empty()) {
-        lines.push(("Only on", or_dash(&placement.require)));
-    }
-    if let Some(schedule) = &spec.schedule {
-        lines.push(("Schedule", format!("{} ({})", or_dash(&schedule.cron), or_dash(&schedule.timezone))));
-    }
-    if let Some(data) = &spec.data {
-        let to =
-            data.backup.as_ref().map(|backup| format!(", every {} to {}", span(backup.every_ms), backup.to));
-        lines.push(("Data", format!("{}{}", or_dash(&data.path), to.unwrap_or_default())));
-        let waits = match spec
-            .recovery
-            .as_ref()
-            .map(|recovery| (recovery.move_after_confirmed, recovery.move_after_ms))
-        {
-            Some((true, _)) => "until it is known to be off".to_owned(),
-            Some((false, Some(ms))) => span(ms),
-            _ => cluster_core::time::span_of(cluster_core::ledger::MOVE_AFTER),
-        };
-        let usual = data.backup.as_ref().map_or(0, |backup| backup.every_ms.saturating_mul(2));
-        let may_lose = span(data.may_lose_ms.unwrap_or(usual));
-        lines.push((
-            "Lost host",
-            format!("is waited for {waits}; then up to {may_lose} of writes may be lost"),
-        ));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_proto::v1::{NewestData, RecoverySpec};
+    use holdfast_proto::v1::{NewestData, ScheduleSpec, WorkloadSpec};
 
     #[test]
     fn says_what_an_instance_waits_for_and_what_it_went_on_without() {
@@ -415,27 +303,35 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_isnt_described_as_if_it_could_move() {
-        use cluster_core::ledger::{self, Kind};
-        for (kind, moves) in [(Kind::Singleton, true), (Kind::Daemon, false)] {
-            let valid = holdfast_config::workload_message::to_wire(&ledger::WorkloadSpec::new(
-                "web",
-                kind,
-                &["/bin/true"],
-            ));
-            let says = |spec: &WorkloadSpec, words: &str| {
-                let mut lines = Vec::new();
-                describe(spec, &mut lines);
-                lines.iter().any(|(_, text)| text.contains(words))
+    fn the_next_run_is_in_the_zone_of_the_schedule() {
+        let shown = |zone: &str, seconds| {
+            let schedule = Some(ScheduleSpec { timezone: zone.into(), ..ScheduleSpec::default() });
+            let workload = Workload {
+                spec: Some(WorkloadSpec { schedule, ..WorkloadSpec::default() }),
+                next_run_at: Some(prost_types::Timestamp { seconds, nanos: 0 }),
+                ..Workload::default()
             };
+            show(&workload, RenderContext { now_ms: 0, color: false })
+        };
+        assert!(shown("Europe/Berlin", 1_767_225_600).contains("2026-01-01 01:00 Europe/Berlin (UTC+01:00)"));
+        assert!(shown("Europe/Berlin", 1_782_864_000).contains("2026-07-01 02:00 Europe/Berlin (UTC+02:00)"));
+        assert!(shown("UTC", 1_767_225_600).contains("2026-01-01 00:00:00.000 UTC"));
+    }
 
-            for then in [vec![], vec![StepAction::Migrate], vec![StepAction::Restore, StepAction::Migrate]] {
-                let then = then.into_iter().map(i32::from).collect();
-                let mut spec = valid.clone();
-                spec.recovery = spec.recovery.map(|usual| RecoverySpec { migrate: true, then, ..usual });
-                assert_eq!(says(&spec, "another node"), moves, "{spec:?}");
-            }
-            assert_eq!(says(&valid, "its replacement"), moves, "{valid:?}");
-        }
+    #[test]
+    fn a_failed_run_says_how_it_ended_and_what_follows() {
+        let shown = |kind: WorkloadKind, instance: Instance| {
+            let workload =
+                Workload { name: "job".into(), kind: kind.into(), instances: vec![instance], ..Workload::default() };
+            show(&workload, RenderContext { now_ms: 0, color: false })
+        };
+        let failed = Instance { attempts: 4, run_failed: true, exit_code: Some(7), ..Instance::default() };
+        let text = "the last run failed after 4 attempts, with exit code 7";
+        assert!(shown(WorkloadKind::Cron, failed.clone()).contains(&format!("{text}\n")));
+        assert!(shown(WorkloadKind::Once, failed.clone()).contains(&format!("{text}; `holdfast workload start job`")));
+        let again = Instance { attempts: 2, run_failed: false, node: Some("n1".into()), ..failed };
+        assert!(shown(WorkloadKind::Once, again).contains("attempt 2; the last one ended with exit code 7"));
+        let unit = Instance { stop_timeout_ms: Some(90_000), ..Instance::default() };
+        assert!(shown(WorkloadKind::Singleton, unit).contains("may take 1 min 30 s to stop"));
     }
 }

@@ -213,6 +213,15 @@ pub fn time(seconds: i64, nanos: i32) -> Option<String> {
     Some(timestamp.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string())
 }
 
+/// A time for people in a zone such as `Asia/Shanghai`: `2026-11-25 07:30 Asia/Shanghai (UTC+08:00)`. `None` for UTC and
+/// for an unknown zone. Uses the same table of zones as schedules do.
+#[must_use]
+pub fn time_in_zone(seconds: i64, zone: &str) -> Option<String> {
+    let found = jiff::tz::TimeZoneDatabase::bundled().get(zone).ok().filter(|_| zone != "UTC")?;
+    let local = jiff::Timestamp::from_second(seconds).ok()?.to_zoned(found);
+    Some(format!("{} {zone} (UTC{})", local.strftime("%Y-%m-%d %H:%M"), local.strftime("%:z")))
+}
+
 fn key_text(key: &MapKey) -> String {
     match key {
         MapKey::Bool(b) => b.to_string(),

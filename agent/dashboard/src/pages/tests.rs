@@ -471,3 +471,19 @@ fn large_clusters_have_a_short_overview() {
     assert!(page.len() < 40_000, "{}", page.len());
     assert!(page.contains("node-n400") && page.contains("All 5000"), "{page}");
 }
+
+#[test]
+fn the_next_run_is_shown_in_the_zone_of_the_schedule() {
+    let page = |timezone: &str| {
+        let schedule = Some(v1::ScheduleSpec { timezone: timezone.into(), ..v1::ScheduleSpec::default() });
+        let job = v1::Workload {
+            spec: Some(v1::WorkloadSpec { schedule, ..v1::WorkloadSpec::default() }),
+            next_run_at: Some(timestamp(86_400_000)),
+            ..workload_of("report", 0)
+        };
+        let shown = WorkloadPage { workload: &job, failures: &[], nodes: &[], index: 0, output: Ok("") };
+        workload(&frame(Language::English, "/workloads/report"), &shown)
+    };
+    assert!(page("Asia/Shanghai").contains("next run 1970-01-02 08:00 Asia"));
+    assert!(page("UTC").contains("next run <time"));
+}

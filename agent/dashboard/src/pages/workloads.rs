@@ -73,7 +73,10 @@ pub fn workload(frame: &Frame<'_>, shown: &WorkloadPage<'_>) -> String {
         workload.versions.iter().rev().partition(|version| version.state() == VersionState::RolledBack);
     let versions = others.into_iter().chain(failed).map(value);
     let condition = Condition::of_workload(workload).if_led(frame.has_leader);
+    let schedule = workload.spec.as_ref().and_then(|spec| spec.schedule.as_ref());
+    let next_run = workload.next_run_at.as_ref().zip(schedule);
     let content = context! {
+        next_run_in_zone => next_run.and_then(|(at, schedule)| holdfast_json::time_in_zone(at.seconds, &schedule.timezone)),
         condition => condition.value(),
         running => running(workload, condition),
         kind => kind(workload),
