@@ -30,7 +30,8 @@ pub async fn examine(specs: Vec<WorkloadSpec>) -> Result<Vec<v1::StartProblem>, 
     let found = timeout(ANSWER_WITHIN, start_problems::find(specs)).await;
     let found = found.unwrap_or_else(|_| Err("a file system or the user database doesn't answer".to_owned()));
     let found = found.map_err(|why| errors::status(Code::Unavailable, "HOST_NOT_EXAMINED", why))?;
-    let message = |start_problems::Problem { workload, text, certain }| v1::StartProblem { workload, text, certain };
+    let message =
+        |start_problems::Problem { workload, text, certain }| v1::StartProblem { workload, text, certain };
     Ok(found.into_iter().map(message).collect())
 }
 
@@ -102,7 +103,8 @@ async fn ask(api: &Api, call: &Call, node: NodeId, specs: Vec<WorkloadSpec>) -> 
     }
     let address = api.live().address_of(node, &api.backend.ledger).ok_or("no address is known")?;
     let mut service = client!(WorkloadServiceClient<Channel>, api.channel(&address).map_err(cause)?);
-    let request = call.forward_request(v1::ExamineWorkloadsRequest { specs: specs.iter().map(to_wire).collect() });
+    let request =
+        call.forward_request(v1::ExamineWorkloadsRequest { specs: specs.iter().map(to_wire).collect() });
     let answer = service.examine_workloads(request).await.map_err(cause)?.into_inner();
     if answer.node != api.with_view(|view| view.name(node)) {
         return Err(format!("{} answers at its address", answer.node));
@@ -154,7 +156,10 @@ mod tests {
         };
         let judged = |second: Answer| {
             let mut change = v1::PlannedChange { workload: "web".into(), ..Default::default() };
-            add_answers(&mut change, &[("n1".to_owned(), &has("web", true)), ("n2".to_owned(), &second)].into());
+            add_answers(
+                &mut change,
+                &[("n1".to_owned(), &has("web", true)), ("n2".to_owned(), &second)].into(),
+            );
             (change.cannot_start, change.notes.join("; "))
         };
         assert_eq!(judged(has("web", true)), (true, "error: on n1, n2: no user".into()));
@@ -173,7 +178,8 @@ mod tests {
             let member = Arc::make_mut(&mut live.members).get_mut(&NodeId(id)).unwrap();
             Arc::make_mut(member).address.clone_from(&address);
         }
-        let mut client = WorkloadServiceClient::new(endpoint(&address, None).unwrap().connect().await.unwrap());
+        let mut client =
+            WorkloadServiceClient::new(endpoint(&address, None).unwrap().connect().await.unwrap());
         let mut wrong = WorkloadSpec::new("wrong", Kind::Singleton, &["/no/such/program"]);
         wrong.placement.require = "name != 'n2'".into();
         let specs = vec![to_wire(&WorkloadSpec::new("right", Kind::Singleton, &["sh"])), to_wire(&wrong)];

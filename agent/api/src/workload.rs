@@ -253,7 +253,10 @@ impl WorkloadService for WorkloadApi {
     ) -> Result<Response<v1::ExamineWorkloadsResponse>, Status> {
         Call::check_origin(&request, &self.0.backend)?;
         let problems = plan_hosts::examine(specs::workloads(request.into_inner().specs)?).await?;
-        Ok(Response::new(v1::ExamineWorkloadsResponse { node: self.0.backend.identity.name.clone(), problems }))
+        Ok(Response::new(v1::ExamineWorkloadsResponse {
+            node: self.0.backend.identity.name.clone(),
+            problems,
+        }))
     }
 
     type StreamLogsStream = BoxStream<'static, logs::Item>;
@@ -287,8 +290,10 @@ impl WorkloadApi {
             self.0.confirm(call).await?;
             check()?;
             let (live, actor) = (self.0.live(), &call.sender.name);
-            let mut changes =
-                self.0.backend.read(|ledger| plan::dry_run(ledger, &live, actor, specs.clone(), if_version))?;
+            let mut changes = self
+                .0
+                .backend
+                .read(|ledger| plan::dry_run(ledger, &live, actor, specs.clone(), if_version))?;
             plan_hosts::add_problems(&self.0, call, &specs, &mut changes).await;
             return Ok(v1::ApplyWorkloadsResponse { changes });
         }

@@ -187,7 +187,8 @@ async fn apply(
     let failing: Vec<String> = failing.map(|change| or_dash(&change.workload)).collect();
     if !failing.is_empty() {
         let names = failing.join(", ");
-        let what = format!("{names} would start on no node that was asked; correct the file, or prepare the hosts");
+        let what =
+            format!("{names} would start on no node that was asked; correct the file, or prepare the hosts");
         return Err(CliError::Failed(what));
     }
 

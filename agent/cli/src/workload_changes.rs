@@ -44,12 +44,15 @@ type Settings = BTreeMap<String, Value>;
 pub fn differences(before: &WorkloadSpec, after: &WorkloadSpec) -> Vec<String> {
     let (old, new) = (settings(before), settings(after));
     let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
-    let is_hidden = |name: &&String| old.get(*name).is_some_and(|value| value == HIDDEN) && new.contains_key(*name);
+    let is_hidden =
+        |name: &&String| old.get(*name).is_some_and(|value| value == HIDDEN) && new.contains_key(*name);
     let (hidden, changed): (Vec<&String>, Vec<&String>) =
         names.into_iter().filter(|name| old.get(*name) != new.get(*name)).partition(is_hidden);
     let text = |settings: &Settings, name: &str| settings.get(name).map(Value::to_string);
-    let mut lines: Vec<String> =
-        changed.iter().map(|name| line(name, text(&old, name).as_deref(), text(&new, name).as_deref())).collect();
+    let mut lines: Vec<String> = changed
+        .iter()
+        .map(|name| line(name, text(&old, name).as_deref(), text(&new, name).as_deref()))
+        .collect();
     lines.extend(check_lines(&checks(before), &checks(after)));
     if lines.len() > SHOWN_MAX {
         let more = lines.split_off(SHOWN_MAX).len();
@@ -78,7 +81,8 @@ fn line(name: &str, before: Option<&str>, after: Option<&str>) -> String {
 
 /// Checks have no names, so each is compared as a whole.
 fn check_lines(before: &[String], after: &[String]) -> Vec<String> {
-    let removed: Vec<&str> = before.iter().filter(|check| !after.contains(check)).map(String::as_str).collect();
+    let removed: Vec<&str> =
+        before.iter().filter(|check| !after.contains(check)).map(String::as_str).collect();
     let added: Vec<&str> = after.iter().filter(|check| !before.contains(check)).map(String::as_str).collect();
     if removed.is_empty() && added.is_empty() && before != after {
         return vec!["check: the order changes".to_owned()];
@@ -94,7 +98,8 @@ fn checks(spec: &WorkloadSpec) -> Vec<String> {
             Probe::Exec(command) => Value::from(command.clone()),
             probe => probe.target().into(),
         };
-        let host = if let Probe::HttpHost { host, .. } = &check.probe { host.as_str().into() } else { Value::Null };
+        let host =
+            if let Probe::HttpHost { host, .. } = &check.probe { host.as_str().into() } else { Value::Null };
         [
             (check.probe.kind(), target),
             ("host", host),
@@ -116,7 +121,8 @@ fn checks(spec: &WorkloadSpec) -> Vec<String> {
 fn settings(spec: &WorkloadSpec) -> Settings {
     // This fills in the defaults that a message leaves out.
     let spec = from_wire(spec).map_or_else(|_| spec.clone(), |spec| to_wire(&spec));
-    let workload = Workload { spec: Some(WorkloadSpec { checks: Vec::new(), ..spec.clone() }), ..Workload::default() };
+    let workload =
+        Workload { spec: Some(WorkloadSpec { checks: Vec::new(), ..spec.clone() }), ..Workload::default() };
     let printed = serde_json::from_str::<Value>(&json::line(&workload)).unwrap_or_default();
     let mut fields = Settings::new();
     flatten("", &printed["spec"], &mut fields);
@@ -138,7 +144,8 @@ fn merge_fields(spec: &WorkloadSpec, fields: &mut Settings) {
         fields.remove("replicas");
     }
     let Some(recovery) = &spec.recovery else { return };
-    for name in ["backoff_min_ms", "backoff_max_ms", "migrate", "move_after_confirmed", "stop_timeout_is_set"] {
+    for name in ["backoff_min_ms", "backoff_max_ms", "migrate", "move_after_confirmed", "stop_timeout_is_set"]
+    {
         fields.remove(&format!("recovery.{name}"));
     }
     let backoff = format!("{}..{}", duration(recovery.backoff_min_ms), duration(recovery.backoff_max_ms));
@@ -167,10 +174,15 @@ fn as_in_files(name: &str, value: Value) -> (String, Value) {
         return (key.to_owned(), duration(ms).into());
     }
     let value = match (key.as_str(), value.as_u64()) {
-        (key, Some(0)) if key.starts_with("resources.") || key.starts_with("data.backup.keep.") => Value::Null,
-        ("resources.cpu", Some(millis)) => (f64::from(u32::try_from(millis).unwrap_or(u32::MAX)) / 1_000.0).into(),
+        (key, Some(0)) if key.starts_with("resources.") || key.starts_with("data.backup.keep.") => {
+            Value::Null
+        }
+        ("resources.cpu", Some(millis)) => {
+            (f64::from(u32::try_from(millis).unwrap_or(u32::MAX)) / 1_000.0).into()
+        }
         ("resources.memory", Some(bytes)) => {
-            let units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1, "B")];
+            let units =
+                [(1 << 30, "GiB"), (1 << 20, "MiB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1, "B")];
             in_largest_unit(bytes, &units).into()
         }
         // An empty list of steps differs from the default.
@@ -257,7 +269,8 @@ mod tests {
 
     #[test]
     fn a_check_is_one_line() {
-        let (a, b, slow) = (r#"{ tcp = "a:1" }"#, r#"{ exec = ["b"] }"#, r#"{ tcp = "a:1", interval = "1m" }"#);
+        let (a, b, slow) =
+            (r#"{ tcp = "a:1" }"#, r#"{ exec = ["b"] }"#, r#"{ tcp = "a:1", interval = "1m" }"#);
         let lines = |before: &[&str], after: &[&str]| {
             let of = |checks: &[&str]| spec(&format!("check = [{}]", checks.join(", ")));
             differences(&of(before), &of(after))

@@ -32,8 +32,12 @@ pub fn read_all(files: &[PathBuf]) -> Result<Vec<WorkloadSpec>, CliError> {
         [one] => Err(CliError::Failed(one.clone())),
         all => {
             let shown = all[..all.len().min(SHOWN_MAX)].join("\n");
-            let first = if all.len() > SHOWN_MAX { format!("; the first {SHOWN_MAX}") } else { String::new() };
-            Err(CliError::Failed(format!("found {} mistakes, so nothing was applied{first}:\n{shown}", all.len())))
+            let first =
+                if all.len() > SHOWN_MAX { format!("; the first {SHOWN_MAX}") } else { String::new() };
+            Err(CliError::Failed(format!(
+                "found {} mistakes, so nothing was applied{first}:\n{shown}",
+                all.len()
+            )))
         }
     }
 }
@@ -53,7 +57,10 @@ mod tests {
 
     #[test]
     fn mistakes_are_listed_by_file_and_line() {
-        assert_eq!(error(&["priority = 101"]), "0.toml:3: workload.a.priority: 101 is out of range; use 0 to 100");
+        assert_eq!(
+            error(&["priority = 101"]),
+            "0.toml:3: workload.a.priority: 101 is out of range; use 0 to 100"
+        );
         let text = error(&["priority = 101\nkind = \"x\"", "", "", "="]);
         let places: Vec<&str> = text.lines().filter_map(|line| line.split(": ").next()).collect();
         let heading = "found 4 mistakes, so nothing was applied:";

@@ -9,7 +9,7 @@ use super::{
 };
 use clap::Args;
 use futures::StreamExt as _;
-use holdfast_common::limits::LOG_TAIL_BYTES;
+use holdfast_common::{limits::LOG_TAIL_BYTES, size::size};
 use holdfast_proto::v1::{LogEnd, LogSelection, LogStart, StreamLogsRequest, StreamLogsResponse};
 
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
@@ -117,7 +117,9 @@ impl Progress {
         let mut notes = match &message.start {
             Some(start) if is_first => self.left_out(start, &node),
             Some(start) if has_moved && start.begins_early => {
-                vec![format!("{node} has no exact times for this output, so it may begin with an earlier run")]
+                vec![format!(
+                    "{node} has no exact times for this output, so it may begin with an earlier run"
+                )]
             }
             None if is_first => {
                 self.refuse_options()?;
@@ -131,7 +133,9 @@ impl Progress {
         }
         if message.skipped_bytes > 0 {
             let skipped = size(message.skipped_bytes);
-            notes.push(format!("{skipped} of output are missing here: {node} dropped them before they were read"));
+            notes.push(format!(
+                "{skipped} of output are missing here: {node} dropped them before they were read"
+            ));
         }
         let mut lines: Vec<String> = notes.iter().map(|note| format!("holdfast: {note}")).collect();
         if has_moved && self.has_output {
@@ -151,7 +155,9 @@ impl Progress {
         }
         if start.omitted_bytes > 0 {
             let omitted = size(start.omitted_bytes);
-            notes.push(format!("{omitted} of older output left out; --all, --lines N or --since TIME shows more"));
+            notes.push(format!(
+                "{omitted} of older output left out; --all, --lines N or --since TIME shows more"
+            ));
         }
         if start.dropped {
             notes.push(format!("older output was already dropped: {node} keeps only the newest"));
@@ -161,7 +167,9 @@ impl Progress {
         }
         if let Some(other) = start.other_nodes.first() {
             let (all, other) = (or_dash(&start.other_nodes.join(", ")), or_dash(other));
-            notes.push(format!("this is its output on {node}; it also ran on {all}: --node {other} shows that"));
+            notes.push(format!(
+                "this is its output on {node}; it also ran on {all}: --node {other} shows that"
+            ));
         }
         notes
     }
@@ -169,8 +177,12 @@ impl Progress {
     /// An older agent ignores the selection.
     fn refuse_options(&self) -> Result<(), CliError> {
         let LogsArgs { lines, since, all, node, .. } = &self.args;
-        let options =
-            [("--lines", lines.is_some()), ("--since", since.is_some()), ("--all", *all), ("--node", node.is_some())];
+        let options = [
+            ("--lines", lines.is_some()),
+            ("--since", since.is_some()),
+            ("--all", *all),
+            ("--node", node.is_some()),
+        ];
         let Some((option, _)) = options.into_iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
         Err(CliError::Failed(format!(
             "the agent that was asked, or the one with this output, has an older version without {option}; leave it out \
@@ -205,15 +217,9 @@ fn trim_old(first: &mut StreamLogsResponse) -> Vec<String> {
     let line = first.chunk.iter().position(|byte| *byte == b'\n').map(|at| at + 1);
     first.chunk.drain(..line.filter(|line| *line < first.chunk.len()).unwrap_or(0));
     let tail = size(LOG_TAIL_BYTES);
-    vec![format!("an agent of an older version sent only the newest {tail}; after its upgrade, --all shows more")]
-}
-
-fn size(bytes: u64) -> String {
-    match bytes {
-        0..1_024 => super::text::count(bytes, "byte"),
-        1_024..0x10_0000 => format!("{} KiB", bytes >> 10),
-        _ => format!("{}.{} MiB", bytes >> 20, ((bytes & 0xf_ffff) * 10) >> 20),
-    }
+    vec![format!(
+        "an agent of an older version sent only the newest {tail}; after its upgrade, --all shows more"
+    )]
 }
 
 #[cfg(test)]
@@ -278,7 +284,7 @@ mod tests {
     fn an_older_agent_isnt_taken_for_one_that_selects() {
         let full = || vec![message("n1", &format!("ken\n{}", "one\n".repeat(16_383)), None)];
         let (out, notes) = printed(args(), full()).unwrap();
-        assert!(out.starts_with("one\n") && notes.contains("only the newest 64 KiB"), "{notes}");
+        assert!(out.starts_with("one\n") && notes.contains("only the newest 64.0 KiB"), "{notes}");
         assert_eq!(printed(args(), vec![message("n1", "a\n", None)]).unwrap(), ("a\n".into(), String::new()));
         let refused = printed(LogsArgs { lines: Some(5), ..args() }, full()).unwrap_err().to_string();
         assert!(refused.contains("older version without --lines"), "{refused}");

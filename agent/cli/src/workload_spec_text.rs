@@ -74,7 +74,11 @@ pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
         lines.push(("Recovery", job_recovery(spec, recovery)));
     } else {
         lines.push(("Recovery", service_recovery(spec, recovery)));
-        let next = if recovery.restart_on_failure_only { "ends the instance for good" } else { "it is started again" };
+        let next = if recovery.restart_on_failure_only {
+            "ends the instance for good"
+        } else {
+            "it is started again"
+        };
         lines.push(("Exit code 0", next.to_owned()));
     }
     if let Ok(spec) = holdfast_config::workload_message::from_wire(spec) {
@@ -84,25 +88,25 @@ pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
 }
 
 fn service_recovery(spec: &WorkloadSpec, recovery: &RecoverySpec) -> String {
-        let restarts = format!(
-            "{} within {}, {} to {} apart",
-            count(recovery.restart_attempts, "restart"),
-            span(recovery.restart_within_ms),
-            span(recovery.backoff_min_ms),
-            span(recovery.backoff_max_ms)
-        );
-        // Each instance of a daemon belongs to its node.
-        let is_daemon = spec.kind() == WorkloadKind::Daemon;
-        let moves = recovery.migrate && !is_daemon;
-        let steps = recovery.then().filter(|step| moves || *step != StepAction::Migrate);
-        let then = match steps.collect::<Vec<_>>()[..] {
-            [StepAction::Restore, StepAction::Migrate] => "then its data is restored, then on another node",
-            [StepAction::Migrate, StepAction::Restore] => "then on another node, then its data is restored",
-            [StepAction::Restore] => "then its data is restored, then it needs a person",
-            _ if moves => "then on another node",
-            _ => "then it needs a person",
-        };
-format!("{restarts}, {then}")
+    let restarts = format!(
+        "{} within {}, {} to {} apart",
+        count(recovery.restart_attempts, "restart"),
+        span(recovery.restart_within_ms),
+        span(recovery.backoff_min_ms),
+        span(recovery.backoff_max_ms)
+    );
+    // Each instance of a daemon belongs to its node.
+    let is_daemon = spec.kind() == WorkloadKind::Daemon;
+    let moves = recovery.migrate && !is_daemon;
+    let steps = recovery.then().filter(|step| moves || *step != StepAction::Migrate);
+    let then = match steps.collect::<Vec<_>>()[..] {
+        [StepAction::Restore, StepAction::Migrate] => "then its data is restored, then on another node",
+        [StepAction::Migrate, StepAction::Restore] => "then on another node, then its data is restored",
+        [StepAction::Restore] => "then its data is restored, then it needs a person",
+        _ if moves => "then on another node",
+        _ => "then it needs a person",
+    };
+    format!("{restarts}, {then}")
 }
 
 fn job_recovery(spec: &WorkloadSpec, recovery: &RecoverySpec) -> String {
@@ -207,7 +211,8 @@ mod tests {
 
     /// The line with this name for a workload with these keys.
     fn line(keys: &str, name: &str) -> String {
-        let spec = holdfast_config::workload::parse("w.toml", &format!("[workload.w]\n{keys}")).unwrap().remove(0);
+        let spec =
+            holdfast_config::workload::parse("w.toml", &format!("[workload.w]\n{keys}")).unwrap().remove(0);
         let mut lines = Vec::new();
         describe(&spec, &mut lines);
         lines.into_iter().find(|(found, _)| *found == name).unwrap_or_default().1
@@ -218,15 +223,30 @@ mod tests {
         let (exec, unit, image) = ("exec.command = [\"a\"]", "systemd.unit = \"a\"", "docker.image = \"a\"");
         for (driver, keys, name, text) in [
             (exec, "", "Stop", "SIGTERM to the main process; SIGKILL after 10 s"),
-            (exec, "recovery = { stop_signal = \"INT\", stop_all = true }", "Stop", "SIGINT to all processes; SIGKILL after 10 s"),
+            (
+                exec,
+                "recovery = { stop_signal = \"INT\", stop_all = true }",
+                "Stop",
+                "SIGINT to all processes; SIGKILL after 10 s",
+            ),
             (unit, "", "Stop", "the unit's signal; SIGKILL after the unit's time"),
             (image, "recovery.stop_timeout = \"10s\"", "Stop", "the image's signal; SIGKILL after 10 s"),
             (exec, "", "Exit code 0", "it is started again"),
             (exec, "recovery.restart.on = \"failure\"", "Exit code 0", "ends the instance for good"),
             (exec, "exec.group = \"shop\"", "Group", "shop"),
-            (exec, "kind = \"once\"\ndeadline = \"2h\"", "Deadline", "2 h for a run, with all of its attempts"),
+            (
+                exec,
+                "kind = \"once\"\ndeadline = \"2h\"",
+                "Deadline",
+                "2 h for a run, with all of its attempts",
+            ),
             (image, "docker.healthcheck = false", "Image check", "its HEALTHCHECK is ignored"),
-            (exec, "check = [{ http = \"http://a/\", host = \"shop\" }]", "Check", "http http://a/ (Host: shop), every 5 s"),
+            (
+                exec,
+                "check = [{ http = \"http://a/\", host = \"shop\" }]",
+                "Check",
+                "http http://a/ (Host: shop), every 5 s",
+            ),
         ] {
             let found = line(&format!("{driver}\n{keys}"), name);
             assert!(found.starts_with(text), "{keys}: {found}");

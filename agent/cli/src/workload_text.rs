@@ -7,7 +7,8 @@ use super::{
     workload_spec_text::describe,
 };
 use holdfast_proto::v1::{
-    AwayInstance, CheckState, Instance, InstanceState, LeftData, VersionState, Workload, WorkloadKind, WorkloadVersion,
+    AwayInstance, CheckState, Instance, InstanceState, LeftData, VersionState, Workload, WorkloadKind,
+    WorkloadVersion,
 };
 
 /// The number of instances named in one cell. The others are only counted.
@@ -171,10 +172,13 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
 
 /// The attempts of a job's present or failed run.
 fn run_note(instance: &Instance, workload: &Workload) -> Option<String> {
-    let code = |before: &str| instance.exit_code.map(|code| format!("{before} exit code {code}")).unwrap_or_default();
+    let code = |before: &str| {
+        instance.exit_code.map(|code| format!("{before} exit code {code}")).unwrap_or_default()
+    };
     if !instance.run_failed {
         let is_repeated = instance.attempts > 1 && instance.node.is_some();
-        return is_repeated.then(|| format!("attempt {}{}", instance.attempts, code("; the last one ended with")));
+        return is_repeated
+            .then(|| format!("attempt {}{}", instance.attempts, code("; the last one ended with")));
     }
     let next = match workload.kind() {
         WorkloadKind::Once => format!("; `holdfast workload start {}` runs it again", workload.name),
@@ -186,7 +190,8 @@ fn run_note(instance: &Instance, workload: &Workload) -> Option<String> {
 /// The stop timeout of its unit or its image, unless the workload has one of its own.
 fn stop_note(instance: &Instance, workload: &Workload) -> Option<String> {
     let ms = instance.stop_timeout_ms?;
-    let spec = workload.spec.as_ref().and_then(|spec| holdfast_config::workload_message::from_wire(spec).ok());
+    let spec =
+        workload.spec.as_ref().and_then(|spec| holdfast_config::workload_message::from_wire(spec).ok());
     let own = spec.and_then(|spec| spec.recovery.own_stop_timeout_ms());
     own.is_none().then(|| format!("may take {} to stop", span(ms)))
 }
@@ -321,14 +326,21 @@ mod tests {
     #[test]
     fn a_failed_run_says_how_it_ended_and_what_follows() {
         let shown = |kind: WorkloadKind, instance: Instance| {
-            let workload =
-                Workload { name: "job".into(), kind: kind.into(), instances: vec![instance], ..Workload::default() };
+            let workload = Workload {
+                name: "job".into(),
+                kind: kind.into(),
+                instances: vec![instance],
+                ..Workload::default()
+            };
             show(&workload, RenderContext { now_ms: 0, color: false })
         };
         let failed = Instance { attempts: 4, run_failed: true, exit_code: Some(7), ..Instance::default() };
         let text = "the last run failed after 4 attempts, with exit code 7";
         assert!(shown(WorkloadKind::Cron, failed.clone()).contains(&format!("{text}\n")));
-        assert!(shown(WorkloadKind::Once, failed.clone()).contains(&format!("{text}; `holdfast workload start job`")));
+        assert!(
+            shown(WorkloadKind::Once, failed.clone())
+                .contains(&format!("{text}; `holdfast workload start job`"))
+        );
         let again = Instance { attempts: 2, run_failed: false, node: Some("n1".into()), ..failed };
         assert!(shown(WorkloadKind::Once, again).contains("attempt 2; the last one ended with exit code 7"));
         let unit = Instance { stop_timeout_ms: Some(90_000), ..Instance::default() };

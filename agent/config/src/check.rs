@@ -24,7 +24,8 @@ pub(super) fn checks(workload: &Section<'_>, mistakes: &mut Mistakes) -> Vec<led
         if specs.iter().any(|other| other.probe == check.probe) {
             mistakes.add(section.bad(kind, format!("{target} is checked twice; take one check out")));
         } else if specs.len() == CHECKS_MAX {
-            mistakes.add(section.bad(kind, format!("a workload has at most {CHECKS_MAX} checks; take it out")));
+            mistakes
+                .add(section.bad(kind, format!("a workload has at most {CHECKS_MAX} checks; take it out")));
             break;
         } else {
             specs.push(check);

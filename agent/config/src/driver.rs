@@ -19,8 +19,19 @@ enum Kind {
 const KINDS: [(&str, Kind); 3] = [("exec", Kind::Exec), ("systemd", Kind::Systemd), ("docker", Kind::Docker)];
 
 const EXEC_KEYS: [&str; 5] = ["command", "user", "group", "working_dir", "env"];
-const DOCKER_KEYS: [&str; 11] =
-    ["image", "pull", "command", "user", "group", "working_dir", "env", "volumes", "network", "ports", "healthcheck"];
+const DOCKER_KEYS: [&str; 11] = [
+    "image",
+    "pull",
+    "command",
+    "user",
+    "group",
+    "working_dir",
+    "env",
+    "volumes",
+    "network",
+    "ports",
+    "healthcheck",
+];
 
 /// The driver, and what it runs.
 pub(super) fn driver(workload: &Section<'_>, mistakes: &mut Mistakes) -> (Driver, ExecSpec) {
@@ -31,9 +42,12 @@ pub(super) fn driver(workload: &Section<'_>, mistakes: &mut Mistakes) -> (Driver
     let asked = mistakes.value(one_of(workload, "driver", &KINDS, &[]));
     match (asked, &given[..]) {
         (Some(Some(asked)), [(key, kind)]) if asked != *kind => {
-            mistakes.add(workload.bad("driver", format!("the workload has a section {key}; write \"{key}\"")));
+            mistakes
+                .add(workload.bad("driver", format!("the workload has a section {key}; write \"{key}\"")));
         }
-        (Some(asked), []) if !KINDS.iter().any(|(key, _)| workload.may_be_misspelled(key, &WORKLOAD_KEYS)) => {
+        (Some(asked), [])
+            if !KINDS.iter().any(|(key, _)| workload.may_be_misspelled(key, &WORKLOAD_KEYS)) =>
+        {
             mistakes.add(workload.wrong(match asked.unwrap_or(Kind::Exec) {
                 Kind::Exec => "has no command; add exec.command = [\"/path/of/program\"]",
                 Kind::Systemd => "has no unit; add systemd.unit = \"NAME.service\"",

@@ -169,7 +169,8 @@ fn backoff(restart: &Section<'_>) -> Result<Option<(u64, u64)>, FileError> {
     let Some(text) = restart.text("backoff")? else { return Ok(None) };
     let (min, max) = duration::range(&text).map_err(|why| restart.bad("backoff", why))?;
     if min < SHORTEST_BACKOFF_MS {
-        let what = format!("the shortest wait in \"{text}\" is too short; wait at least {SHORTEST_BACKOFF_MS}ms");
+        let what =
+            format!("the shortest wait in \"{text}\" is too short; wait at least {SHORTEST_BACKOFF_MS}ms");
         return Err(restart.bad("backoff", what));
     }
     Ok(Some((min, max)))

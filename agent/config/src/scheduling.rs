@@ -20,14 +20,17 @@ const LEAST_MEMORY_BYTES: u64 = 1 << 20;
 const SEARCHED_FROM: WallTime = WallTime(1_704_067_200_000);
 
 pub(super) fn resources(workload: &Section<'_>, mistakes: &mut Mistakes) -> Resources {
-    let Some(section) = mistakes.table(workload, "resources", &["cpu", "memory", "tasks", "open_files"]) else {
+    let Some(section) = mistakes.table(workload, "resources", &["cpu", "memory", "tasks", "open_files"])
+    else {
         return Resources::default();
     };
     Resources {
         cpu_millis: mistakes.or_default(cpu_millis(&section)),
         memory_bytes: mistakes.or_default(memory_bytes(&section)),
         tasks: mistakes.or_default(section.number_in("tasks", 1..=4_194_304)).unwrap_or_default(),
-        open_files: mistakes.or_default(section.number_in("open_files", 16..=1_073_741_816)).unwrap_or_default(),
+        open_files: mistakes
+            .or_default(section.number_in("open_files", 16..=1_073_741_816))
+            .unwrap_or_default(),
     }
 }
 
@@ -60,7 +63,10 @@ pub(super) fn placement(workload: &Section<'_>, mistakes: &mut Mistakes) -> Plac
         mistakes.add(section.bad("require", what));
     }
     let spread = one_of(&section, "spread", &[("node", Spread::Node), ("zone", Spread::Zone)], &[]);
-    PlacementSpec { require: require.unwrap_or_default(), spread: mistakes.or_default(spread).unwrap_or_default() }
+    PlacementSpec {
+        require: require.unwrap_or_default(),
+        spread: mistakes.or_default(spread).unwrap_or_default(),
+    }
 }
 
 /// `schedule`, `timezone` and `missed`, which only cron workloads have. `kind` is `None` after a mistake in it.

@@ -100,9 +100,9 @@ fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> Workl
         mistakes.add(unknown);
     }
     // `None`: it isn't known which kind is meant.
-    let kind = mistakes.value(one_of(section, "kind", &KINDS, &[])).and_then(|kind| {
-        kind.or((!section.may_be_misspelled("kind", &KEYS)).then_some(Kind::Singleton))
-    });
+    let kind = mistakes
+        .value(one_of(section, "kind", &KINDS, &[]))
+        .and_then(|kind| kind.or((!section.may_be_misspelled("kind", &KEYS)).then_some(Kind::Singleton)));
     let ports = ports(section, mistakes);
     let (driver, exec) = driver(section, mistakes);
     let limits = resources(section, mistakes);

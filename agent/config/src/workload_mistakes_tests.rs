@@ -45,7 +45,8 @@ systemd.unit = "nginx"
 "#;
 
 fn lines_with_errors(text: &str) -> Vec<usize> {
-    let mut lines: Vec<usize> = parse_all("w.toml", text).unwrap_err().iter().filter_map(FileError::line).collect();
+    let mut lines: Vec<usize> =
+        parse_all("w.toml", text).unwrap_err().iter().filter_map(FileError::line).collect();
     lines.sort_unstable();
     lines
 }

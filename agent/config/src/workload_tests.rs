@@ -324,7 +324,8 @@ fn the_keys_for_stops_and_restarts_are_read_and_survive_the_message() {
     assert_eq!((job.deadline_ms, job.recovery.restart_on_failure_only), (Some(7_200_000), false));
 
     let image = |keys: &str| read(&format!("docker.image = \"shop\"\n{keys}"));
-    let ignores = |keys: &str| matches!(image(keys).driver, Driver::Docker(docker) if docker.ignore_healthcheck);
+    let ignores =
+        |keys: &str| matches!(image(keys).driver, Driver::Docker(docker) if docker.ignore_healthcheck);
     assert!(ignores("docker.healthcheck = false") && !ignores("docker.healthcheck = true") && !ignores(""));
     assert_eq!(image("docker.group = \"33\"").exec.group.as_deref(), Some("33"));
     assert_eq!(image("recovery.stop_all = false").recovery.own_stop_timeout_ms(), None);
@@ -335,7 +336,10 @@ fn the_keys_for_stops_and_restarts_are_read_and_survive_the_message() {
 #[test]
 fn wrong_values_for_stops_and_restarts_are_refused() {
     for (keys, sentence) in [
-        ("recovery.stop_signal = \"SIGSTOP\"", "stop_signal: \"SIGSTOP\" isn't known; write one of SIGTERM, SIGINT"),
+        (
+            "recovery.stop_signal = \"SIGSTOP\"",
+            "stop_signal: \"SIGSTOP\" isn't known; write one of SIGTERM, SIGINT",
+        ),
         ("recovery.stop_signal = 15", "stop_signal: found integer; write a text in quotes"),
         ("recovery.stop_all = \"yes\"", "stop_all: found string; write true or false"),
         ("recovery.restart.on = \"failur\"", "restart.on: \"failur\" isn't known; did you mean \"failure\"?"),
@@ -361,7 +365,10 @@ fn a_schedule_that_never_comes_is_refused() {
     let job = |cron: &str| format!("kind = \"cron\"\nschedule = \"{cron}\"\n{EXEC}");
     for cron in ["0 0 30 2 *", "0 0 31 4,6,9,11 *", "* * 30,31 FEB *"] {
         let message = error_text(&job(cron));
-        assert!(message.starts_with(&format!("w.toml:3: workload.web.schedule: \"{cron}\" never comes")), "{message}");
+        assert!(
+            message.starts_with(&format!("w.toml:3: workload.web.schedule: \"{cron}\" never comes")),
+            "{message}"
+        );
     }
     // With a day and a weekday, either of them is enough.
     for cron in ["0 0 29 2 *", "0 0 31 * *", "0 0 30 2 1", "0 0 * 2 1#5"] {

@@ -86,7 +86,8 @@ impl LocalLog {
             if self.until.is_some_and(|until| self.offset >= until) {
                 let has_news = self.start.is_some() || self.skipped_bytes > 0;
                 let end = if has_news { None } else { self.end.take() };
-                let last = |message| v1::StreamLogsResponse { end: end.unwrap_or_default().into(), ..message };
+                let last =
+                    |message| v1::StreamLogsResponse { end: end.unwrap_or_default().into(), ..message };
                 return Ok((has_news || end.is_some()).then(|| last(self.message(Vec::new()))));
             }
             // The ledger comes first: all output is stored before the end of an instance is reported.
@@ -119,7 +120,8 @@ impl LocalLog {
         let (dir, created_at, offset) = (self.dir.clone(), self.target.created_at, self.offset);
         let rest = self.until.and_then(|until| usize::try_from(until - offset).ok());
         let most = rest.map_or(LOG_CHUNK_BYTES, |rest| rest.min(LOG_CHUNK_BYTES));
-        let mut chunk = on_disk(move || logs::read_of(&dir, created_at, logs::From::Offset(offset), most)).await?;
+        let mut chunk =
+            on_disk(move || logs::read_of(&dir, created_at, logs::From::Offset(offset), most)).await?;
         if chunk.bytes.is_empty() {
             // Output of an earlier workload with this name is passed over.
             self.offset = if chunk.offset == chunk.end { chunk.end } else { offset };

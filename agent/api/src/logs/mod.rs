@@ -142,7 +142,14 @@ struct Follower {
 
 impl Follower {
     fn new(reader: Reader, node: NodeId, items: Items) -> Self {
-        Self { reader, began_at: clock::wall(), node, items: Some(items), offsets: BTreeMap::new(), end: None }
+        Self {
+            reader,
+            began_at: clock::wall(),
+            node,
+            items: Some(items),
+            offsets: BTreeMap::new(),
+            end: None,
+        }
     }
 
     fn into_stream(self) -> Items {

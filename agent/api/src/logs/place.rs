@@ -62,7 +62,9 @@ impl Target {
             let job = (workload.spec.kind == Kind::Once).then(|| view.workload_state(name, workload));
             let end = job.and_then(|job| match job.instances.first()? {
                 instance if instance.run_failed => Some(v1::LogEnd::Failed),
-                instance => (instance.state() == v1::InstanceState::Completed).then_some(v1::LogEnd::Completed),
+                instance => {
+                    (instance.state() == v1::InstanceState::Completed).then_some(v1::LogEnd::Completed)
+                }
             });
             // A node that is dead is asked, too: the error says where the output is.
             let home = workload.slots.get(&index).and_then(|slot| slot.home);

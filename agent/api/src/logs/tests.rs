@@ -59,7 +59,8 @@ impl Scene {
     fn report(&mut self, report: Report) {
         let placement = self.stage.ledger.workloads["w"].slots[&0].placement.as_ref().unwrap();
         let (node, generation, instance) = (placement.node, placement.generation, InstanceId(9));
-        let body = Body::InstanceReported { node, workload: "w".into(), index: 0, generation, instance, report };
+        let body =
+            Body::InstanceReported { node, workload: "w".into(), index: 0, generation, instance, report };
         self.change(|stage| drop(stage.play(body)));
     }
 

@@ -1,6 +1,5 @@
 //! Reads `[channel.NAME]`: the settings of its type, and those of every channel.
 
-use crate::mistakes::Mistakes;
 use super::{
     super::{
         document::{FileError, Section},
@@ -10,6 +9,7 @@ use super::{
     channel_message::default_timeout_ms,
     check_exists,
 };
+use crate::mistakes::Mistakes;
 use cluster_core::{
     ledger::{Channel, Rate, SecretRef, Setting},
     limits::{ALERTING_WAIT_MAX_MS, RATE_MESSAGES_MAX},

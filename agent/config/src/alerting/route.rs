@@ -1,11 +1,10 @@
 //! Reads `[[route]]` with its `[[route.escalate]]`, and `[[inhibit]]`.
 
-use crate::mistakes::Mistakes;
 use super::{
     super::{document::Section, workload::time},
-    channels, check_count, condition_at, labels,
-    needed_condition, schedule_of,
+    channels, check_count, condition_at, labels, needed_condition, schedule_of,
 };
+use crate::mistakes::Mistakes;
 use cluster_core::{
     ledger::{AlertingConfig, Escalation, Inhibit, Route},
     limits::{ALERTING_WAIT_MAX_MS, ESCALATIONS_MAX},

@@ -1,6 +1,5 @@
 //! Reads `[[rule]]`, which defines a user's own alert.
 
-use crate::mistakes::Mistakes;
 use super::{
     super::{
         document::{FileError, Section},
@@ -8,9 +7,9 @@ use super::{
         workload::{one_of, time},
     },
     condition::check_rule_condition,
-    link,
-    short,
+    link, short,
 };
+use crate::mistakes::Mistakes;
 use cluster_core::{
     alerting::{RULE_LABELS_MAX, check_rule_name},
     ledger::{AlertingConfig, Over, Rule, Severity},

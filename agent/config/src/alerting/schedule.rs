@@ -1,14 +1,13 @@
 //! Reads `[schedule.NAME]`, which defines recurring times, and `[[maintenance]]`, which suppresses alerts during
 //! planned work.
 
-use crate::mistakes::Mistakes;
 use super::{
     super::document::{FileError, Section},
     check_count, check_exists,
     condition::check_timezone,
-    condition_at,
-    schedule_of, short,
+    condition_at, schedule_of, short,
 };
+use crate::mistakes::Mistakes;
 use cluster_core::{
     ledger::{AlertingConfig, Maintenance, Schedule, Weekday},
     limits::{ALERTING_PARTS_MAX, SENTENCE_BYTES},

@@ -1,10 +1,10 @@
 //! Reads `[watchdog]`: the URL that the leader requests as a sign of life, and how often.
 
-use crate::mistakes::Mistakes;
 use super::{
     super::{document::Section, workload::time},
     channel::secret,
 };
+use crate::mistakes::Mistakes;
 use cluster_core::{
     ledger::{SecretRef, Watchdog},
     limits::{WATCHDOG_EVERY_MS, WATCHDOG_LEAST_MS},

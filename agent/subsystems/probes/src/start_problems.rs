@@ -81,7 +81,11 @@ struct Search<'s> {
 
 impl Search<'_> {
     fn add(&mut self, key: &str, what: &str, certain: bool) {
-        self.found.push(Problem { workload: self.spec.name.clone(), text: format!("{key}: {what}"), certain });
+        self.found.push(Problem {
+            workload: self.spec.name.clone(),
+            text: format!("{key}: {what}"),
+            certain,
+        });
     }
 
     fn check_identity(&mut self) {
@@ -92,7 +96,11 @@ impl Search<'_> {
             match self.user.as_ref().map(|user| user.uid) {
                 None => self.add("exec.user", &format!("there is no user \"{name}\""), true),
                 Some(uid) if own_uid != 0 && uid != own_uid => {
-                    self.add("exec.user", &format!("the agent isn't root, so it can't become \"{name}\""), true);
+                    self.add(
+                        "exec.user",
+                        &format!("the agent isn't root, so it can't become \"{name}\""),
+                        true,
+                    );
                 }
                 Some(_) => {}
             }
@@ -102,7 +110,11 @@ impl Search<'_> {
         match find_group(group) {
             None => self.add("exec.group", &format!("there is no group \"{name}\""), true),
             Some(gid) if own_uid != 0 && gid != own_gid => {
-                self.add("exec.group", &format!("the agent isn't root, so it can't change to \"{name}\""), true);
+                self.add(
+                    "exec.group",
+                    &format!("the agent isn't root, so it can't change to \"{name}\""),
+                    true,
+                );
             }
             Some(gid) => self.user = self.user.take().map(|user| user.with_group(gid)),
         }
@@ -134,10 +146,14 @@ impl Search<'_> {
         let mut needed: Vec<PathBuf> =
             dirs.iter().map(|dir| self.dir.join(dir).join(program).components().collect()).collect();
         let present: Vec<PathBuf> = needed.iter().filter(|file| is_path || file.exists()).cloned().collect();
-        let faults: Option<Vec<Fault>> = present.iter().map(|file| self.program_fault(file, &mut needed)).collect();
+        let faults: Option<Vec<Fault>> =
+            present.iter().map(|file| self.program_fault(file, &mut needed)).collect();
         let Some(faults) = faults else { return };
         let fault = faults.into_iter().min_by_key(|fault| fault.certain).unwrap_or_else(|| {
-            Fault::certain(format!("\"{}\" is in no directory of the workload's PATH", program.escape_debug()))
+            Fault::certain(format!(
+                "\"{}\" is in no directory of the workload's PATH",
+                program.escape_debug()
+            ))
         });
         self.add_fault(key, fault, &needed, is_for_start);
     }
@@ -166,7 +182,8 @@ impl Search<'_> {
             about.mode() & (if about.uid() == user.uid { 0o100 } else { for_others }) == 0
         };
         let closed = path.ancestors().find(|path| fs::metadata(path).is_ok_and(is_closed))?;
-        let what = format!("the mode of {} doesn't permit user \"{}\" to use it", closed.display(), user.name);
+        let what =
+            format!("the mode of {} doesn't permit user \"{}\" to use it", closed.display(), user.name);
         Some(Fault { what, certain: false })
     }
 
@@ -177,7 +194,9 @@ impl Search<'_> {
             // A link that leads nowhere may lead into the data.
             let dangles = |path: &Path| path.is_symlink() && !path.exists();
             let dir = Path::new(&data.path);
-            paths.iter().any(|path| path.starts_with(dir) || dir.starts_with(path) || path.ancestors().any(dangles))
+            paths
+                .iter()
+                .any(|path| path.starts_with(dir) || dir.starts_with(path) || path.ancestors().any(dangles))
         });
         if is_restored {
             self.add(key, &format!("{what}, unless it comes with the workload's data"), false);
@@ -193,10 +212,14 @@ impl Search<'_> {
         let section = if self.spec.driver == Driver::Exec { "exec" } else { "docker" };
         for (name, secret) in &self.spec.exec.secrets {
             let fault = match secret {
-                Secret::File(path) => fs::metadata(path).err().map(|error| unreadable(Path::new(path), &error)),
-                Secret::Env(variable) => std::env::vars_os().all(|(set, _)| set != variable.as_str()).then(|| {
-                    Fault::certain(format!("the agent has no variable \"{}\"", variable.escape_debug()))
-                }),
+                Secret::File(path) => {
+                    fs::metadata(path).err().map(|error| unreadable(Path::new(path), &error))
+                }
+                Secret::Env(variable) => {
+                    std::env::vars_os().all(|(set, _)| set != variable.as_str()).then(|| {
+                        Fault::certain(format!("the agent has no variable \"{}\"", variable.escape_debug()))
+                    })
+                }
             };
             if let Some(Fault { what, certain }) = fault {
                 self.add(&format!("{section}.env.{name}"), &what, certain);
@@ -232,12 +255,15 @@ mod tests {
     /// The problems of a workload with these keys. `@` stands for a directory with some files; `?` marks doubt.
     fn problems(keys: &str) -> Vec<String> {
         let dir = tempfile::tempdir().unwrap();
-        for (name, text, mode) in [("run", "#!/bin/sh -e\n", 0o755), ("dos", "#!/bin/sh\r\n", 0o755), ("text", "", 0o644)] {
+        for (name, text, mode) in
+            [("run", "#!/bin/sh -e\n", 0o755), ("dos", "#!/bin/sh\r\n", 0o755), ("text", "", 0o644)]
+        {
             fs::write(dir.path().join(name), text).unwrap();
             fs::set_permissions(dir.path().join(name), fs::Permissions::from_mode(mode)).unwrap();
         }
         let dir = dir.path().to_str().unwrap();
-        let message = parse("w.toml", &format!("[workload.w]\n{}", keys.replace('@', dir))).unwrap().remove(0);
+        let message =
+            parse("w.toml", &format!("[workload.w]\n{}", keys.replace('@', dir))).unwrap().remove(0);
         let shown = |found: Problem| found.text.replace(dir, "@") + if found.certain { "" } else { "?" };
         problems_of(&from_wire(&message).unwrap()).into_iter().map(shown).collect()
     }
@@ -262,13 +288,22 @@ mod tests {
             (r#"command = ["@/text"]"#, "exec.command: @/text isn't an executable file"),
             (r#"command = ["@"]"#, "exec.command: @ isn't an executable file"),
             (r#"command = ["@/dos"]"#, r#"exec.command: the interpreter "/bin/sh\r" of @/dos doesn't exist"#),
-            (r#"command = ["sh"], env.PATH = "@""#, r#"exec.command: "sh" is in no directory of the workload's PATH"#),
+            (
+                r#"command = ["sh"], env.PATH = "@""#,
+                r#"exec.command: "sh" is in no directory of the workload's PATH"#,
+            ),
             (r#"command = ["sh"], user = "no-such-user""#, r#"exec.user: there is no user "no-such-user""#),
-            (r#"command = ["sh"], group = "no-such-group""#, r#"exec.group: there is no group "no-such-group""#),
+            (
+                r#"command = ["sh"], group = "no-such-group""#,
+                r#"exec.group: there is no group "no-such-group""#,
+            ),
             (r#"command = ["sh"], working_dir = "@/gone""#, "exec.working_dir: @/gone doesn't exist"),
             (r#"command = ["sh"], working_dir = "@/run""#, "exec.working_dir: @/run isn't a directory"),
             (r#"command = ["sh"], env.KEY.file = "@/gone""#, "exec.env.KEY: @/gone doesn't exist"),
-            (r#"command = ["sh"], env.KEY.env = "NOT_SET""#, r#"exec.env.KEY: the agent has no variable "NOT_SET""#),
+            (
+                r#"command = ["sh"], env.KEY.env = "NOT_SET""#,
+                r#"exec.env.KEY: the agent has no variable "NOT_SET""#,
+            ),
         ] {
             assert_eq!(problems(&format!("exec = {{ {exec} }}")), [text]);
         }
@@ -285,7 +320,10 @@ mod tests {
         let data = |path: &str| with(&format!("data = {{ path = \"{path}\", backup.to = \"/mnt/backup\" }}"));
         assert_eq!(data("@/new"), [format!("{missing}, unless it comes with the workload's data?")]);
         assert_eq!(data("@/other"), [missing]);
-        assert_eq!(with(r#"check = [{ exec = ["@/gone"] }]"#), [missing, "check.exec: @/gone doesn't exist?"]);
+        assert_eq!(
+            with(r#"check = [{ exec = ["@/gone"] }]"#),
+            [missing, "check.exec: @/gone doesn't exist?"]
+        );
     }
 
     #[test]
@@ -293,7 +331,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o700)).unwrap();
         let spec = WorkloadSpec::new("w", cluster_core::ledger::Kind::Once, &["sh"]);
-        let user = User { name: "shop".into(), home: "/".into(), uid: 54_321, gid: 54_321, groups: Vec::new() };
+        let user =
+            User { name: "shop".into(), home: "/".into(), uid: 54_321, gid: 54_321, groups: Vec::new() };
         let search = Search { spec: &spec, user: Some(user), dir: Path::new("/"), found: Vec::new() };
         assert!(search.forbidden(&dir.path().join("run")).is_some_and(|fault| !fault.certain));
         assert!(search.forbidden(Path::new("/bin/sh")).is_none());
