@@ -104,7 +104,8 @@ fn every_method_beyond_a_viewer_is_audited_or_only_reads() {
         "TestChannel",
         "TransferLeader",
     ];
-    let reading = ["ExamineNode", "ListStoredLedgers", "PreviewChannel", "PreviewRecovery"];
+    let reading =
+        ["ExamineNode", "ExamineWorkloads", "ListStoredLedgers", "PreviewChannel", "PreviewRecovery"];
     for (path, _) in
         methods::all().filter(|(_, needs)| matches!(needs, Needs::Role(role) if *role > AccessRole::Viewer))
     {

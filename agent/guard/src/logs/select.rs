@@ -47,10 +47,10 @@ pub fn select(dir: &Path, created_at: Option<WallTime>, selection: Selection) ->
         Selection::Offset(offset) => offset.min(end),
         Selection::Bytes(bytes) => end.saturating_sub(bytes),
         Selection::LinesWithin(bytes) => match end.saturating_sub(bytes) {
-            offset if offset <= first_line => offset,
+            offset if offset <= first_line => 0,
             offset => match next_line(dir, offset - 1..end)? {
                 Some(line) => line,
-                None => line_of(offset)?.unwrap_or(first_line),
+                None => line_of(offset)?.unwrap_or(0),
             },
         },
         Selection::Lines { count, since } => {
