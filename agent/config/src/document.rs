@@ -73,7 +73,12 @@ impl<'t> Document<'t> {
             Ok(root) => Ok(Self { file: file.to_owned(), text, root: root.into_inner() }),
             Err(e) => {
                 let line = line_of(text, e.span().map_or(0, |s| s.start));
-                let what = format!("{}; the file must be TOML", e.message().replace('\n', ", "));
+                let what = match text.lines().nth(line - 1).and_then(special_space) {
+                    Some(space) => {
+                        format!("U+{:04X} only looks like a space; write a plain one", u32::from(space))
+                    }
+                    None => format!("{}; the file must be TOML", e.message().replace('\n', ", ")),
+                };
                 Err(FileError::At { file: file.to_owned(), line, what })
             }
         }
@@ -83,6 +88,11 @@ impl<'t> Document<'t> {
     pub fn root(&self) -> Section<'_> {
         Section { file: &self.file, text: self.text, path: String::new(), start: 0, table: &self.root }
     }
+}
+
+/// A no-break or wide space before the line's first text or comment, as in lines that are copied from a web page.
+fn special_space(line: &str) -> Option<char> {
+    line.split(['"', '\'', '#']).next()?.chars().find(|c| c.is_whitespace() && !c.is_ascii())
 }
 
 fn line_of(text: &str, offset: usize) -> usize {
@@ -340,6 +350,16 @@ mod tests {
         let error = Document::parse("a.toml", "a = 1\nb = = 2\n").err().unwrap().to_string();
         assert!(error.starts_with("a.toml:2: "), "{error}");
         assert!(!error.contains('\n'), "{error}");
+    }
+
+    #[test]
+    fn a_space_that_toml_refuses_is_named() {
+        let error = |text: &str| Document::parse("a.toml", text).err().unwrap().to_string();
+        assert_eq!(
+            error("a = 1\nb =\u{a0}\"c\""),
+            "a.toml:2: U+00A0 only looks like a space; write a plain one"
+        );
+        assert!(error("b = \"\u{a0}\" c").ends_with("the file must be TOML"));
     }
 
     #[test]
