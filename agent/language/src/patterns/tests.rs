@@ -346,6 +346,7 @@ const SOURCES: &[&str] = &[
     "cluster-core/src/ledger/level.rs",
     "cluster-core/src/needed_nodes.rs",
     "cluster-core/src/recovery/placement.rs",
+    "cluster-core/src/recovery/jobs.rs",
     "cluster-core/src/recovery/quarantine.rs",
     "cluster-core/src/recovery/rejoin.rs",
     "cluster-core/src/recovery/slot_needs.rs",
@@ -391,7 +392,10 @@ const SOURCES: &[&str] = &[
     "agent/api/src/errors.rs",
     "agent/api/src/in_process.rs",
     "agent/api/src/leader.rs",
-    "agent/api/src/logs.rs",
+    "agent/api/src/logs/local.rs",
+    "agent/api/src/logs/mod.rs",
+    "agent/api/src/logs/place.rs",
+    "agent/api/src/view/jobs.rs",
     "agent/api/src/moves.rs",
     "agent/api/src/silence.rs",
     "agent/subsystems/workload/src/exec_check.rs",
@@ -401,7 +405,7 @@ const SOURCES: &[&str] = &[
     "agent/transport/src/connect_error.rs",
 ];
 /// What these files have beside sentences for people.
-const OTHER: [&str; 58] = [
+const OTHER: &[&str] = &[
     "the fields of one variant",
     "is placed there now",
     "generation",
@@ -460,6 +464,10 @@ const OTHER: [&str; 58] = [
     "exit code 0",
     "it is missing or has another type",
     "AddMatch",
+    "passes only on the host",
+    "both are pipes",
+    "killed by signal 9",
+    "`ExecCheck` runs commands",
 ];
 /// Reasons of refusals that only agents get.
 const OF_AGENTS: [&str; 10] = [
@@ -539,6 +547,14 @@ fn a_failed_start_is_translated_with_and_without_its_node() {
         translate(&format!("{why} on n1")),
         Some(format!("workload.web.exec.command（n1）：{chinese}"))
     );
+}
+
+#[test]
+fn a_failed_run_is_translated_with_all_of_its_parts() {
+    let text = "The last run of mig has failed: stopped on n2: n2 is drained; no attempt is left; `holdfast workload start \
+                mig` runs it again";
+    let chinese = "mig 的最近一次运行已失败：在 n2 上被停止：n2 已排空；已没有剩余的尝试次数；`holdfast workload start mig` 会再次运行它";
+    assert_eq!(translate(text).as_deref(), Some(chinese));
 }
 
 #[test]
