@@ -8,6 +8,7 @@
 //! `holdfast_keeper` are the agent's side.
 
 pub mod cgroup;
+pub mod client_files;
 pub mod disk_process;
 pub mod guard;
 pub mod keeper;
