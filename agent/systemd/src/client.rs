@@ -1,19 +1,21 @@
 //! `holdfast systemd-client`: the guard's child, which stands for a unit of systemd.
 //!
-//! It has systemd start the unit, and ends when the unit has ended. On SIGTERM, it stops the unit. If it is killed, the
-//! guard or its successor kills the unit's control group.
+//! It has systemd start the unit, tells the agent when the unit is ready, and ends when the unit has ended. On SIGTERM,
+//! it stops the unit. If it is killed, the guard or its successor kills the unit's control group.
 
 use crate::{
     drop_in,
-    follow::Follower,
+    follow::{Follower, State},
     journal::Journal,
     manager::SystemdError,
     permission::{self, Granted},
     report,
     settings::Settings,
+    stop::{self, Stop, UnitStop},
     unit_name,
 };
 use futures::FutureExt as _;
+use holdfast_guard::client_files::{Readiness, Status, StatusWriter};
 use std::{process::ExitCode, time::Duration};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -44,22 +46,25 @@ async fn run_unit(settings: &Settings) -> Result<u8, SystemdError> {
     let mut terminate = signal(SignalKind::terminate())
         .map_err(|e| SystemdError::Unit(format!("can't receive SIGTERM: {e}; start {unit} again")))?;
     permission::withdraw(unit)?;
+    stop::remove_overrides(unit);
     let mut follower = Follower::connect(unit, settings.bus.as_deref()).await?;
     drop_in::take_over_through(follower.manager().await?, unit).await?;
-    let state = follower.state().await;
+    let (id, of_unit) = (follower.id().await?, follower.stop_settings().await?);
+    let mut status = UnitStatus::new(settings, &of_unit);
+    let state = follower.try_state().await?;
     let adopts = settings.adopt && state.runs();
     if !adopts && !state.has_ended() {
         report::line(format_args!("{unit} was started without Holdfast: stopping it first"));
-        if follower.stop(settings.stop_timeout()).await.is_none() {
-            return Err(still_runs(unit));
-        }
+        let stop = Stop::prepare(&mut follower, unit, settings.stop(), &of_unit).await;
+        stop.run(&mut follower).await?;
+        stop.finish(&mut follower).await;
     }
     if !adopts && terminate.recv().now_or_never().is_some() {
         return Ok(0);
     }
     let granted = Granted::write(unit, &settings.permission)?;
-    let journal = Journal::follow(unit);
-    let code = run_permitted(settings, &mut follower, &mut terminate, adopts).await;
+    let journal = Journal::follow(&id);
+    let code = run_permitted(settings, &mut follower, &mut terminate, &mut status, adopts).await;
     drop(granted);
     if let Some(journal) = journal {
         journal.end().await;
@@ -71,6 +76,7 @@ async fn run_permitted(
     settings: &Settings,
     follower: &mut Follower,
     terminate: &mut Signal,
+    status: &mut UnitStatus,
     adopts: bool,
 ) -> Result<u8, SystemdError> {
     let unit = &settings.unit;
@@ -81,32 +87,85 @@ async fn run_permitted(
         report::line(format_args!("starting {unit}"));
         follower.start().await?;
     }
-    let (mut shown, mut asked) = (String::new(), false);
-    let ended = loop {
-        let state = tokio::select! {
-            state = follower.changed() => state,
-            _ = terminate.recv() => {
-                report::line(format_args!("stopping {unit}"));
-                asked = true;
-                break follower.stop(settings.stop_timeout()).await.ok_or_else(|| still_runs(unit))?;
-            }
-        };
-        if state.has_ended() {
-            break state;
-        }
+    let mut shown = String::new();
+    let mut state = tokio::select! {
+        state = follower.state() => state,
+        _ = terminate.recv() => return stop_unit(settings, follower, &status.of_unit).await,
+    };
+    while !state.has_ended() {
         let now = format!("{unit} is {} ({})", state.active, state.sub);
         if now != shown {
             report::line(&now);
             shown = now;
+            // Until now the unit may have had no control group.
+            if let Ok(of_unit) = follower.stop_settings().await {
+                status.of_unit = of_unit;
+            }
         }
-    };
-    let end = follower.end(&ended).await?;
-    if asked && !end.main_process_ran() {
+        status.update(unit, &state);
+        state = tokio::select! {
+            state = follower.changed() => state,
+            _ = terminate.recv() => return stop_unit(settings, follower, &status.of_unit).await,
+        };
+    }
+    let end = follower.end(&state).await?;
+    report::line(end.describe(unit));
+    Ok(end.exit_code())
+}
+
+async fn stop_unit(
+    settings: &Settings,
+    follower: &mut Follower,
+    known: &UnitStop,
+) -> Result<u8, SystemdError> {
+    let unit = &settings.unit;
+    report::line(format_args!("stopping {unit}"));
+    let stop = Stop::prepare(follower, unit, settings.stop(), known).await;
+    let ended = stop.run(follower).await?;
+    let end = follower.end(&ended).await;
+    stop.await_leftovers(follower, end.as_ref().is_ok_and(|end| end.result == "timeout")).await;
+    stop.finish(follower).await;
+    let end = end?;
+    if !end.main_process_ran() {
         report::line(format_args!("{unit} was stopped while it was starting"));
         return Ok(0);
     }
     report::line(end.describe(unit));
     Ok(end.exit_code())
+}
+
+/// What the agent is told about the unit.
+struct UnitStatus {
+    writer: StatusWriter,
+    of_unit: UnitStop,
+}
+
+impl UnitStatus {
+    fn new(settings: &Settings, of_unit: &UnitStop) -> Self {
+        let mut status = Self { writer: StatusWriter::new(settings.files.clone()), of_unit: of_unit.clone() };
+        status.write(Readiness::Starting, waits_for(&settings.unit));
+        status
+    }
+
+    /// A unit that is stopping keeps its status: its end or its next start follows.
+    fn update(&mut self, unit: &str, state: &State) {
+        if state.is_active() {
+            self.write(Readiness::Ready, format!("{unit} is active"));
+        } else if state.active == "activating" {
+            self.write(Readiness::Starting, waits_for(unit));
+        }
+    }
+
+    fn write(&mut self, readiness: Readiness, output: String) {
+        let stop_timeout_ms = u64::try_from(self.of_unit.limit().as_millis()).ok();
+        self.writer.set(&Status { readiness, output, stop_timeout_ms });
+    }
+}
+
+/// What an instance of `unit` waits for while it isn't ready.
+#[must_use]
+pub fn waits_for(unit: &str) -> String {
+    format!("waits until systemd says that {unit} is active")
 }
 
 /// Whether `unit` runs without a lease, for example because its package started it.
@@ -118,17 +177,19 @@ pub async fn runs_unpermitted(unit: &str) -> Result<bool, SystemdError> {
 
 /// Stops `unit` if it runs without a lease, for example because its package started it. Returns whether it did. For
 /// nodes on which the workload isn't placed. Call `take_over` first, so that nothing starts the unit again.
+///
+/// # Errors
+/// The unit hasn't ended after `patience`. systemd goes on stopping it, within the unit's own limits.
 pub async fn stop_unpermitted(unit: &str, patience: Duration) -> Result<bool, SystemdError> {
     unit_name::check(unit)?;
     let mut follower = Follower::connect(unit, None).await?;
     if follower.try_state().await?.has_ended() || permission::is_granted(unit) {
         return Ok(false);
     }
-    follower.stop(patience).await.map(|_| true).ok_or_else(|| still_runs(unit))
-}
-
-fn still_runs(unit: &str) -> SystemdError {
-    SystemdError::Unit(format!(
-        "{unit} still has processes after SIGKILL: they may wait for a disk; run \"systemctl status {unit}\""
-    ))
+    let stopped = tokio::time::timeout(patience, follower.stop(|| true)).await.map_err(|_| {
+        SystemdError::Unit(format!(
+            "{unit} was started without Holdfast, and is still stopping; run \"systemctl status {unit}\""
+        ))
+    });
+    stopped?.map(|_| true)
 }

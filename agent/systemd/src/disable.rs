@@ -3,7 +3,9 @@
 use crate::{
     drop_in,
     manager::{Manager, SystemdError},
-    refusal, unit_name,
+    refusal,
+    sandbox::View,
+    unit_name,
 };
 use holdfast_common::{StorageError, files};
 use std::{
@@ -73,8 +75,8 @@ pub async fn enable_again(unit: &str) -> Result<(), SystemdError> {
     let Some(text) = files::read_if_there(&path)? else { return Ok(()) };
     let text = String::from_utf8_lossy(&text);
     let manager = Manager::connect(None).await?;
-    // systemd doesn't know the settings of a masked unit. `take_over` corrects the code.
-    drop_in::write_for(unit, refusal::USUAL_CODE)?;
+    // systemd doesn't know the settings of a masked unit. `take_over` corrects the code and the view.
+    drop_in::write_for(unit, refusal::USUAL_CODE, View::Host)?;
     match Disabled::ALL.into_iter().find(|how| text.contains(how.undone_by())) {
         Some(Disabled::Disabled) => manager.enable(unit).await?,
         Some(Disabled::Masked) => manager.unmask(unit).await?,

@@ -3,7 +3,9 @@
 use crate::{
     MAY_START_COMMAND,
     manager::{Manager, SystemdError},
-    permission, refusal, shutdown, unit_name,
+    permission, refusal,
+    sandbox::View,
+    shutdown, stop, unit_name,
 };
 use holdfast_common::{StorageError, files};
 use std::{
@@ -42,6 +44,7 @@ pub(crate) fn units_with(file: &str) -> Vec<String> {
 pub async fn release(unit: &str) -> Result<(), SystemdError> {
     unit_name::check(unit)?;
     permission::withdraw(unit)?;
+    stop::remove_overrides(unit);
     let path = path(unit);
     let existed = path.exists();
     if existed {
@@ -70,8 +73,9 @@ pub(crate) async fn take_over_through(manager: &Manager, unit: &str) -> Result<(
         manager.reload().await?;
     }
     let success = manager.success_status(&loaded).await?;
+    let view = View::of(manager, &loaded).await?;
     // Also for a unit that is refused below: the drop-in still keeps it from most starts.
-    if write_for(unit, success.refusal_code().unwrap_or(refusal::USUAL_CODE))?
+    if write_for(unit, success.refusal_code().unwrap_or(refusal::USUAL_CODE), view)?
         // Another process may have written it just now.
         || manager.unit_property(&loaded, "NeedDaemonReload").await?
     {
@@ -93,8 +97,11 @@ pub(crate) async fn take_over_through(manager: &Manager, unit: &str) -> Result<(
 }
 
 /// Writes the drop-in of `unit`, with `code` as the exit code of a refusal. Returns whether it was different.
-pub(crate) fn write_for(unit: &str, code: u8) -> Result<bool, StorageError> {
-    write(&path(unit), &text(&current_exe()?, unit, code))
+pub(crate) fn write_for(unit: &str, code: u8, view: View) -> Result<bool, StorageError> {
+    const MAPS: &str = "/proc/self/maps";
+    let maps = fs::read(MAPS).map_err(|e| StorageError::io("read", MAPS, e))?;
+    let exe = view.command(&current_exe()?, &String::from_utf8_lossy(&maps));
+    write(&path(unit), &text(&exe, &view.mounts(), unit, code))
 }
 
 fn path(unit: &str) -> PathBuf {
@@ -123,8 +130,7 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<bool, StorageError> {
 /// root, whatever user the unit has.
 ///
 /// The second question is for units with commands before their start. These can take longer than the lease lasts.
-fn text(exe: &Path, unit: &str, code: u8) -> String {
-    let exe = program(exe);
+fn text(exe: &str, mounts: &str, unit: &str, code: u8) -> String {
     let unit = escape(unit);
     let before = shutdown::UNIT;
     format!(
@@ -136,6 +142,7 @@ fn text(exe: &Path, unit: &str, code: u8) -> String {
          [Service]\n\
          Restart=no\n\
          RestartForceExitStatus=\n\
+         {mounts}\
          ExecCondition=+{exe} {MAY_START_COMMAND} {unit} {code}\n\
          ExecStartPre=+{exe} {MAY_START_COMMAND} {unit} {code}\n"
     )
@@ -168,7 +175,8 @@ mod tests {
 
     #[test]
     fn the_text_names_the_program_and_the_unit() {
-        let text = text(Path::new("/usr/bin/holdfast (deleted)"), "postgresql@15-main.service", 198);
+        let text =
+            text(&program(Path::new("/usr/bin/holdfast (deleted)")), "", "postgresql@15-main.service", 198);
         let command = "+/usr/bin/holdfast unit-may-start postgresql@15-main.service 198\n";
         assert!(text.contains(&format!("\nExecStartPre={command}")), "{text}");
         assert!(text.contains(&format!("\nExecCondition={command}")), "{text}");

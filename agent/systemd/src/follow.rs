@@ -4,8 +4,10 @@ use crate::{
     manager::{Manager, SystemdError, removed_job},
     outcome::End,
     report, shutdown,
+    stop::UnitStop,
 };
 use futures::{FutureExt as _, StreamExt as _, stream};
+use rustix::process::Signal;
 use std::time::Duration;
 use tokio::time::Instant;
 use zbus::{Message, MessageStream, OwnedObjectPath};
@@ -18,8 +20,8 @@ const OVERTAKE_EVERY: Duration = Duration::from_millis(100);
 /// How often processes that survived a stop are killed, and for how long.
 const KILL_EVERY: Duration = Duration::from_secs(1);
 const KILL_FOR: Duration = Duration::from_secs(5);
-/// A stop uses this part of its time before it kills, so that the guard doesn't have to.
-const STOP_PART: f64 = 0.9;
+/// How long a stop waits at least for a systemd that doesn't answer.
+const SILENT_FOR: Duration = Duration::from_secs(10);
 
 /// What systemd reports of a unit at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,10 +38,15 @@ impl State {
         matches!(self.active.as_str(), "inactive" | "failed") && !self.has_job
     }
 
+    /// Whether its start is complete. For `Type=notify`, the service has sent `READY=1`.
+    pub(crate) fn is_active(&self) -> bool {
+        matches!(self.active.as_str(), "active" | "reloading" | "refreshing")
+    }
+
     /// Whether the unit has started, and is neither stopping nor starting again. One with `RemainAfterExit=` stays
     /// active without a process.
     pub(crate) fn runs(&self) -> bool {
-        matches!(self.active.as_str(), "active" | "reloading") && self.sub != "exited" && !self.has_job
+        self.is_active() && self.sub != "exited" && !self.has_job
     }
 }
 
@@ -80,6 +87,17 @@ impl Follower {
         Ok(&self.link().await?.manager)
     }
 
+    /// The main name of the unit, also if it was named by an alias.
+    pub(crate) async fn id(&mut self) -> Result<String, SystemdError> {
+        let Link { manager, unit, .. } = self.link().await?;
+        manager.unit_property(unit, "Id").await
+    }
+
+    pub(crate) async fn stop_settings(&mut self) -> Result<UnitStop, SystemdError> {
+        let Link { manager, unit, .. } = self.link().await?;
+        UnitStop::read(manager, unit).await
+    }
+
     /// Starts the sockets of the unit that have failed. systemd gives up a socket if connections come while the unit
     /// may not start.
     pub(crate) async fn start_failed_sockets(&mut self) -> Result<(), SystemdError> {
@@ -105,13 +123,17 @@ impl Follower {
 
     /// Waits for a signal about the unit, and returns the state after it.
     pub(crate) async fn changed(&mut self) -> State {
+        self.await_signal().await;
+        self.state().await
+    }
+
+    async fn await_signal(&mut self) {
         if let Some(link) = &mut self.link
             && let Ok(signal) = tokio::time::timeout(POLL_EVERY, link.signals.next()).await
         {
             self.note(signal);
             self.note_waiting();
         }
-        self.state().await
     }
 
     /// Notes the signals that have already come.
@@ -183,24 +205,53 @@ impl Follower {
         })
     }
 
-    /// Stops the unit, and waits until it has ended. Kills its processes when `patience` is nearly over. Returns `None`
-    /// if they survive that.
-    pub(crate) async fn stop(&mut self, patience: Duration) -> Option<State> {
+    /// Stops the unit, and waits until it has ended. Fails if systemd stays silent and `may_give_up` returns true.
+    pub(crate) async fn stop(&mut self, may_give_up: impl Fn() -> bool) -> Result<State, SystemdError> {
         // The stop cancels the job that starts the unit, which isn't a failure.
         self.job = None;
-        let kill_at = Instant::now() + patience.mul_f64(STOP_PART);
-        if let Ok(state) = tokio::time::timeout_at(kill_at, self.stop_and_wait()).await {
-            return Some(state);
+        let (mut is_ordered, mut silent_since) = (false, None);
+        loop {
+            let ordered = if is_ordered { Ok(()) } else { self.order_stop().await };
+            is_ordered = ordered.is_ok();
+            let state = match ordered {
+                Ok(()) => self.try_state().await,
+                Err(error) => Err(error),
+            };
+            match state {
+                Ok(state) if state.has_ended() => return Ok(state),
+                Ok(state) => {
+                    // A start or a restart by hand may have replaced the job.
+                    (is_ordered, silent_since) = (!state.runs(), None);
+                    self.await_signal().await;
+                }
+                Err(error) => {
+                    if silent_since.is_none() {
+                        report::line(format_args!("can't stop {}, trying again: {error}", self.unit));
+                    }
+                    if silent_since.get_or_insert_with(Instant::now).elapsed() >= SILENT_FOR && may_give_up()
+                    {
+                        return Err(error);
+                    }
+                    self.link = None;
+                    tokio::time::sleep(RECONNECT_EVERY).await;
+                }
+            }
         }
-        report::line(format_args!("{} doesn't stop in time: killing its processes", self.unit));
+    }
+
+    /// Kills the processes of a unit that is being stopped. Returns `None` if they survive that.
+    pub(crate) async fn kill(&mut self) -> Option<State> {
+        self.job = None;
         let give_up_at = Instant::now() + KILL_FOR;
         while Instant::now() < give_up_at {
             let round = Instant::now() + KILL_EVERY;
             let unit = self.unit.clone();
             let killed = async {
                 if let Ok(manager) = self.manager().await {
+                    // A time limit of zero has left no time for this order.
+                    let _ordered = manager.stop(&unit).await;
                     // There may be no process left to kill.
-                    let _none_left = manager.kill(&unit).await;
+                    let _none_left = manager.signal_all(&unit, Signal::KILL).await;
                 }
                 self.wait_for_end().await
             };
@@ -211,23 +262,11 @@ impl Follower {
         None
     }
 
-    async fn stop_and_wait(&mut self) -> State {
+    async fn order_stop(&mut self) -> Result<(), SystemdError> {
         let unit = self.unit.clone();
-        loop {
-            let asked = match self.manager().await {
-                Ok(manager) => manager.stop(&unit).await,
-                Err(error) => Err(error),
-            };
-            match asked {
-                Ok(job) => {
-                    self.overtake_agent(&job).await;
-                    return self.wait_for_end().await;
-                }
-                Err(error) => report::line(format_args!("can't stop {unit}, trying again: {error}")),
-            }
-            self.link = None;
-            tokio::time::sleep(RECONNECT_EVERY).await;
-        }
+        let job = self.manager().await?.stop(&unit).await?;
+        self.overtake_agent(&job).await;
+        Ok(())
     }
 
     /// At a shutdown, the job that stops the unit waits for the agent's end, and the agent waits for the unit's. Returns

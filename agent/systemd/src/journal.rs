@@ -30,7 +30,8 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Prints the lines from now on. Without journalctl, it says once where they are.
+    /// Prints the lines from now on. `unit` must not be an alias: the journal knows only the main name. Without
+    /// journalctl, it says once where they are.
     pub(crate) fn follow(unit: &str) -> Option<Self> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let started = Command::new(PROGRAM)
@@ -38,7 +39,7 @@ impl Journal {
             .arg(format!("--since=@{}.{:06}", now.as_secs(), now.subsec_micros()))
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            // The guard's SIGTERM goes to the client's group. The last lines come after it.
+            // A guard's SIGTERM may go to the client's group. The last lines come after it.
             .process_group(0)
             .kill_on_drop(true)
             .spawn();

@@ -16,11 +16,14 @@ mod outcome;
 mod permission;
 mod refusal;
 mod report;
+mod sandbox;
 mod settings;
 mod shutdown;
+mod slices;
+mod stop;
 mod unit_name;
 
-pub use client::{run, runs_unpermitted, stop_unpermitted};
+pub use client::{run, runs_unpermitted, stop_unpermitted, waits_for};
 pub use control_group::cgroup;
 pub use disable::{Disabled, disable, disabled, enable_again};
 pub use drop_in::{release, take_over, taken_over};
@@ -29,6 +32,7 @@ pub use permission::{Permission, may_start};
 pub use refusal::Bypass;
 pub use settings::{ENVIRONMENT, Settings};
 pub use shutdown::{stop_agent_first, stop_for_shutdown};
+pub use slices::stop_unused_slices;
 pub use unit_name::UnitNameError;
 
 /// The arguments of `holdfast` that run `run`, `may_start` and `stop_for_shutdown`.

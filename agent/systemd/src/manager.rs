@@ -5,6 +5,7 @@ use crate::{
     unit_name::{self, UnitNameError},
 };
 use holdfast_common::StorageError;
+use rustix::process::Signal;
 use serde::Serialize;
 use std::{collections::HashMap, time::Duration};
 use zbus::{
@@ -80,6 +81,9 @@ type Changes = Vec<(String, String, String)>;
 /// A job: number, unit, type, state, and the objects of the job and its unit.
 type Job = (u32, String, String, String, OwnedObjectPath, OwnedObjectPath);
 
+/// A unit: name, description, three states, the unit that it follows, its object, and number, type and object of its job.
+type Listed = (String, String, String, String, String, String, OwnedObjectPath, u32, String, OwnedObjectPath);
+
 pub(crate) struct Manager {
     connection: Connection,
 }
@@ -147,10 +151,16 @@ impl Manager {
         awaited.unwrap_or_default().into_iter().map(|(_, unit, ..)| unit).collect()
     }
 
-    /// Sends SIGKILL to all processes of the unit.
-    pub(crate) async fn kill(&self, unit: &str) -> Result<(), SystemdError> {
-        const SIGKILL: i32 = 9;
-        self.call(MANAGER_PATH, MANAGER, "KillUnit", &(unit, "all", SIGKILL)).await
+    /// Sends a signal to all processes of the unit.
+    pub(crate) async fn signal_all(&self, unit: &str, signal: Signal) -> Result<(), SystemdError> {
+        self.call(MANAGER_PATH, MANAGER, "KillUnit", &(unit, "all", signal.as_raw())).await
+    }
+
+    /// The names of the active units that match a pattern of the shell.
+    pub(crate) async fn active_units(&self, pattern: &str) -> Result<Vec<String>, SystemdError> {
+        let filter = (&["active"][..], &[pattern][..]);
+        let units: Vec<Listed> = self.call(MANAGER_PATH, MANAGER, "ListUnitsByPatterns", &filter).await?;
+        Ok(units.into_iter().map(|(name, ..)| name).collect())
     }
 
     /// Sends SIGTERM to the main process of the unit.

@@ -3,7 +3,7 @@
 //! The client process writes the file before it starts the unit, and removes it once the unit has stopped. The file is
 //! in /run, so there is none after a boot.
 
-use crate::{refusal, unit_name};
+use crate::{refusal, sandbox, unit_name};
 use cluster_core::{
     ids::{BootId, InstanceId, LeaseEpoch},
     lease::{self, Page},
@@ -101,6 +101,8 @@ fn path(dir: &Path, unit: &str) -> PathBuf {
 #[must_use]
 pub fn may_start(unit: &str, code: Option<&str>) -> ExitCode {
     let judged = unit_name::check(unit).map_err(|error| error.to_string()).and_then(|()| {
+        sandbox::leave()
+            .map_err(|error| format!("{unit} isn't started: can't reach the host's files: {error}"))?;
         let judged = check_file(Path::new(DIRECTORY), unit);
         judged.map_err(|denial| {
             format!("{unit} isn't started, because Holdfast decides on which node it runs: {denial}")

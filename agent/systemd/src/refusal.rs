@@ -70,7 +70,10 @@ impl SuccessStatus {
 
     /// Whether the command checks the lease, and its refusal stops the start.
     pub(crate) fn obeys(&self, command: &StartCommand) -> bool {
-        let argument = |at: usize| command.arguments.get(at).map(String::as_str);
+        // In a sandbox, the dynamic loader and its option come first.
+        let is_loader = command.arguments.get(1).is_some_and(|word| word == "--library-path");
+        let skipped = if is_loader { 3 } else { 0 };
+        let argument = |at: usize| command.arguments.get(skipped + at).map(String::as_str);
         argument(1) == Some(MAY_START_COMMAND)
             && !command.ignores_failure
             && !self.lists(code_in(argument(3)))
@@ -127,6 +130,7 @@ mod tests {
     fn a_check_counts_only_if_its_refusal_stops_the_start() {
         assert!(codes([1]).obeys(&command(CHECK)));
         assert!(codes([1]).obeys(&command("holdfast unit-may-start db.service")));
+        assert!(codes([1]).obeys(&command(&format!("ld.so --library-path /lib {CHECK}"))));
         assert!(!codes([199]).obeys(&command(CHECK)));
         assert!(!codes([]).obeys(&command(&format!("-{CHECK}"))));
         assert!(!codes([]).obeys(&command("true")));

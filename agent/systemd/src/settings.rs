@@ -1,8 +1,8 @@
 //! What the agent tells the client process.
 
 use crate::permission::Permission;
+use holdfast_guard::client_files::{ClientFiles, StopSettings};
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
 
 /// The environment variable with the settings, as JSON.
 pub const ENVIRONMENT: &str = "HOLDFAST_DRIVER";
@@ -11,8 +11,11 @@ pub const ENVIRONMENT: &str = "HOLDFAST_DRIVER";
 pub struct Settings {
     /// The full name, such as `postgresql@15-main.service`.
     pub unit: String,
-    /// How long the unit may take to stop before its processes are killed.
+    /// The time for a stop, unless `files` has other settings.
     pub stop_timeout_ms: u64,
+    /// Where the client reads how to stop the unit, and writes whether it is ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<ClientFiles>,
     /// The lease under which the unit runs.
     pub permission: Permission,
     /// Whether a unit that runs already goes on. Otherwise it is stopped, and started again.
@@ -32,8 +35,10 @@ impl Settings {
             .map_err(|e| format!("{ENVIRONMENT} can't be read: {e}; run the agent's version of holdfast"))
     }
 
-    pub(crate) fn stop_timeout(&self) -> Duration {
-        Duration::from_millis(self.stop_timeout_ms)
+    /// The settings for a stop that are in force now.
+    pub(crate) fn stop(&self) -> StopSettings {
+        let current = self.files.as_ref().and_then(ClientFiles::stop_settings);
+        current.unwrap_or(StopSettings { timeout_ms: Some(self.stop_timeout_ms), ..StopSettings::default() })
     }
 }
 
@@ -47,6 +52,7 @@ mod tests {
         let settings = Settings {
             unit: "postgresql@15-main.service".into(),
             stop_timeout_ms: 10_000,
+            files: None,
             permission: Permission {
                 guards: "/var/lib/holdfast/guards".into(),
                 epoch: LeaseEpoch(3),

@@ -1,8 +1,14 @@
 //! The cases, which run in the machine.
 
+#[path = "unit_settings.rs"]
+mod unit_settings;
+
 use cluster_core::ids::LeaseEpoch;
 use holdfast_common::clock;
-use holdfast_guard::page::{DeadlinePage, deadline_in};
+use holdfast_guard::{
+    client_files::ClientFiles,
+    page::{DeadlinePage, deadline_in},
+};
 use holdfast_systemd::{
     Bypass, CLIENT_COMMAND, Disabled, ENVIRONMENT, Permission, Settings, SystemdError, available, cgroup,
     disable, enable_again, release, stop_unpermitted, take_over,
@@ -61,6 +67,17 @@ pub const ALL: &[(&str, fn())] = &[
     ("a_released_unit_starts_by_itself", a_released_unit_starts_by_itself),
     ("a_unit_of_a_host_that_left_does_not_start_at_boot", a_unit_of_a_host_that_left_does_not_start_at_boot),
     ("missing_and_masked_units_are_explained", missing_and_masked_units_are_explained),
+    ("a_unit_has_its_own_time_to_stop", unit_settings::a_unit_has_its_own_time_to_stop),
+    ("the_workloads_file_overrides_the_unit", unit_settings::the_workloads_file_overrides_the_unit),
+    ("workers_end_after_the_main_process", unit_settings::workers_end_after_the_main_process),
+    ("a_unit_without_a_lease_is_not_killed_early", unit_settings::a_unit_without_a_lease_is_not_killed_early),
+    ("a_unit_is_ready_when_systemd_says_so", unit_settings::a_unit_is_ready_when_systemd_says_so),
+    (
+        "a_unit_in_a_sandbox_starts_only_under_a_lease",
+        unit_settings::a_unit_in_a_sandbox_starts_only_under_a_lease,
+    ),
+    ("an_alias_has_the_log_of_its_unit", unit_settings::an_alias_has_the_log_of_its_unit),
+    ("the_slice_of_an_ended_container_is_stopped", unit_settings::the_slice_of_an_ended_container_is_stopped),
 ];
 
 pub fn run(name: &str) -> ExitCode {
@@ -506,6 +523,10 @@ impl Lease {
         Self { unit: unit.into(), permission, page, stop_timeout: PATIENCE, adopt: false }
     }
 
+    fn files(&self) -> ClientFiles {
+        ClientFiles::at(self.permission.guards.join("client"))
+    }
+
     fn permission_file(&self) -> Option<Vec<u8>> {
         fs::read(format!("/run/holdfast/units/{}.json", self.unit)).ok()
     }
@@ -526,6 +547,7 @@ impl Client {
         let settings = Settings {
             unit: lease.unit.clone(),
             stop_timeout_ms: u64::try_from(lease.stop_timeout.as_millis()).unwrap(),
+            files: Some(lease.files()),
             permission: lease.permission.clone(),
             adopt: lease.adopt,
             bus: None,
