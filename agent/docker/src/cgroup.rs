@@ -15,7 +15,7 @@ const ROOT: &str = "holdfast";
 /// An engine with the driver `cgroupfs` uses the parent as a path. The tests of this crate check it with a real engine.
 ///
 /// With the driver `systemd` the parent is a slice. systemd.slice(5): the dashes in its name are its place in the tree,
-/// so `a-b.slice` lies in `a.slice`. This is from the documentation, and not tested with a real engine.
+/// so `a-b.slice` lies in `a.slice`. The agent stops the slice once it has removed the group.
 #[must_use]
 pub fn cgroup(engine: &Engine, instance: &str) -> (String, String) {
     let parent = match engine.cgroup_driver {

@@ -5,8 +5,9 @@ use crate::{
     container::{self, LABEL},
     engine::{connect, find_socket},
     error::{Error, RemoveError, has_status, reason},
-    follow::{self, ENGINE_AWAY_MAX, End, RETRY_AFTER},
-    image,
+    follow::{self, ENGINE_AWAY_MAX, End, RETRY_AFTER, STOP_MARGIN},
+    health,
+    image::{self, Defaults},
     output::{Output, say},
     settings::Settings,
 };
@@ -15,7 +16,8 @@ use bollard::{
     errors::Error as EngineError,
     query_parameters::{CreateContainerOptions, ListContainersOptions, RemoveContainerOptions},
 };
-use std::{env, io::stdout, process::ExitCode, time::Duration};
+use holdfast_guard::client_files::StatusWriter;
+use std::{env, future::pending, io::stdout, path::PathBuf, process::ExitCode, time::Duration};
 use tokio::{
     select,
     signal::unix::{Signal, SignalKind, signal},
@@ -33,12 +35,17 @@ const REMOVE_WITHIN: Duration = Duration::from_secs(10);
 #[must_use]
 pub fn run() -> ExitCode {
     process(async |settings, docker, terminate| {
-        select! {
+        let begin = async {
+            image::provide(docker, settings).await?;
+            let image = image::defaults(&socket(settings), settings).await?;
+            start(docker, settings, &image).await.map(|id| (image, id))
+        };
+        // The guard ends a container that the engine starts just now, and the agent removes it.
+        let (image, id) = select! {
             _ = terminate.recv() => return Ok(TERMINATED),
-            provided = image::provide(docker, settings) => provided?,
-        }
-        let id = start(docker, settings).await?;
-        Ok(follow(docker, settings, &id, terminate).await)
+            begun = begin => begun?,
+        };
+        Ok(follow(docker, settings, &image, &id, terminate).await)
     })
 }
 
@@ -72,9 +79,13 @@ fn process(work: impl AsyncFnOnce(&Settings, &Docker, &mut Signal) -> Result<u8,
     .into()
 }
 
+fn socket(settings: &Settings) -> PathBuf {
+    settings.socket.clone().unwrap_or_else(find_socket)
+}
+
 /// Connects to the engine, which may just be restarting.
 async fn await_engine(settings: &Settings) -> Result<Docker, Error> {
-    let socket = settings.socket.clone().unwrap_or_else(find_socket);
+    let socket = socket(settings);
     let give_up = Instant::now() + ENGINE_AWAY_MAX;
     loop {
         match connect(&socket).await {
@@ -86,9 +97,9 @@ async fn await_engine(settings: &Settings) -> Result<Docker, Error> {
 }
 
 /// Creates and starts the container. Returns its id.
-async fn start(docker: &Docker, settings: &Settings) -> Result<String, Error> {
+async fn start(docker: &Docker, settings: &Settings, image: &Defaults) -> Result<String, Error> {
     let name = &settings.name;
-    let body = container::body(settings, |name| env::var_os(name))?;
+    let body = container::body(settings, image, |name| env::var_os(name))?;
     remove_leftover(docker, name).await?;
     let options = CreateContainerOptions { name: Some(name.clone()), ..CreateContainerOptions::default() };
     let created = docker.create_container(Some(options), body).await;
@@ -127,18 +138,38 @@ async fn remove_leftover(docker: &Docker, name: &str) -> Result<(), Error> {
 }
 
 /// Follows the running container to its end, and removes it. Returns the exit code for this process.
-async fn follow(docker: &Docker, settings: &Settings, id: &str, terminate: &mut Signal) -> u8 {
+async fn follow(
+    docker: &Docker,
+    settings: &Settings,
+    image: &Defaults,
+    id: &str,
+    terminate: &mut Signal,
+) -> u8 {
     let group = settings.cgroup_parent.as_deref().and_then(group_of);
     let mut output = Output::new(stdout());
+    let usual_ms = image.stop_timeout_ms.unwrap_or(settings.stop_timeout_ms);
     let stop = async {
-        terminate.recv().await;
-        follow::stop(docker, id, Duration::from_millis(settings.stop_timeout_ms)).await;
-        std::future::pending::<()>().await;
+        let writer = StatusWriter::new(settings.files.clone());
+        let report_health = async {
+            health::follow(docker, id, settings.ignore_healthcheck, usual_ms, writer).await;
+            pending::<()>().await;
+        };
+        select! {
+            _ = terminate.recv() => {}
+            () = report_health => {}
+        }
+        let stop = settings.stop();
+        let limit = Duration::from_millis(stop.timeout_ms.unwrap_or(usual_ms));
+        let ask = async {
+            follow::stop(docker, id, stop.signal, limit).await;
+            pending::<()>().await;
+        };
+        let _late = timeout(limit + STOP_MARGIN, ask).await;
     };
     let end = select! {
         end = follow::end(docker, id, group.as_ref()) => end,
         () = output.follow(docker, id) => unreachable!("it goes on until it is dropped"),
-        () = stop => unreachable!("it is pending after the stop"),
+        () = stop => End::Unknown("the engine didn't stop it in time".into()),
     };
     // Without an answering engine there is neither output nor a removal. The next start removes the container.
     if matches!(end, End::Exited { .. }) {

@@ -1,6 +1,6 @@
 //! Converts the settings to the engine's description of a container.
 
-use crate::{error::Error, settings::Settings};
+use crate::{error::Error, image::Defaults, settings::Settings};
 use bollard::models::{
     ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType, PortBinding, PortMap,
     ResourcesUlimits, RestartPolicy, RestartPolicyNameEnum,
@@ -23,21 +23,24 @@ const LOG_FILES: &str = "2";
 /// `variable` reads this process's environment.
 pub fn body(
     settings: &Settings,
+    image: &Defaults,
     variable: impl Fn(&str) -> Option<OsString>,
 ) -> Result<ContainerCreateBody, Error> {
     let mut labels: HashMap<_, _> = settings.labels.clone().into_iter().collect();
     labels.insert(LABEL.into(), "true".into());
-    let ports = ports(settings);
+    let (ports, stop) = (ports(settings), settings.stop());
+    let stop_timeout_ms = stop.timeout_ms.or(image.stop_timeout_ms).unwrap_or(settings.stop_timeout_ms);
     Ok(ContainerCreateBody {
         image: Some(settings.image.clone()),
         cmd: (!settings.command.is_empty()).then(|| settings.command.clone()),
-        user: settings.user.clone(),
+        user: user(settings, image),
         working_dir: settings.working_dir.clone(),
         env: Some(environment(&settings.env, variable)?),
         labels: Some(labels),
         exposed_ports: Some(ports.keys().cloned().collect()),
         // Also when someone else stops the container, or the engine ends.
-        stop_timeout: Some(whole_seconds(Duration::from_millis(settings.stop_timeout_ms)).into()),
+        stop_timeout: Some(whole_seconds(Duration::from_millis(stop_timeout_ms)).into()),
+        stop_signal: stop.signal.map(|signal| signal.name().to_owned()),
         host_config: Some(HostConfig {
             port_bindings: Some(ports),
             mounts: Some(settings.volumes.iter().map(|volume| mount(volume)).collect::<Result<_, _>>()?),
@@ -60,6 +63,13 @@ pub fn body(
         }),
         ..ContainerCreateBody::default()
     })
+}
+
+/// `USER` or `USER:GROUP`. With only a group, the user is that of the image.
+fn user(settings: &Settings, image: &Defaults) -> Option<String> {
+    let Some(group) = &settings.group else { return settings.user.clone() };
+    let user = settings.user.as_deref().or(image.user.as_deref()).unwrap_or("0");
+    Some(format!("{}:{group}", user.split_once(':').map_or(user, |(user, _)| user)))
 }
 
 /// `duration` in seconds, rounded up, as engines want it.

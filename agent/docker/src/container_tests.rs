@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 fn converted(settings: &Settings) -> Value {
     let variable = |name: &str| (name == "MODE").then(|| "prod".into());
-    serde_json::to_value(body(settings, variable).unwrap()).unwrap()
+    serde_json::to_value(body(settings, &Defaults::default(), variable).unwrap()).unwrap()
 }
 
 #[test]
@@ -53,6 +53,19 @@ fn leaves_out_what_is_not_set() {
     for limit in ["Memory", "MemorySwap", "CpuQuota", "PidsLimit", "Ulimits"] {
         assert_eq!(body["HostConfig"][limit], Value::Null, "{limit}");
     }
+}
+
+#[test]
+fn a_group_goes_with_the_user_of_the_file_or_of_the_image() {
+    let of = |own: Option<&str>, image: Option<&str>| {
+        let settings =
+            Settings { user: own.map(Into::into), group: Some("www".into()), ..Settings::default() };
+        user(&settings, &Defaults { user: image.map(Into::into), ..Defaults::default() }).unwrap()
+    };
+    assert_eq!(
+        [of(Some("app"), Some("x")), of(None, Some("7:7")), of(None, None)],
+        ["app:www", "7:www", "0:www"]
+    );
 }
 
 #[test]

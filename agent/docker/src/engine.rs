@@ -12,8 +12,9 @@ use tokio::{net::UnixStream, time::timeout};
 
 /// Where Docker and Podman have their sockets, in the order in which they are tried.
 const SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/podman/podman.sock"];
-/// How long an engine may take to describe itself.
-const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
+/// How long an engine may take for each answer about itself. Podman asks the package manager for these, which takes
+/// seconds on a busy host.
+const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 /// For one request. Creating a container may copy the whole image.
 const REQUEST_SECONDS: u64 = 120;
 
@@ -68,9 +69,9 @@ pub enum EngineError {
     #[error(
         "the container engine at {} doesn't answer within {} seconds: check its log, or restart it",
         .socket.display(),
-        ANSWER_WITHIN.as_secs_f32()
+        .limit.as_secs_f32()
     )]
-    Silent { socket: PathBuf },
+    Silent { socket: PathBuf, limit: Duration },
     /// `why` has the engine's own words, if it answered.
     #[error("the container engine at {} fails: {why}", .socket.display())]
     Failed { socket: PathBuf, why: String },
@@ -100,32 +101,40 @@ pub enum Lack {
 /// An engine without cgroup v2 is an error: the guard kills a container's control group with its lease, and only v2 can
 /// do that at once.
 pub async fn engine(socket: Option<&Path>) -> Result<Engine, EngineError> {
-    let socket = socket.map_or_else(find_socket, Path::to_owned);
-    let asked = timeout(ANSWER_WITHIN, async {
-        let docker = connect(&socket).await?;
-        let failed = |e| EngineError::Failed { socket: socket.clone(), why: reason(&e) };
-        let version = docker.version().await.map_err(failed)?;
-        let info = docker.info().await.map_err(failed)?;
-        judge(&socket, &version, &info)
-    });
-    asked.await.unwrap_or_else(|_| Err(silent(&socket)))
+    examine(&socket.map_or_else(find_socket, Path::to_owned), ANSWER_WITHIN).await
+}
+
+async fn examine(socket: &Path, limit: Duration) -> Result<Engine, EngineError> {
+    let (docker, owner) = connect_within(socket, limit).await?;
+    let version = answer(socket, limit, docker.version()).await?;
+    let info = answer(socket, limit, docker.info()).await?;
+    judge(socket, owner, &version, &info)
 }
 
 /// Connects to the engine, and agrees on a version of the API with it.
 pub async fn connect(socket: &Path) -> Result<Docker, EngineError> {
+    Ok(connect_within(socket, ANSWER_WITHIN).await?.0)
+}
+
+/// Also returns the id of the user who listens at the socket.
+async fn connect_within(socket: &Path, limit: Duration) -> Result<(Docker, u32), EngineError> {
     // Bollard doesn't say why it can't connect.
-    match timeout(ANSWER_WITHIN, UnixStream::connect(socket)).await {
-        Ok(Ok(_)) => {}
-        Ok(Err(e)) => return Err(unreachable(socket.to_owned(), e)),
-        Err(_) => return Err(silent(socket)),
-    }
+    let stream = timeout(limit, UnixStream::connect(socket)).await.map_err(|_| silent(socket, limit))?;
+    let owner =
+        stream.and_then(|stream| stream.peer_cred()).map_err(|e| unreachable(socket.to_owned(), e))?;
     let path = socket.to_str().ok_or_else(|| EngineError::PathNotUtf8(socket.to_owned()))?;
-    let failed = |e| EngineError::Failed { socket: socket.to_owned(), why: reason(&e) };
-    let docker = Docker::connect_with_unix(path, REQUEST_SECONDS, API_DEFAULT_VERSION).map_err(failed)?;
-    match timeout(ANSWER_WITHIN, docker.negotiate_version()).await {
-        Ok(connected) => connected.map_err(failed),
-        Err(_) => Err(silent(socket)),
-    }
+    let docker = Docker::connect_with_unix(path, REQUEST_SECONDS, API_DEFAULT_VERSION);
+    let docker = answer(socket, limit, async { docker?.negotiate_version().await }).await?;
+    Ok((docker, owner.uid()))
+}
+
+async fn answer<T>(
+    socket: &Path,
+    limit: Duration,
+    request: impl Future<Output = Result<T, bollard::errors::Error>>,
+) -> Result<T, EngineError> {
+    let answer = timeout(limit, request).await.map_err(|_| silent(socket, limit))?;
+    answer.map_err(|e| EngineError::Failed { socket: socket.to_owned(), why: reason(&e) })
 }
 
 /// The socket of the engine on this node. If there is none, the path where Docker's would be.
@@ -138,8 +147,8 @@ pub fn find_socket() -> PathBuf {
     })
 }
 
-fn silent(socket: &Path) -> EngineError {
-    EngineError::Silent { socket: socket.to_owned() }
+fn silent(socket: &Path, limit: Duration) -> EngineError {
+    EngineError::Silent { socket: socket.to_owned(), limit }
 }
 
 fn unreachable(socket: PathBuf, error: io::Error) -> EngineError {
@@ -151,13 +160,20 @@ fn unreachable(socket: PathBuf, error: io::Error) -> EngineError {
     }
 }
 
-fn judge(socket: &Path, version: &SystemVersion, info: &SystemInfo) -> Result<Engine, EngineError> {
+/// `owner`: the id of the user who listens at the socket.
+fn judge(
+    socket: &Path,
+    owner: u32,
+    version: &SystemVersion,
+    info: &SystemInfo,
+) -> Result<Engine, EngineError> {
     let components = version.components.iter().flatten();
     let name = if components.clone().any(|part| part.name.contains("Podman")) { "Podman" } else { "Docker" };
     let version = clean(version.version.as_deref().unwrap_or_default());
     let unfit = |lack| EngineError::Unfit { name, version: version.clone(), socket: socket.to_owned(), lack };
     let security = info.security_options.iter().flatten();
-    if security.clone().any(|option| option.contains("name=rootless")) {
+    // Podman before 4.6 doesn't say that it runs without root.
+    if owner != 0 || security.clone().any(|option| option.contains("name=rootless")) {
         return Err(unfit(Lack::Root));
     }
     if info.cgroup_version.is_some_and(|version| version.to_string() == "1") {

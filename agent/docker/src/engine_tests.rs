@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 
 fn judged(version: Value, info: Value) -> Result<Engine, EngineError> {
     let version = serde_json::from_value(version).unwrap();
-    judge(Path::new("/run/e.sock"), &version, &serde_json::from_value(info).unwrap())
+    judge(Path::new("/run/e.sock"), 0, &version, &serde_json::from_value(info).unwrap())
 }
 
 #[test]
@@ -33,6 +33,35 @@ fn says_why_an_engine_does_not_fit() {
     assert!(refused(rootless).contains("without root"));
 }
 
+#[test]
+fn an_engine_of_another_user_is_refused_whatever_it_says() {
+    let info = serde_json::from_value(json!({ "CgroupVersion": "2", "CgroupDriver": "systemd" })).unwrap();
+    let judged = judge(Path::new("/run/user/1000/podman.sock"), 1_000, &SystemVersion::default(), &info);
+    assert!(matches!(judged, Err(EngineError::Unfit { lack: Lack::Root, .. })), "{judged:?}");
+}
+
+#[tokio::test]
+async fn a_slow_engine_is_waited_for() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("podman.sock");
+    let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+    tokio::spawn(async move {
+        let body = r#"{"ApiVersion":"1.41","CgroupVersion":"2","CgroupDriver":"systemd"}"#;
+        let answer =
+            format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        while let Ok((mut client, _)) = listener.accept().await {
+            if client.read(&mut [0; 4_096]).await.is_ok_and(|bytes| bytes > 0) {
+                tokio::time::sleep(Duration::from_millis(1_600)).await;
+                client.write_all(answer.as_bytes()).await.unwrap();
+            }
+        }
+    });
+    // The tests may run without root.
+    let found = engine(Some(&socket)).await;
+    assert!(matches!(found, Ok(_) | Err(EngineError::Unfit { lack: Lack::Root, .. })), "{found:?}");
+}
+
 #[tokio::test]
 async fn says_which_socket_has_no_engine() {
     let dir = tempfile::tempdir().unwrap();
@@ -40,7 +69,7 @@ async fn says_which_socket_has_no_engine() {
     let missing = engine(Some(&socket)).await.unwrap_err().to_string();
     assert!(missing.contains("docker.sock doesn't exist"), "{missing}");
     let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
-    let silent = engine(Some(&socket)).await.unwrap_err().to_string();
+    let silent = examine(&socket, Duration::from_millis(1_500)).await.unwrap_err().to_string();
     assert!(silent.contains("doesn't answer within 1.5 seconds"), "{silent}");
     drop(listener);
     let refused = engine(Some(&socket)).await.unwrap_err().to_string();

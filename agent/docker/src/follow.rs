@@ -11,6 +11,7 @@ use bollard::{
     models::{ContainerState, ContainerStateStatusEnum as Status},
     query_parameters::{KillContainerOptions, StopContainerOptions, WaitContainerOptions},
 };
+use cluster_core::ledger::StopSignal;
 use futures::{StreamExt, pin_mut};
 use holdfast_guard::cgroup::Cgroup;
 use std::time::Duration;
@@ -19,8 +20,8 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-/// How much longer than the container's stop time-out the guard must wait before it kills everything, so that the
-/// engine can report the end and remove the container.
+/// How much longer than the container's stop time-out the engine may take to report the end. Then the client ends, and
+/// the guard kills the container's control group.
 pub const STOP_MARGIN: Duration = Duration::from_secs(10);
 /// How long an engine may be away when a container is to start, for example to be upgraded.
 pub const ENGINE_AWAY_MAX: Duration = Duration::from_secs(30);
@@ -122,20 +123,28 @@ fn ended(state: &ContainerState) -> Option<End> {
     })
 }
 
-/// Asks the container to end with its image's stop signal, and kills it after `limit`.
-pub async fn stop(docker: &Docker, container: &str, limit: Duration) {
+/// Asks the container to end, and kills it after `limit`. Without `signal` it gets the stop signal of its image.
+pub async fn stop(docker: &Docker, container: &str, signal: Option<StopSignal>, limit: Duration) {
     let kill_at = Instant::now() + limit;
     let patient = docker.clone().with_timeout(limit + STOP_MARGIN);
     loop {
-        let left = whole_seconds(kill_at.saturating_duration_since(Instant::now()));
-        let options = StopContainerOptions { t: Some(left), signal: None };
-        match patient.stop_container(container, Some(options)).await {
+        let asked = if let Some(signal) = signal {
+            // Engines before Docker 23 ignore a signal in the request to stop.
+            let options = KillContainerOptions { signal: signal.name().into() };
+            patient.kill_container(container, Some(options)).await
+        } else {
+            let left = whole_seconds(kill_at.saturating_duration_since(Instant::now()));
+            patient
+                .stop_container(container, Some(StopContainerOptions { t: Some(left), signal: None }))
+                .await
+        };
+        match asked {
             // The signal wasn't sent.
             Err(EngineError::HyperLegacyError { err }) if err.is_connect() && Instant::now() < kill_at => {
                 sleep(RETRY_AFTER).await;
             }
-            Err(e) if !has_status(&e, 404) => break,
-            _ => return,
+            Err(e) if has_status(&e, 404) => return,
+            _ => break,
         }
     }
     // The signal may have been sent, and many programs exit without saving after a second one.

@@ -9,11 +9,65 @@ use crate::{
 use bollard::{BollardRequest, Docker, errors::Error as EngineError, query_parameters::CreateImageOptions};
 use cluster_core::ledger::Pull;
 use futures::{StreamExt, pin_mut};
-use std::time::Duration;
-use tokio::time::timeout;
+use holdfast_guard::client_files::UNLIMITED_MS;
+use serde_json::Value;
+use std::{io, path::Path, time::Duration};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::UnixStream,
+    time::timeout,
+};
 
 /// How long a download may make no progress.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(180);
+const DESCRIBED_WITHIN: Duration = Duration::from_secs(120);
+const DESCRIPTION_BYTES_MAX: u64 = 4 << 20;
+
+/// Settings of an image that engines don't give to its containers by themselves.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Defaults {
+    pub user: Option<String>,
+    pub stop_timeout_ms: Option<u64>,
+}
+
+/// Reads the defaults of an image that is on this node. Bollard's type for an image lacks `StopTimeout`, so this request
+/// doesn't use it.
+pub async fn defaults(socket: &Path, settings: &Settings) -> Result<Defaults, Error> {
+    let ask = async {
+        let mut stream = UnixStream::connect(socket).await?;
+        // With HTTP/1.0 the answer has no chunks, and ends with the connection.
+        let request = format!("GET /images/{}/json HTTP/1.0\r\nHost: engine\r\n\r\n", settings.image);
+        stream.write_all(request.as_bytes()).await?;
+        let mut answer = String::new();
+        stream.take(DESCRIPTION_BYTES_MAX).read_to_string(&mut answer).await?;
+        io::Result::Ok(answer)
+    };
+    let answer = timeout(DESCRIBED_WITHIN, ask).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let answer = answer.map_err(|error| Error::Container {
+        action: "read the image of",
+        name: settings.name.clone(),
+        why: error.to_string(),
+    })?;
+    Ok(Defaults::from_answer(&answer))
+}
+
+impl Defaults {
+    /// If the engine doesn't have the image, creating the container fails with its reason.
+    fn from_answer(answer: &str) -> Self {
+        let body = answer.split_once("\r\n\r\n").map(|(_, body)| body).unwrap_or_default();
+        let image: Value = serde_json::from_str(body).unwrap_or_default();
+        let config = &image["Config"];
+        // A negative time means no limit.
+        let millis = |seconds: i64| u64::try_from(seconds).map_or(UNLIMITED_MS, |s| s.saturating_mul(1_000));
+        Self {
+            user: config["User"].as_str().filter(|user| !user.is_empty()).map(str::to_owned),
+            stop_timeout_ms: config["StopTimeout"]
+                .as_i64()
+                .filter(|s| *s != 0)
+                .map(|s| millis(s).min(UNLIMITED_MS)),
+        }
+    }
+}
 
 pub async fn provide(docker: &Docker, settings: &Settings) -> Result<(), Error> {
     let image = &settings.image;
@@ -96,6 +150,18 @@ fn advice(why: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reads_the_defaults_of_an_image() {
+        let read = |config: &str| {
+            Defaults::from_answer(&format!("HTTP/1.0 200 OK\r\n\r\n{{\"Config\":{config}}}\n"))
+        };
+        let named = Defaults { user: Some("app".into()), stop_timeout_ms: Some(42_000) };
+        assert_eq!(read(r#"{"User":"app","StopTimeout":42}"#), named);
+        assert_eq!(read(r#"{"StopTimeout":-1}"#).stop_timeout_ms, Some(UNLIMITED_MS));
+        assert_eq!(read(r#"{"User":"","StopTimeout":0}"#), Defaults::default());
+        assert_eq!(read("null"), Defaults::default());
+    }
 
     #[test]
     fn splits_references() {

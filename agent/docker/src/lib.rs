@@ -1,8 +1,9 @@
 //! Runs a workload's container with a Docker engine, or with Podman's compatible service, and follows it.
 //!
 //! The process `holdfast docker-client` is the guard's child and stands for the container: it copies the container's
-//! output, passes on SIGTERM, and exits with the container's exit code. The container itself is a child of the engine.
-//! So the guard also needs the container's control group (`cgroup`) to kill it when the lease ends.
+//! output, tells the agent whether it is ready, passes on SIGTERM, and exits with the container's exit code. The container
+//! itself is a child of the engine. So the guard also needs the container's control group (`cgroup`) to kill it when
+//! the lease ends.
 
 mod cgroup;
 mod check;
@@ -12,6 +13,7 @@ mod discard;
 mod engine;
 mod error;
 mod follow;
+mod health;
 mod image;
 mod output;
 mod registry;
@@ -25,5 +27,5 @@ pub use container::INSTANCE_LABEL;
 pub use discard::discard;
 pub use engine::{CgroupDriver, Engine, EngineError, Lack, engine};
 pub use error::RemoveError;
-pub use follow::STOP_MARGIN;
+pub use health::WAITS_FOR;
 pub use settings::{Settings, VARIABLE};

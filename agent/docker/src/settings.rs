@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use cluster_core::ledger::{Pull, Resources};
+use holdfast_guard::client_files::{ClientFiles, StopSettings};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -24,6 +25,8 @@ pub struct Settings {
     /// The arguments for the image's entry point. Empty: the image's own.
     pub command: Vec<String>,
     pub user: Option<String>,
+    /// `None`: the primary group of the user.
+    pub group: Option<String>,
     pub working_dir: Option<String>,
     /// Names of variables that this process passes on to the container, if they are set. Everyone with access to the
     /// engine can read their values.
@@ -38,12 +41,21 @@ pub struct Settings {
     pub resources: Resources,
     /// The first part of what `cgroup` returns.
     pub cgroup_parent: Option<String>,
-    /// Time between the stop signal and SIGKILL. The guard must wait for `STOP_MARGIN` longer.
+    /// Time between the stop signal and SIGKILL, unless `files` or the image has one.
     pub stop_timeout_ms: u64,
+    /// Where the client reads how to stop the container, and writes whether it is ready.
+    pub files: Option<ClientFiles>,
+    /// The container is ready once it runs.
+    pub ignore_healthcheck: bool,
     pub labels: BTreeMap<String, String>,
 }
 
 impl Settings {
+    /// The settings for a stop that are in force now.
+    pub(crate) fn stop(&self) -> StopSettings {
+        self.files.as_ref().and_then(ClientFiles::stop_settings).unwrap_or_default()
+    }
+
     pub(crate) fn from_environment() -> Result<Self, Error> {
         let text = std::env::var(VARIABLE).map_err(|e| Error::Settings(e.to_string()))?;
         serde_json::from_str(&text).map_err(|e| Error::Settings(e.to_string()))

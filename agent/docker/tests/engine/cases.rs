@@ -46,10 +46,10 @@ pub const ALL: &[Case] = &[
 /// Prints a line each 100 ms, to show that none is lost or repeated.
 const COUNT: &str = "i=0; while true; do i=$((i+1)); echo \"line $i\"; sleep 0.1; done";
 
-type Result = std::result::Result<(), Failed>;
+pub type Result = std::result::Result<(), Failed>;
 
 /// A container that runs a shell script without a network. Its control group is that of the instance `name`.
-fn script(name: &str, script: &str) -> Settings {
+pub fn script(name: &str, script: &str) -> Settings {
     Settings {
         name: name.into(),
         image: IMAGE.into(),
@@ -67,7 +67,7 @@ fn run(engine: &Dockerd, settings: &Settings) -> std::result::Result<(Option<i32
 }
 
 #[track_caller]
-fn check(holds: bool, what: &str) -> Result {
+pub fn check(holds: bool, what: &str) -> Result {
     if holds {
         return Ok(());
     }

@@ -2,7 +2,7 @@
 
 use bollard::{
     Docker, body_full,
-    models::{ContainerConfig, ContainerCreateBody},
+    models::{ContainerConfig, ContainerCreateBody, HealthConfig},
     query_parameters::{CommitContainerOptions, CreateContainerOptions, CreateImageOptions},
 };
 use futures::TryStreamExt;
@@ -26,6 +26,8 @@ use tempfile::TempDir;
 pub const IMAGE: &str = "busybox:test";
 /// The same with another stop signal.
 pub const IMAGE_USR1: &str = "busybox:usr1";
+/// The same with 20 s to stop, and a HEALTHCHECK that passes while `/data/well` exists.
+pub const IMAGE_CHECKED: &str = "busybox:checked";
 const COMMANDS: [&str; 7] = ["cat", "echo", "httpd", "id", "pwd", "sh", "sleep"];
 /// The programs that are needed, with their Debian packages.
 const PROGRAMS: [(&str, &str); 4] =
@@ -158,16 +160,30 @@ impl Dockerd {
                 ..Default::default()
             };
             let container = docker.create_container(None::<CreateContainerOptions>, body).await?.id;
-            let (repo, tag) = IMAGE_USR1.split_once(':').ok_or("no tag")?;
-            let options = CommitContainerOptions {
-                container: Some(container.clone()),
-                repo: Some(repo.into()),
-                tag: Some(tag.into()),
-                ..CommitContainerOptions::default()
+            let check = HealthConfig {
+                test: Some(["CMD", "cat", "/data/well"].map(Into::into).into()),
+                interval: Some(500_000_000),
+                timeout: Some(5_000_000_000),
+                retries: Some(1),
+                start_period: Some(15_000_000_000),
+                ..HealthConfig::default()
             };
-            let config =
-                ContainerConfig { stop_signal: Some("SIGUSR1".into()), ..ContainerConfig::default() };
-            docker.commit_container(options, config).await?;
+            let usr1 = ContainerConfig { stop_signal: Some("SIGUSR1".into()), ..ContainerConfig::default() };
+            let checked = ContainerConfig {
+                stop_timeout: Some(20),
+                healthcheck: Some(check),
+                ..ContainerConfig::default()
+            };
+            for (image, config) in [(IMAGE_USR1, usr1), (IMAGE_CHECKED, checked)] {
+                let (repo, tag) = image.split_once(':').ok_or("no tag")?;
+                let options = CommitContainerOptions {
+                    container: Some(container.clone()),
+                    repo: Some(repo.into()),
+                    tag: Some(tag.into()),
+                    ..CommitContainerOptions::default()
+                };
+                docker.commit_container(options, config).await?;
+            }
             docker.remove_container(&container, None).await?;
             Ok(())
         })

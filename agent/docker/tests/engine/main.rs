@@ -6,6 +6,7 @@ mod cases;
 mod checks;
 mod client;
 mod dockerd;
+mod image_settings;
 mod registry;
 
 use dockerd::Dockerd;
@@ -45,7 +46,7 @@ fn main() -> ExitCode {
             case(engine).map(|()| Completion::Completed)
         })
     };
-    let trials = checks::ALL.iter().chain(cases::ALL).map(trial).collect();
+    let trials = checks::ALL.iter().chain(cases::ALL).chain(image_settings::ALL).map(trial).collect();
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 

@@ -1,0 +1,200 @@
+//! Tells the agent whether the container is ready. If its image has a HEALTHCHECK, the engine's verdict decides.
+
+use crate::{output::say, text::clean};
+use bollard::{
+    Docker,
+    models::{ContainerInspectResponse, HealthConfig, HealthStatusEnum},
+};
+use holdfast_guard::client_files::{Readiness, Status, StatusWriter};
+use jiff::Timestamp;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// What an instance waits for while it isn't ready.
+pub const WAITS_FOR: &str =
+    "waits until the container runs and passes the HEALTHCHECK of its image, if it has one";
+const RUNS: &str = "the container runs";
+const NEVER_PROBED: &str = "the container runs, but the engine doesn't run its HEALTHCHECK";
+
+const ASK_WHILE_STARTING_EVERY: Duration = Duration::from_millis(250);
+const ASK_EVERY: Duration = Duration::from_secs(1);
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+/// An engine that answers later than this may have made probes fail itself.
+const SLOW_AFTER: Duration = Duration::from_secs(1);
+/// The interval and the time limit of a HEALTHCHECK that names none.
+const USUAL_PROBE_TIME: Duration = Duration::from_secs(30);
+/// How late the first probe may be. Podman runs none on a host without systemd.
+const FIRST_PROBE_MARGIN: Duration = Duration::from_secs(60);
+
+/// Follows the health of a running container. Returns once its status can't change any more.
+pub async fn follow(
+    docker: &Docker,
+    container: &str,
+    ignore: bool,
+    stop_timeout_ms: u64,
+    mut writer: StatusWriter,
+) {
+    let mut judge = Judge::new(stop_timeout_ms, Instant::now());
+    if ignore {
+        judge.conclude(RUNS);
+    }
+    while !(writer.set(&judge.status) && judge.is_final) {
+        let is_starting = judge.status.readiness == Readiness::Starting;
+        sleep(if is_starting { ASK_WHILE_STARTING_EVERY } else { ASK_EVERY }).await;
+        let asked = Instant::now();
+        let answer = timeout(ANSWER_WITHIN, docker.inspect_container(container, None)).await;
+        let found = answer.ok().and_then(Result::ok);
+        if found.is_none() || asked.elapsed() > SLOW_AFTER {
+            judge.engine_troubled_at = Some(Timestamp::now());
+        }
+        match found {
+            Some(found) if !judge.is_final => judge.step(Instant::now(), &found),
+            Some(_) => {}
+            None => judge.unprobed_since = Instant::now(),
+        }
+    }
+    if judge.status.output == NEVER_PROBED {
+        say(NEVER_PROBED);
+    }
+}
+
+struct Judge {
+    status: Status,
+    is_final: bool,
+    /// When the engine was last slow or away. Probes that began before don't count as failed.
+    engine_troubled_at: Option<Timestamp>,
+    /// Since when the engine has answered, if it has run no probe.
+    unprobed_since: Instant,
+}
+
+impl Judge {
+    fn new(stop_timeout_ms: u64, now: Instant) -> Self {
+        let status = Status {
+            readiness: Readiness::Starting,
+            output: WAITS_FOR.to_owned(),
+            stop_timeout_ms: Some(stop_timeout_ms),
+        };
+        Self { status, is_final: false, engine_troubled_at: None, unprobed_since: now }
+    }
+
+    fn conclude(&mut self, output: &str) {
+        (self.status.readiness, self.status.output, self.is_final) =
+            (Readiness::Ready, output.to_owned(), true);
+    }
+
+    fn step(&mut self, now: Instant, found: &ContainerInspectResponse) {
+        // Docker calls a container unhealthy that is paused or has ended.
+        let state =
+            found.state.as_ref().filter(|state| state.running == Some(true) && state.paused != Some(true));
+        let Some(state) = state else { return };
+        let check = found.config.as_ref().and_then(|config| config.healthcheck.as_ref());
+        let Some(check) = check.filter(|check| has_command(check)) else { return self.conclude(RUNS) };
+        let health = state.health.clone().unwrap_or_default();
+        let Some(probe) = health.log.as_ref().and_then(|log| log.last()) else {
+            if now.duration_since(self.unprobed_since) > first_probe_within(check) {
+                self.conclude(NEVER_PROBED);
+            }
+            return;
+        };
+        let began = probe.start.as_ref().and_then(|start| start.parse::<Timestamp>().ok());
+        let is_doubtful =
+            self.engine_troubled_at.zip(began).is_some_and(|(troubled, began)| began <= troubled);
+        match health.status {
+            Some(HealthStatusEnum::HEALTHY) => {
+                (self.status.readiness, self.status.output) =
+                    (Readiness::Ready, "the HEALTHCHECK passes".to_owned());
+            }
+            // An engine that ends calls its containers unhealthy, without a failed probe.
+            Some(HealthStatusEnum::UNHEALTHY) if probe.exit_code != Some(0) && !is_doubtful => {
+                let code = probe.exit_code.filter(|code| *code > 0);
+                let how = code.map(|code| format!(" with exit code {code}")).unwrap_or_default();
+                let said =
+                    Some(clean(probe.output.as_deref().unwrap_or_default())).filter(|said| !said.is_empty());
+                let said = said.map(|said| format!(": {said}")).unwrap_or_default();
+                self.status.readiness = Readiness::Unhealthy;
+                self.status.output = format!("the HEALTHCHECK of the image ended{how}{said}");
+            }
+            // After a restart of the engine, a container that was ready may be "starting" again.
+            _ => {}
+        }
+    }
+}
+
+fn has_command(check: &HealthConfig) -> bool {
+    let kind = check.test.as_ref().and_then(|test| test.first());
+    kind.is_some_and(|kind| kind != "NONE")
+}
+
+fn first_probe_within(check: &HealthConfig) -> Duration {
+    let time = |nanos: Option<i64>| {
+        let nanos = nanos.and_then(|nanos| u64::try_from(nanos).ok()).filter(|nanos| *nanos > 0);
+        nanos.map(Duration::from_nanos)
+    };
+    let probe = [check.interval, check.timeout].map(|nanos| time(nanos).unwrap_or(USUAL_PROBE_TIME));
+    time(check.start_period).unwrap_or_default() + probe[0] + probe[1] + FIRST_PROBE_MARGIN
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Readiness::{Ready, Starting, Unhealthy};
+    use serde_json::{Value, json};
+
+    fn container(test: &str, health: &Value) -> ContainerInspectResponse {
+        let found = json!({
+            "Config": { "Healthcheck": { "Test": [test, "probe"] } },
+            "State": { "Running": true, "Health": health },
+        });
+        serde_json::from_value(found).unwrap()
+    }
+
+    fn probed(status: &str, code: i64, second: u32) -> ContainerInspectResponse {
+        let start = format!("2026-01-01T01:00:{second:02}.5+01:00");
+        container(
+            "CMD",
+            &json!({ "Status": status, "Log": [{ "Start": start, "ExitCode": code, "Output": "no db\n" }] }),
+        )
+    }
+
+    fn step(judge: &mut Judge, found: &ContainerInspectResponse) -> Readiness {
+        judge.step(Instant::now(), found);
+        judge.status.readiness
+    }
+
+    #[test]
+    fn a_container_without_a_check_is_ready_once_it_runs() {
+        let mut judge = Judge::new(0, Instant::now());
+        assert_eq!(step(&mut judge, &ContainerInspectResponse::default()), Starting);
+        assert_eq!((step(&mut judge, &container("NONE", &Value::Null)), judge.is_final), (Ready, true));
+    }
+
+    #[test]
+    fn the_verdict_of_the_engine_counts() {
+        let mut judge = Judge::new(0, Instant::now());
+        assert_eq!(step(&mut judge, &probed("starting", 1, 1)), Starting);
+        assert_eq!(step(&mut judge, &probed("healthy", 0, 2)), Ready);
+        assert_eq!(step(&mut judge, &probed("unhealthy", 1, 3)), Unhealthy);
+        assert_eq!(judge.status.output, "the HEALTHCHECK of the image ended with exit code 1: no db");
+    }
+
+    #[test]
+    fn trouble_of_the_engine_makes_no_container_unhealthy() {
+        let mut judge = Judge::new(0, Instant::now());
+        assert_eq!(step(&mut judge, &probed("healthy", 0, 1)), Ready);
+        assert_eq!(step(&mut judge, &probed("unhealthy", 0, 1)), Ready);
+        assert_eq!(step(&mut judge, &probed("starting", 0, 1)), Ready);
+        judge.engine_troubled_at = "2026-01-01T00:00:10Z".parse().ok();
+        assert_eq!(step(&mut judge, &probed("unhealthy", -1, 9)), Ready);
+        assert_eq!(step(&mut judge, &probed("unhealthy", -1, 11)), Unhealthy);
+    }
+
+    #[test]
+    fn a_check_that_the_engine_never_runs_does_not_count() {
+        let (began, found) = (Instant::now(), container("CMD", &json!({ "Status": "starting" })));
+        let mut judge = Judge::new(0, began);
+        judge.step(began + Duration::from_secs(119), &found);
+        assert_eq!(judge.status.readiness, Starting);
+        judge.step(began + Duration::from_secs(121), &found);
+        assert_eq!((judge.status.readiness, judge.status.output.as_str()), (Ready, NEVER_PROBED));
+    }
+}
