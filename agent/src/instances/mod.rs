@@ -183,6 +183,7 @@ pub struct Instances {
     /// What is left of instances whose guard has ended, while their end isn't proven.
     unproven: BTreeMap<InstanceId, String>,
     memory_kills: memory_kills::MemoryKills,
+    clients: holdfast_workload::readiness::Clients,
 }
 
 impl Instances {
@@ -238,6 +239,7 @@ impl Instances {
             unreadable: BTreeMap::new(),
             unproven: BTreeMap::new(),
             memory_kills: memory_kills::MemoryKills::default(),
+            clients: holdfast_workload::readiness::Clients::default(),
         };
         for found in adopted {
             this.adopt(now, found);
@@ -452,6 +454,7 @@ impl Instances {
     pub fn tick(&mut self, now: Instant) {
         self.start_deferred(now);
         self.report_memory_kills(now);
+        self.report_readiness(now);
         let due = |slot: &Slot| slot.wake_at().is_some_and(|at| at <= now);
         let keys: Vec<Key> = self.slots.iter().filter(|(_, s)| due(s)).map(|(k, _)| k.clone()).collect();
         for key in keys {

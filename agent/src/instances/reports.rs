@@ -19,11 +19,13 @@ impl Instances {
         match report {
             Report::Starting { instance, generation } => {
                 self.report(workload, index, generation, instance, ledger::Report::Starting);
+                self.report_not_ready(key, generation, instance);
             }
             Report::Running { instance, generation, pid, started_at } => {
                 let unconfined = self.unconfined.contains(&instance);
                 let report = ledger::Report::Running { pid, started_at, unconfined };
                 self.report(workload, index, generation, instance, report);
+                self.clients.report_again(instance);
             }
             Report::Exited { instance, generation, outcome, restart_at } => {
                 let restarts = self.count_restart(key, generation);

@@ -38,8 +38,7 @@ pub fn start(
     tasks.spawn(output::remove_old_logs(guards.to_owned(), base.replica.clone()));
     reap_orphans(tasks);
     let abilities = abilities::start(tasks, local, stored.units());
-    let (checked, results) = mpsc::channel(LOOP_QUEUE);
-    base.relay(tasks, results, Input::Checked);
+    let (checked, check_results) = mpsc::channel(LOOP_QUEUE);
     let (data_news, results) = mpsc::channel(LOOP_QUEUE);
     base.relay(tasks, results, Input::DataNews);
     let parts = Parts {
@@ -62,7 +61,10 @@ pub fn start(
         scrapes: Scrapes::new(observer.exported),
         suspects: observer.suspects,
     };
-    Ok((Instances::new(parts, clock::raw(), adopted), abilities))
+    let instances = Instances::new(parts, clock::raw(), adopted);
+    let starting = instances.clients.starting();
+    base.relay(tasks, check_results, move |checked| Input::Checked(starting.excuse(checked)));
+    Ok((instances, abilities))
 }
 
 /// Waits for orphans that have ended, such as the processes of killed guards. The kernel makes them children of this

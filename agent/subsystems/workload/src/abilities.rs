@@ -6,7 +6,7 @@ use cluster_core::{
     ledger::{Ledger, Resources},
     limits::{SENTENCE_BYTES, clip},
 };
-use holdfast_docker::Engine;
+use holdfast_docker::{CgroupDriver, Engine};
 use holdfast_guard::{cgroup::limits, outside};
 use holdfast_node::LocalNode;
 use std::{
@@ -22,6 +22,11 @@ const EXAMINE_EVERY: Duration = Duration::from_secs(30);
 const SEARCH_EVERY: Duration = Duration::from_secs(1);
 /// How often the host is examined while a unit runs without a lease: its workload waits for a decision.
 const UNDECIDED_EVERY: Duration = Duration::from_secs(5);
+/// How long the first examination waits for the container engine. A slower one is added when it answers.
+const ENGINE_AWAITED_FOR: Duration = Duration::from_millis(1_500);
+
+/// The container engine, or why there is none. `None` until it has answered.
+type EngineResult = Option<Result<Engine, String>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Abilities {
@@ -41,11 +46,32 @@ pub struct Abilities {
 /// ledger is known.
 pub fn start(tasks: &mut JoinSet<()>, local: &LocalNode, stored: Vec<String>) -> watch::Receiver<Abilities> {
     let (found, abilities) = watch::channel(Abilities::default());
-    tasks.spawn(examine(local.clone(), stored, found));
+    let (examined, engine) = watch::channel(None);
+    tasks.spawn(examine_engine(examined));
+    tasks.spawn(examine(local.clone(), stored, engine, found));
     abilities
 }
 
-async fn examine(local: LocalNode, stored: Vec<String>, found: watch::Sender<Abilities>) {
+/// An engine may take many seconds to answer, which must not delay units.
+async fn examine_engine(examined: watch::Sender<EngineResult>) {
+    loop {
+        let engine = Some(holdfast_docker::engine(None).await.map_err(|error| error.to_string()));
+        examined.send_if_modified(|known| {
+            let changed = *known != engine;
+            *known = engine;
+            changed
+        });
+        tokio::time::sleep(EXAMINE_EVERY).await;
+    }
+}
+
+async fn examine(
+    local: LocalNode,
+    stored: Vec<String>,
+    mut engine: watch::Receiver<EngineResult>,
+    found: watch::Sender<Abilities>,
+) {
+    let _slow = tokio::time::timeout(ENGINE_AWAITED_FOR, engine.changed()).await;
     let (mut units, mut seen) = (BTreeMap::new(), Named::default());
     let mut named = || {
         local.read(|ledger| {
@@ -65,7 +91,9 @@ async fn examine(local: LocalNode, stored: Vec<String>, found: watch::Sender<Abi
             units::enable_again(&mut disabled, &units).await;
         }
         let examined = found.borrow().units.keys().cloned().collect();
-        let abilities = measure(&units, &examined).await;
+        let newest = engine.borrow_and_update().clone();
+        let abilities = measure(&units, &examined, newest).await;
+        let has_slices = abilities.docker.as_ref().is_some_and(|e| e.cgroup_driver == CgroupDriver::Systemd);
         if !stops_first && !abilities.lacks.contains_key("systemd") {
             stops_first = units::stop_agent_first().await;
         }
@@ -79,10 +107,13 @@ async fn examine(local: LocalNode, stored: Vec<String>, found: watch::Sender<Abi
         if local.read(|ledger| node_of(ledger, local.identity.session)).is_some() {
             units::release_others(&named()).await;
         }
+        if has_slices && let Err(error) = holdfast_systemd::stop_unused_slices().await {
+            tracing::debug!(%error, "can't stop the slices of ended containers");
+        }
         for _ in 0..pause.as_secs() / SEARCH_EVERY.as_secs() {
             tokio::time::sleep(SEARCH_EVERY).await;
             let now = named();
-            if now != units {
+            if now != units || engine.has_changed().unwrap_or(false) {
                 units = now;
                 break;
             }
@@ -96,7 +127,11 @@ fn node_of(ledger: &Ledger, session: SessionId) -> Option<NodeId> {
 }
 
 /// `examined`: the units whose results are known already.
-async fn measure(units: &BTreeMap<String, Place>, examined: &BTreeSet<String>) -> Abilities {
+async fn measure(
+    units: &BTreeMap<String, Place>,
+    examined: &BTreeSet<String>,
+    engine: EngineResult,
+) -> Abilities {
     let cpus = std::thread::available_parallelism().map_or(0, |cpus| u32::try_from(cpus.get()).unwrap_or(0));
     let memory_bytes = fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_memory(&text));
     let mut abilities = Abilities {
@@ -107,10 +142,10 @@ async fn measure(units: &BTreeMap<String, Place>, examined: &BTreeSet<String>) -
     let mut lack = |what: String, why: String| drop(abilities.lacks.insert(what, clip(&why, SENTENCE_BYTES)));
     // Files of the kernel, which don't block for long.
     let can_end = outside::available().map_err(|error| error.to_string());
-    let engine = holdfast_docker::engine(None).await.map_err(|error| error.to_string());
-    match engine.and_then(|engine| can_end.clone().map(|()| engine)) {
-        Ok(engine) => abilities.docker = Some(engine),
-        Err(why) => lack("docker".to_owned(), why),
+    match engine.map(|engine| engine.and_then(|engine| can_end.clone().map(|()| engine))) {
+        Some(Ok(engine)) => abilities.docker = Some(engine),
+        Some(Err(why)) => lack("docker".to_owned(), why),
+        None => {}
     }
     if let Err(why) = holdfast_systemd::available(None).await.map_err(|error| error.to_string()).and(can_end)
     {

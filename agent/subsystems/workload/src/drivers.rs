@@ -5,9 +5,12 @@
 use crate::{abilities::Abilities, units};
 use cluster_core::{
     ids::{InstanceId, LeaseEpoch},
-    ledger::{Driver, Hook, Resources, Restoring, WorkloadSpec},
+    ledger::{Driver, Hook, Resources, Restoring, STOP_TIMEOUT_MS, WorkloadSpec},
 };
-use holdfast_guard::spec::{GuardSpec, Step, Steps};
+use holdfast_guard::{
+    client_files::{ClientFiles, UNLIMITED_MS},
+    spec::{GuardSpec, Step, Steps},
+};
 use holdfast_systemd::Permission;
 use std::{
     collections::BTreeMap,
@@ -38,6 +41,16 @@ pub fn is_examined(spec: &WorkloadSpec, abilities: &Abilities) -> bool {
     }
 }
 
+/// What an instance waits for until it is ready. `None` if only the checks of its file can tell, and for jobs.
+#[must_use]
+pub fn waits_for(spec: &WorkloadSpec) -> Option<String> {
+    match &spec.driver {
+        Driver::Docker(_) if spec.is_service() => Some(holdfast_docker::WAITS_FOR.to_owned()),
+        Driver::Systemd { unit } if spec.is_service() => Some(holdfast_systemd::waits_for(unit)),
+        _ => None,
+    }
+}
+
 /// Completes the specification of a guard, which has the workload's own command.
 ///
 /// # Errors
@@ -55,7 +68,7 @@ pub fn complete(
     match &spec.driver {
         Driver::Exec => {}
         Driver::Docker(_) => prepare.push(docker(guard, spec, ports, host)?),
-        Driver::Systemd { unit } => systemd(guard, unit, host, units::may_adopt(spec))?,
+        Driver::Systemd { unit } => systemd(guard, spec, unit, host)?,
     }
     if let Some(data) = data {
         let data = holdfast_backup::Settings {
@@ -140,10 +153,12 @@ fn docker(
     let inner = |(name, port): (&String, &u16)| (*port, docker.ports.get(name).copied().unwrap_or(*port));
     let own = ["WORKLOAD", "INSTANCE", "INDEX", "NODE", "GENERATION", "ADDR"];
     let own = own.into_iter().map(|name| format!("HOLDFAST_{name}"));
+    let files = client_files(guard.instance, spec);
     let settings = holdfast_docker::Settings {
         name: format!("holdfast-{}-{}", guard.workload, guard.index),
         command: spec.exec.command.clone(),
         user: spec.exec.user.clone(),
+        group: spec.exec.group.clone(),
         working_dir: spec.exec.working_dir.clone(),
         env: guard.env.keys().chain(guard.secrets.keys()).cloned().chain(own).collect(),
         volumes: docker.volumes.clone(),
@@ -151,25 +166,26 @@ fn docker(
         ports: ports.iter().map(inner).collect(),
         resources: spec.resources,
         cgroup_parent: Some(parent),
-        stop_timeout_ms: spec.recovery.stop_timeout_ms,
+        stop_timeout_ms: if files.is_some() { STOP_TIMEOUT_MS } else { spec.recovery.stop_timeout_ms },
+        files,
+        ignore_healthcheck: docker.ignore_healthcheck || !spec.is_service(),
         labels: [(holdfast_docker::INSTANCE_LABEL.to_owned(), guard.instance.to_string())].into(),
         ..image_settings(spec, &host.abilities)?.expect("the driver is docker")
     };
     let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
     run_client(guard, host, "docker-client", holdfast_docker::VARIABLE, text);
-    let margin = u64::try_from(holdfast_docker::STOP_MARGIN.as_millis()).unwrap_or(u64::MAX);
-    guard.stop_timeout_ms = spec.recovery.stop_timeout_ms.saturating_add(margin);
     guard.outside = vec![path];
     Ok(own_step("image download", &["docker-prepare"], &host.exe))
 }
 
-fn systemd(guard: &mut GuardSpec, unit: &str, host: &DriverHost, adopt: bool) -> Result<(), String> {
+fn systemd(guard: &mut GuardSpec, spec: &WorkloadSpec, unit: &str, host: &DriverHost) -> Result<(), String> {
     let Some(path) = host.abilities.units.get(unit) else {
         return Err(format!("the unit {unit} wasn't found on this node yet"));
     };
     let settings = holdfast_systemd::Settings {
         unit: unit.to_owned(),
-        stop_timeout_ms: guard.stop_timeout_ms,
+        stop_timeout_ms: spec.recovery.stop_timeout_ms,
+        files: client_files(guard.instance, spec),
         permission: Permission {
             guards: host.guards.clone(),
             epoch: guard.epoch,
@@ -177,7 +193,7 @@ fn systemd(guard: &mut GuardSpec, unit: &str, host: &DriverHost, adopt: bool) ->
             lease_ms: guard.lease_ms,
             unleased: (guard.epoch == LeaseEpoch::NONE).then_some(guard.instance),
         },
-        adopt,
+        adopt: units::may_adopt(spec),
         bus: None,
     };
     let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
@@ -186,11 +202,24 @@ fn systemd(guard: &mut GuardSpec, unit: &str, host: &DriverHost, adopt: bool) ->
     Ok(())
 }
 
+/// Creates the files that the agent shares with the client process. Without them, the instance counts as ready once it
+/// runs, and has the time of the workload's file to stop.
+fn client_files(instance: InstanceId, spec: &WorkloadSpec) -> Option<ClientFiles> {
+    let files = ClientFiles::of(instance);
+    let written = files.write_stop_settings((&spec.recovery).into());
+    if let Err(error) = &written {
+        tracing::warn!(%instance, %error, "can't write to /run/holdfast: the readiness of this instance isn't known");
+    }
+    written.is_ok().then_some(files)
+}
+
 /// Makes the guard run a client process with these settings, as the agent's user and without limits of its own.
 fn run_client(guard: &mut GuardSpec, host: &DriverHost, command: &str, variable: &str, settings: String) {
     guard.command = vec![host.exe.display().to_string(), command.to_owned()];
     guard.env.insert(variable.to_owned(), settings);
     (guard.user, guard.working_dir, guard.resources) = (None, None, Resources::default());
+    // The client keeps the time limit of a stop. It may change while the instance runs, and a unit can extend it.
+    guard.stop_timeout_ms = UNLIMITED_MS;
 }
 
 fn data_step(

@@ -16,6 +16,7 @@ pub mod known_messages;
 pub mod last_words;
 pub mod preparations;
 mod probe;
+pub mod readiness;
 pub mod supervisor;
 pub mod units;
 pub mod unsaved_data;

@@ -12,7 +12,7 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-/// How long a unit may take to stop.
+/// How long the examination of this host waits for a unit to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(60);
 /// How long units that run may do so without a lease after their workloads were placed on this node. Less than the
 /// shortest lease: if a guard can't start, the instance may soon start on another node.
