@@ -115,7 +115,9 @@ impl Moving {
             Some((i.index, node, i.generation.unwrap_or_default()))
         });
         let spec = ordered.spec.as_ref().and_then(|spec| workload_message::from_wire(spec).ok());
-        let longest = spec.map_or(0, |spec| spec.stops_within_ms().max(spec.prepares_within_ms()));
+        let longest = spec
+            .map_or(0, |spec| spec.prepares_within_ms())
+            .max(crate::workload_stop::stops_within_ms(ordered));
         Self {
             name: or_dash(&ordered.name),
             from: from.collect(),
@@ -198,6 +200,13 @@ mod tests {
         };
         let instances = instances.iter().enumerate().map(instance).collect();
         Workload { name: "shop".into(), instances, ..Workload::default() }
+    }
+
+    #[test]
+    fn a_move_waits_as_long_as_the_unit_may_take_to_stop() {
+        let mut ordered = workload(&[("n1", InstanceState::Running, 1)]);
+        ordered.instances[0].stop_timeout_ms = Some(600_000);
+        assert_eq!(Moving::new(&ordered, None, None).limit, GRACE + Duration::from_secs(600));
     }
 
     #[test]

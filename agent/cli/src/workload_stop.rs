@@ -75,16 +75,26 @@ fn has_ended(workload: &Workload) -> bool {
     workload.instances.iter().all(|instance| instance.node.is_none()) && workload.away.is_empty()
 }
 
+/// How long the slowest instance may take to end. Its unit or its image may allow more than the workload's file.
+pub fn stops_within_ms(workload: &Workload) -> u64 {
+    let spec = workload.spec.as_ref().and_then(|spec| workload_message::from_wire(spec).ok());
+    let reported =
+        workload.instances.iter().filter_map(|instance| instance.stop_timeout_ms).max().unwrap_or(0);
+    spec.map_or(reported, |spec| {
+        spec.stops_within_ms().saturating_add(reported.saturating_sub(spec.recovery.stop_timeout_ms))
+    })
+}
+
 /// Waits until all instances of a stopped workload have ended. Returns earlier if the workload is started again, or if
 /// a node gets no commands.
 async fn wait_until_ended(
     client: &CliClient,
     mut workload: Workload,
 ) -> Result<(Workload, Vec<String>), CliError> {
-    let spec = workload.spec.as_ref().and_then(|spec| workload_message::from_wire(spec).ok());
-    let limit = GRACE + Duration::from_millis(spec.map_or(0, |spec| spec.stops_within_ms()));
+    let mut limit = GRACE;
     let began = Instant::now();
     while !has_ended(&workload) && workload.stopped {
+        limit = limit.max(GRACE + Duration::from_millis(stops_within_ms(&workload)));
         // If the agent doesn't answer now, the workload is asked for with more patience.
         let nodes = unreachable(client, &workload).await.unwrap_or_default();
         if !nodes.is_empty() {

@@ -358,8 +358,8 @@ impl ApiView<'_> {
             self.state(p.node) == EffectiveState::Dead || self.unreachable(p.node).is_some()
         });
         let ordered_at = slot.map_or(found.created_at, |slot| slot.ordered_at.max(found.created_at));
-        let stops = slot.and_then(|s| s.placement.as_ref()).is_some_and(|p| p.evicted.is_some());
-        let stop_ms = if stops { found.spec.stops_within_ms() } else { 0 };
+        let stops = slot.and_then(|s| s.placement.as_ref()).filter(|p| p.evicted.is_some());
+        let stop_ms = stops.map_or(0, |placement| found.stops_within_ms(placement));
         let is_placed = slot.is_some_and(|slot| slot.placement.is_some());
         let prepare_ms = if is_placed { found.spec.prepares_within_ms() } else { 0 };
         let within_ms = STARTS_WITHIN_MS + prepare_ms + stop_ms;
