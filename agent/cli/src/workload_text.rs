@@ -7,7 +7,7 @@ use super::{
     workload_spec_text::describe,
 };
 use holdfast_proto::v1::{
-    AwayInstance, CheckState, Instance, InstanceState, LeftData, VersionState, Workload, WorkloadKind,
+    AwayInstance, CheckKind, CheckState, Instance, InstanceState, LeftData, VersionState, Workload, WorkloadKind,
     WorkloadVersion,
 };
 
@@ -268,9 +268,13 @@ fn checks(workload: &Workload, view: RenderContext) -> String {
             CheckState::Failing => Tone::Bad,
             _ => Tone::Warn,
         };
+        let name = match check.kind() {
+            CheckKind::Unspecified => or_dash(&check.target),
+            kind => format!("{} {}", word(kind.as_str_name(), "CHECK_KIND"), or_dash(&check.target)),
+        };
         table.row([
             check.index.to_string().into(),
-            format!("{} {}", word(check.kind().as_str_name(), "CHECK_KIND"), or_dash(&check.target)).into(),
+            name.into(),
             Cell::toned(word(check.state().as_str_name(), "CHECK_STATE"), tone),
             ago(check.last_at.as_ref(), view).into(),
             or_dash(check.output.as_deref().unwrap_or_default()).into(),

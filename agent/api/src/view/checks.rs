@@ -1,7 +1,7 @@
 //! The results of health checks, as answers show them.
 
 use super::timestamp;
-use cluster_core::ledger::{AgentState, InstanceState, Ledger, Placement, Workload};
+use cluster_core::ledger::{AgentState, InstanceState, Ledger, Placement, READY_CHECK, Workload};
 use holdfast_config::convert::ToWire as _;
 use holdfast_proto::v1;
 
@@ -25,22 +25,35 @@ pub fn results(ledger: &Ledger, workload: &Workload) -> Vec<v1::Check> {
 }
 
 fn of_instance(workload: &Workload, index: u32, placement: &Placement) -> impl Iterator<Item = v1::Check> {
-    workload.spec_of(placement).checks.iter().map(move |check| {
-        let result = placement.checks.get(&check.probe.to_string());
+    // Its kind is unspecified, because no file declares it.
+    let readiness = placement.checks.get(READY_CHECK);
+    let readiness =
+        readiness.map(|result| (v1::CheckKind::Unspecified.into(), READY_CHECK.to_owned(), Some(result)));
+    let declared = workload.spec_of(placement).checks.iter().map(|check| {
+        (check.probe.to_wire(), check.probe.target(), placement.checks.get(&check.probe.to_string()))
+    });
+    readiness.into_iter().chain(declared).map(move |(kind, target, result)| {
         let state = match result {
             Some(result) if result.passing => v1::CheckState::Passing,
             Some(result) if !result.starting => v1::CheckState::Failing,
             _ => v1::CheckState::Starting,
         };
         v1::Check {
-            kind: check.probe.to_wire(),
-            target: check.probe.target(),
+            kind,
+            target,
             state: state.into(),
             last_at: result.map(|result| timestamp(result.since)),
             output: result.map(|result| result.output.clone()),
             index,
         }
     })
+}
+
+/// What the unit or the container of a running instance waits for.
+#[must_use]
+pub fn why_not_ready(placement: &Placement) -> Option<String> {
+    let waits = placement.checks.get(READY_CHECK).filter(|result| result.starting);
+    waits.filter(|_| placement.state == InstanceState::Running).map(|result| result.output.clone())
 }
 
 /// Why a running instance is unhealthy.

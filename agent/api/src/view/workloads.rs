@@ -216,6 +216,7 @@ impl ApiView<'_> {
                 .or(unconfirmed)
                 .or(unhealthy)
                 .or(reported)
+                .or_else(|| checks::why_not_ready(placement))
                 .or_else(|| self.why_it_stays(workload, index, slot))
                 .or_else(before),
             confined: started && !placement.unconfined,
