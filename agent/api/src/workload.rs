@@ -279,7 +279,11 @@ impl WorkloadApi {
         call: &Call,
         message: v1::ApplyWorkloadsRequest,
     ) -> Result<v1::ApplyWorkloadsResponse, Status> {
-        let (specs, if_version) = (specs::workloads(message.specs)?, message.if_version);
+        let (mut specs, if_version) = (specs::workloads(message.specs)?, message.if_version);
+        if self.0.backend.read(Ledger::next_level) < 3 {
+            // A released file may name the usual time, and must not have to wait for the end of an upgrade.
+            specs.iter_mut().for_each(|spec| spec.recovery.stop_timeout_is_set = false);
+        }
         let check = || {
             self.0.backend.read(|ledger| {
                 ledger.check_specs_bytes(&specs).map_err(|error| errors::rejection(&error))?;

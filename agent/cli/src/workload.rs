@@ -173,6 +173,9 @@ async fn apply(
         }
     }
     session.answer(&answer, |answer| plan(answer, dry_run))?;
+    if !dry_run {
+        workload_files::warn_of_dropped_settings(&client, &specs).await;
+    }
     let updated = answer.changes.iter().filter(|change| change.action() == PlanAction::Update);
     let updated: BTreeSet<&String> = updated.map(|change| &change.workload).collect();
     if !updated.is_empty() {

@@ -1,12 +1,35 @@
 //! Reads the files of `holdfast workload apply`, and reports the mistakes of all of them together.
 
-use super::error::CliError;
-use holdfast_config::{FileError, workload::parse_all};
-use holdfast_proto::v1::WorkloadSpec;
+use super::{error::CliError, text::or_dash};
+use crate::client::CliClient;
+use holdfast_config::{FileError, workload::parse_all, workload_message::from_wire};
+use holdfast_proto::v1::{GetWorkloadRequest, WorkloadSpec};
 use std::path::PathBuf;
 
 /// The most mistakes that are shown.
 const SHOWN_MAX: usize = 20;
+
+/// Warns if an agent of an older release has stored these workloads: it drops the settings that it doesn't know.
+pub async fn warn_of_dropped_settings(client: &CliClient, specs: &[WorkloadSpec]) {
+    for spec in specs.iter().filter(|spec| has_new_settings(spec)) {
+        // The change was made, so an error isn't worth failing for.
+        let stored = client.get_workload(GetWorkloadRequest { name: spec.name.clone() }).await;
+        if stored
+            .ok()
+            .and_then(|answer| answer.workload?.spec)
+            .is_some_and(|stored| !has_new_settings(&stored))
+        {
+            eprintln!(
+                "holdfast: an older agent has ignored settings of {}; apply the file again once all hosts are upgraded",
+                or_dash(&spec.name)
+            );
+        }
+    }
+}
+
+fn has_new_settings(spec: &WorkloadSpec) -> bool {
+    from_wire(spec).is_ok_and(|spec| !spec.is_of_level_2())
+}
 
 pub fn read_all(files: &[PathBuf]) -> Result<Vec<WorkloadSpec>, CliError> {
     let (mut specs, mut mistakes) = (Vec::<WorkloadSpec>::new(), Vec::new());

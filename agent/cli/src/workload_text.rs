@@ -7,8 +7,8 @@ use super::{
     workload_spec_text::describe,
 };
 use holdfast_proto::v1::{
-    AwayInstance, CheckKind, CheckState, Instance, InstanceState, LeftData, VersionState, Workload, WorkloadKind,
-    WorkloadVersion,
+    AwayInstance, CheckKind, CheckState, Instance, InstanceState, LeftData, VersionState, Workload,
+    WorkloadKind, WorkloadVersion,
 };
 
 /// The number of instances named in one cell. The others are only counted.

@@ -203,7 +203,7 @@ pub fn run_before_start(
         }
         let now = holdfast_common::clock::now().boot;
         if let Some(timeout) = signals.stop_asked() {
-            let kill_at = now + timeout;
+            let kill_at = now + tree.limit_stop_of_others(timeout);
             if stop.is_none() && kill_at > now {
                 tree.signal_step(libc::SIGTERM);
             }

@@ -77,7 +77,8 @@ impl Run<'_> {
                 member.signal(libc::SIGTERM);
             }
             continue_stopped(&members);
-            self.stop.get_or_insert(now + self.signals.stop_timeout);
+            let kill_at = now + self.tree.limit_stop_of_others(self.signals.stop_timeout);
+            self.stop = Some(self.stop.map_or(kill_at, |before| before.min(kill_at)));
         }
         self.ended = Some(cause);
     }

@@ -229,6 +229,13 @@ impl Tree {
         }
     }
 
+    /// How long processes other than the main one may take to end. The time-out of a client process is no limit, because
+    /// the client keeps that of its unit or container.
+    pub fn limit_stop_of_others(&self, timeout: std::time::Duration) -> std::time::Duration {
+        let usual = std::time::Duration::from_millis(cluster_core::ledger::STOP_TIMEOUT_MS);
+        if self.outside.is_some() { timeout.min(usual) } else { timeout }
+    }
+
     /// The processes of the tree that /proc shows, without the namespace's init.
     pub fn members(&self) -> Vec<Member> {
         members::of_tree(self.init())

@@ -464,6 +464,7 @@ const OTHER: &[&str] = &[
     "exit code 0",
     "it is missing or has another type",
     "AddMatch",
+    "read the image of",
     "passes only on the host",
     "both are pipes",
     "killed by signal 9",
