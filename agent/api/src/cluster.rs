@@ -70,7 +70,11 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<v1::DrainNodeResponse>, Status> {
         let handle = async |call: Call, message: v1::DrainNodeRequest| {
             self.accept_loss(&call, &message.node, message.accept_loss).await?;
-            if let Some(after_ms) = message.stop_jobs_after_ms {
+            let after_ms = message.stop_jobs_after_ms;
+            // The newest order counts, also one without a limit.
+            let has_limit =
+                |id| self.0.backend.read(|l| l.nodes.get(&id).is_some_and(|node| node.job_limit.is_some()));
+            if after_ms.is_some() || self.find(&message.node).is_ok_and(has_limit) {
                 self.0
                     .write_beside(&call, || {
                         Ok(Body::JobsLimited { node: self.find(&message.node)?, after_ms })

@@ -3,11 +3,12 @@
 use crate::errors;
 use cluster_core::{
     ids::{LogId, NodeId, RequestId},
-    ledger::{Body, Command, Ledger, Node, NodeState, Reply, Role, Slot, WorkloadSpec},
+    ledger::{Body, Command, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, WorkloadSpec},
     recovery::{
         self, Heard, LiveView, RecoveryView,
         placement::{WhyNot, explain},
         places::fulfils,
+        slot_needs::may_keep,
     },
 };
 use holdfast_common::clock;
@@ -98,12 +99,24 @@ pub fn dry_run(
     add_warnings(&copy, &mut planned);
     for change in &mut planned {
         add_nodes(&view, &mut places, change);
+        change.notes.extend(repeats_job(ledger, &copy, &change.workload).map(str::to_owned));
         // The new version isn't known before the entry is written.
         if change.action() != v1::PlanAction::Unchanged {
             change.version = before.get(&change.workload).copied().unwrap_or(0);
         }
     }
     Ok(planned)
+}
+
+/// A note if the change makes a `once` job run again.
+fn repeats_job(before: &Ledger, after: &Ledger, name: &str) -> Option<&'static str> {
+    let (old, new) = (before.workloads.get(name)?, after.workloads.get(name)?);
+    let slot = old.slots.get(&0).filter(|_| old.spec.kind == Kind::Once && old.desired() > 0)?;
+    match &slot.placement {
+        _ if !old.spec.changes_program(&new.spec) => None,
+        Some(_) => Some("the job runs now: it would be stopped, and begin anew"),
+        None => slot.idle.then_some("the job would run again"),
+    }
 }
 
 type Places = BTreeMap<(String, u32), Result<NodeId, WhyNot>>;
@@ -134,8 +147,10 @@ fn add_nodes(view: &RecoveryView<'_>, places: &mut Places, change: &mut v1::Plan
         }
     }
     let placed = workload.slots.values().filter_map(|slot| slot.placement.as_ref());
-    let outdated = placed.filter(|placement| workload.is_outdated(placement)).count();
-    if outdated > 0 {
+    let is_replaced =
+        |placement: &&Placement| workload.is_outdated(placement) && !may_keep(ledger, workload, placement);
+    let outdated = placed.filter(is_replaced).count();
+    if outdated > 0 && !ledger.counts_attempts(workload) {
         let most = workload.spec.update.max_unavailable;
         change.notes.push(format!("{outdated} of its instances would be replaced, {most} at a time"));
     }

@@ -51,6 +51,9 @@ pub enum WorkloadCommand {
         /// Start from the newest snapshot now, without what was written after it, although its host may return
         #[arg(long)]
         accept_loss: bool,
+        /// Wait until it is healthy, or until a `once` job has ended; then the exit code is the job's
+        #[arg(long)]
+        wait: bool,
     },
     /// Replace the instances one at a time, which also spreads them over the nodes again
     Restart { workload: String },
@@ -83,10 +86,16 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
         }
         WorkloadCommand::Logs(args) => workload_logs::print(session, &client, args).await?,
         WorkloadCommand::Stop(args) => return workload_stop::stop(session, &client, args).await,
-        WorkloadCommand::Start { workload, accept_loss } => {
+        WorkloadCommand::Start { workload, accept_loss, wait } => {
             let answer = client.start_workload(StartWorkloadRequest { name: workload, accept_loss }).await?;
             let nodes = workload_state::nodes(&client).await;
-            session.answer(&answer.workload.unwrap_or_default(), |w| workload_state::started(w, &nodes))?;
+            let workload = answer.workload.unwrap_or_default();
+            session.answer(&workload, |w| workload_state::started(w, &nodes))?;
+            if wait {
+                for sentence in workload_wait::wait_for_start(&client, &workload).await? {
+                    eprintln!("{sentence}");
+                }
+            }
         }
         WorkloadCommand::Restart { workload } => {
             let answer = client.restart_workload(RestartWorkloadRequest { name: workload }).await?;

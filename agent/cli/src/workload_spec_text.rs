@@ -77,7 +77,7 @@ pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
         let next = if recovery.restart_on_failure_only {
             "ends the instance for good"
         } else {
-            "it is started again"
+            "it is started again; that is no failure after a healthy run"
         };
         lines.push(("Exit code 0", next.to_owned()));
     }
@@ -231,7 +231,7 @@ mod tests {
             ),
             (unit, "", "Stop", "the unit's signal; SIGKILL after the unit's time"),
             (image, "recovery.stop_timeout = \"10s\"", "Stop", "the image's signal; SIGKILL after 10 s"),
-            (exec, "", "Exit code 0", "it is started again"),
+            (exec, "", "Exit code 0", "it is started again; that is no failure after a healthy run"),
             (exec, "recovery.restart.on = \"failure\"", "Exit code 0", "ends the instance for good"),
             (exec, "exec.group = \"shop\"", "Group", "shop"),
             (

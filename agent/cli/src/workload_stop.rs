@@ -7,6 +7,7 @@ use super::{
 };
 use crate::client::CliClient;
 use clap::Args;
+use cluster_core::ledger::KILLED_AT_STOP;
 use holdfast_config::workload_message;
 use holdfast_proto::v1::{GetNodeRequest, StopWorkloadRequest, Workload};
 use std::{
@@ -57,6 +58,9 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
         (false, _) => format!("{} will stop, and stays stopped.\n", or_dash(&w.name)),
     };
     session.answer(&workload, text)?;
+    for instance in workload.instances.iter().filter(|i| i.detail.as_deref() == Some(KILLED_AT_STOP)) {
+        eprintln!("holdfast: instance {} was {KILLED_AT_STOP}; see recovery.stop_timeout", instance.index);
+    }
     if !unreachable.is_empty() {
         let what = format!(
             "{} may still be running: {}; holdfast workload show {0} shows when it has ended",

@@ -122,11 +122,12 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         notes.extend(waits.filter(|waits| !notes.contains(waits)));
         notes.extend((!ports.is_empty()).then_some(ports.as_str()));
         let completed = ago(instance.completed_at.as_ref(), view);
-        let completed = format!("last run completed {completed}");
+        let run = if instance.run_failed { "an earlier run" } else { "last run" };
+        let completed = format!("{run} completed {completed}");
         notes.extend(instance.completed_at.is_some().then_some(completed.as_str()));
         let backup = backup_note(instance, view);
         notes.extend(backup.as_deref());
-        let (run, stop) = (run_note(instance, workload), stop_note(instance, workload));
+        let (run, stop) = (run_note(instance), stop_note(instance, workload));
         notes.extend(run.as_deref().into_iter().chain(stop.as_deref()));
         if running && !instance.confined {
             notes.push("not confined: the host has no PID namespace for it");
@@ -171,20 +172,12 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
 }
 
 /// The attempts of a job's present or failed run.
-fn run_note(instance: &Instance, workload: &Workload) -> Option<String> {
-    let code = |before: &str| {
-        instance.exit_code.map(|code| format!("{before} exit code {code}")).unwrap_or_default()
-    };
-    if !instance.run_failed {
-        let is_repeated = instance.attempts > 1 && instance.node.is_some();
-        return is_repeated
-            .then(|| format!("attempt {}{}", instance.attempts, code("; the last one ended with")));
+fn run_note(instance: &Instance) -> Option<String> {
+    match (instance.run_failed, instance.node.is_some()) {
+        (true, _) => Some(format!("after {}", count(instance.attempts, "attempt"))),
+        (false, true) if instance.attempts > 1 => Some(format!("attempt {}", instance.attempts)),
+        _ => None,
     }
-    let next = match workload.kind() {
-        WorkloadKind::Once => format!("; `holdfast workload start {}` runs it again", workload.name),
-        _ => String::new(),
-    };
-    Some(format!("the last run failed after {}{}{next}", count(instance.attempts, "attempt"), code(", with")))
 }
 
 /// The stop timeout of its unit or its image, unless the workload has one of its own.
@@ -339,14 +332,9 @@ mod tests {
             show(&workload, RenderContext { now_ms: 0, color: false })
         };
         let failed = Instance { attempts: 4, run_failed: true, exit_code: Some(7), ..Instance::default() };
-        let text = "the last run failed after 4 attempts, with exit code 7";
-        assert!(shown(WorkloadKind::Cron, failed.clone()).contains(&format!("{text}\n")));
-        assert!(
-            shown(WorkloadKind::Once, failed.clone())
-                .contains(&format!("{text}; `holdfast workload start job`"))
-        );
+        assert!(shown(WorkloadKind::Cron, failed.clone()).contains("after 4 attempts\n"));
         let again = Instance { attempts: 2, run_failed: false, node: Some("n1".into()), ..failed };
-        assert!(shown(WorkloadKind::Once, again).contains("attempt 2; the last one ended with exit code 7"));
+        assert!(shown(WorkloadKind::Once, again).contains("attempt 2\n"));
         let unit = Instance { stop_timeout_ms: Some(90_000), ..Instance::default() };
         assert!(shown(WorkloadKind::Singleton, unit).contains("may take 1 min 30 s to stop"));
     }

@@ -44,6 +44,12 @@ pub async fn wait(client: &CliClient, changes: &[PlannedChange]) -> Result<Vec<S
             if let Some(error) = failed_job(&workload, change.version) {
                 return Err(error);
             }
+            if is_stopped_job(&workload, waited) {
+                let what = format!(
+                    "{name} is stopped, and hasn't completed; holdfast workload start --wait {name} runs it"
+                );
+                return Err(CliError::Failed(what));
+            }
             match outcome(&workload, change.version) {
                 Some(Ok(state)) => {
                     // The wait leaves out what can't run now, such as a daemon on a node that is away.
@@ -103,6 +109,26 @@ fn failed_job(workload: &Workload, version: u64) -> Option<CliError> {
     })
 }
 
+/// Whether it is a `once` job that is stopped instead of being done. `is_new`: an earlier completion doesn't count.
+fn is_stopped_job(workload: &Workload, is_new: bool) -> bool {
+    let has_completed = !is_new && workload.instances.iter().any(|instance| instance.completed_at.is_some());
+    workload.kind() == WorkloadKind::Once && workload.stopped && !has_completed
+}
+
+/// As [`wait`], for a workload that was just started.
+///
+/// # Errors
+/// It has failed, or isn't healthy in time.
+pub async fn wait_for_start(client: &CliClient, workload: &Workload) -> Result<Vec<String>, CliError> {
+    let version = workload.versions.last().map_or(workload.version, |last| last.version);
+    let action = PlanAction::Update.into();
+    wait(
+        client,
+        &[PlannedChange { workload: workload.name.clone(), version, action, ..PlannedChange::default() }],
+    )
+    .await
+}
+
 /// How far it is, while nothing is wrong.
 fn progress(workload: &Workload, version: u64) -> String {
     let name = or_dash(&workload.name);
@@ -135,7 +161,8 @@ fn obstacle(workload: &Workload) -> String {
     let failing =
         |state| matches!(state, InstanceState::Failed | InstanceState::Unhealthy | InstanceState::Starting);
     let failing = workload.instances.iter().find(|instance| {
-        failing(instance.state()) && instance.detail.as_ref().is_some_and(|detail| !detail.is_empty())
+        (failing(instance.state()) || instance.keeps_failing)
+            && instance.detail.as_ref().is_some_and(|detail| !detail.is_empty())
     });
     failing.map_or_else(String::new, |instance| {
         let detail = instance.detail.as_deref().unwrap_or_default();
@@ -246,6 +273,17 @@ mod tests {
         assert_eq!(exit_code_of(true, Some(42)), Some(42));
         assert_eq!(exit_code_of(true, None), Some(1), "its deadline has passed");
         assert_eq!(exit_code_of(true, Some(0)), Some(1), "a hook has failed");
+    }
+
+    #[test]
+    fn a_stopped_job_isnt_done() {
+        let job = |completed_at| {
+            let instances = vec![Instance { completed_at, ..Instance::default() }];
+            Workload { kind: WorkloadKind::Once.into(), stopped: true, instances, ..Workload::default() }
+        };
+        let earlier = Some(holdfast_proto::timestamp(1));
+        assert!(is_stopped_job(&job(None), false) && is_stopped_job(&job(earlier), true));
+        assert!(!is_stopped_job(&job(earlier), false), "its file is unchanged since it completed");
     }
 
     #[test]

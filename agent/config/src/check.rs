@@ -113,6 +113,9 @@ fn host(section: &Section<'_>, kind: &str) -> Result<Option<String>, FileError> 
 pub(super) fn check_url(text: &str) -> Result<(), String> {
     let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
     match url {
+        None if text.contains('$') => {
+            Err("variables aren't replaced in a URL; for an assigned port, use an exec check that reads the variable".to_owned())
+        }
         None => Err(format!(
             "\"{}\" isn't a URL; write one like \"http://127.0.0.1:8080/health\"",
             text.escape_debug()

@@ -214,7 +214,8 @@ pub(super) fn time(
     key: &str,
     range: std::ops::RangeInclusive<u64>,
 ) -> Result<Option<u64>, FileError> {
-    let Some(text) = section.text(key)? else { return Ok(None) };
+    let without_unit = |_| section.bad(key, "write a time with its unit, in quotes, like \"30s\" or \"5m\"");
+    let Some(text) = section.text(key).map_err(without_unit)? else { return Ok(None) };
     let ms = milliseconds(&text).map_err(|e| section.bad(key, e))?;
     if !range.contains(&ms) {
         let what = format!("\"{text}\" is out of range; use {}ms to {}s", range.start(), range.end() / 1_000);

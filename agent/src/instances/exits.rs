@@ -1,14 +1,15 @@
-//! The ends of instances that this node doesn't treat as failures to repair: those of jobs, which the leader repeats, and
-//! exit code 0 of a service after a healthy run. From feature level 3 on.
+//! The ends of instances that this node doesn't treat as failures to repair: those of jobs, which the leader repeats, exit
+//! code 0 of a service after a healthy run, and a kill at the end of a stop. From feature level 3 on.
 
 use super::{Instances, Key};
 use cluster_core::{
     ids::InstanceId,
     instance::{Advice, Cause, Exit, Outcome},
-    ledger::{Driver, WorkloadSpec},
+    ledger::{Driver, StopSignal, WorkloadSpec},
 };
 use holdfast_common::clock;
 
+pub(super) const SIGKILL: i32 = 9;
 /// A process without checks that ends sooner hasn't worked: it may have put itself into the background.
 const PROCESS_WORKED_AFTER_MS: u64 = 1_000;
 /// The same for a unit or a container, whose start takes some of that time.
@@ -28,7 +29,23 @@ impl Instances {
             return Some(Advice::Final);
         }
         let has_succeeded = *outcome == Outcome::Ran { exit: Exit::Code(0), cause: Cause::Exited };
-        (has_succeeded && self.was_healthy(instance, spec)).then_some(Advice::Healthy)
+        (has_succeeded && (self.adopted.contains(&instance) || self.was_healthy(instance, spec)))
+            .then_some(Advice::Healthy)
+    }
+
+    /// Whether it was killed although its workload asks for another signal first.
+    pub(super) fn is_kill_at_stop(&self, instance: InstanceId, outcome: &Outcome) -> bool {
+        // The client process of a container exits as a shell would.
+        const KILLED: i32 = 128 + SIGKILL;
+        let spec = self.of_instance.get(&instance).and_then(|key| self.spec_at_level_3(key));
+        let has_time = |spec: &WorkloadSpec| {
+            spec.recovery.stop_signal != Some(StopSignal::Kill) && spec.recovery.stop_timeout_ms > 0
+        };
+        let is_killed = matches!(
+            outcome,
+            Outcome::Ran { exit: Exit::Signal(SIGKILL) | Exit::Code(KILLED), cause: Cause::Stopped }
+        );
+        is_killed && spec.is_some_and(has_time)
     }
 
     /// An instance may end before a new agent knows the ledger. Then what the earlier agent stored counts.

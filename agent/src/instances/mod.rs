@@ -160,6 +160,10 @@ pub struct Instances {
     pids: BTreeMap<InstanceId, u32>,
     /// The health checks that each running instance has passed at least once.
     passed: BTreeMap<InstanceId, BTreeSet<String>>,
+    /// The instances that an earlier agent has started. It isn't known what their checks said before.
+    adopted: BTreeSet<InstanceId>,
+    /// Whether the instance whose end is being handled was killed at the end of its time to stop.
+    was_killed_at_stop: bool,
     /// The control groups in which another program runs an instance.
     outside: BTreeMap<InstanceId, Vec<String>>,
     /// The workloads that instances here wait for, as their output names them.
@@ -227,6 +231,8 @@ impl Instances {
             suspects: parts.suspects,
             pids: BTreeMap::new(),
             passed: BTreeMap::new(),
+            adopted: BTreeSet::new(),
+            was_killed_at_stop: false,
             outside: BTreeMap::new(),
             awaited: BTreeMap::new(),
             wanted: BTreeMap::new(),
@@ -258,6 +264,7 @@ impl Instances {
                 );
                 let key = (spec.workload.clone(), spec.index);
                 self.of_instance.insert(spec.instance, key.clone());
+                self.adopted.insert(spec.instance);
                 self.outside.insert(spec.instance, spec.outside.clone());
                 self.may_pause.extend((spec.freeze_for_ms > 0).then_some((spec.instance, spec.epoch)));
                 let placement = Placement {
@@ -413,8 +420,10 @@ impl Instances {
 
                 self.last_words = last_words::read(&last_lines, &outcome, &self.rules);
                 let own_advice = self.advice_for_end(instance, &outcome);
+                self.was_killed_at_stop = self.is_kill_at_stop(instance, &outcome);
                 self.running.remove(&instance);
                 self.passed.remove(&instance);
+                self.adopted.remove(&instance);
                 self.pids.remove(&instance);
                 if confirmed {
                     self.unreadable.remove(&instance);
@@ -437,7 +446,7 @@ impl Instances {
                 }
             }
         }
-        (self.last_words, self.ended_at) = (LastWords::default(), None);
+        (self.last_words, self.ended_at, self.was_killed_at_stop) = (LastWords::default(), None, false);
         self.update_care();
     }
 

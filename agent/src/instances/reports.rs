@@ -1,6 +1,6 @@
 //! Reports to the ledger: converts what the slots report about instances, and queues it.
 
-use super::{Instances, Key};
+use super::{Instances, Key, exits::SIGKILL};
 use cluster_core::{
     ids::{Generation, InstanceId, NodeId},
     instance::{Cause, Exit, Outcome, Report},
@@ -61,7 +61,8 @@ impl Instances {
             }
             Report::Ended { generation, confirmed } => {
                 if confirmed && !self.starts_after_boot(key) {
-                    let report = ledger::Report::Ended { exit: None };
+                    let exit = self.was_killed_at_stop.then_some(ledger::Exit::Signal(SIGKILL));
+                    let report = ledger::Report::Ended { exit };
                     self.report(workload, index, generation, InstanceId(0), report);
                 }
             }

@@ -111,7 +111,7 @@ fn own_terms(first: u64) -> Vec<Body> {
             version: first + 8,
         },
         placed("import", 0, long),
-        Body::JobsLimited { node, after_ms: 60_000 },
+        Body::JobsLimited { node, after_ms: Some(60_000) },
         Body::NodeDraining { node },
         reported("import", 0, 6, Report::GaveUp { exit: Exit::Code(3), detail: String::new() }),
         Body::RunFailed { name: "import".to_owned(), began_at: now, reason: "it is late".to_owned() },

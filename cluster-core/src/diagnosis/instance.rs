@@ -36,6 +36,12 @@ pub fn diagnose(evidence: Evidence<'_>, failure: &Failure, name: &str, index: u3
     let workload = ledger.workloads.get(name);
     let slot = workload.and_then(|workload| workload.slots.get(&index));
     let run = slot.filter(|slot| slot.run.has_failed).map(|slot| &slot.run);
+    let is_given_up = failure.steps.iter().any(|step| step.action == Action::Page);
+    let is_job = workload.is_some_and(|workload| ledger.counts_attempts(workload));
+    if let Some(known) = failure.diagnosis.as_deref().filter(|_| is_job && is_given_up && run.is_none()) {
+        // A later run has begun, and the slot no longer shows how this one ended.
+        return known.clone();
+    }
     let is_late = run.is_some_and(|run| run.is_late);
     let stopped = run.and_then(|run| run.last_end.as_ref()).filter(|end| end.was_stopped);
     if let Some(end) = stopped.filter(|_| !is_late && failure.exit.is_none()) {

@@ -207,7 +207,8 @@ impl Ledger {
         let to = Some(placement.node);
         let action = match &placement.restore {
             Some(Restoring::Newest | Restoring::Snapshot(_)) => Action::Restore,
-            _ if from == to => Action::Restart,
+            // The first attempt of a job's next run moves nothing.
+            _ if from == to || (slot.run.attempts, slot.run.failed_starts) == (1, 0) => Action::Restart,
             _ => Action::Migrate,
         };
         self.begin_step(entry, id, action, from, to);

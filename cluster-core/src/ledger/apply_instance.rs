@@ -20,6 +20,10 @@ use crate::{
 /// Nodes that are remembered because they gave up an instance; at the limit the oldest is forgotten.
 const GAVE_UP_ON_MAX: usize = 64;
 
+const SIGKILL: i32 = 9;
+/// What events and answers say for `Slot::was_killed`.
+pub const KILLED_AT_STOP: &str = "killed, as it didn't end within its time to stop";
+
 /// The instance that a report is about, and the node that reports.
 #[derive(Clone, Copy)]
 pub(super) struct ReportedInstance<'a> {
@@ -317,7 +321,11 @@ impl Ledger {
         let evicted = self.placement_mut(reported).and_then(|placement| placement.evicted.clone());
         let failed = self.free_slot(entry, reported);
         let (how, on) = (exit.map_or("ended".to_owned(), describe_exit), self.node_name(reported.node));
-        self.add_exited_event(entry, reported, &how);
+        let was_killed = evicted.is_some() && exit == Some(Exit::Signal(SIGKILL)) && self.has_level(3);
+        self.slot_mut(reported.workload, reported.index)
+            .into_iter()
+            .for_each(|slot| slot.was_killed = was_killed);
+        self.add_exited_event(entry, reported, if was_killed { KILLED_AT_STOP } else { &how });
         let evidence = match &evicted {
             Some(reason) => format!("stopped on {on}: {reason}"),
             None => format!("{how} on {on} without being asked to"),

@@ -71,7 +71,7 @@ impl Ledger {
         self.count_attempt(entry, name, index);
         let slot = self.workloads.get_mut(name).and_then(|w| w.slots.get_mut(&index));
         let slot = slot.expect("check_slot found it");
-        (slot.moving, slot.preparation) = (None, None);
+        (slot.moving, slot.preparation, slot.was_killed) = (None, None, false);
         slot.restored |= restore;
         let restore = slot.restoring.take().or_else(|| restore.then_some(Restoring::Newest));
         let restore = restore.or_else(|| (runs_there && slot.home.is_none()).then_some(Restoring::Keep));

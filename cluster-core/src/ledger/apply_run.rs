@@ -109,10 +109,10 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
-    pub(super) fn jobs_limited(&mut self, entry: &Entry<'_>, node: NodeId, after_ms: u64) -> Outcome {
+    pub(super) fn jobs_limited(&mut self, entry: &Entry<'_>, node: NodeId, after_ms: Option<u64>) -> Outcome {
         self.listed(node)?;
-        let limit = JobLimit { since: entry.now, after_ms };
-        self.nodes.get_mut(&node).into_iter().for_each(|node| node.job_limit = Some(limit));
+        let limit = after_ms.map(|after_ms| JobLimit { since: entry.now, after_ms });
+        self.nodes.get_mut(&node).into_iter().for_each(|node| node.job_limit = limit);
         Ok(Reply::Done)
     }
 

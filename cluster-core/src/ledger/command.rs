@@ -191,10 +191,10 @@ pub enum Body {
     NodeDraining {
         node: NodeId,
     },
-    /// The drain of the node ends its jobs after this time. Feature level 3.
+    /// The drain of the node ends its jobs after this time. `None`: it waits for them. Feature level 3.
     JobsLimited {
         node: NodeId,
-        after_ms: u64,
+        after_ms: Option<u64>,
     },
     NodeUndrained {
         node: NodeId,

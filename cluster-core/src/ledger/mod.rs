@@ -73,6 +73,7 @@ mod workloads;
 
 pub use agent_process::{AgentProcess, AgentRestart};
 pub use apply::UnsupportedLevel;
+pub use apply_instance::KILLED_AT_STOP;
 pub use apply_posted::POSTED_PREFIX;
 pub use away::Away;
 pub use command::*;

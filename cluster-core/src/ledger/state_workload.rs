@@ -196,6 +196,9 @@ pub struct Slot {
     /// Its instances have done so before the change, too. So that is their way to work.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_short_runs: bool,
+    /// Its last instance was asked to end, and was killed because it didn't in time.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub was_killed: bool,
 }
 
 /// Done by the next node, before the present instance is asked to end.

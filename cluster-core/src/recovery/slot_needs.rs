@@ -462,7 +462,8 @@ fn unplaced(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot) -> Ne
         return match (&slot.lost, slot.failure, slot.waits_for) {
             (Some(lost), None, _) => open_failure(ledger, lost),
             (_, _, Some(_)) => Need::Nothing,
-            _ => jobs::next_attempt(workload, slot),
+            // This also waits for a lost host, as long as `move_after` says.
+            _ => unless_data_is_away(ledger, workload, slot, jobs::next_attempt(workload, slot)),
         };
     }
     match failure_of(ledger, slot) {

@@ -254,7 +254,8 @@ impl ApiView<'_> {
         slot: Option<&Slot>,
     ) -> (v1::InstanceState, Option<String>) {
         if workload.stopped || workload.deleted {
-            return (v1::InstanceState::Stopped, None);
+            let killed = slot.filter(|slot| slot.was_killed).map(|_| ledger::KILLED_AT_STOP.to_owned());
+            return (v1::InstanceState::Stopped, killed);
         }
         let Some(slot) = slot else {
             return (v1::InstanceState::Pending, Some(self.why_unplaced()));

@@ -173,12 +173,13 @@ fn a_change_that_the_next_node_cant_run_stops_nothing() {
     };
     play.apply(vec![image("db:1")]);
     play.run(10_000);
-    let before = slot(&play).placement.clone();
+    let process = |play: &Play| slot(play).placement.as_ref().map(|p| (p.generation, p.version, p.state));
+    let before = process(&play);
     play.apply(vec![image("db:no-such-tag")]);
     play.run(300);
     get_ready(&mut play, Some("there is no such image"));
     play.run(10_000);
-    assert_eq!(slot(&play).placement, before, "the old version was never stopped");
+    assert_eq!(process(&play), before, "the old version was never stopped");
     let workload = &play.ledger.workloads["db"];
     assert_eq!(workload.spec, image("db:1"));
     assert!(workload.rolled_back.as_ref().unwrap().reason.contains("there is no such image"));
@@ -203,7 +204,7 @@ fn a_change_to_an_unknown_unit_stops_nothing() {
         });
         play.run(10_000);
         let placements = |play: &Play| -> Vec<_> {
-            play.ledger.placements().map(|(_, _, placement)| placement.clone()).collect()
+            play.ledger.placements().map(|(_, _, p)| (p.generation, p.version, p.state)).collect()
         };
         let before = placements(&play);
         assert!(!before.is_empty());

@@ -1,7 +1,9 @@
 //! Scripts of jobs: their attempts, deadlines, drains and alerts.
 
 use super::super::harness::{Play, singleton};
-use crate::ledger::{Body, Cause, CronSchedule, Exit, InstanceState, Kind, Reply, Report, WorkloadSpec};
+use crate::ledger::{
+    Body, Cause, CronSchedule, Exit, InstanceState, Kind, MoveAfter, Reply, Report, WorkloadSpec,
+};
 
 const MINUTE: u64 = 60_000;
 
@@ -130,6 +132,26 @@ fn an_attempt_on_a_lost_host_counts() {
 }
 
 #[test]
+fn a_job_waits_for_its_lost_host_as_long_as_its_file_says() {
+    for attempts in [0, 1] {
+        let mut spec = job(attempts);
+        spec.recovery.move_after = MoveAfter::Lost(3 * MINUTE);
+        let mut play = running(spec);
+        let host = play.where_is("job", 0);
+        play.lose(&[host.as_str()]);
+        play.run(170_000);
+        assert_eq!((play.count("placed job"), has_failed(&play)), (1, false), "{:?}", play.trace);
+        play.run(20_000);
+        assert_eq!(
+            (play.count("placed job"), has_failed(&play)),
+            (1 + attempts as usize, attempts == 0),
+            "{:?}",
+            play.trace
+        );
+    }
+}
+
+#[test]
 fn a_start_that_fails_costs_no_attempt() {
     let mut play = running(job(0));
     for nth in 2..=4 {
@@ -146,7 +168,9 @@ fn a_drain_waits_for_a_job_as_long_as_the_operator_allows() {
     for (attempts, limit) in [(3, None), (3, Some(MINUTE)), (0, Some(MINUTE))] {
         let mut play = running(job(attempts));
         let node = play.node_of("job", 0).unwrap();
-        limit.into_iter().for_each(|after_ms| drop(play.commit(Body::JobsLimited { node, after_ms })));
+        // The newest order counts.
+        play.commit(Body::JobsLimited { node, after_ms: Some(1_000) });
+        play.commit(Body::JobsLimited { node, after_ms: limit });
         play.commit(Body::NodeDraining { node });
         play.run(55_000);
         assert_eq!(play.count("evicted"), 0);
@@ -167,9 +191,11 @@ fn a_job_that_is_stopped_isnt_said_to_have_crashed() {
         let mut play = running(WorkloadSpec { deadline_ms, ..job(0) });
         play.diagnoses = true;
         let node = play.node_of("job", 0).unwrap();
-        play.commit(Body::JobsLimited { node, after_ms: 10_000 });
+        play.commit(Body::JobsLimited { node, after_ms: Some(10_000) });
         play.commit(Body::NodeDraining { node });
         play.run(30_000);
+        play.commit(Body::WorkloadStarted { name: "job".to_owned() });
+        play.run(3_000);
         let diagnosis = play.failure("job/0").1.diagnosis.clone().unwrap();
         assert_eq!(diagnosis.cause, cause, "{}", diagnosis.summary);
         assert_eq!(diagnosis.summary.to_string().contains("is drained"), deadline_ms.is_none());

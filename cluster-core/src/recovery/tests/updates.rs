@@ -252,13 +252,16 @@ fn a_change_that_no_node_can_run_stops_nothing_and_is_taken_back() {
     (1..=2).for_each(|n| play.ledger.nodes.get_mut(&NodeId(n)).unwrap().profile.memory_bytes = 1 << 30);
     play.apply(vec![singleton("db")]);
     play.run(10_000);
-    let before = play.ledger.slot("db", 0).and_then(|slot| slot.placement.clone());
+    let process = |play: &Play| {
+        play.ledger.slot("db", 0)?.placement.as_ref().map(|p| (p.generation, p.version, p.state))
+    };
+    let before = process(&play);
     let mut large = singleton("db");
     large.resources.memory_bytes = 1 << 40;
     play.apply(vec![large]);
     play.run(130_000);
     let workload = &play.ledger.workloads["db"];
-    assert_eq!(workload.slots[&0].placement, before);
+    assert_eq!(process(&play), before);
     let reason = &workload.rolled_back.as_ref().expect("it was taken back").reason;
     assert!(reason.contains("2 without enough free memory"), "{reason}");
 }

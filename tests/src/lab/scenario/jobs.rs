@@ -16,6 +16,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         lab.route_alerts(0)?;
         for round in 1..=count {
             report.add(ends_by_plan(lab, &format!("worker-{round}"))?);
+            report.add(ignores_its_stop(lab, &format!("deaf-{round}"))?);
             report.add(is_drained(lab, &format!("payout-{round}"))?);
             report.add(fails(lab, &format!("migration-{round}"))?);
             report.add(fails_without_agent(lab, &format!("letters-{round}"))?);
@@ -64,7 +65,7 @@ fn await_alert(lab: &Lab, name: &str) -> Result<(), LabError> {
     })
 }
 
-fn ends_by_plan(lab: &Lab, name: &str) -> Result<Run, LabError> {
+fn ends_by_plan(lab: &mut Lab, name: &str) -> Result<Run, LabError> {
     let mut run = Run::new("a worker exits with code 0");
     let failures = lab.failures(0).map_err(LabError::Failed)?.len();
     let once = format!("{name}-once");
@@ -73,6 +74,18 @@ fn ends_by_plan(lab: &Lab, name: &str) -> Result<Run, LabError> {
     wait_until("five starts", SETTLES, || {
         if starts(lab, name) >= 5 { Ok(()) } else { has_begun(lab, name, 5) }
     })?;
+    // Its next end happens while its agent is away.
+    let status = lab.until(0, "the worker to run", SETTLES, |status| status.running(name).is_some())?;
+    let host =
+        lab.number(status.running(name).and_then(|instance| instance.node.as_deref()).unwrap_or_default())?;
+    lab.hosts[host].kill();
+    std::thread::sleep(Duration::from_secs(2));
+    let before = starts(lab, name);
+    lab.start(host)?;
+    wait_until("two more starts", SETTLES, || {
+        if starts(lab, name) > before + 1 { Ok(()) } else { has_begun(lab, name, before + 2) }
+    })?;
+    lab.until_healthy(SETTLES)?;
     let now = lab.failures(0).map_err(LabError::Failed)?;
     run.check(now.len() == failures, || format!("a failure was opened: {now:?}"));
     run.problems.extend(has_begun(lab, &once, 1).err());
@@ -106,7 +119,21 @@ fn fails(lab: &Lab, name: &str) -> Result<Run, LabError> {
         run.problems.extend(has_begun(lab, name, 3).err());
     }
     await_alert(lab, name)?;
+    let done = lab.cli(0, &["workload", "start", "--wait", name])?;
+    run.check(done.code == Some(42), || format!("start --wait ended with {done:?}"));
+    run.problems.extend(has_begun(lab, name, 6).err());
     lab.ask(0, &["workload", "delete", name])?;
+    Ok(run)
+}
+
+fn ignores_its_stop(lab: &Lab, name: &str) -> Result<Run, LabError> {
+    let mut run = Run::new("a service ignores its stop signal");
+    let path =
+        file(lab, name, "trap '' TERM; echo deaf >>$LOG; sleep 1000", "recovery.stop_timeout = \"200ms\"")?;
+    lab.ask(0, &["workload", "apply", &path])?;
+    wait_until("its trap", SETTLES, || has_begun(lab, name, 2))?;
+    let done = lab.cli(0, &["workload", "stop", name])?;
+    run.check(done.stderr.contains("was killed"), || format!("stop ended with {done:?}"));
     Ok(run)
 }
 
