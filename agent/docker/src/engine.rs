@@ -116,7 +116,7 @@ pub async fn connect(socket: &Path) -> Result<Docker, EngineError> {
     Ok(connect_within(socket, ANSWER_WITHIN).await?.0)
 }
 
-/// Also returns the id of the user who listens at the socket.
+/// Also returns the id of the user that owns the listening process.
 async fn connect_within(socket: &Path, limit: Duration) -> Result<(Docker, u32), EngineError> {
     // Bollard doesn't say why it can't connect.
     let stream = timeout(limit, UnixStream::connect(socket)).await.map_err(|_| silent(socket, limit))?;
@@ -160,7 +160,7 @@ fn unreachable(socket: PathBuf, error: io::Error) -> EngineError {
     }
 }
 
-/// `owner`: the id of the user who listens at the socket.
+/// `owner`: the id of the user that owns the listening process.
 fn judge(
     socket: &Path,
     owner: u32,

@@ -1,5 +1,5 @@
-//! The ends of instances that this node doesn't treat as failures to repair: those of jobs, which the leader repeats, exit
-//! code 0 of a service after a healthy run, and a kill at the end of a stop. From feature level 3 on.
+//! Classifies the end of an instance, from feature level 3 on. The leader repeats a job, so this node doesn't. Exit code 0
+//! of a service after a healthy run is no failure. A kill at the end of a stop is reported.
 
 use super::{Instances, Key};
 use cluster_core::{

@@ -2,7 +2,7 @@
 //!
 //! From feature level 2 on a change only records what should run. An instance that runs by an earlier specification is
 //! outdated (`Workload::is_outdated`), and the leader replaces it. A singleton that can stay on its node is restarted
-//! there by the node itself.
+//! there by the node itself. From level 3 on, an instance whose process isn't touched is kept (apply_keep.rs).
 
 use super::{
     apply::{Entry, Outcome, reject},

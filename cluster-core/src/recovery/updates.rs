@@ -73,7 +73,8 @@ impl Round<'_, '_> {
     /// were replaced have stayed so for a while. So a bad change harms no more instances than may be missing. An
     /// instance that doesn't serve anyway can't be harmed.
     ///
-    /// `under_way`: other instances that are about to be changed. `unhealthy`: the instances that aren't healthy, once they were asked for.
+    /// `under_way`: other instances that are about to be changed.
+    /// `unhealthy`: the instances that aren't healthy, once they were asked for.
     pub(super) fn may_change_next(
         &mut self,
         workload: &Workload,
