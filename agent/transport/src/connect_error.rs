@@ -10,6 +10,17 @@ use std::{io, time::Duration};
 pub enum ConnectError {
     #[error("its name can't be resolved ({0}); check the name and DNS")]
     Unresolved(String),
+    /// No DNS server answered in time, or each answered with an error.
+    #[error(
+        "DNS gives no answer for {name}; check the name servers of /etc/resolv.conf ({servers}), or use an IP address"
+    )]
+    NoDns { name: String, servers: String },
+    #[error(
+        "a link-local address needs its zone, the interface of this host: write it like [fe80::1%eth0]:7400"
+    )]
+    NoZone,
+    #[error("its zone {0} is no interface of this host; `ip link` lists them")]
+    UnknownZone(String),
     #[error("connection refused; no agent listens there, or a firewall rejects it")]
     Refused,
     #[error("no route ({0}); check that the host is up, and the network and firewalls on the way")]

@@ -15,6 +15,7 @@ pub mod offload;
 pub mod origin;
 pub mod reachability;
 pub mod recheck;
+pub mod resolve;
 pub mod server;
 pub mod socket;
 pub mod tls;
