@@ -28,6 +28,10 @@ pub enum Input {
     Beat(Box<Beat>, Instant),
     /// An agent of this cluster that was met: a seed, a joiner, or a probed address.
     Met(Box<DiscoveryMessage>),
+    /// The seeds stand for other agents now.
+    Seeds(Vec<String>),
+    /// This host has another address.
+    Moved(Moved),
     /// A quorum confirmed that this agent leads in this term, as its leadership had requested.
     Confirmed { term: u64, request: u64 },
     /// How long acknowledgements of a revoked epoch still count, from now, as a voter promised under this configuration
@@ -84,4 +88,11 @@ pub enum Input {
     Stopped,
     /// The agent's files can't be written any more, or consensus stopped. The agent must end.
     Fatal(String),
+}
+
+/// What the agent announces from now on. A name stays the same.
+#[derive(Debug)]
+pub struct Moved {
+    pub address: String,
+    pub http: String,
 }

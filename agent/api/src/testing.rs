@@ -41,7 +41,7 @@ fn web_settings() -> WebSettings {
         public: false,
         address,
         has_tls: false,
-        host: "127.0.0.1".into(),
+        agent: "127.0.0.1:7400".into(),
         url: None,
     }
 }

@@ -3,6 +3,7 @@
 use crate::sessions::WebSessions;
 use cluster_core::ids::NodeId;
 use holdfast_access::local::LocalRules;
+use holdfast_node::own_address::OwnAddress;
 use std::{net::SocketAddr, sync::Arc};
 
 pub struct WebState {
@@ -20,8 +21,8 @@ pub struct WebSettings {
     /// `listen.http`
     pub address: SocketAddr,
     pub has_tls: bool,
-    /// The host that others use for this agent.
-    pub host: String,
+    /// Where others reach this agent.
+    pub agent: OwnAddress,
     /// `web.url`
     pub url: Option<String>,
 }
@@ -50,7 +51,10 @@ impl WebSettings {
         let port = self.address.port();
         let ip = self.address.ip();
         match (ip.is_unspecified(), self.has_tls) {
-            (true, true) => format!("https://{}:{port}", self.host),
+            (true, true) => {
+                let agent = self.agent.get();
+                format!("https://{}:{port}", agent.rsplit_once(':').map_or("127.0.0.1", |(host, _)| host))
+            }
             // Only users of this host are served without TLS.
             (true, false) => format!("http://127.0.0.1:{port}"),
             (false, has_tls) => format!("http{}://{}", if has_tls { "s" } else { "" }, self.address),
@@ -75,7 +79,7 @@ mod tests {
             public: false,
             address: address.parse().unwrap(),
             has_tls,
-            host: "web-1.example.com".into(),
+            agent: "web-1.example.com:7400".into(),
             url: None,
         };
         assert_eq!(settings("127.0.0.1:7401", false).base_url(), "http://127.0.0.1:7401");

@@ -23,6 +23,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+#[path = "first_address.rs"]
+mod first_address;
 #[path = "listen.rs"]
 mod listen;
 #[path = "own_address.rs"]
@@ -34,7 +36,9 @@ mod token;
 #[path = "web.rs"]
 mod web;
 
+pub use first_address::save_earlier;
 pub use listen::Listen;
+pub use own_address::{AddressChoice, Network};
 use reader::Reader;
 pub use web::Web;
 

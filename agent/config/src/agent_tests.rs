@@ -277,7 +277,7 @@ fn a_token_names_the_cluster_and_lets_the_agent_listen_to_others() {
     assert_eq!((config.cluster.as_str(), config.names_cluster), ("shop", true));
     assert_eq!(config.join.seeds, ["127.0.0.1:7400"]);
     assert_eq!(config.join.token, Some(token));
-    assert_eq!(config.listen.grpc.to_string(), "0.0.0.0:7400");
+    assert_eq!(config.listen.grpc, holdfast_common::listening::everywhere(7400));
     assert_eq!(config.listen.advertise, "127.0.0.1:7400", "it is reached where the seed reaches it");
     let other = error_text(&format!("cluster = \"bank\"\n{file}"));
     assert!(other.contains("the token is for cluster shop, not for bank"), "{other}");

@@ -1,10 +1,8 @@
 //! `[listen]`: the addresses of the agent.
 
-use super::{
-    ConfigError, PORT, Reader, Value,
-    own_address::{self, Candidates},
-};
+use super::{AddressChoice, ConfigError, PORT, Reader, Value, first_address};
 use crate::names::check_address;
+use holdfast_common::listening;
 use std::{net::SocketAddr, path::Path};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,6 +11,8 @@ pub struct Listen {
     pub grpc: SocketAddr,
     /// Where others reach it, `HOST:PORT`. Default: `grpc`.
     pub advertise: String,
+    /// Set if the agent chooses `advertise`, which is then only the address at its start.
+    pub choice: Option<AddressChoice>,
     /// Default: `127.0.0.1:7401`.
     pub http: SocketAddr,
     /// Whether other hosts may post alerts to `http`, which has no authentication. Default: no.
@@ -35,10 +35,7 @@ pub fn listen(
 ) -> Result<Listen, ConfigError> {
     let may_leave_loopback = may_leave_loopback || is_managed;
     let names = names(read)?;
-    let candidates = if is_managed { Candidates::find(data_dir, &names) } else { Candidates::default() };
-    let own = if is_managed { candidates.choose(|| own_address::routed(seeds)) } else { None };
-    let anywhere = if own.is_some_and(|own| own.is_ipv6()) { "[::]" } else { "0.0.0.0" };
-    let anywhere = format!("{anywhere}:{PORT}");
+    let anywhere = listening::everywhere(PORT).to_string();
     let grpc = socket(read, "listen.grpc", if is_managed { &anywhere } else { "127.0.0.1:7400" })?;
     let http = socket(read, "listen.http", "127.0.0.1:7401")?;
     for (key, address) in [("listen.grpc", grpc), ("listen.http", http)] {
@@ -55,16 +52,24 @@ pub fn listen(
     if grpc == http {
         return Err(read.refuse("listen.http", format!("{http} is also listen.grpc; choose another port")));
     }
+    let mut choice = None;
     let advertise = match read.checked("listen.advertise", check_address)? {
         Some(address) if address.starts_with("0.0.0.0:") || address.starts_with("[::]:") => {
             let what = format!("other hosts can't reach {address}; give this host's own address");
             return Err(read.refuse("listen.advertise", what));
         }
         Some(address) => address,
-        None if grpc.ip().is_unspecified() && is_managed => match own {
-            Some(address) => SocketAddr::new(address, grpc.port()).to_string(),
-            None => return Err(read.unready("listen.grpc", candidates.explain())),
-        },
+        None if grpc.ip().is_unspecified() && is_managed => {
+            let loopback = first_address::loopback(seeds, data_dir);
+            if loopback.is_none() {
+                choice = first_address::choose(grpc, seeds, data_dir, &names);
+            }
+            let Some(address) = loopback.or(choice.as_ref().map(AddressChoice::current)) else {
+                let what = "this host has no address; connect it to its network, or set listen.advertise";
+                return Err(read.unready("listen.grpc", what.to_owned()));
+            };
+            SocketAddr::new(address, grpc.port()).to_string()
+        }
         None if grpc.ip().is_unspecified() => {
             let what = format!(
                 "{grpc} stands for all addresses of this host; set listen.advertise to the one that others reach"
@@ -74,7 +79,7 @@ pub fn listen(
         None => grpc.to_string(),
     };
     let (alerts, plain_http) = (read.boolean("listen.alerts"), read.boolean("listen.plain_http"));
-    Ok(Listen { grpc, advertise, http, alerts, plain_http, names })
+    Ok(Listen { grpc, advertise, choice, http, alerts, plain_http, names })
 }
 
 fn names(read: &Reader<'_>) -> Result<Vec<String>, ConfigError> {

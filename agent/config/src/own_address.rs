@@ -1,122 +1,227 @@
-//! Chooses the address at which other hosts reach this one, if the settings name none.
+//! Chooses the address at which other hosts reach this one, if the settings name none: at the start, and whenever the
+//! host's addresses change.
+//!
+//! An agent keeps its address while the host has it. A replacement is on trial at first. It gives way to the earlier
+//! address and to any better one, because the cards of a host that boots get their addresses in any order.
 
-use super::PORT;
-use holdfast_certificates::credentials::Credentials;
-use holdfast_common::addresses;
+use holdfast_common::interfaces::{self, HostAddress};
 use std::{
-    net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket},
-    path::Path,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
 };
+
+/// How long the address must be gone before one in another network replaces it: one with a route, and any other.
+const ROUTED_AFTER: Duration = Duration::from_secs(3);
+const ANY_AFTER: Duration = Duration::from_secs(15);
+/// How long an address is on trial: in a network that the cluster uses, and in any other.
+const TRIAL: Duration = Duration::from_mins(10);
+const TRIAL_ELSEWHERE: Duration = Duration::from_hours(24);
+/// The other hosts to which routes are looked up.
+const ROUTES_MAX: usize = 8;
 
 /// What an address is chosen from.
 #[derive(Clone, Debug, Default)]
-pub struct Candidates {
-    /// The addresses that this host has now, without those of loopback.
-    present: Vec<IpAddr>,
-    /// The addresses in the node's certificate, without those of loopback: the one that the agent advertised last, and
-    /// those of `listen.names`.
-    certified: Vec<IpAddr>,
-    /// The addresses in `listen.names`. They may move between hosts.
-    named: Vec<IpAddr>,
+pub struct Network {
+    addresses: Vec<HostAddress>,
+    /// The addresses of other members and of seeds.
+    others: Vec<IpAddr>,
+    /// The addresses from which this host sends to them, and by its default routes.
+    sources: Vec<IpAddr>,
+    default_sources: Vec<IpAddr>,
 }
 
-impl Candidates {
-    pub fn find(data_dir: &Path, names: &[String]) -> Self {
-        // The start of the agent reports a certificate that can't be read.
-        let credentials = Credentials::load(data_dir).ok().flatten();
-        let certified = credentials.iter().flat_map(Credentials::addresses);
+impl Network {
+    /// `listens` is `listen.grpc`: with `0.0.0.0`, only IPv4 counts.
+    #[must_use]
+    pub fn read(listens: SocketAddr, others: &[SocketAddr]) -> Self {
+        let mut addresses = interfaces::addresses().unwrap_or_default();
+        let is_own = |ip: IpAddr| ip.is_loopback() || addresses.iter().any(|own| own.ip == ip);
+        let others: Vec<SocketAddr> = others.iter().copied().filter(|other| !is_own(other.ip())).collect();
+        addresses.retain(|address| address.ip.is_ipv4() || listens.is_ipv6());
         Self {
-            present: addresses::global().unwrap_or_default(),
-            certified: certified.filter(|address| !address.is_loopback()).collect(),
-            named: names.iter().filter_map(|name| name.trim_matches(['[', ']']).parse().ok()).collect(),
+            addresses,
+            sources: others.iter().take(ROUTES_MAX).copied().filter_map(interfaces::source_towards).collect(),
+            others: others.iter().map(SocketAddr::ip).collect(),
+            default_sources: interfaces::default_sources(),
         }
     }
 
-    /// The address that the agent had, if the host still has it. Otherwise `routed`, or the host's only address.
-    pub fn choose(&self, routed: impl FnOnce() -> Option<IpAddr>) -> Option<IpAddr> {
-        let previous: Vec<IpAddr> =
-            self.certified.iter().copied().filter(|address| !self.named.contains(address)).collect();
-        self.only_present(&previous)
-            .or_else(routed)
-            // `listen.names` may list the previous address, too.
-            .or_else(|| self.only_present(&self.certified).filter(|_| previous.is_empty()))
-            .or_else(|| self.only_present(&self.present))
+    #[must_use]
+    pub fn has(&self, ip: IpAddr) -> bool {
+        self.find(ip).is_some()
     }
 
-    fn only_present(&self, addresses: &[IpAddr]) -> Option<IpAddr> {
-        let mut present = addresses.iter().copied().filter(|address| self.present.contains(address));
-        present.next().filter(|_| present.next().is_none())
+    /// Whether this host has a route to another host of the cluster, or a default route if it knows the address of none.
+    #[must_use]
+    pub fn leads_to_others(&self) -> bool {
+        !self.sources.is_empty() || (self.others.is_empty() && !self.default_sources.is_empty())
     }
 
-    /// Why no address was chosen, and what to do.
-    pub fn explain(&self) -> String {
-        if self.present.is_empty() {
-            return "this host has no address; connect it to its network, or set listen.advertise".to_owned();
-        }
-        let present: Vec<String> = self.present.iter().map(IpAddr::to_string).collect();
-        format!(
-            "this host has several addresses ({}), and no route shows which one other hosts reach; choose one with \
-             listen.advertise = \"IP:{PORT}\", or with --listen IP:PORT",
-            present.join(", ")
-        )
+    /// The addresses that could be chosen, without those for containers.
+    #[must_use]
+    pub fn candidates(&self) -> Vec<IpAddr> {
+        let lasting =
+            self.addresses.iter().filter(|address| !address.is_transient && !self.is_private(address));
+        lasting.map(|address| address.ip).collect()
+    }
+
+    fn find(&self, ip: IpAddr) -> Option<&HostAddress> {
+        self.addresses.iter().find(|address| address.ip == ip)
+    }
+
+    /// Whether another host of the cluster is in the network of this address.
+    fn is_shared(&self, address: &HostAddress) -> bool {
+        address.has_link && self.others.iter().any(|other| address.has_in_network(*other))
+    }
+
+    /// Whether only this host's containers reach the address.
+    fn is_private(&self, address: &HostAddress) -> bool {
+        address.is_for_guests() && !self.is_shared(address)
+    }
+
+    /// Whether one of the sources is of the same interface and version. The source itself may be a temporary address.
+    fn is_beside(&self, address: &HostAddress, sources: &[IpAddr]) -> bool {
+        let mut sources = sources.iter().filter_map(|source| self.find(*source));
+        sources.any(|source| {
+            source.interface == address.interface && source.ip.is_ipv4() == address.ip.is_ipv4()
+        })
     }
 }
 
-/// The address from which this host reaches the first seed, or others in general. Nothing is sent.
-pub fn routed(seeds: &[String]) -> Option<IpAddr> {
-    let seeds = seeds.iter().filter_map(|seed| seed.to_socket_addrs().ok()?.next());
-    let towards = |to: SocketAddr| {
-        let socket = UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
-        socket.connect(to).ok()?;
-        socket.local_addr().ok().map(|own| own.ip()).filter(|ip| !ip.is_unspecified())
+/// The address that an agent has chosen, and what it needs to choose again. Times count from the agent's start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AddressChoice {
+    current: IpAddr,
+    /// The last address whose trial has ended.
+    settled: Option<IpAddr>,
+    /// The addresses in `listen.names`. They may move between hosts.
+    floating: Vec<IpAddr>,
+    chosen_at: Duration,
+    missing_since: Option<Duration>,
+}
+
+impl AddressChoice {
+    /// The first choice of an agent. `last` is the address that it announced last, and `earlier` the one before, if `last`
+    /// was on trial. `None` if a new agent's host has no address.
+    #[must_use]
+    pub fn new(
+        network: &Network,
+        last: Option<IpAddr>,
+        earlier: Option<IpAddr>,
+        floating: Vec<IpAddr>,
+    ) -> Option<Self> {
+        let current = last.or(earlier).or_else(|| Some(best(network, None, None, &floating)?.ip))?;
+        let mut choice = Self {
+            current,
+            settled: earlier.or(last),
+            floating,
+            chosen_at: Duration::ZERO,
+            missing_since: None,
+        };
+        choice.choose(Duration::ZERO, network, Duration::ZERO, ANY_AFTER);
+        Some(choice)
+    }
+
+    #[must_use]
+    pub const fn current(&self) -> IpAddr {
+        self.current
+    }
+
+    /// The address that comes first if it returns, while the current one is on trial.
+    #[must_use]
+    pub fn earlier(&self) -> Option<IpAddr> {
+        self.settled.filter(|settled| *settled != self.current)
+    }
+
+    /// Whether only a change of the host's addresses can change this choice.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        self.settled == Some(self.current) && self.missing_since.is_none()
+    }
+
+    /// The address of the same interface in the other version of IP.
+    #[must_use]
+    pub fn second(&self, network: &Network) -> Option<IpAddr> {
+        let first = network.find(self.current)?;
+        let beside = network.addresses.iter().filter(|address| {
+            address.interface == first.interface
+                && address.ip.is_ipv4() != first.ip.is_ipv4()
+                && !self.floating.contains(&address.ip)
+        });
+        let rank = |address: &&HostAddress| (address.is_transient, !network.is_shared(address));
+        beside.min_by_key(rank).map(|address| address.ip)
+    }
+
+    /// Chooses again.
+    pub fn update(&mut self, now: Duration, network: &Network) {
+        let any_after = if network.others.is_empty() { ROUTED_AFTER } else { ANY_AFTER };
+        self.choose(now, network, ROUTED_AFTER, any_after);
+    }
+
+    fn choose(&mut self, now: Duration, network: &Network, routed_after: Duration, any_after: Duration) {
+        let is_present = network.has(self.current);
+        self.missing_since = if is_present { None } else { self.missing_since.or(Some(now)) };
+        let Some(best) = best(network, Some(self.current), self.settled, &self.floating) else { return };
+        if network.is_private(best) {
+            return;
+        }
+        let is_near =
+            network.is_shared(best) || self.settled.is_some_and(|settled| best.has_in_network(settled));
+        if best.ip == self.current {
+            let trial = match (self.settled, is_near) {
+                (None, true) => Duration::ZERO,
+                (None, false) | (Some(_), true) => TRIAL,
+                (Some(_), false) => TRIAL_ELSEWHERE,
+            };
+            if now >= self.chosen_at + trial {
+                self.settled = Some(self.current);
+            }
+            return;
+        }
+        let is_routed =
+            network.is_beside(best, &network.sources) || network.is_beside(best, &network.default_sources);
+        let wait = match (is_near || Some(best.ip) == self.settled, is_routed) {
+            (true, _) => Duration::ZERO,
+            (false, true) => routed_after,
+            (false, false) => any_after,
+        };
+        if self.missing_since.is_none_or(|since| now >= since + wait) {
+            (self.current, self.chosen_at, self.missing_since) = (best.ip, now, None);
+        }
+    }
+}
+
+fn best<'n>(
+    network: &'n Network,
+    current: Option<IpAddr>,
+    settled: Option<IpAddr>,
+    floating: &[IpAddr],
+) -> Option<&'n HostAddress> {
+    // `listen.names` may list the host's own address, too.
+    let may_float = current.is_none_or(|current| floating.contains(&current));
+    let allowed = network.addresses.iter().filter(|address| may_float || !floating.contains(&address.ip));
+    let rank = |address: &&HostAddress| {
+        let ip = address.ip;
+        [
+            !network.is_private(address),
+            Some(ip) == settled,
+            network.is_shared(address),
+            settled.is_some_and(|settled| address.has_in_network(settled)),
+            network.is_beside(address, &network.sources),
+            network.is_beside(address, &network.default_sources),
+            settled.is_some_and(|settled| settled.is_ipv4() == ip.is_ipv4()),
+            Some(ip) == current,
+            address.has_link,
+            !floating.contains(&ip),
+            !address.is_transient,
+            ip.is_ipv4(),
+            network.sources.contains(&ip) || network.default_sources.contains(&ip),
+        ]
     };
-    // An address that no host has: only the routes of this host count.
-    let anywhere = SocketAddr::from(([192, 0, 2, 1], PORT));
-    seeds.chain([anywhere]).find_map(towards)
+    // The last of equal ones wins, and the kernel lists an interface's primary address first.
+    allowed.rev().max_by_key(rank)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const OWN: u8 = 5;
-    const FLOATING: u8 = 100;
-    const OTHER: u8 = 2;
-
-    fn ip(last: u8) -> IpAddr {
-        [10, 0, 0, last].into()
-    }
-
-    fn candidates(present: &[u8], certified: &[u8], named: &[u8]) -> Candidates {
-        let ips = |lasts: &[u8]| lasts.iter().copied().map(ip).collect();
-        Candidates { present: ips(present), certified: ips(certified), named: ips(named) }
-    }
-
-    #[test]
-    fn an_agent_keeps_its_address_while_the_host_has_it() {
-        for host in [
-            candidates(&[OTHER, OWN], &[OWN], &[]),
-            candidates(&[OTHER, OWN, FLOATING], &[OWN, FLOATING], &[FLOATING]),
-        ] {
-            assert_eq!(host.choose(|| None), Some(ip(OWN)), "{host:?}");
-            assert_eq!(host.choose(|| Some(ip(OTHER))), Some(ip(OWN)), "{host:?}");
-        }
-        assert_eq!(candidates(&[OTHER, OWN], &[OWN], &[OWN]).choose(|| None), Some(ip(OWN)));
-    }
-
-    #[test]
-    fn a_lost_address_is_replaced_but_not_by_a_floating_one() {
-        assert_eq!(candidates(&[OTHER], &[OWN], &[]).choose(|| None), Some(ip(OTHER)));
-        let host = candidates(&[OTHER, FLOATING], &[OWN, FLOATING], &[FLOATING]);
-        assert_eq!(host.choose(|| Some(ip(OTHER))), Some(ip(OTHER)));
-        assert_eq!(host.choose(|| None), None);
-    }
-
-    #[test]
-    fn a_new_agent_does_not_guess() {
-        let host = candidates(&[OTHER, OWN], &[], &[]);
-        assert_eq!(host.choose(|| None), None);
-        assert!(host.explain().starts_with("this host has several addresses (10.0.0.2, 10.0.0.5), and"));
-        assert!(Candidates::default().explain().starts_with("this host has no address;"));
-    }
-}
+#[path = "own_address_tests.rs"]
+mod tests;

@@ -1,9 +1,9 @@
 //! What the HTTP server and the dashboard get from the agent's configuration.
 
 use crate::{HostNames, dashboard::certificate::Certificate};
-use cluster_core::ids::NodeId;
 use holdfast_api::web::WebSettings;
 use holdfast_config::AgentConfig;
+use holdfast_node::Identity;
 use holdfast_transport::{acceptor::Security, tls::Tls};
 
 /// Further names of `/etc/hosts` are ignored.
@@ -21,14 +21,13 @@ pub fn security(config: &AgentConfig, tls: Option<&Tls>) -> (Security, Option<Ce
     (encrypted(tls.filter(|_| !is_local)), None)
 }
 
-pub fn of_web(node: NodeId, config: &AgentConfig, security: &Security) -> WebSettings {
-    let host = config.listen.advertise.rsplit_once(':').map_or("127.0.0.1", |(host, _)| host);
+pub fn of_web(identity: &Identity, config: &AgentConfig, security: &Security) -> WebSettings {
     WebSettings {
-        node,
+        node: identity.node,
         public: config.web.public,
         address: config.listen.http,
         has_tls: !matches!(security, Security::PlainText),
-        host: host.to_owned(),
+        agent: identity.address.clone(),
         url: config.web.url.clone(),
     }
 }

@@ -6,6 +6,7 @@ pub mod contacts;
 pub mod data_dir;
 pub mod membership;
 pub mod node_file;
+pub mod own_address;
 pub mod propose;
 pub mod pulse;
 pub mod raft;
@@ -28,6 +29,7 @@ use holdfast_transport::{
     client::Peers,
 };
 use membership::ClusterMembership;
+use own_address::OwnAddress;
 use raft::RaftHandle;
 use snapshot::ClusterSnapshot;
 use std::{
@@ -38,16 +40,13 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// The identity of this agent, fixed for the life of its process.
+/// The identity of this agent. Only its address can change while its process runs.
 #[derive(Clone, Debug)]
 pub struct Identity {
     pub node: NodeId,
     pub name: String,
     pub cluster_name: String,
-    /// The address at which others reach it: `HOST:PORT`.
-    pub address: String,
-    /// The URL of its HTTP server, as other hosts reach it. Empty: only this host does.
-    pub http: String,
+    pub address: OwnAddress,
     pub zone: String,
     pub role: Role,
     pub labels: BTreeMap<String, String>,

@@ -20,7 +20,7 @@ use cluster_core::{
 use holdfast_common::limits::MESSAGE_BYTES;
 use holdfast_guard::keeper::secret::{Introduction, Key, KeyId};
 use holdfast_proto::internal as pb;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 use tonic::{Code, Request, Status, transport::Channel};
 
 /// How much longer than an attempt to connect the answer about it may take.
@@ -86,6 +86,8 @@ pub struct DiscoveryMessage {
     pub leader: Option<NodeId>,
     /// Only in an answer: the cluster was recovered, and the asking agent has the cluster id from before.
     pub replaced: Option<Box<ReplacedCluster>>,
+    /// Only in an answer, by the address of a member: where it is reached in the other version of IP.
+    pub second_addresses: BTreeMap<String, String>,
 }
 
 /// A client for the peer service of one agent, with the limits on message size.
@@ -454,6 +456,7 @@ pub fn meeting_from_request(r: pb::MeetRequest) -> Option<DiscoveryMessage> {
         voters: Vec::new(),
         leader: None,
         replaced: None,
+        second_addresses: BTreeMap::new(),
     })
 }
 
@@ -468,6 +471,7 @@ pub fn meeting_from_answer(r: pb::MeetResponse) -> Option<DiscoveryMessage> {
         voters: places_from(r.voters),
         leader: (r.leader != 0).then_some(NodeId(r.leader)),
         replaced: r.replaced.map(|replaced| Box::new(replaced_from_wire(replaced))),
+        second_addresses: r.second_addresses,
     })
 }
 
@@ -484,6 +488,7 @@ pub(super) fn meeting_to_answer(m: DiscoveryMessage) -> pb::MeetResponse {
         leader: m.leader.map_or(0, |leader| leader.0),
         founds: m.founds,
         replaced: m.replaced.map(|replaced| replaced_to_wire(*replaced)),
+        second_addresses: m.second_addresses,
     }
 }
 

@@ -20,6 +20,7 @@ pub mod read_index;
 pub mod recording;
 pub mod recovery;
 pub mod refused;
+pub mod seeds;
 pub mod sender;
 pub mod server;
 pub mod status;

@@ -34,7 +34,7 @@ pub async fn ensure_unique(
     let until = tokio::time::Instant::now() + GIVE_UP_AFTER;
     loop {
         let asked: BTreeSet<&String> =
-            others.iter().filter(|a| **a != identity.address).take(ASKED_MAX).collect();
+            others.iter().filter(|a| **a != identity.address.get()).take(ASKED_MAX).collect();
         let answers = discover_all(peers, asked.into_iter().cloned(), &mine, within).join_all().await;
         let (mut taken, mut replaced) = (None, None);
         for (_, answer) in answers {

@@ -1,7 +1,7 @@
 //! Connects an agent with its cluster: it meets its seeds, founds a cluster with other waiting agents, or joins an
 //! existing one.
 //!
-//! It never gives up. Host names are resolved again with each attempt, and one reachable seed is enough.
+//! It never gives up, and one reachable seed is enough.
 
 use super::{follow::Hints, recovery::QuorumRecovery};
 use crate::input::Input;
@@ -17,8 +17,9 @@ use holdfast_node::{Identity, membership::ClusterMembership, snapshot::ClusterSn
 use holdfast_peer::{
     calls::{self, AgentDescription, DiscoveryMessage, PeerError, PledgeAnswer, PledgeMessage},
     discover::{discover_all, discover_more},
+    seeds::Seeds,
 };
-use holdfast_transport::client::Peers;
+use holdfast_transport::{client::Peers, second_addresses};
 use holdfast_workload::units;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,6 +47,9 @@ const ASK_MORE_AFTER: Duration = Duration::from_millis(300);
 /// Pause between two rounds while members are heard but no leader is known. While there is a leader there are no
 /// rounds: the work of a seed would grow with the cluster, and gossip finds separated parts of the cluster by itself.
 const ROUND_LEADERLESS: Duration = Duration::from_secs(10);
+/// For so long after its host got another address, an agent without a leader doesn't pause for `ROUND_LEADERLESS`. The
+/// members that it hears may be a minority that has lost the others' addresses, too.
+const EAGER_AFTER_MOVE: Duration = Duration::from_secs(60);
 /// Pause between two warnings.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 /// The most agents met in one round.
@@ -61,7 +65,7 @@ pub struct ClusterJoiner {
     pub incarnation: Incarnation,
     /// Whether this agent may found a cluster. Otherwise it only joins one.
     pub founds: bool,
-    pub seeds: Vec<String>,
+    pub seeds: watch::Receiver<Seeds>,
     pub membership: ClusterMembership,
     pub founding: SharedFounding,
     pub consensus: Consensus,
@@ -78,13 +82,14 @@ pub struct ClusterJoiner {
 /// This agent's record, as other agents receive it before there is gossip.
 #[must_use]
 pub fn introduction(identity: &Identity, incarnation: Incarnation) -> AgentDescription {
+    let announced = identity.address.announced();
     AgentDescription {
         node: identity.node,
         name: identity.name.clone(),
-        address: identity.address.clone(),
+        address: announced.address.clone(),
         zone: identity.zone.clone(),
         role: identity.role,
-        incarnation,
+        incarnation: incarnation.max(announced.incarnation),
         session: identity.session,
         version: env!("CARGO_PKG_VERSION").to_owned(),
     }
@@ -107,6 +112,7 @@ pub fn meeting(
         voters: Vec::new(),
         leader: None,
         replaced: None,
+        second_addresses: BTreeMap::new(),
     }
 }
 
@@ -197,7 +203,7 @@ impl ClusterJoiner {
             }
             tokio::time::sleep(if self.is_heard() { ROUND_HEARD } else { ROUND_EAGER }).await;
             let (mut live, mut led_at) = (self.live.clone(), tokio::time::Instant::now());
-            while !self.is_eager() && led_at.elapsed() < ROUND_LEADERLESS {
+            while !self.is_eager() && !self.is_lost_after_move() && led_at.elapsed() < ROUND_LEADERLESS {
                 // The cluster snapshot changes several times a second. Its channel closes when this agent ends, and
                 // this task ends with it.
                 let Ok(()) = live.changed().await else { return std::future::pending().await };
@@ -212,6 +218,11 @@ impl ClusterJoiner {
     /// reason to ask: the whole cluster would ask at once.
     fn is_eager(&self) -> bool {
         !self.is_heard() || !self.knows_voters()
+    }
+
+    fn is_lost_after_move(&self) -> bool {
+        let moved_at = self.identity.address.announced().moved.as_ref().map(|moved| moved.at);
+        self.live.borrow().leader.is_none() && moved_at.is_some_and(|at| at.elapsed() < EAGER_AFTER_MOVE)
     }
 
     /// Whether this agent hears a member of its cluster.
@@ -249,12 +260,13 @@ impl ClusterJoiner {
         let unfounded = self.membership.cluster().is_none();
         let others = regular_contacts.iter().filter(|_| unfounded).map(|(_, address)| address);
         // An agent that hears its cluster asks only one agent a round, each time a random one.
-        let many = if self.is_eager() { MEET_MAX } else { 1 };
+        let many = if self.is_eager() || self.is_lost_after_move() { MEET_MAX } else { 1 };
         let neighbours = if unfounded || self.knows_voters() { Vec::new() } else { self.neighbours() };
         // The first address may be the only one asked, so the order is random.
-        let mut first: Vec<&String> = self.seeds.iter().chain(&neighbours).collect();
+        let (seeds, own) = (self.seeds.borrow().to_ask.clone(), self.identity.address.get());
+        let mut first: Vec<&String> = seeds.iter().chain(&neighbours).collect();
         first.sort_by_cached_key(|_| rand::random::<u64>());
-        let mut seen = BTreeSet::from([&self.identity.address]);
+        let mut seen = BTreeSet::from([&own]);
         let addresses = first.into_iter().chain(others).filter(|a| seen.insert(*a)).take(many);
         let mut addresses = addresses.cloned().collect::<Vec<_>>().into_iter();
         let mine = Arc::new(self.meeting(waiting));
@@ -303,6 +315,9 @@ impl ClusterJoiner {
                 meeting.cluster_name, self.identity.cluster_name
             )));
         }
+        for (announced, second) in &meeting.second_addresses {
+            second_addresses::learn(announced, second);
+        }
         let Some(cluster) = meeting.cluster else {
             if self.membership.cluster().is_none() {
                 self.add_waiting(&meeting).await;
@@ -340,8 +355,8 @@ impl ClusterJoiner {
         let founding = self.founding.lock().await;
         named.retain(|node, address| {
             founding.should_contact(*node)
-                && *address != self.identity.address
-                && !self.seeds.contains(address)
+                && *address != self.identity.address.get()
+                && !self.seeds.borrow().to_ask.contains(address)
         });
         drop(founding);
         let (named, mine) = (named.into_values().take(MEET_MAX), Arc::new(self.meeting(Vec::new())));
@@ -445,7 +460,7 @@ impl ClusterJoiner {
         };
         let count = usize::try_from(self.settings.voters).unwrap_or(1);
         let address = |id: NodeId| {
-            let here = (id == self.identity.node).then(|| self.identity.address.clone());
+            let here = (id == self.identity.node).then(|| self.identity.address.get());
             here.unwrap_or_else(|| pledge.members[&id].address.clone())
         };
         let voters: BTreeMap<NodeId, String> =

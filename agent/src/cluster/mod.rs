@@ -1,13 +1,16 @@
 //! This node as a member of its cluster: it joins or founds it, gets its ledger and its time, and recovers it.
 
+mod address;
 pub mod duplicate_identity;
 pub mod follow;
 pub mod join;
 pub mod recovery;
+mod seeds;
 pub mod timekeeper;
 pub mod transport;
 
 use crate::{base::Base, input::Input};
+use address::AddressWatcher;
 use cluster_core::{
     founding::{Candidate, Founding},
     ledger::Settings,
@@ -16,8 +19,10 @@ use follow::{FeedStatus, Follower};
 use holdfast_common::clock;
 use holdfast_config::AgentConfig;
 use holdfast_node::{contacts, data_dir::DataDir};
+use holdfast_peer::seeds::Seeds;
 use join::{ClusterJoiner, SharedFounding};
 use recovery::{QuorumRecovery, Restart};
+use seeds::SeedResolver;
 use std::sync::{Arc, Mutex};
 use timekeeper::Timekeeper;
 use tokio::{
@@ -53,7 +58,7 @@ pub fn start(
     }
     let expect = config.join.expect.map(|e| usize::try_from(e).unwrap_or(usize::MAX));
     let candidate =
-        Candidate { address: identity.address.clone(), zone: identity.zone.clone(), role: identity.role };
+        Candidate { address: identity.address.get(), zone: identity.zone.clone(), role: identity.role };
     let founding = Founding::new(me, candidate, expect, dir.identity.pledge.clone());
     let founding = Arc::new(tokio::sync::Mutex::new(founding));
     let hints = Arc::new(Mutex::default());
@@ -62,7 +67,7 @@ pub fn start(
         identity: identity.clone(),
         incarnation: base.incarnation,
         founds: config.join.expect.is_some(),
-        seeds: if config.join.seeds.is_empty() { dir.contacts.clone() } else { config.join.seeds.clone() },
+        seeds: follow_addresses(tasks, base, config, dir),
         membership: local.membership.clone(),
         founding: founding.clone(),
         consensus: consensus.clone(),
@@ -105,6 +110,29 @@ pub fn start(
     };
     tasks.spawn(timekeeper.run());
     ClusterLink { settings, founding, recovery, feed, refusal }
+}
+
+/// Follows the addresses of the seeds, and those of this host. Returns the former.
+fn follow_addresses(
+    tasks: &mut JoinSet<()>,
+    base: &Base,
+    config: &AgentConfig,
+    dir: &DataDir,
+) -> watch::Receiver<Seeds> {
+    let seeds = if config.join.seeds.is_empty() { dir.contacts.clone() } else { config.join.seeds.clone() };
+    let (resolved, receiver) = watch::channel(Seeds { to_ask: seeds.clone(), addresses: Vec::new() });
+    let (local, inputs) = (&base.local, &base.inputs);
+    if !seeds.is_empty() {
+        let (listens, live) = (config.listen.grpc, local.live.clone());
+        let inputs = (!config.join.seeds.is_empty()).then(|| inputs.clone());
+        tasks.spawn(SeedResolver { seeds, listens, resolved, live, inputs }.run());
+    }
+    if address::can_change(&config.listen) {
+        let watcher =
+            AddressWatcher::new(local.clone(), config.listen.clone(), receiver.clone(), inputs.clone());
+        tasks.spawn(watcher.run());
+    }
+    receiver
 }
 
 fn start_recovery(

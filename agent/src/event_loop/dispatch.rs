@@ -29,6 +29,8 @@ impl EventLoop {
                 }
             }
             Input::Met(meeting) => self.gossip.meet(now, *meeting, signals),
+            Input::Seeds(seeds) => self.gossip.step(now, membership::Event::Seeds(seeds), signals),
+            Input::Moved(moved) => self.gossip.announce(now, moved, signals),
             Input::Stream(event) => self.gossip.stream(now, event, signals),
             Input::KeyRequest(request) => self.gossip.send_key(request),
             Input::Key(from, introduction) => self.gossip.receive_key(from, *introduction),
@@ -153,7 +155,14 @@ impl EventLoop {
                     }
                     self.reporter.send_findings(now, report, &self.gossip);
                 }
-                Signal::MemberChanged(record) => self.leadership.member_changed(&record),
+                Signal::MemberChanged(record) => {
+                    self.leadership.member_changed(&record);
+                    // Without a leader, only gossip tells that a voter has another address.
+                    if self.voters.contains(record.node) {
+                        signals.urgent = true;
+                        self.grant_lease();
+                    }
+                }
                 Signal::MemberRemoved(node) => self.leadership.member_removed(node),
                 Signal::StreamEnded(peer) => self.leader_watch.stream_ended(now, peer, &self.gossip),
                 Signal::Late(by) => self.leadership.step(now, leadership::Event::Late(by), signals),

@@ -11,7 +11,11 @@ use super::{
     signals::{Signal, Signals},
     voters::Voters,
 };
-use crate::{cluster::join::meeting, context::LoopContext, input::Input};
+use crate::{
+    cluster::join::meeting,
+    context::LoopContext,
+    input::{Input, Moved},
+};
 use cluster_core::{
     ids::{Incarnation, NodeId, SessionId},
     ledger::{Event as LedgerEvent, EventType},
@@ -20,12 +24,14 @@ use cluster_core::{
 };
 use holdfast_common::clock;
 use holdfast_guard::keeper::secret::{Introduction, KeeperSecret};
+use holdfast_node::own_address::Move;
 use holdfast_peer::{
     calls::{self, AgentDescription, DiscoveryMessage, PeerError},
     convert::Beat,
     findings::SentReport,
     gossip::{self, GossipListener, GossipMessage, KeyRequest, StreamEvent},
 };
+use holdfast_transport::second_addresses;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::{broadcast, oneshot};
 
@@ -106,11 +112,25 @@ impl Gossip {
 
     /// An agent of this cluster was met: a seed, a joiner, or a probed address.
     pub fn meet(&mut self, now: Instant, meeting: DiscoveryMessage, signals: &mut Signals) {
+        for (announced, second) in &meeting.second_addresses {
+            second_addresses::learn(announced, second);
+        }
         let hello = Hello {
             record: member_record(&meeting.sender),
             members: meeting.members.iter().map(member_record).collect(),
         };
         self.step(now, Event::Hello(hello), signals);
+    }
+
+    /// Announces this host's new address. Other hosts may have got new ones at the same time.
+    pub fn announce(&mut self, now: Instant, Moved { address, http }: Moved, signals: &mut Signals) {
+        self.step(now, Event::Moved(address.clone()), signals);
+        let incarnation = self.members.me().incarnation;
+        self.context.identity.address.change(|announced| {
+            let from = core::mem::replace(&mut announced.address, address);
+            (announced.http, announced.incarnation) = (http, incarnation);
+            announced.moved = Some(Move { from, at: std::time::Instant::now() });
+        });
     }
 
     /// A heartbeat, which arrived `waited` ago.
@@ -192,6 +212,8 @@ impl Gossip {
                 if record.state == MemberState::Suspect && before != Some(MemberState::Suspect) {
                     self.announce_suspicion(&record.name);
                 }
+                // Its name may stand for another address now.
+                self.context.prober.doubt(node, &record.address);
                 signals.send(Signal::MemberChanged(Box::new(record)));
             }
             Effect::Removed { node } => {
@@ -243,7 +265,7 @@ impl Gossip {
         // has found the whole cluster.
         let joins = !context.replica.read(|ledger| ledger.nodes.contains_key(&context.me()))
             && (context.membership.cluster().is_none() || context.live.borrow().leader.is_some());
-        if joins || address == context.identity.address {
+        if joins || address == context.identity.address.get() {
             return;
         }
         let Ok(channel) = context.peers.channel(&address) else { return };

@@ -54,6 +54,7 @@ use holdfast_consensus::{Role, alarm::Alarm};
 use holdfast_guard::{keeper::secret::KeeperSecret, spec::GuardEvent};
 use holdfast_node::{pulse::Pulse, snapshot::ClusterSnapshot};
 use holdfast_peer::gossip::GossipListener;
+use holdfast_transport::second_addresses;
 use last_resort::LastResort;
 use leader_watch::LeaderWatch;
 use leadership::Leadership;
@@ -346,6 +347,11 @@ impl EventLoop {
     /// Makes the ledger's view the one by which this agent watches members and counts observers.
     fn adopt_view(&mut self, now: Instant) {
         let view = self.view.adopt(&self.context.replica);
+        self.context.replica.read(|ledger| {
+            for node in ledger.nodes.values() {
+                second_addresses::learn(&node.profile.address, &node.profile.second_address);
+            }
+        });
         self.step_both(now, membership::Event::View(view.clone()), LeadershipEvent::View(view));
         self.leadership.keep_observers(self.gossip.members());
     }

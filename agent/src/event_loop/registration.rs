@@ -89,15 +89,16 @@ impl Registration {
             // What the profile says from this level on decides where work may start, so it doesn't wait.
             (self.profile_is_whole, self.proposed_at) = (true, None);
         }
+        if context.identity.address.announced().address != self.profile.address {
+            (self.profile.address, self.proposed_at) = (context.identity.address.get(), None);
+        }
         let again = if self.answered { REFUSED_AGAIN } else { UNANSWERED_AGAIN };
         if self.proposed_at.is_some_and(|at| now.since(at) < again) || self.removed {
             return;
         }
         if has_level_2 {
             self.profile.clock_ahead_ms = clock::host_ahead_ms();
-            if self.profile.http != context.identity.http {
-                self.profile.http.clone_from(&context.identity.http);
-            }
+            self.profile.http.clone_from(&context.identity.address.announced().http);
             let known = context.abilities.borrow();
             self.profile.fence_required = context.fencing.required;
             (self.profile.cpu_millis, self.profile.memory_bytes) = (known.cpu_millis, known.memory_bytes);
@@ -110,6 +111,9 @@ impl Registration {
             }
         }
         let has_level_3 = context.replica.read(|l| l.has_level(3));
+        if has_level_3 {
+            self.profile.second_address.clone_from(&context.identity.address.announced().second_address);
+        }
         let is_current = |n: &ledger::Node| {
             n.state == NodeState::Alive
                 && (n.long_epoch.is_long() || !has_level_3)
@@ -259,7 +263,7 @@ impl Registration {
 fn profile(id: &Identity) -> NodeProfile {
     NodeProfile {
         name: id.name.clone(),
-        address: id.address.clone(),
+        address: id.address.get(),
         zone: id.zone.clone(),
         role: id.role,
         labels: id.labels.clone(),

@@ -7,11 +7,14 @@ use super::{
 use crate::{cluster::follow, context::LoopContext};
 use cluster_core::{ids::NodeId, membership::MemberState, time::Instant};
 use holdfast_common::clock;
-use holdfast_node::snapshot::ClusterSnapshot;
+use holdfast_node::{own_address::Move, snapshot::ClusterSnapshot};
 use holdfast_peer::read_index::Unreached;
+use holdfast_transport::resolve::unpin;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
+/// A leader that is known so long after this host got another address isn't one from before.
+const MOVE_SETTLES: Duration = Duration::from_secs(10);
 /// Interval of snapshots while nothing changes.
 const SNAPSHOT_EVERY: Duration = Duration::from_millis(250);
 /// The same while much changes: this long for every so many members, up to `SNAPSHOT_EVERY`.
@@ -88,6 +91,7 @@ impl SnapshotPublisher {
         (signals.news, signals.urgent, self.published_at) = (false, false, now);
         let mut notes = notes();
         notes.extend(self.context.replica.read(|ledger| self.last_resort.note(ledger)));
+        notes.extend(self.address_note());
         let unreached = self.unreached(parts.gossip, &mut notes);
         let (context, before) = (&self.context, self.live.borrow().clone());
         let next = live::build(&live::Sources {
@@ -122,6 +126,36 @@ impl SnapshotPublisher {
         self.live.send_replace(Arc::new(next));
     }
 
+    /// One of several hosts behind a name matters only while no member is reached.
+    fn is_needed_seed(&self, address: &str, gossip: &Gossip) -> bool {
+        let (seed, one_of_several) = unpin(address);
+        self.seeds.iter().any(|known| known == seed)
+            && (one_of_several.is_none() || gossip.streams().connected().is_empty())
+    }
+
+    /// A sentence while this host lacks its address, or finds no leader since it has got another one.
+    fn address_note(&self) -> Option<String> {
+        let (live, identity) = (self.live.borrow(), &self.context.identity);
+        let is_over = |moved: &Move| live.leader.is_some() && moved.at.elapsed() >= MOVE_SETTLES;
+        if identity.address.announced().moved.as_ref().is_some_and(is_over) {
+            identity.address.change(|announced| announced.moved = None);
+        }
+        let (name, announced) = (&identity.name, identity.address.announced());
+        let address = &announced.address;
+        if announced.is_missing {
+            return Some(format!(
+                "The host of {name} has lost the address of {address}: check its cable and DHCP."
+            ));
+        }
+        let from = &announced.moved.as_ref().filter(|moved| moved.from != *address)?.from;
+        (live.leader.is_none() && !live.is_starting).then(|| {
+            format!(
+                "The address of {name} has changed from {from} to {address}: if others have changed too, its join.seeds \
+                 must lead to one of them."
+            )
+        })
+    }
+
     /// The members that this agent can't reach, with the cause. Unreachable seeds that aren't members
     /// are added to `notes`. Members that are dead or have left are omitted.
     fn unreached(&self, gossip: &Gossip, notes: &mut Vec<String>) -> Vec<Unreached> {
@@ -146,7 +180,7 @@ impl SnapshotPublisher {
                     let why = format!("{me} can't reach {} at {address}: {cause}.", m.record.name);
                     unreached.push(Unreached { node: m.record.node, why, by_tls: cause.is_by_tls() });
                 }
-                None if self.seeds.contains(&address) => {
+                None if self.is_needed_seed(&address, gossip) => {
                     notes.push(format!("{me} can't reach {address}, which its join.seeds name: {cause}."));
                 }
                 None => {}

@@ -82,7 +82,8 @@ impl Adopted {
 /// A hash of what gossip needs to know about a node.
 fn fingerprint(node: &ledger::Node) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (node.session, node.incarnation, &node.profile.address, node.state as u8).hash(&mut hasher);
+    (node.session, node.incarnation, &node.profile.address, &node.profile.second_address, node.state as u8)
+        .hash(&mut hasher);
     hasher.finish()
 }
 

@@ -110,7 +110,7 @@ impl Instances {
             boot: self.boot,
             version: placement.version,
             node: self.identity.name.clone(),
-            agent_addr: self.identity.address.clone(),
+            agent_addr: self.identity.address.get(),
             command: spec.exec.command.clone(),
             env: process.env.clone(),
             user: spec.exec.user.clone(),

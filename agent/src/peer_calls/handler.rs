@@ -15,7 +15,7 @@ use cluster_core::{
     founding::{Effect, Event},
     ids::{ClusterId, Incarnation, LeaseEpoch, LogId, NodeId},
     lease::{Account, Renewal, RenewalAnswer},
-    ledger::{AllowedProposer, Body},
+    ledger::{AllowedProposer, Body, Node},
     membership::{AgentState, Opinion},
     signers,
     time::WallTime,
@@ -56,7 +56,7 @@ use holdfast_peer::{
 };
 use holdfast_probes::connect;
 use holdfast_recording::Recorder;
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 /// A node that sent a heartbeat within this time is alive, so another process that uses its identity is a copy.
@@ -142,6 +142,18 @@ impl Handler {
             let left_behind = ledger.is_left_behind(node, theirs);
             Some(Box::new(ReplacedCluster { at: past.at, on: past.on.clone(), left_behind }))
         })
+    }
+
+    fn second_addresses(&self) -> BTreeMap<String, String> {
+        let pair = |node: &Node| (node.profile.address.clone(), node.profile.second_address.clone());
+        let mut known: BTreeMap<_, _> = self.replica.read(|ledger| {
+            ledger.nodes.values().filter(|node| !node.profile.second_address.is_empty()).map(pair).collect()
+        });
+        let own = self.identity.address.announced();
+        if !own.second_address.is_empty() {
+            known.insert(own.address.clone(), own.second_address.clone());
+        }
+        known
     }
 
     fn acquaintances(&self) -> Vec<AgentDescription> {
@@ -273,7 +285,17 @@ impl PeerHandler for Handler {
             };
             let mine = join::meeting(&self.identity, self.incarnation, cluster);
             let members = self.acquaintances();
-            Ok(DiscoveryMessage { founds, members, waiting, voters, leader, replaced, ..mine })
+            let second_addresses = self.second_addresses();
+            Ok(DiscoveryMessage {
+                founds,
+                members,
+                waiting,
+                voters,
+                leader,
+                replaced,
+                second_addresses,
+                ..mine
+            })
         })
     }
 

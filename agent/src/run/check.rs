@@ -9,11 +9,7 @@ use holdfast_common::{StorageError, clock};
 use holdfast_config::AgentConfig;
 use holdfast_consensus::LOG_FILE;
 use holdfast_node::{data_dir, node_file::NodeFile};
-use rustix::{
-    fs::Access,
-    io::Errno,
-    net::{AddressFamily, SocketType, sockopt},
-};
+use rustix::{fs::Access, io::Errno, net::SocketType};
 use std::{
     fs,
     net::SocketAddr,
@@ -56,19 +52,12 @@ fn check_writable(data_dir: &Path) -> Result<(), StorageError> {
 
 /// A port of the agent that runs with `data_dir` counts as free: a restart releases it.
 fn check_port(key: &'static str, address: SocketAddr, data_dir: &Path) -> Result<(), AgentError> {
-    match try_bind(address) {
-        Ok(()) => Ok(()),
+    // The socket never listens, so it doesn't keep an agent that starts now from binding the port.
+    match holdfast_common::listening::bound(address, SocketType::STREAM) {
+        Ok(_) => Ok(()),
         Err(Errno::ADDRINUSE) if agent_listens(data_dir, address.port()) => Ok(()),
         Err(errno) => Err(AgentError::Listen { key, address: address.to_string(), cause: errno.into() }),
     }
-}
-
-/// The socket never listens, so it doesn't keep an agent that starts now from binding the port.
-fn try_bind(address: SocketAddr) -> Result<(), Errno> {
-    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let socket = rustix::net::socket(family, SocketType::STREAM, None)?;
-    sockopt::set_socket_reuseaddr(&socket, true)?;
-    rustix::net::bind(&socket, &address)
 }
 
 /// Whether the process that has locked `data_dir` listens on this TCP port.

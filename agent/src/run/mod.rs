@@ -141,7 +141,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     serve::grpc(tasks, listeners.grpc, tls, &api, local);
     stop::start(tasks, &base, config.dev, stopping);
     tasks.spawn(start_pause::forget());
-    tracing::info!(node = %me, name = identity.name, address = identity.address, "the agent runs");
+    tracing::info!(node = %me, name = identity.name, address = identity.address.get(), "the agent runs");
 
     let ended = event_loop.run(input_queue, processes.guard_events, stop).await;
     drop(observer.sampler);

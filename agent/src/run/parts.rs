@@ -41,7 +41,7 @@ pub fn backend(
     http: &Security,
 ) -> Arc<Backend> {
     let (local, live) = (&base.local, base.local.live.clone());
-    let web = holdfast_http::settings::of_web(local.identity.node, config, http);
+    let web = holdfast_http::settings::of_web(&local.identity, config, http);
     Arc::new(Backend {
         local: local.clone(),
         probes: Arc::new(ProbeContext::new(local.clone(), config, startup.secret_files.clone())),

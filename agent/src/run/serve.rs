@@ -3,7 +3,7 @@
 use crate::error::AgentError;
 use futures::{StreamExt as _, stream::BoxStream};
 use holdfast_access::{gate::AccessGate, local_socket, sweep};
-use holdfast_common::limits::GRPC_DESCRIPTORS_SHARE;
+use holdfast_common::{limits::GRPC_DESCRIPTORS_SHARE, listening};
 use holdfast_node::{LocalNode, threads::Runtimes};
 use holdfast_peer::server::{FOLLOW_METHOD, URGENT_METHODS};
 use holdfast_transport::{
@@ -25,7 +25,8 @@ pub async fn bind(
     address: SocketAddr,
     runtime: &Handle,
 ) -> Result<TcpListener, AgentError> {
-    let listener = runtime.spawn(TcpListener::bind(address)).await.map_err(io::Error::other).flatten();
+    let listener = runtime.spawn(async move { TcpListener::from_std(listening::tcp(address)?) });
+    let listener = listener.await.map_err(io::Error::other).flatten();
     listener.map_err(|cause| AgentError::Listen { key, address: address.to_string(), cause })
 }
 

@@ -8,14 +8,20 @@ use cluster_core::{
     time::span,
     timing::Timing,
 };
-use holdfast_config::{AgentConfig, Listen};
+use holdfast_config::{AddressChoice, AgentConfig, Listen};
 use holdfast_consensus::{Settings as RaftSettings, Store, Timings};
 use holdfast_logs::Rules;
-use holdfast_node::{Identity, node_file::StoredIdentity, replica::Replica};
+use holdfast_node::{
+    Identity,
+    node_file::StoredIdentity,
+    own_address::{Announced, Move, OwnAddress},
+    replica::Replica,
+};
 use std::{
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     sync::Arc,
+    time::Instant,
 };
 
 /// The most voters a cluster has.
@@ -46,13 +52,24 @@ pub fn identity_of(
         node: stored.node,
         name: config.name.clone(),
         cluster_name: config.cluster.clone(),
-        address: config.listen.advertise.clone(),
-        http: http_url(&config.listen, is_managed),
+        address: OwnAddress::new(announced(&config.listen, is_managed)),
         zone: config.zone.clone(),
         role: config.role,
         labels: config.labels.clone(),
         session: SessionId(rand::random()),
         data_dir: data_dir.to_owned(),
+    }
+}
+
+fn announced(listen: &Listen, is_managed: bool) -> Announced {
+    let earlier = listen.choice.as_ref().and_then(AddressChoice::earlier);
+    let moved = |ip| Move { from: SocketAddr::new(ip, listen.grpc.port()).to_string(), at: Instant::now() };
+    Announced {
+        address: listen.advertise.clone(),
+        http: http_url(listen, is_managed),
+        moved: earlier.map(moved),
+        is_chosen: listen.choice.is_some(),
+        ..Announced::default()
     }
 }
 
@@ -86,7 +103,7 @@ pub fn record_of(identity: &Identity, config: &AgentConfig, incarnation: Incarna
         revision: 0,
         sick: None,
         name: identity.name.clone(),
-        address: identity.address.clone(),
+        address: identity.address.get(),
         http: Some(config.listen.http.to_string()),
         zone: identity.zone.clone(),
         role: identity.role,
@@ -154,6 +171,7 @@ mod tests {
             let listen = Listen {
                 grpc: "0.0.0.0:7400".parse().unwrap(),
                 advertise: advertise.to_owned(),
+                choice: None,
                 http: http.parse().unwrap(),
                 alerts: false,
                 plain_http,

@@ -16,6 +16,7 @@ pub mod origin;
 pub mod reachability;
 pub mod recheck;
 pub mod resolve;
+pub mod second_addresses;
 pub mod server;
 pub mod socket;
 pub mod tls;

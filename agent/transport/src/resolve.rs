@@ -3,7 +3,7 @@
 //! A lookup can't be cancelled, and hangs for many seconds if DNS is silent. So it runs in a thread of its own, one for
 //! each name. While DNS gives no answer, the last known addresses of a name stay in use.
 
-use crate::connect_error::ConnectError;
+use crate::{connect_error::ConnectError, second_addresses};
 use holdfast_common::limits::CONNECT_TIMEOUT;
 use std::{
     collections::BTreeMap,
@@ -43,6 +43,19 @@ pub struct Resolved {
     pub is_stale: bool,
 }
 
+/// One of the addresses of `NAME:PORT`, written as `NAME:PORT (IP)`. Certificates are still checked against the name.
+#[must_use]
+pub fn pin(address: &str, ip: IpAddr) -> String {
+    format!("{address} ({ip})")
+}
+
+/// The opposite of [`pin`]. Any other address is returned as it is.
+#[must_use]
+pub fn unpin(address: &str) -> (&str, Option<IpAddr>) {
+    let pinned = address.strip_suffix(')').and_then(|rest| rest.split_once(" ("));
+    pinned.and_then(|(name, ip)| Some((name, Some(ip.parse().ok()?)))).unwrap_or((address, None))
+}
+
 /// The parts of `HOST:PORT`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Parts<'a> {
@@ -57,7 +70,7 @@ impl<'a> Parts<'a> {
     /// `None` if the port is missing.
     #[must_use]
     pub fn of(address: &'a str) -> Option<Self> {
-        let (host, port) = address.rsplit_once(':')?;
+        let (host, port) = unpin(address).0.rsplit_once(':')?;
         let host = host.trim_matches(['[', ']']);
         let (host, zone) = host.split_once('%').map_or((host, None), |(host, zone)| (host, Some(zone)));
         Some(Self { host, zone, port: port.parse().ok()? })
@@ -162,12 +175,12 @@ impl Resolver {
     async fn resolve(self: &Arc<Self>, address: &str, limit: Duration) -> Result<Resolved, ConnectError> {
         let Parts { host, zone, port } =
             Parts::of(address).ok_or_else(|| ConnectError::Other("the port is missing".into()))?;
-        let literal = match host.parse() {
+        let literal = match unpin(address).1.map_or_else(|| host.parse(), Ok) {
             Ok(IpAddr::V4(ip)) => SocketAddr::from((ip, port)),
             Ok(IpAddr::V6(ip)) => with_zone(ip, zone, port)?,
             Err(_) => return self.resolve_name(host, port, limit).await,
         };
-        Ok(Resolved { addresses: vec![literal], is_stale: false })
+        Ok(Resolved { addresses: vec![second_addresses::reachable(literal)], is_stale: false })
     }
 
     async fn resolve_name(

@@ -157,6 +157,7 @@ impl Body {
             {
                 3
             }
+            Self::NodeUp { profile, .. } if !profile.second_address.is_empty() => 3,
             Self::Placed { epoch, .. } if !epoch.is_short() => 3,
             Self::WorkloadsApplied { specs, .. } if !specs.iter().all(WorkloadSpec::is_of_level_2) => 3,
             Self::LedgerRestoreBegun { origin, .. } if !origin.ids.is_empty() => 3,

@@ -229,6 +229,10 @@ pub struct NodeProfile {
     /// The URL of its HTTP server, as other hosts reach it: `http://HOST:PORT`. Empty: only its own host does.
     #[serde(default, skip_serializing_if = "is_default")]
     pub http: String,
+    /// `IP:PORT` in the other version of IP than `address`, for hosts that have only that version. From feature level 3
+    /// on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub second_address: String,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]

@@ -70,7 +70,8 @@ pub(super) fn profile(profile: &NodeProfile) -> Checked {
     ensure(profile.zone.len() <= NAME_BYTES, || {
         format!("node {name}: its zone's name is longer than {NAME_BYTES} bytes")
     })?;
-    ensure(profile.address.len() <= VALUE_BYTES && profile.version.len() <= NAME_BYTES, || {
+    let longest = profile.address.len().max(profile.second_address.len());
+    ensure(longest <= VALUE_BYTES && profile.version.len() <= NAME_BYTES, || {
         format!("node {name}: its address or its version is too long")
     })?;
     labels(&profile.labels)

@@ -34,6 +34,9 @@ pub enum Event {
     Voters(BTreeSet<NodeId>),
     /// The configured seed addresses.
     Seeds(Vec<String>),
+    /// This host has another address, so its connections are lost. Holds the address to announce, which is the same as
+    /// before if it is a name.
+    Moved(String),
     /// The caller couldn't read incoming messages for this long, until now.
     Late(Duration),
     /// The caller sleeps until this instant unless an event wakes it. This pause isn't a stall.

@@ -259,6 +259,7 @@ impl Membership {
                 self.seeds = seeds;
                 self.probe_at = now;
             }
+            Event::Moved(address) => self.moved(now, address, effects),
             Event::Late(by) => {
                 let slept = self.health.late(now, by);
                 self.exclude_stall(slept);

@@ -86,6 +86,26 @@ impl Membership {
         self.dial(now, effects);
     }
 
+    /// Announces the address with a higher incarnation, which outranks every suspicion of the old one. Dials all peers,
+    /// as they can't reach this agent until they know the address.
+    pub(super) fn moved(&mut self, now: Instant, address: String, effects: &mut Vec<Effect>) {
+        if self.leaving {
+            return;
+        }
+        self.me.address = address;
+        self.me.incarnation = Incarnation(self.me.incarnation.0.saturating_add(1));
+        self.publish_own_record();
+        effects.push(Effect::Refuted { incarnation: self.me.incarnation });
+        let (node, state) = (self.me.node, self.me.state);
+        effects.push(Effect::Changed { node, before: Some(state), state });
+        self.probe_at = now;
+        let wanted: Vec<NodeId> = self.links.iter().filter(|(_, l)| l.wanted).map(|(p, _)| *p).collect();
+        for peer in wanted {
+            self.links.entry(peer).and_modify(|link| link.redial_at = now);
+            self.redial(now, peer, effects);
+        }
+    }
+
     /// Requests some of the streams that are due.
     pub(super) fn dial(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let due = |l: &Link| l.awaits_dial() && now >= l.dial_at;

@@ -125,6 +125,12 @@ pub struct MeetResponse {
     /// left.
     #[prost(uint64, tag = "12")]
     pub leader: u64,
+    /// By the address of a member: where it is reached in the other version of IP.
+    #[prost(btree_map = "string, string", tag = "14")]
+    pub second_addresses: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// When and where a cluster was recovered, for a node that wasn't told then.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -131,8 +131,7 @@ pub fn identity(id: u64) -> Identity {
         node: NodeId(id),
         name: format!("n{id}"),
         cluster_name: "shop".into(),
-        address: format!("127.0.0.1:{id}"),
-        http: format!("http://127.0.0.1:{}", 7_000 + id),
+        address: format!("127.0.0.1:{id}").as_str().into(),
         zone: "a".into(),
         role: Role::Member,
         labels: BTreeMap::new(),
@@ -165,7 +164,7 @@ pub fn node_up(id: u64, incarnation: u64) -> Body {
         zone: "a".into(),
         feature_level: FEATURE_LEVEL,
         clock_ahead_ms: 0,
-        http: identity(id).http,
+        http: format!("http://127.0.0.1:{}", 7_000 + id),
         ..NodeProfile::default()
     };
     Body::NodeUp {

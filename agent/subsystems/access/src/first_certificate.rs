@@ -8,12 +8,13 @@ use holdfast_certificates::{
     holder::{Holder, Subject},
     token::Token,
 };
-use holdfast_common::{StorageError, clock, limits::CONNECT_TIMEOUT};
+use holdfast_common::{StorageError, addresses::host_of, clock, limits::CONNECT_TIMEOUT};
 use holdfast_config::AgentConfig;
 use holdfast_node::{contacts, node_file::StoredIdentity};
 use holdfast_peer::{
     calls::PeerError,
     enrolment::{EnrolRequest, Signed, enrol},
+    seeds::expand,
 };
 use holdfast_transport::{
     client::Peers,
@@ -150,7 +151,12 @@ fn make(
     let (key, public_key) = authority::new_key()?;
     let (name, subject) = (identity.name.clone(), Subject::Node(identity.node));
     let holder = Holder { name, subject, issued_at: clock::wall(), renews: true };
-    let order = Order { holder, public_key, hosts: hosts(config), lasts: NODE_CERTIFICATE_LASTS };
+    let order = Order {
+        holder,
+        public_key,
+        hosts: hosts(config, &config.listen.advertise),
+        lasts: NODE_CERTIFICATE_LASTS,
+    };
     let certificate = authority.sign(&order)? + &authority.certificate;
     let authorities = authority.certificate.clone();
     Ok(credentials(&key, Signed { certificate, authorities }, ""))
@@ -181,12 +187,11 @@ pub fn credentials(key: &str, signed: Signed, token: &str) -> Credentials {
     Credentials { node, authorities: signed.authorities, token: token.to_owned() }
 }
 
-/// The names and addresses at which others reach this agent.
+/// The names and addresses at which others reach this agent, which announces `HOST:PORT` in `announced`.
 #[must_use]
-pub fn hosts(config: &AgentConfig) -> Vec<String> {
+pub fn hosts(config: &AgentConfig, announced: &str) -> Vec<String> {
     let mut hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()];
-    let advertised = config.listen.advertise.rsplit_once(':').map_or("", |(host, _)| host);
-    hosts.push(advertised.trim_matches(['[', ']']).to_owned());
+    hosts.extend(host_of(announced).map(str::to_owned));
     let listens = config.listen.grpc.ip();
     if !listens.is_unspecified() {
         hosts.push(listens.to_string());
@@ -242,7 +247,7 @@ async fn join(
         token: token.to_text(),
         node: identity.node,
         name: identity.name.clone(),
-        hosts: hosts(config),
+        hosts: hosts(config, &config.listen.advertise),
         public_key,
         hops: 0,
     };
@@ -250,12 +255,23 @@ async fn join(
     let mut warned: Option<Instant> = None;
     loop {
         let mut causes = Vec::new();
-        for seed in &seeds {
+        let others = expand(&seeds, config.listen.grpc).await.to_ask;
+        if others.is_empty() {
+            causes.push(format!("only this host is behind {}", seeds.join(", ")));
+        }
+        // A member must not wait for ever, even if there is no agent to ask.
+        let unused = || {
+            let id = &token.id;
+            CertificateError::Unavailable(format!(
+                "token {id} isn't used, as no other agent of the cluster answers"
+            ))
+        };
+        if can_go_on && others.is_empty() {
+            return Err(unused());
+        }
+        for seed in &others {
             if can_go_on && begun.elapsed() >= MEMBER_WAITS {
-                let id = &token.id;
-                return Err(CertificateError::Unavailable(format!(
-                    "token {id} isn't used, as no other agent of the cluster answers"
-                )));
+                return Err(unused());
             }
             let channel =
                 peers.channel(seed).map_err(|error| CertificateError::Unavailable(error.to_string()))?;

@@ -61,7 +61,7 @@ pub fn start(
     if let Some(tls) = tls.filter(|tls| tls.is_managed()) {
         let upkeep = Upkeep {
             local: local.clone(),
-            hosts: first_certificate::hosts(config),
+            config: config.clone(),
             tls: tls.clone(),
             signer: signer.clone(),
             enrolment: enrolment.clone(),

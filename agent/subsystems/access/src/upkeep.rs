@@ -17,6 +17,7 @@ use holdfast_certificates::{
     credentials::{Credentials, is_old, tls_files},
 };
 use holdfast_common::clock;
+use holdfast_config::AgentConfig;
 use holdfast_node::LocalNode;
 use holdfast_peer::{
     enrolment::{EnrolRequest, enrol, get_authority},
@@ -40,7 +41,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct Upkeep {
     pub local: LocalNode,
-    pub hosts: Vec<String>,
+    pub config: AgentConfig,
     pub tls: Tls,
     pub signer: Arc<Signer>,
     pub enrolment: Arc<Enrolment>,
@@ -54,6 +55,7 @@ impl Upkeep {
         let mut applied = self.local.applied.clone();
         let mut failing: Option<Instant> = None;
         loop {
+            let mut address = self.local.identity.address.subscribe();
             let before = self.local.read(|ledger| ledger.access.clone());
             let looked = self.look(&before).await;
             tokio::time::sleep(PAUSE).await;
@@ -86,7 +88,10 @@ impl Upkeep {
                     }
                 }
             };
-            let _quiet = tokio::time::timeout(LOOK_EVERY, changes).await;
+            tokio::select! {
+                _ = tokio::time::timeout(LOOK_EVERY, changes) => {}
+                _ = address.changed() => {}
+            }
         }
     }
 
@@ -198,12 +203,13 @@ impl Upkeep {
         Err(cause)
     }
 
-    /// Gets a new certificate when the present one is old, or when another authority signs now.
+    /// Gets a new certificate when the present one is old or lacks the host's address, or when another authority signs now.
     async fn renew(&self, access: &Access) -> Result<(), String> {
         let known = self.credentials().await?;
         let is_current =
             access.authorities.last().is_some_and(|newest| known.is_signed_by(&newest.certificate));
-        if is_current && !is_old(&known.node, clock::wall()) && known.covers(&self.hosts) {
+        let hosts = first_certificate::hosts(&self.config, &self.local.identity.address.get());
+        if is_current && !is_old(&known.node, clock::wall()) && known.covers(&hosts) {
             return Ok(());
         }
         let (key, public_key) = authority::new_key().map_err(|error| error.to_string())?;
@@ -212,7 +218,7 @@ impl Upkeep {
             token: String::new(),
             node: self.local.identity.node,
             name: self.local.identity.name.clone(),
-            hosts: self.hosts.clone(),
+            hosts,
             public_key,
             hops: 0,
         };

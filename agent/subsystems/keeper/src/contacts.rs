@@ -5,6 +5,7 @@
 //! `datagram` encrypts with the keys.
 
 use cluster_core::ids::{ClusterId, NodeId};
+use holdfast_common::interfaces::source_towards;
 use holdfast_guard::keeper::secret::{Introduction, Key, KeyId};
 use holdfast_peer::calls::{self, PeerError};
 use holdfast_transport::client::Peers;
@@ -18,8 +19,9 @@ use std::{
 /// The most contacts that are kept. Beyond it, the least recently used one is dropped.
 const CONTACTS_MAX: usize = 1_024;
 const INTRODUCE_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// A host name is resolved again after this time.
+/// A host name is resolved again after this time, and after the shorter one if there is a reason to doubt its addresses.
 const RESOLVED_FOR: Duration = Duration::from_secs(30);
+const DOUBTED_AFTER: Duration = Duration::from_millis(500);
 /// The shortest time between two requests for a key to the same node. It limits the cost of forged hints.
 const INTRODUCE_AGAIN: Duration = Duration::from_secs(1);
 
@@ -28,7 +30,7 @@ const INTRODUCE_AGAIN: Duration = Duration::from_secs(1);
 pub struct Contact {
     pub key: Key,
     pub key_id: KeyId,
-    /// The addresses of its UDP socket. Never empty.
+    /// The addresses of its UDP socket, with the most promising one first. Never empty.
     pub addresses: Vec<SocketAddr>,
 }
 
@@ -93,13 +95,47 @@ impl Contacts {
         };
         match kept {
             Some(contact) if fresh => Ok(contact),
-            Some(contact) => {
-                let addresses = resolve(address).await?;
-                let contact = Contact { addresses, ..contact };
-                self.store(node, address, contact.clone(), false);
-                Ok(contact)
-            }
+            Some(contact) => Ok(self.resolve_again(node, address).await.unwrap_or(contact)),
             None => self.introduce(node, address).await,
+        }
+    }
+
+    /// Resolves the host name again soon, because the keeper doesn't answer, or its host may have another address.
+    pub fn doubt(self: &Arc<Self>, node: NodeId, address: &str) {
+        let mut known = self.known();
+        let Some(known) = known.get_mut(&(node, address.to_owned())) else { return };
+        if known.resolved_at.elapsed() >= DOUBTED_AFTER {
+            known.resolved_at = Instant::now();
+            let (contacts, address) = (self.clone(), address.to_owned());
+            tokio::spawn(async move { contacts.resolve_again(node, &address).await });
+        }
+    }
+
+    /// Keeps the known addresses if the name has none now. Connections to an address that it has lost are dropped.
+    async fn resolve_again(&self, node: NodeId, address: &str) -> Option<Contact> {
+        let mut addresses = resolve(address).await.ok()?;
+        let mut known = self.known();
+        let known = known.get_mut(&(node, address.to_owned()))?;
+        known.resolved_at = Instant::now();
+        let contact = known.contact.as_mut()?;
+        let used = contact.addresses.first().copied();
+        match addresses.iter().position(|found| Some(*found) == used) {
+            Some(at) if source_towards(addresses[at]).is_some() => addresses[..=at].rotate_right(1),
+            Some(_) => {}
+            None => self.peers.forget(address),
+        }
+        contact.addresses = addresses;
+        Some(contact.clone())
+    }
+
+    /// Puts the address first from which the node's keeper has answered.
+    pub fn answered_from(&self, node: NodeId, from: SocketAddr) {
+        let mut known = self.known();
+        let of_node = known.range_mut((node, String::new())..).take_while(|((of, _), _)| *of == node);
+        for contact in of_node.filter_map(|(_, known)| known.contact.as_mut()) {
+            if let Some(at) = contact.addresses.iter().position(|address| *address == from) {
+                contact.addresses[..=at].rotate_right(1);
+            }
         }
     }
 
@@ -165,11 +201,15 @@ impl Contacts {
     }
 }
 
+/// Addresses with a route come first, and of these IPv4, to which agents of all releases listen.
 async fn resolve(address: &str) -> Result<Vec<SocketAddr>, ContactError> {
-    let failed = |cause: String| ContactError::Unresolved { address: address.to_owned(), cause };
-    let found = tokio::net::lookup_host(address).await.map_err(|e| failed(e.to_string()))?;
-    let found: Vec<SocketAddr> = found.collect();
-    if found.is_empty() { Err(failed("it has no address".into())) } else { Ok(found) }
+    let found = holdfast_transport::resolve::resolve(address).await;
+    let mut found = found.map_err(|cause| ContactError::Unresolved {
+        address: address.to_owned(),
+        cause: cause.to_string(),
+    })?;
+    found.sort_by_cached_key(|address| (source_towards(*address).is_none(), *address));
+    Ok(found)
 }
 
 #[cfg(test)]
@@ -198,6 +238,33 @@ mod tests {
         assert!(!contacts.forget(NodeId(3), KeyId([7; 8])), "another node");
         assert!(contacts.forget(NodeId(2), KeyId([7; 8])));
         assert!(contacts.cached(NodeId(2), "127.0.0.1:1").is_none());
+    }
+
+    #[tokio::test]
+    async fn a_name_that_is_doubted_is_resolved_again() {
+        let (contacts, node, name) = (Arc::new(contacts()), NodeId(2), "localhost:1");
+        let old = vec!["127.0.0.9:1".parse().unwrap()];
+        contacts.store(node, name, Contact { addresses: old.clone(), ..contact(7) }, true);
+        let (_, stuck) = contacts.peers.channel_with_id(name).unwrap();
+        contacts.known().values_mut().for_each(|k| k.resolved_at -= DOUBTED_AFTER);
+        contacts.doubt(node, name);
+        let renewed = async {
+            while contacts.cached(node, name).unwrap().addresses == old {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(5), renewed).await.unwrap();
+        assert_eq!(contacts.cached(node, name).unwrap().addresses[0], contact(7).addresses[0]);
+        assert_ne!(contacts.peers.current_id(name), Some(stuck));
+    }
+
+    #[test]
+    fn the_address_that_answers_comes_first() {
+        let addresses: Vec<SocketAddr> = ["127.0.0.1:1", "[::1]:1"].map(|a| a.parse().unwrap()).into();
+        let contacts = contacts();
+        contacts.store(NodeId(2), "h2:1", Contact { addresses: addresses.clone(), ..contact(7) }, true);
+        contacts.answered_from(NodeId(2), addresses[1]);
+        assert_eq!(contacts.cached(NodeId(2), "h2:1").unwrap().addresses, [addresses[1], addresses[0]]);
     }
 
     #[test]

@@ -104,7 +104,7 @@ pub enum KeeperEvent {
 struct Link {
     socket: AsyncFd<OwnedFd>,
     process: ProcessId,
-    /// The keeper has its deadline pages on the disk. It is replaced as soon as the agent knows what the ledger issued.
+    /// The keeper has its deadline pages on the disk, or listens to other versions of IP. It is replaced as soon as the agent knows what the ledger issued.
     outdated: bool,
 }
 
@@ -304,7 +304,11 @@ impl Setup {
     }
 
     fn is_ours(&self, hello: &Hello) -> bool {
-        hello.node == self.node && hello.key_id == self.secret.id() && hello.address == self.listen
+        // Earlier releases took "all addresses" for those of IPv4. Their keeper renews the lease until it is replaced.
+        let (theirs, ours) = (hello.address, self.listen);
+        let is_everywhere = theirs.ip().is_unspecified() && ours.ip().is_unspecified();
+        let has_port = theirs == ours || (is_everywhere && theirs.port() == ours.port());
+        hello.node == self.node && hello.key_id == self.secret.id() && has_port
     }
 }
 
@@ -316,6 +320,7 @@ fn adopt_or_start(setup: &Setup, other: Other) -> Result<Option<Found>, KeeperEr
         match greet(&socket, GREETS_WITHIN) {
             Greeting::Hello(hello) if setup.is_ours(&hello) => {
                 tracing::info!(pid = process.pid, "adopted the running keeper");
+                let outdated = outdated || hello.address != setup.listen;
                 return Ok(Some(Found { socket, process, hello, outdated }));
             }
             Greeting::OtherVersion if other == Other::Keep => {
@@ -435,7 +440,7 @@ fn start(setup: &Setup) -> Result<Found, KeeperError> {
 fn bind(address: SocketAddr) -> Result<UdpSocket, KeeperError> {
     let give_up = Instant::now() + PORT_FREE_WITHIN;
     loop {
-        match UdpSocket::bind(address) {
+        match holdfast_common::listening::udp(address) {
             Ok(socket) => return Ok(socket),
             Err(e) if e.kind() == io::ErrorKind::AddrInUse && Instant::now() < give_up => {
                 thread::sleep(POLL_EVERY);

@@ -10,6 +10,7 @@ use crate::contacts::{Contact, Contacts};
 use cluster_core::{ids::NodeId, membership::AgentState};
 use holdfast_guard::keeper::{
     datagram::{self, DATAGRAM_MAX, Kind, Message},
+    protocol::ADDRESSES_MAX,
     secret::Introduction,
 };
 use std::{
@@ -93,6 +94,11 @@ impl Prober {
         });
     }
 
+    /// As [`Contacts::doubt`].
+    pub fn doubt(&self, peer: NodeId, address: &str) {
+        self.core.contacts.doubt(peer, address);
+    }
+
     /// Sends up to `count` probes to `peer`'s keeper at intervals of `every`, until one is answered. Returns at once.
     /// The first answer is reported as `Probed` with the same nonce. Without an answer, nothing is reported. Each call
     /// needs a new nonce.
@@ -123,8 +129,11 @@ impl Core {
             if !self.store_burst(peer, nonce, &contact, begun) {
                 return;
             }
+            if begun {
+                self.contacts.doubt(peer, address);
+            }
+            self.send(peer, nonce, &contact, begun).await;
             begun = true;
-            self.send(peer, nonce, &contact).await;
             if sent + 1 < count {
                 tokio::time::sleep(every).await;
             }
@@ -143,12 +152,14 @@ impl Core {
         true
     }
 
-    async fn send(&self, peer: NodeId, nonce: u64, contact: &Contact) {
+    /// Sends to the first address that has a route, or to all of them.
+    async fn send(&self, peer: NodeId, nonce: u64, contact: &Contact, to_all: bool) {
         let probe = datagram::seal(&contact.key, contact.key_id, self.me, peer, &Message::Probe { nonce });
-        for to in &contact.addresses {
+        for to in contact.addresses.iter().take(ADDRESSES_MAX) {
             let socket = if to.is_ipv4() { &self.v4 } else { &self.v6 };
             if let Some(socket) = socket
                 && socket.send_to(&probe, to).await.is_ok()
+                && !to_all
             {
                 return;
             }
@@ -168,7 +179,7 @@ impl Core {
         }
     }
 
-    fn handle_answer(&self, datagram: &[u8], _from: SocketAddr) -> Option<Probed> {
+    fn handle_answer(&self, datagram: &[u8], from: SocketAddr) -> Option<Probed> {
         let header = datagram::peek(datagram).ok().filter(|header| header.to == self.me)?;
         if header.kind == Kind::UnknownKey {
             self.contacts.forget(header.from, header.key_id);
@@ -184,6 +195,8 @@ impl Core {
         };
         // Only the first answer to a probe that was sent counts.
         let burst = bursts.remove(&(header.from, nonce))?;
+        drop(bursts);
+        self.contacts.answered_from(burst.peer, from);
         Some(Probed { peer: burst.peer, nonce, agent })
     }
 }

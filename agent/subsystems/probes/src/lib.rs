@@ -3,6 +3,7 @@
 //! A probe is a file with a `PROBE`, which `PROBES` lists. All run at the same time, each with its own deadline. Work
 //! that may hang, such as on a disk or in the resolver, runs in a thread of its own (`thread::run`).
 
+mod address;
 mod clocks;
 pub mod connect;
 mod connections;
@@ -117,6 +118,7 @@ pub struct NodeProbe {
 }
 
 pub const PROBES: &[NodeProbe] = &[
+    address::PROBE,
     clocks::PROBE,
     connections::PROBE,
     disk_space::PROBE,

@@ -83,7 +83,7 @@ async fn probe(context: &ProbeContext, instance: Instance) -> Vec<Finding> {
 }
 
 async fn port_of(context: &ProbeContext, name: &str, port: u16) -> Finding {
-    let host = host_of(&context.identity.address).unwrap_or("127.0.0.1").to_owned();
+    let host = host_of(&context.identity.address.get()).unwrap_or("127.0.0.1").to_owned();
     let (outside, inside) = (join(&host, port), join("127.0.0.1", port));
     let (own, loopback, others) = futures::join!(
         connect(&outside, CONNECTS_WITHIN),

@@ -378,3 +378,20 @@ fn a_suspect_member_is_checked_before_its_stream_opens() {
     };
     assert!(is_checked(true) && !is_checked(false));
 }
+
+#[test]
+fn a_node_that_moves_dials_its_peers_and_all_learn_its_address() {
+    let mut lab = Lab::formed(5, 3);
+    lab.run_to(10_000);
+    let (mut alone, mut effects) = (lab.hosts[3].members.clone(), Vec::new());
+    alone.step(Instant::ZERO + Duration::from_secs(10), Event::Moved("10.0.1.4:7400".into()), &mut effects);
+    assert_eq!(effects.iter().filter(|effect| matches!(effect, Effect::Reconnect { .. })).count(), 4);
+    assert!(effects.contains(&Effect::Refuted { incarnation: alone.me().incarnation }), "it is stored");
+
+    lab.member(3, Event::Moved("10.0.1.4:7400".into()));
+    lab.run_to(11_500);
+    for host in 0..5 {
+        assert_eq!(lab.hosts[host].members.member(id(3)).unwrap().record.address, "10.0.1.4:7400");
+        assert_eq!(lab.list(host), ALL_ALIVE);
+    }
+}
