@@ -121,6 +121,11 @@ impl Network {
         format!("{}hub", self.prefix)
     }
 
+    /// Runs the program `ip` on a host, with arguments that spaces separate.
+    pub fn ip(&self, host: usize, arguments: &str) -> Result<(), LabError> {
+        ip(&self.name(host), arguments)
+    }
+
     /// The namespace file of a host.
     #[must_use]
     pub fn namespace(&self, host: usize) -> PathBuf {

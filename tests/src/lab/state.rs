@@ -24,6 +24,7 @@ pub struct Status {
 #[derive(Clone, Debug, Deserialize)]
 pub struct Node {
     pub name: String,
+    pub address: String,
     pub state: String,
     pub voter: bool,
     /// `up`, `stalled` or `gone`.

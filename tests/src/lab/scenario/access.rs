@@ -55,6 +55,11 @@ fn found(lab: &mut Lab) -> Result<String, LabError> {
     for (at, host) in lab.hosts.iter().enumerate() {
         host.configure_without_tls(if at == 0 { &[] } else { std::slice::from_ref(&seed) })?;
     }
+    found_configured(lab, 2)
+}
+
+/// As `found`, for hosts that have their settings. The token can be used so many times.
+pub(super) fn found_configured(lab: &mut Lab, uses: usize) -> Result<String, LabError> {
     let config = lab.hosts[0].config();
     let mut init = Command::new(lab.binary());
     init.args(["ca", "init", "--config"]).arg(config);
@@ -65,7 +70,7 @@ fn found(lab: &mut Lab) -> Result<String, LabError> {
     lab.start(0)?;
     lab.use_certificate(files_of(lab, 0));
     let token = wait_until("a token", SETTLES, || {
-        let asked = lab.ask(0, &["token", "create", "--role", "node", "--uses", "2"]);
+        let asked = lab.ask(0, &["token", "create", "--role", "node", "--uses", &uses.to_string()]);
         asked.map_err(|error| error.to_string())
     })?;
     let token = token.trim().to_owned();

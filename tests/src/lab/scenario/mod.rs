@@ -9,6 +9,7 @@ mod containers;
 mod data;
 mod deaf;
 mod detect;
+mod dhcp;
 mod disk;
 mod doctor;
 mod drill;
@@ -213,6 +214,15 @@ pub const ALL: &[Scenario] = &[
         namespaces: false,
         peer: None,
         run: address::run,
+    },
+    Scenario {
+        name: "dhcp",
+        about: "hosts get other addresses, one or all, running or over a power cut: one cluster, and no process ends",
+        short: 1,
+        usual: 1,
+        namespaces: true,
+        peer: None,
+        run: dhcp::run,
     },
     Scenario {
         name: "agent-gone",
