@@ -3,7 +3,7 @@
 //! The valid keys are defined by the module of each kind of file.
 
 use holdfast_common::{nearest::nearest, text_file};
-use std::{collections::BTreeMap, fs::File, io::Read as _, path::Path};
+use std::{collections::BTreeMap, fs::File, io::Read, path::Path};
 use toml::{
     Spanned,
     de::{DeTable, DeValue},
@@ -32,13 +32,20 @@ impl FileError {
 
 /// Reads a whole file as text, without its byte-order mark.
 pub fn read(path: &Path) -> Result<String, FileError> {
+    let file = path.display().to_string();
+    match File::open(path) {
+        Ok(opened) => read_from(file, opened),
+        Err(error) => Err(FileError::Unreadable { file, cause: describe_io_error(&error) }),
+    }
+}
+
+/// As [`read`], from an open source. `file` is its name in errors.
+pub fn read_from(file: String, source: impl Read) -> Result<String, FileError> {
     /// In UTF-16 a text has up to twice the bytes that it has in UTF-8.
     const READ_BYTES: u64 = 2 * FILE_BYTES as u64 + 2;
-    let file = path.display().to_string();
     let mut bytes = Vec::new();
-    let opened = File::open(path);
     // The size is checked after reading, because a pipe has none.
-    let read = opened.and_then(|opened| opened.take(READ_BYTES + 1).read_to_end(&mut bytes));
+    let read = source.take(READ_BYTES + 1).read_to_end(&mut bytes);
     if let Err(error) = read {
         return Err(FileError::Unreadable { file, cause: describe_io_error(&error) });
     }

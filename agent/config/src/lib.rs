@@ -27,7 +27,7 @@ pub use agent::{
     AddressChoice, AgentConfig, Context, Join, LastResort, Listen, Network, PassphraseError, exports_in,
     fencing_in, load, load_from, load_text, passphrase_in, save_earlier, with_port,
 };
-pub use document::{FileError, read};
+pub use document::{FileError, read, read_from};
 pub use layers::{ConfigError, FlagValue, Origin};
 pub use scheduling::check_schedule;
 
