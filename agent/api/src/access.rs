@@ -1,6 +1,7 @@
 //! `AccessService`: tokens, certificates and roles. The leader signs, as it has the authority's key.
 
 use crate::{
+    action::{replacing, update_unless},
     call::Call,
     change::identify,
     errors,
@@ -162,9 +163,12 @@ impl AccessService for AccessApi {
                 v1::AccessRole::Unspecified => None,
                 role => Some(right(role)?),
             };
+            let action = self
+                .0
+                .action(&call, |ledger| replacing(ledger.access.grants.get(&message.name), right.as_ref()));
             let change = AccessChange::RightGranted { name: message.name, right };
             self.write(&call, change).await?;
-            Ok(v1::GrantRoleResponse {})
+            Ok(v1::GrantRoleResponse { action })
         };
         let forward = |channel, request| async move { at(channel).grant_role(request).await };
         self.0.change(request, forward, handle).await
@@ -182,8 +186,9 @@ impl AccessService for AccessApi {
                 return Err(errors::status(Code::FailedPrecondition, "OWN_AUTHORITY", text));
             }
             self.check_certificates().await?;
+            let action = self.0.action(&call, |ledger| update_unless(ledger.access.enforced));
             self.write(&call, AccessChange::Enforced).await?;
-            Ok(v1::EnforceAccessResponse {})
+            Ok(v1::EnforceAccessResponse { action })
         };
         let forward = |channel, request| async move { at(channel).enforce_access(request).await };
         self.0.change(request, forward, handle).await

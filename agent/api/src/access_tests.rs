@@ -104,8 +104,14 @@ fn every_method_beyond_a_viewer_is_audited_or_only_reads() {
         "TestChannel",
         "TransferLeader",
     ];
-    let reading =
-        ["ExamineNode", "ExamineWorkloads", "ListStoredLedgers", "PreviewChannel", "PreviewRecovery"];
+    let reading = [
+        "ExamineNode",
+        "ExamineWorkloads",
+        "ListStoredLedgers",
+        "PlanAlerting",
+        "PreviewChannel",
+        "PreviewRecovery",
+    ];
     for (path, _) in
         methods::all().filter(|(_, needs)| matches!(needs, Needs::Role(role) if *role > AccessRole::Viewer))
     {

@@ -2,11 +2,11 @@
 //! silences in `silence`.
 
 use crate::{
-    alerting,
+    alerting, alerting_changes,
     call::Call,
     errors::channel_not_found,
     leader::{Api, alert_service},
-    page, preview,
+    page, plan, preview,
     read::Reading,
     silence,
 };
@@ -15,6 +15,23 @@ use holdfast_proto::v1::{self, alert_service_server::AlertService};
 use tonic::{Request, Response, Status};
 
 pub struct Alerts(pub Api);
+
+impl Alerts {
+    /// The entry that applies a configuration, and what it changes.
+    fn prepare(
+        &self,
+        message: v1::ApplyAlertingRequest,
+    ) -> Result<(Body, v1::ApplyAlertingResponse), Status> {
+        let mut config = alerting::from_wire(message)?;
+        let answer = self.0.backend.read(|ledger| {
+            alerting::add_traits(&mut config, ledger.next_level());
+            alerting_changes::answer(&ledger.alerting, &config)
+        });
+        // The ledger keeps the first key that it gets.
+        let link_key = config.ack_url.is_some().then(|| LinkKey(rand::random()));
+        Ok((Body::AlertingApplied { config: Box::new(config), link_key }, answer))
+    }
+}
 
 #[tonic::async_trait]
 impl AlertService for Alerts {
@@ -40,15 +57,10 @@ impl AlertService for Alerts {
         request: Request<v1::ApplyAlertingRequest>,
     ) -> Result<Response<v1::ApplyAlertingResponse>, Status> {
         let handle = async |call: Call, message: v1::ApplyAlertingRequest| {
-            let mut config = alerting::from_wire(message)?;
-            alerting::add_traits(&mut config, self.0.backend.read(|ledger| ledger.next_level()));
-            let channels = config.channels.keys().cloned().collect();
-            let routes = u32::try_from(config.routes.len()).unwrap_or(u32::MAX);
-            // The ledger keeps the first key that it gets.
-            let link_key = config.ack_url.is_some().then(|| LinkKey(rand::random()));
-            let applied = Body::AlertingApplied { config: Box::new(config), link_key };
+            let (applied, mut answer) = self.prepare(message)?;
+            answer.action = self.0.action(&call, |_| answer.action());
             self.0.write(&call, || Ok(applied.clone())).await?;
-            Ok(v1::ApplyAlertingResponse { channels, routes })
+            Ok(answer)
         };
         let forward = |channel, request| async move { alert_service(channel).apply_alerting(request).await };
         alerting::check_leader_level(
@@ -57,6 +69,21 @@ impl AlertService for Alerts {
             "some settings of this file's schedules or watchdog",
         )?;
         self.0.change(request, forward, handle).await
+    }
+
+    async fn plan_alerting(
+        &self,
+        request: Request<v1::PlanAlertingRequest>,
+    ) -> Result<Response<v1::PlanAlertingResponse>, Status> {
+        let answer = |_: &Reading<'_>, call: &Call, message: v1::PlanAlertingRequest| {
+            let (applied, result) = self.prepare(message.configuration.unwrap_or_default())?;
+            self.0
+                .backend
+                .read(|ledger| plan::apply_to_copy(ledger, &call.sender.name, applied).map(drop))?;
+            Ok(v1::PlanAlertingResponse { result: Some(result) })
+        };
+        let forward = |channel, request| async move { alert_service(channel).plan_alerting(request).await };
+        self.0.read(request, forward, answer).await
     }
 
     async fn test_channel(

@@ -1,6 +1,7 @@
 //! `ClusterService`: the cluster's status, its nodes, commands to nodes, and events.
 
 use crate::{
+    action::update_unless,
     call::Call,
     errors,
     leader::{Api, client},
@@ -11,7 +12,7 @@ use crate::{
 };
 use cluster_core::{
     ids::{LeaseEpoch, NodeId},
-    ledger::{Body, Ledger, LossScope, NodeState},
+    ledger::{Body, Ledger, LossScope, NodeState, Scheduling},
     time::span_of,
 };
 use futures::stream::BoxStream;
@@ -69,12 +70,19 @@ impl ClusterService for ClusterApi {
         request: Request<v1::DrainNodeRequest>,
     ) -> Result<Response<v1::DrainNodeResponse>, Status> {
         let handle = async |call: Call, message: v1::DrainNodeRequest| {
-            self.accept_loss(&call, &message.node, message.accept_loss).await?;
             let after_ms = message.stop_jobs_after_ms;
             // The newest order counts, also one without a limit.
             let has_limit =
                 |id| self.0.backend.read(|l| l.nodes.get(&id).is_some_and(|node| node.job_limit.is_some()));
-            if after_ms.is_some() || self.find(&message.node).is_ok_and(has_limit) {
+            let sets_limit = after_ms.is_some() || self.find(&message.node).is_ok_and(has_limit);
+            let is_unchanged = match self.scheduling(&message.node) {
+                Some(Scheduling::Drained) => true,
+                Some(Scheduling::Draining) => !sets_limit && !message.accept_loss,
+                _ => false,
+            };
+            let action = self.0.action(&call, |_| update_unless(is_unchanged));
+            self.accept_loss(&call, &message.node, message.accept_loss).await?;
+            if sets_limit {
                 self.0
                     .write_beside(&call, || {
                         Ok(Body::JobsLimited { node: self.find(&message.node)?, after_ms })
@@ -82,7 +90,7 @@ impl ClusterService for ClusterApi {
                     .await?;
             }
             let node = self.write_command(&call, &message.node, |node| Body::NodeDraining { node }).await?;
-            Ok(v1::DrainNodeResponse { node: Some(self.node(node)) })
+            Ok(v1::DrainNodeResponse { node: Some(self.node(node)), action })
         };
         let forward = |channel, request| async move { at(channel).drain_node(request).await };
         self.0.change(request, forward, handle).await
@@ -93,8 +101,10 @@ impl ClusterService for ClusterApi {
         request: Request<v1::UndrainNodeRequest>,
     ) -> Result<Response<v1::UndrainNodeResponse>, Status> {
         let handle = async |call: Call, message: v1::UndrainNodeRequest| {
+            let is_eligible = self.scheduling(&message.node) == Some(Scheduling::Eligible);
+            let action = self.0.action(&call, |_| update_unless(is_eligible));
             let node = self.write_command(&call, &message.node, |node| Body::NodeUndrained { node }).await?;
-            Ok(v1::UndrainNodeResponse { node: Some(self.node(node)) })
+            Ok(v1::UndrainNodeResponse { node: Some(self.node(node)), action })
         };
         let forward = |channel, request| async move { at(channel).undrain_node(request).await };
         self.0.change(request, forward, handle).await
@@ -190,6 +200,11 @@ impl ClusterApi {
             Ok(answer.map(|status| status.encode_to_vec().into()))
         };
         self.0.read_or_stale(request, forward, answer).await
+    }
+
+    fn scheduling(&self, node: &str) -> Option<Scheduling> {
+        let id = self.find(node).ok()?;
+        self.0.backend.read(|ledger| Some(ledger.nodes.get(&id)?.scheduling))
     }
 
     /// The encoded status, with a note if a drill is under way. Voters know that.

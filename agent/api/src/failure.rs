@@ -1,6 +1,7 @@
 //! `FailureService`: failure records, and the availability calculated from them.
 
 use crate::{
+    action::update_unless,
     call::Call,
     errors,
     leader::{Api, client},
@@ -57,8 +58,12 @@ impl FailureService for Failures {
                 self.show(message.id)?;
                 Ok(Body::FailureAcknowledged { failure: FailureId(message.id) })
             };
+            let action = self.0.action(&call, |ledger| {
+                let failure = ledger.failures.get(&FailureId(message.id));
+                update_unless(failure.is_some_and(|failure| failure.acknowledged_at.is_some()))
+            });
             self.0.write(&call, acknowledged).await?;
-            Ok(v1::AcknowledgeFailureResponse { failure: Some(self.show(message.id)?) })
+            Ok(v1::AcknowledgeFailureResponse { failure: Some(self.show(message.id)?), action })
         };
         let forward = |channel, request| async move { at(channel).acknowledge_failure(request).await };
         self.0.change(request, forward, handle).await

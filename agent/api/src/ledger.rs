@@ -1,6 +1,7 @@
 //! `LedgerService`: the ledger as a file, and its regular backups. ledger_restore.rs restores such a file.
 
 use crate::{
+    action::replacing,
     backend::Backend,
     call::Call,
     change::identify,
@@ -89,8 +90,13 @@ impl LedgerService for LedgerApi {
         if backup.as_ref().is_some_and(|backup| backup.before.is_some() || backup.after.is_some()) {
             return Err(wrong("it can't have hooks".to_owned()));
         }
+        // Any agent handles this request, and its ledger may lack the last change.
+        let respond = self.0.catch_up(&call).await;
+        let action = self.0.action(&call, |ledger| {
+            replacing(ledger.backup.as_ref().map(|known| &known.spec), backup.as_ref())
+        });
         self.0.write(&call, || Ok(Body::LedgerBackupSet { backup: backup.clone() })).await?;
-        Ok(Response::new(v1::SetLedgerBackupResponse {}))
+        Ok(respond(v1::SetLedgerBackupResponse { action }))
     }
 
     async fn list_stored_ledgers(

@@ -4,8 +4,12 @@
 mod access;
 #[cfg(test)]
 mod access_tests;
+mod action;
+#[cfg(test)]
+mod action_tests;
 mod alert;
 pub mod alerting;
+mod alerting_changes;
 pub mod backend;
 mod backups;
 mod call;

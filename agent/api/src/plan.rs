@@ -1,6 +1,6 @@
 //! The changes that applying workloads makes. A dry run finds them on a copy of the ledger.
 
-use crate::errors;
+use crate::{errors, leader::accepted};
 use cluster_core::{
     ids::{LogId, NodeId, RequestId},
     ledger::{Body, Command, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, WorkloadSpec},
@@ -39,6 +39,7 @@ pub fn changes(before: &BTreeMap<String, u64>, after: &[(String, u64)]) -> Vec<v
         nodes: Vec::new(),
         notes: Vec::new(),
         cannot_start: false,
+        stopped: false,
     };
     after.iter().map(change).collect()
 }
@@ -54,10 +55,17 @@ pub fn correct_repeated(ledger: &Ledger, request: RequestId, planned: &mut [v1::
     }
 }
 
-/// Adds a note to each workload for which no node can be found as it is.
+/// Adds a note to each workload that won't run: it is stopped, or no node can be found for it as it is.
 pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
     for change in planned {
         let Some(workload) = ledger.workloads.get(&change.workload) else { continue };
+        change.stopped = workload.stopped;
+        if workload.stopped {
+            let name = &change.workload;
+            change
+                .notes
+                .push(format!("it is stopped, and stays stopped until `holdfast workload start {name}`"));
+        }
         let require = &workload.spec.placement.require;
         let may_run = |node: &&Node| node.state != NodeState::Left && node.profile.role == Role::Member;
         if !ledger.nodes.values().filter(may_run).any(|node| fulfils(require, node)) {
@@ -75,22 +83,9 @@ pub fn dry_run(
     if_version: Option<u64>,
 ) -> Result<Vec<v1::PlannedChange>, Status> {
     let before = versions(ledger, &specs);
-    let mut copy = ledger.clone();
-    let at = LogId { index: copy.applied.index + 1, ..copy.applied };
-    let command = Command {
-        level: ledger.next_level(),
-        actor: actor.to_owned(),
-        request: RequestId::default(),
-        proposed_at: clock::wall(),
-        caller: None,
-        content: 0,
-        body: Body::WorkloadsApplied { specs, if_version },
-    };
-    let after = match copy.apply(at, &command) {
-        Ok(Reply::Versions(after)) => after,
-        Ok(Reply::Rejected(rejection)) => return Err(errors::rejection(&rejection)),
-        Ok(other) => unreachable!("the ledger answers an apply with versions, not {other:?}"),
-        Err(e) => return Err(errors::status(Code::Internal, "UNSUPPORTED_LEVEL", e.to_string())),
+    let (copy, reply) = apply_to_copy(ledger, actor, Body::WorkloadsApplied { specs, if_version })?;
+    let Reply::Versions(after) = reply else {
+        unreachable!("the ledger answers an apply with versions, not {reply:?}")
     };
     let mut planned = changes(&before, &after);
     let heard = heard(live);
@@ -106,6 +101,24 @@ pub fn dry_run(
         }
     }
     Ok(planned)
+}
+
+/// Applies an entry to a copy of the ledger. A rejection is an error.
+pub fn apply_to_copy(ledger: &Ledger, actor: &str, body: Body) -> Result<(Ledger, Reply), Status> {
+    let mut copy = ledger.clone();
+    let at = LogId { index: copy.applied.index + 1, ..copy.applied };
+    let command = Command {
+        level: ledger.next_level(),
+        actor: actor.to_owned(),
+        request: RequestId::default(),
+        proposed_at: clock::wall(),
+        caller: None,
+        content: 0,
+        body,
+    };
+    let reply = copy.apply(at, &command);
+    let reply = reply.map_err(|e| errors::status(Code::Internal, "UNSUPPORTED_LEVEL", e.to_string()))?;
+    Ok((copy, accepted(reply)?))
 }
 
 /// A note if the change makes a `once` job run again.

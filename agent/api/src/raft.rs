@@ -2,6 +2,7 @@
 //! are forwarded to the leader.
 
 use crate::{
+    action::update_unless,
     call::Call,
     errors,
     leader::{Api, client},
@@ -96,11 +97,12 @@ impl RaftService for RaftApi {
             if !online.contains(&to) {
                 return Err(refused(format!("{name} isn't online: choose another voter")));
             }
-            if to != self.0.backend.identity.node {
+            let leads = to == self.0.backend.identity.node;
+            if !leads {
                 self.0.backend.raft.transfer_leader(to).await.map_err(|e| errors::propose(&e))?;
                 self.0.record(&call, &name, format!("the lead was passed to {name}")).await;
             }
-            Ok(v1::TransferLeaderResponse { leader: name })
+            Ok(v1::TransferLeaderResponse { leader: name, action: update_unless(leads).into() })
         };
         let forward = |channel, request| async move { at(channel).transfer_leader(request).await };
         self.0.through_leader(request, forward, handle).await
@@ -111,13 +113,12 @@ impl RaftService for RaftApi {
         request: Request<v1::SetVotersRequest>,
     ) -> Result<Response<v1::SetVotersResponse>, Status> {
         let handle = async |call: Call, message: v1::SetVotersRequest| {
-            let set = || {
-                let before = self.0.backend.read(voters::settings);
-                let timeout_ms = if message.timeout_ms > 0 { message.timeout_ms } else { before.timeout_ms };
-                Ok(Body::VotersSet { voters: VoterSettings { count: message.count, timeout_ms } })
-            };
-            self.0.write(&call, set).await?;
-            Ok(v1::SetVotersResponse {})
+            let before = self.0.backend.read(voters::settings);
+            let timeout_ms = if message.timeout_ms > 0 { message.timeout_ms } else { before.timeout_ms };
+            let voters = VoterSettings { count: message.count, timeout_ms };
+            let action = self.0.action(&call, |_| update_unless(voters == before));
+            self.0.write(&call, || Ok(Body::VotersSet { voters })).await?;
+            Ok(v1::SetVotersResponse { action })
         };
         let forward = |channel, request| async move { at(channel).set_voters(request).await };
         self.0.change(request, forward, handle).await

@@ -1,6 +1,7 @@
 //! `WorkloadService`: workloads, commands to them, and their logs.
 
 use crate::{
+    action::{is_started, update_unless},
     backups,
     call::Call,
     errors,
@@ -66,9 +67,12 @@ impl WorkloadService for WorkloadApi {
     ) -> Result<Response<v1::StopWorkloadResponse>, Status> {
         let handle = async |call: Call, message: v1::StopWorkloadRequest| {
             let v1::StopWorkloadRequest { name, accept_loss } = message;
+            let action = self.0.action(&call, |ledger| {
+                update_unless(!accept_loss && ledger.workloads.get(&name).is_some_and(|known| known.stopped))
+            });
             self.accept_loss(&call, &name, None, accept_loss).await?;
             self.write_command(&call, &name, Body::WorkloadStopped { name: name.clone() }).await?;
-            Ok(v1::StopWorkloadResponse { workload: Some(self.show(&name)?) })
+            Ok(v1::StopWorkloadResponse { workload: Some(self.show(&name)?), action })
         };
         let forward = |channel, request| async move { at(channel).stop_workload(request).await };
         self.0.change(request, forward, handle).await
@@ -80,9 +84,12 @@ impl WorkloadService for WorkloadApi {
     ) -> Result<Response<v1::StartWorkloadResponse>, Status> {
         let handle = async |call: Call, message: v1::StartWorkloadRequest| {
             let v1::StartWorkloadRequest { name, accept_loss } = message;
+            let action = self.0.action(&call, |ledger| {
+                update_unless(!accept_loss && ledger.workloads.get(&name).is_some_and(is_started))
+            });
             self.accept_loss(&call, &name, None, accept_loss).await?;
             self.write_command(&call, &name, Body::WorkloadStarted { name: name.clone() }).await?;
-            Ok(v1::StartWorkloadResponse { workload: Some(self.show(&name)?) })
+            Ok(v1::StartWorkloadResponse { workload: Some(self.show(&name)?), action })
         };
         let forward = |channel, request| async move { at(channel).start_workload(request).await };
         self.0.change(request, forward, handle).await

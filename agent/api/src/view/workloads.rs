@@ -93,6 +93,7 @@ impl ApiView<'_> {
             instances,
             version: workload.version,
             stopped: workload.stopped,
+            deleted: workload.deleted,
             away: self.away_instances(name),
             ..v1::Workload::default()
         }

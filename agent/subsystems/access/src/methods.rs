@@ -40,6 +40,7 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("ListAlerts", Needs::Role(Viewer)),
             // A channel of the type `exec` runs a program as the agent's user.
             ("ApplyAlerting", Needs::Role(Admin)),
+            ("PlanAlerting", Needs::Role(Admin)),
             ("TestChannel", Needs::Role(Operator)),
             ("PreviewChannel", Needs::Role(Operator)),
             ("AddSilence", Needs::Role(Operator)),
