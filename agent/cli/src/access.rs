@@ -42,21 +42,23 @@ pub async fn run(session: &Session, command: AccessCommand) -> Result<u8, CliErr
         AccessCommand::Grant { name, role } => {
             let role = role.to_wire();
             let request = GrantRoleRequest { request_id, name: name.clone(), role: role.into() };
-            client.grant_role(request).await?;
-            session.done(&format!(
-                "{name} has the role {}.{}",
-                role_name(role),
-                without_effect(&client).await
-            ))?;
+            let action = client.grant_role(request).await?.action();
+            session.acted(
+                action,
+                &format!("{name} has the role {}.{}", role_name(role), without_effect(&client).await),
+            )?;
         }
         AccessCommand::Revoke { name } => {
             let role = AccessRole::Unspecified.into();
-            client.grant_role(GrantRoleRequest { request_id, name: name.clone(), role }).await?;
-            session.done(&format!("{name} has no role any more.{}", without_effect(&client).await))?;
+            let action =
+                client.grant_role(GrantRoleRequest { request_id, name: name.clone(), role }).await?.action();
+            session
+                .acted(action, &format!("{name} has no role any more.{}", without_effect(&client).await))?;
         }
         AccessCommand::Enforce => {
-            client.enforce_access(EnforceAccessRequest { request_id }).await?;
-            session.done("Certificates have only the roles that are granted to them from now on.")?;
+            let action = client.enforce_access(EnforceAccessRequest { request_id }).await?.action();
+            session
+                .acted(action, "Certificates have only the roles that are granted to them from now on.")?;
         }
     }
     Ok(0)

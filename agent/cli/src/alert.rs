@@ -1,9 +1,10 @@
 //! The commands `holdfast alert …`. The modules `check`, `import`, `preview` and `silence` implement some of them.
 
 use super::{
+    action::{IfExists, with_note},
     check,
     error::CliError,
-    import, preview,
+    import, input_files, preview,
     session::{Session, pages},
     silence::{self, When},
     table::{Cell, Table},
@@ -13,7 +14,7 @@ use clap::Subcommand;
 use holdfast_notify::subject;
 use holdfast_proto::v1::{
     Alert, AlertStatus, ApplyAlertingResponse, ListAlertsRequest, Notification, NotificationState,
-    TestChannelRequest,
+    PlanAction, PlanAlertingRequest, TestChannelRequest,
 };
 use std::path::{Path, PathBuf};
 
@@ -23,11 +24,16 @@ pub enum AlertCommand {
     List,
     /// Replace the whole alerting configuration with the file
     Apply {
+        /// The file, or - for standard input
         #[arg(value_name = "FILE")]
         file: PathBuf,
+        /// Only show which parts would change
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Check an alerting file for mistakes, without an agent: exits 1 if there are any
     Check {
+        /// The file, or - for standard input
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
@@ -72,6 +78,8 @@ pub enum AlertCommand {
     Unsilence {
         #[arg(value_name = "ID")]
         id: String,
+        #[command(flatten)]
+        if_exists: IfExists,
     },
     /// Silences, newest first
     Silences,
@@ -91,7 +99,7 @@ pub async fn run(session: &Session, command: AlertCommand) -> Result<u8, CliErro
             .await?;
             session.answer_list("alerts", &alerts, |alerts| list(alerts, session.view))?;
         }
-        AlertCommand::Apply { file } => apply(session, &file).await?,
+        AlertCommand::Apply { file, dry_run } => apply(session, &file, dry_run).await?,
         AlertCommand::Check { file } => return check::run(session, &file),
         AlertCommand::Preview { channel, failure } => preview::run(session, channel, failure).await?,
         AlertCommand::Import { file, out } => return import::run(session, &file, out.as_deref()),
@@ -99,7 +107,7 @@ pub async fn run(session: &Session, command: AlertCommand) -> Result<u8, CliErro
             let when = When { from: from.as_deref(), until: until.as_deref(), length: length.as_deref() };
             silence::add(session, &matchers, when, comment).await?;
         }
-        AlertCommand::Unsilence { id } => silence::end(session, id).await?,
+        AlertCommand::Unsilence { id, if_exists } => silence::end(session, id, if_exists).await?,
         AlertCommand::Silences => silence::list(session).await?,
         AlertCommand::Test { channel } => {
             let request = TestChannelRequest { channel: channel.clone() };
@@ -127,12 +135,46 @@ pub async fn run(session: &Session, command: AlertCommand) -> Result<u8, CliErro
     Ok(0)
 }
 
-async fn apply(session: &Session, file: &Path) -> Result<(), CliError> {
-    let mut request =
-        holdfast_config::alerting::parse(&file.display().to_string(), &holdfast_config::read(file)?)?;
-    request.request_id = super::request_ids::next();
-    let answer = session.connect().await?.apply_alerting(request).await?;
-    session.answer(&answer, apply_summary)
+async fn apply(session: &Session, file: &Path, dry_run: bool) -> Result<(), CliError> {
+    let mut request = holdfast_config::alerting::parse(&input_files::name(file), &read_configuration(file)?)?;
+    let client = session.connect().await?;
+    let answer = if dry_run {
+        // A method of its own: an older agent would ignore a field, and apply the file.
+        let request = PlanAlertingRequest { configuration: Some(request) };
+        client.plan_alerting(request).await?.result.unwrap_or_default()
+    } else {
+        request.request_id = super::request_ids::next();
+        client.apply_alerting(request).await?
+    };
+    session.answer(&answer, |answer| apply_summary(answer) + &apply_changes(answer, dry_run))
+}
+
+/// Empty standard input is refused: the program that should write it may have failed, and all alerting would end.
+fn read_configuration(file: &Path) -> Result<String, CliError> {
+    let text = input_files::read(file)?;
+    if input_files::is_standard_input(file) && text.trim().is_empty() {
+        let what = "standard input is empty, so nothing was applied; an empty file removes the configuration";
+        return Err(CliError::InvalidFiles(what.into()));
+    }
+    Ok(text)
+}
+
+fn apply_changes(answer: &ApplyAlertingResponse, dry_run: bool) -> String {
+    let mut out = String::new();
+    for change in &answer.changes {
+        let done = match change.action() {
+            PlanAction::Create => "created",
+            PlanAction::Delete => "deleted",
+            _ => "updated",
+        };
+        out.push_str(&format!(
+            "  {} {}{done}\n",
+            or_dash(&change.part),
+            if dry_run { "would be " } else { "" }
+        ));
+    }
+    let out = with_note(out, answer.action());
+    if dry_run { out + "Nothing was changed: this is a dry run.\n" } else { out }
 }
 
 fn apply_summary(answer: &ApplyAlertingResponse) -> String {
@@ -312,9 +354,11 @@ NodeDead firing is being retried through team after 1 attempt: no answer
 
     #[test]
     fn apply_warns_of_channels_without_a_route() {
-        let answer = ApplyAlertingResponse { channels: vec!["oncall".into()], routes: 0 };
+        let answer =
+            ApplyAlertingResponse { channels: vec!["oncall".into()], routes: 0, ..Default::default() };
         assert!(apply_summary(&answer).contains("nothing is sent"));
-        let answer = ApplyAlertingResponse { channels: vec!["a".into(), "b".into()], routes: 1 };
+        let answer =
+            ApplyAlertingResponse { channels: vec!["a".into(), "b".into()], routes: 1, ..Default::default() };
         assert_eq!(apply_summary(&answer), "2 channels (a, b), 1 route.\n");
     }
 }

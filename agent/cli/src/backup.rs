@@ -1,6 +1,7 @@
 //! The commands `holdfast backup …`: snapshots of workloads' data.
 
 use super::{
+    action::IfExists,
     backup_left,
     backup_restore::{self, RestoreArgs},
     error::CliError,
@@ -61,6 +62,8 @@ pub enum BackupCommand {
         /// Don't ask for confirmation
         #[arg(long, short)]
         yes: bool,
+        #[command(flatten)]
+        if_exists: IfExists,
     },
     /// Use the snapshots of another cluster that is gone for good
     TakeOver {
@@ -95,8 +98,11 @@ pub async fn run(session: &Session, command: BackupCommand) -> Result<u8, CliErr
         BackupCommand::Left { workload, index } => {
             return backup_left::list(session, &client, workload, index).await;
         }
-        BackupCommand::Discard { workload, id, yes } => {
-            return backup_left::discard(session, &client, workload, &id, yes).await;
+        BackupCommand::Discard { workload, id, yes, if_exists } => {
+            match backup_left::discard(session, &client, workload, &id, yes).await {
+                Err(error) if if_exists.excuses(&error) => session.absent("data with the id", &id)?,
+                outcome => return outcome,
+            }
         }
         BackupCommand::TakeOver { id } => {
             client.take_over_snapshots(TakeOverSnapshotsRequest { cluster: id.clone() }).await?;

@@ -8,7 +8,7 @@ use super::{
     text::{NOTHING, RenderContext, absolute, or_dash},
 };
 use crate::client::CliClient;
-use holdfast_proto::v1::{DiscardDataRequest, GetWorkloadRequest, Instance, LeftData, Workload};
+use holdfast_proto::v1::{DiscardDataRequest, GetWorkloadRequest, Instance, LeftData, PlanAction, Workload};
 
 pub async fn list(
     session: &Session,
@@ -36,28 +36,29 @@ pub async fn discard(
     let workload = get(client, name).await?;
     let name = or_dash(&workload.name);
     let Some((instance, left)) = find(&workload, id) else {
-        return Err(CliError::Failed(format!(
+        return Err(CliError::NotFound(format!(
             "{name} has left no data with the id {} behind: see holdfast backup left {name}",
             or_dash(id)
         )));
     };
     if !yes {
-        let question = question(&name, left);
-        if !confirm::has_terminal() {
-            let what = format!(
-                "data is given up for good, and nobody can be asked here; add --yes to discard {}",
-                left.id
-            );
-            return Err(CliError::Usage(what));
-        }
-        if !confirm::yes_or_no(&question).await? {
-            return Err(CliError::Failed(format!("{} was not discarded", left.id)));
+        match confirm::yes_or_no(&question(&name, left)).await? {
+            Some(true) => {}
+            Some(false) => return Err(CliError::Declined(format!("{} was not discarded", left.id))),
+            None => {
+                return Err(CliError::Usage(format!(
+                    "data is given up for good, and nobody can be asked here; add --yes to discard {}",
+                    left.id
+                )));
+            }
         }
     }
     let request =
         DiscardDataRequest { name: workload.name.clone(), index: instance.index, id: left.id.clone() };
     let answer = client.discard_data(request).await?.workload.unwrap_or_default();
-    session.answer(&answer, |_| format!("{} of {name} is discarded.\n", or_dash(&left.id)))?;
+    session.changed(&answer, PlanAction::Delete, |_| {
+        format!("{} of {name} is discarded.\n", or_dash(&left.id))
+    })?;
     Ok(0)
 }
 

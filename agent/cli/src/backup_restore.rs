@@ -5,6 +5,7 @@ use super::{
     error::CliError,
     session::Session,
     text::{absolute, or_dash},
+    workload_state,
 };
 use crate::client::CliClient;
 use clap::Args;
@@ -36,16 +37,18 @@ pub struct RestoreArgs {
 
 pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -> Result<u8, CliError> {
     let RestoreArgs { workload: name, snapshot, index, yes, no_wait } = args;
-    // Scripts need no `--yes`.
-    if !yes && confirm::has_terminal() {
-        let request = GetWorkloadRequest { name: name.clone() };
-        let workload = client.get_workload(request).await?.workload.unwrap_or_default();
-        if let Some(instance) = workload.instances.iter().find(|instance| instance.index == index) {
-            let chosen = chosen(client, &workload.name, instance, snapshot.as_deref()).await?;
-            eprintln!("{}", replaced(&workload.name, instance, chosen.as_ref()));
-            if !confirm::yes_or_no("Restore it?").await? {
-                return Err(CliError::Failed(format!("{} was not restored", or_dash(&name))));
+    if !yes {
+        if confirm::has_terminal() {
+            let request = GetWorkloadRequest { name: name.clone() };
+            let workload = client.get_workload(request).await?.workload.unwrap_or_default();
+            if let Some(instance) = workload.instances.iter().find(|instance| instance.index == index) {
+                let chosen = chosen(client, &workload.name, instance, snapshot.as_deref()).await?;
+                eprintln!("{}", replaced(&workload.name, instance, chosen.as_ref()));
             }
+        }
+        // A script that gives no answer needs no `--yes`.
+        if confirm::yes_or_no("Restore it?").await? == Some(false) {
+            return Err(CliError::Declined(format!("{} was not restored", or_dash(&name))));
         }
     }
     let request = RestoreWorkloadRequest { name, index, snapshot: snapshot.clone() };
@@ -118,8 +121,8 @@ fn generation(workload: &Workload, index: u32) -> u64 {
 fn outcome(workload: &Workload, index: u32, before: u64, has_begun: bool) -> Option<Result<String, String>> {
     let name = or_dash(&workload.name);
     let failed = |why: &str| Some(Err(format!("{name} doesn't run with the restored data: {why}")));
-    if workload.stopped {
-        return failed("it was stopped meanwhile");
+    if let Some(what) = workload_state::interruption(workload) {
+        return failed(&format!("it {what}"));
     }
     let Some(instance) = workload.instances.iter().find(|instance| instance.index == index) else {
         return failed("the instance was removed");

@@ -22,16 +22,16 @@ struct Answer<'a> {
 }
 
 pub fn run(session: &Session, file: &Path) -> Result<u8, CliError> {
-    let text = match holdfast_config::read(file) {
+    let text = match super::input_files::read(file) {
         Ok(text) => text,
         Err(e) => {
-            eprintln!("holdfast: {e}");
+            super::error_json::report(&e.into(), session.json());
             return Ok(EXIT_UNREADABLE);
         }
     };
     let now = WallTime(u64::try_from(session.view.now_ms).unwrap_or(0));
     let variable = |name: &str| std::env::var(name).ok();
-    let found = findings(&file.display().to_string(), &text, &Host { now, variable: &variable });
+    let found = findings(&super::input_files::name(file), &text, &Host { now, variable: &variable });
     print(&if session.json() { json(&found) } else { render(&found) })?;
     Ok(if found.is_empty() { 0 } else { EXIT_FINDINGS })
 }

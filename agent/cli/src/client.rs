@@ -208,6 +208,7 @@ impl CliClient {
         get_failure(GetFailureRequest) -> GetFailureResponse by FailureServiceClient within REQUEST_LIMIT;
         list_availability(ListAvailabilityRequest) -> ListAvailabilityResponse by FailureServiceClient within REQUEST_LIMIT;
         list_alerts(ListAlertsRequest) -> ListAlertsResponse by AlertServiceClient within REQUEST_LIMIT;
+        plan_alerting(PlanAlertingRequest) -> PlanAlertingResponse by AlertServiceClient within REQUEST_LIMIT;
         test_channel(TestChannelRequest) -> TestChannelResponse by AlertServiceClient within REQUEST_LIMIT;
         preview_channel(PreviewChannelRequest) -> PreviewChannelResponse by AlertServiceClient within REQUEST_LIMIT;
         list_silences(ListSilencesRequest) -> ListSilencesResponse by AlertServiceClient within REQUEST_LIMIT;
@@ -411,7 +412,7 @@ impl CliClient {
             let cause = std::error::Error::source(status).map_or_else(String::new, root_cause);
             return ClientError::NoAnswer { address: self.address.clone(), cause };
         }
-        let reason = match info {
+        let reason = match &info {
             Some(info) => ErrorReason::from_word(&info.reason),
             None => (status.code() == Code::Unimplemented).then_some(ErrorReason::Unimplemented),
         };
@@ -438,7 +439,8 @@ impl CliClient {
             }
             _ => "",
         };
-        ClientError::Refused { reason, message, hint: hint.into() }
+        let word = info.map(|info| info.reason);
+        ClientError::Refused { code: status.code(), reason, word, message, hint: hint.into() }
     }
 }
 

@@ -17,9 +17,15 @@ pub enum ClientError {
     /// An agent listens at the address, but its TLS settings and those of this command don't match.
     #[error("can't connect to the agent at {address}: {cause}{}", tls_hint(.cause))]
     Tls { address: String, cause: ConnectError },
-    /// The agent refused the request.
+    /// The agent refused the request. `word` is the text of its reason, also of one on which no command acts.
     #[error("{message}{hint}")]
-    Refused { reason: Option<ErrorReason>, message: String, hint: String },
+    Refused {
+        code: tonic::Code,
+        reason: Option<ErrorReason>,
+        word: Option<String>,
+        message: String,
+        hint: String,
+    },
     /// The answer to a change didn't arrive, or no agent knows yet whether it was made.
     #[error(
         "{cause}. Repeat this command with --request-id {id}, at any agent: it takes effect once, even if it was carried out already"
@@ -75,7 +81,9 @@ mod tests {
     #[test]
     fn only_a_change_that_may_have_been_made_names_its_id() {
         let refused = |reason: &str| ClientError::Refused {
+            code: tonic::Code::Unknown,
             reason: ErrorReason::from_word(reason),
+            word: None,
             message: "no".to_owned(),
             hint: String::new(),
         };

@@ -13,7 +13,7 @@ use clap::Args;
 use holdfast_config::duration::milliseconds;
 use holdfast_proto::v1::{
     Drill, DrillState, DrilledInstance, EndDrillRequest, FaultKind, GetDrillRequest, GetStatusRequest,
-    SimulateRequest, StartDrillRequest,
+    PlanAction, SimulateRequest, StartDrillRequest,
 };
 use std::{
     collections::BTreeSet,
@@ -109,7 +109,7 @@ async fn undo(session: &Session) -> Result<u8, CliError> {
     } else {
         "No drill is under way."
     };
-    session.done(sentence)?;
+    session.acted(if answer.ended { PlanAction::Update } else { PlanAction::Unchanged }, sentence)?;
     Ok(0)
 }
 
@@ -123,7 +123,7 @@ async fn ask(client: &CliClient, lasts: &str) -> Result<(), CliError> {
     let cluster = client.get_status(GetStatusRequest {}).await?.cluster;
     let question = format!("This happens for real, for {lasts}.");
     let begins = confirm::type_name(&question, &cluster, "a drill interrupts services").await?;
-    if begins { Ok(()) } else { Err(CliError::Failed("the drill wasn't begun".into())) }
+    if begins { Ok(()) } else { Err(CliError::Declined("the drill wasn't begun".into())) }
 }
 
 fn is_over(drill: &Drill, session: &Session) -> bool {

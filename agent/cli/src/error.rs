@@ -28,6 +28,18 @@ pub enum CliError {
     /// The same, and a token that the user may have forgotten about is the probable cause.
     #[error("{0}; the token is from the variable HOLDFAST_TOKEN: `unset HOLDFAST_TOKEN` to do without it")]
     TokenVariable(Box<Self>),
+    /// The mistakes in the files of a command.
+    #[error("{0}")]
+    InvalidFiles(String),
+    /// The command itself has found that its object doesn't exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// The answer to a question was no.
+    #[error("{0}")]
+    Declined(String),
+    /// No agent has answered within the command's own limit.
+    #[error("{0}")]
+    NoAgent(String),
     /// The command failed for another reason.
     #[error("{0}")]
     Failed(String),
@@ -52,7 +64,9 @@ impl CliError {
             Self::Config(e) | Self::Settings(e) if e.is_usage() => EXIT_USAGE,
             Self::Settings(e) if e.may_pass() => EXIT_FAILED,
             Self::Settings(_) => EXIT_SETTINGS,
-            Self::Client(ClientError::NoAnswer { .. } | ClientError::Tls { .. }) => EXIT_NO_AGENT,
+            Self::NoAgent(_) | Self::Client(ClientError::NoAnswer { .. } | ClientError::Tls { .. }) => {
+                EXIT_NO_AGENT
+            }
             Self::Client(ClientError::Unclear { cause, .. })
                 if matches!(**cause, ClientError::NoAnswer { .. }) =>
             {

@@ -97,7 +97,8 @@ pub async fn run(session: &Session, command: FailureCommand) -> Result<u8, CliEr
         FailureCommand::Ack { id } => {
             let request = AcknowledgeFailureRequest { id };
             let answer = session.connect().await?.acknowledge_failure(request).await?;
-            session.answer(&answer.failure.unwrap_or_default(), |f| {
+            let action = answer.action();
+            session.changed(&answer.failure.unwrap_or_default(), action, |f| {
                 let by = f.acknowledged_by.as_deref().unwrap_or_default();
                 format!("Failure {} is acknowledged by {}.\n", f.id, or_dash(by))
             })?;

@@ -187,7 +187,7 @@ async fn restore(session: &Session, args: RestoreArgs) -> Result<(), CliError> {
         );
         let danger = "a restore starts workloads that may still run in the old cluster";
         if !confirm::type_name(&question, &planned.cluster, danger).await? {
-            return Err(CliError::Failed("nothing was restored".into()));
+            return Err(CliError::Declined("nothing was restored".into()));
         }
     }
     let restored = client.restore_ledger(&saved, false).await?;
@@ -285,15 +285,15 @@ async fn schedule(session: &Session, args: ScheduleArgs) -> Result<(), CliError>
     let backup = args.to.filter(|_| !args.off).map(spec);
     let sentence = match &backup {
         Some(backup) => format!(
-            "The leader backs the ledger up to {} every {}, from now on. holdfast raft snapshot list shows the backups.",
+            "The leader backs the ledger up to {} every {}. holdfast raft snapshot list shows the backups.",
             or_dash(&backup.to),
             span(every_ms)
         ),
         None => "The ledger isn't backed up any more. The backups in the store stay.".to_owned(),
     };
     let request = SetLedgerBackupRequest { request_id: request_ids::next(), backup };
-    session.connect().await?.set_ledger_backup(request).await?;
-    session.done(&sentence)
+    let answer = session.connect().await?.set_ledger_backup(request).await?;
+    session.acted(answer.action(), &sentence)
 }
 
 async fn list(session: &Session, args: StoreArgs) -> Result<(), CliError> {

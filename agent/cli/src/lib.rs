@@ -3,6 +3,7 @@
 //! `client` has the gRPC client.
 
 mod access;
+mod action;
 mod alert;
 mod analyze;
 pub mod args;
@@ -23,6 +24,7 @@ mod departure;
 mod doctor;
 mod drill;
 mod error;
+mod error_json;
 mod events;
 mod export;
 mod failure;
@@ -30,6 +32,7 @@ mod failure_story;
 mod fencing;
 mod hidden_token;
 mod import;
+mod input_files;
 mod leave;
 mod ledger;
 mod ledger_file;
@@ -38,6 +41,7 @@ mod man_pages;
 mod node;
 mod node_drain;
 mod parse;
+mod piped_answer;
 mod plugin;
 mod preview;
 mod raft;
@@ -57,10 +61,12 @@ mod unsaved;
 mod upgrade;
 mod web;
 mod workload;
+mod workload_apply;
 mod workload_changes;
 mod workload_files;
 mod workload_logs;
 mod workload_move;
+mod workload_prune;
 mod workload_spec_text;
 mod workload_state;
 mod workload_stop;
@@ -111,9 +117,11 @@ pub unsafe fn main(arguments: impl IntoIterator<Item = OsString>, entry: Entry) 
     if let [_, word, directory] = &arguments[..]
         && word == man_pages::COMMAND
     {
-        return exit_code(man_pages::run(Path::new(directory)).map(|()| ExitCode::SUCCESS), false);
+        return exit_code(man_pages::run(Path::new(directory)).map(|()| ExitCode::SUCCESS), false, false);
     }
     let is_plugin = parse::command(&arguments).as_deref() == Some(plugin::COMMAND);
+    // Not from the parser, so that its errors are printed as JSON, too.
+    let json = arguments.iter().take_while(|word| *word != "--").any(|word| word == "--json");
     // SAFETY: the caller promises that there is no other thread.
     let outcome = match unsafe { hidden_token::hide(arguments) }.and_then(parse) {
         Ok(Parsed::Command(cli)) => dispatch(*cli, entry),
@@ -130,18 +138,16 @@ pub unsafe fn main(arguments: impl IntoIterator<Item = OsString>, entry: Entry) 
         }
         Err(e) => Err(e),
     };
-    exit_code(outcome, is_plugin)
+    exit_code(outcome, is_plugin, json)
 }
 
 /// Prints the error, if there is one.
-fn exit_code(outcome: Result<ExitCode, CliError>, is_plugin: bool) -> ExitCode {
+fn exit_code(outcome: Result<ExitCode, CliError>, is_plugin: bool, json: bool) -> ExitCode {
     outcome.unwrap_or_else(|e| {
         if is_plugin {
             return ExitCode::from(plugin::fail(&e));
         }
-        if !e.is_silent() {
-            eprintln!("holdfast: {e}");
-        }
+        error_json::report(&e, json);
         ExitCode::from(e.exit_code())
     })
 }

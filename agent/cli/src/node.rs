@@ -1,6 +1,7 @@
 //! The commands `holdfast node …`.
 
 use super::{
+    action::IfExists,
     confirm::{has_terminal, yes_or_no},
     error::CliError,
     node_drain,
@@ -12,8 +13,8 @@ use super::{
 use crate::client::CliClient;
 use clap::Subcommand;
 use holdfast_proto::v1::{
-    AgentState, ConfirmNodeOffRequest, GetNodeRequest, ListNodesRequest, Node, NodeState, RemoveNodeRequest,
-    Role, Scheduling, UndrainNodeRequest,
+    AgentState, ConfirmNodeOffRequest, GetNodeRequest, GetStatusRequest, ListNodesRequest, Node, NodeState,
+    PlanAction, RemoveNodeRequest, Role, Scheduling, UndrainNodeRequest,
 };
 
 /// The number of workloads named in one cell. The others are only counted.
@@ -55,6 +56,8 @@ pub enum NodeCommand {
         /// Don't ask for confirmation, even if the node is alive
         #[arg(long, short)]
         yes: bool,
+        #[command(flatten)]
+        if_exists: IfExists,
     },
 }
 
@@ -80,8 +83,8 @@ pub async fn run(session: &Session, command: NodeCommand) -> Result<u8, CliError
         }
         NodeCommand::Undrain { node } => {
             let answer = client.undrain_node(UndrainNodeRequest { node }).await?;
-            let node = answer.node.unwrap_or_default();
-            session.answer(&node, |n| {
+            let (action, node) = (answer.action(), answer.node.unwrap_or_default());
+            session.changed(&node, action, |n| {
                 format!(
                     "{} can run workloads again. Those that moved stay where they are: holdfast workload restart NAME \
                      spreads a workload over the nodes again.\n",
@@ -90,32 +93,44 @@ pub async fn run(session: &Session, command: NodeCommand) -> Result<u8, CliError
             })?;
         }
         NodeCommand::ConfirmOff { node, yes } => confirm_off(session, &client, &node, yes).await?,
-        NodeCommand::Remove { node, yes } => {
-            let found = get(&client, &node).await?;
-            let accept_loss = accepts_loss(&client, &found, yes).await?;
-            if let Some(warning) = removal_warning(&found) {
-                eprintln!("Warning: {warning}");
-                // A script needs no `--yes`.
-                if !yes && has_terminal() && !yes_or_no("Remove it anyway?").await? {
-                    return Err(CliError::Failed(format!("{} was not removed", or_dash(&found.name))));
-                }
+        NodeCommand::Remove { node, yes, if_exists } => match remove(&client, &node, yes).await {
+            Ok(sentence) => session.acted(PlanAction::Delete, &sentence)?,
+            Err(error) if if_exists.excuses(&error) && is_current(&client).await? => {
+                session.absent("node", &node)?
             }
-            // By id, so that exactly the node that was checked is removed.
-            let removed = client.remove_node(RemoveNodeRequest { node: found.id, accept_loss }).await?;
-            let units = match removed.units.as_slice() {
-                [] => String::new(),
-                units => {
-                    format!(" Its agent keeps these units from starting with the host: {}.", units.join(", "))
-                }
-            };
-            session.done(&format!("{} was removed.{units}", or_dash(&node)))?;
-        }
+            Err(error) => return Err(error),
+        },
     }
     Ok(0)
 }
 
-/// Whether workloads may go on without data that only the removed node has. Without a terminal nobody is asked, and they
-/// wait for a decision.
+/// Whether the agent's answers are confirmed by the leader. Otherwise it may not know of a node.
+async fn is_current(client: &CliClient) -> Result<bool, CliError> {
+    Ok(client.get_status(GetStatusRequest {}).await?.consistent)
+}
+
+/// Removes a node, and returns the sentence that says so.
+async fn remove(client: &CliClient, node: &str, yes: bool) -> Result<String, CliError> {
+    let found = get(client, node).await?;
+    let accept_loss = accepts_loss(client, &found, yes).await?;
+    if let Some(warning) = removal_warning(&found) {
+        eprintln!("Warning: {warning}");
+        // A script that gives no answer needs no `--yes`.
+        if !yes && yes_or_no("Remove it anyway?").await? == Some(false) {
+            return Err(CliError::Declined(format!("{} was not removed", or_dash(&found.name))));
+        }
+    }
+    // By id, so that exactly the node that was checked is removed.
+    let removed = client.remove_node(RemoveNodeRequest { node: found.id, accept_loss }).await?;
+    let units = match removed.units.as_slice() {
+        [] => String::new(),
+        units => format!(" Its agent keeps these units from starting with the host: {}.", units.join(", ")),
+    };
+    Ok(format!("{} was removed.{units}", or_dash(node)))
+}
+
+/// Whether workloads may go on without data that only the removed node has. Only a person at a terminal decides
+/// that. After the yes of a script they wait for a decision, as after `--yes`.
 async fn accepts_loss(client: &CliClient, node: &Node, yes: bool) -> Result<bool, CliError> {
     let lost = unsaved::on_node(&workload::all(client).await?, &node.name);
     if lost.is_empty() {
@@ -123,14 +138,16 @@ async fn accepts_loss(client: &CliClient, node: &Node, yes: bool) -> Result<bool
     }
     let name = or_dash(&node.name);
     eprintln!("Warning: {}", unsaved::warning(&name, &lost));
-    if yes || !has_terminal() {
+    let is_person = !yes && has_terminal();
+    let question =
+        if is_person { "Remove it, and let them go on without these writes?" } else { "Remove it?" };
+    if !yes && yes_or_no(question).await? == Some(false) {
+        return Err(CliError::Declined(format!("{name} was not removed")));
+    }
+    if !is_person {
         eprintln!("{}", unsaved::decision(&lost));
-        return Ok(false);
     }
-    if !yes_or_no("Remove it, and let them go on without these writes?").await? {
-        return Err(CliError::Failed(format!("{name} was not removed")));
-    }
-    Ok(true)
+    Ok(is_person)
 }
 
 /// A warning about the consequences of the removal, if the node is still a live member.
@@ -151,7 +168,7 @@ fn removal_warning(node: &Node) -> Option<String> {
     ))
 }
 
-/// Confirms that the host of a dead node is off. Without a terminal this needs `yes`.
+/// Confirms that the host of a dead node is off. This needs `yes`, or an answer.
 async fn confirm_off(session: &Session, client: &CliClient, node: &str, yes: bool) -> Result<(), CliError> {
     let found = get(client, node).await?;
     let name = or_dash(&found.name);
@@ -163,24 +180,28 @@ async fn confirm_off(session: &Session, client: &CliClient, node: &str, yes: boo
         )));
     }
     if !yes {
-        if !has_terminal() {
-            return Err(CliError::Failed(format!(
-                "nobody can be asked whether {name} is off; add --yes once you have made sure"
-            )));
-        }
         eprintln!(
             "holdfast: {name} has been dead since {}. Its singletons start elsewhere at once if you confirm that its host \
              is off. If the host still runs, for example behind a broken switch, they run twice.",
             absolute_and_ago(found.changed_at.as_ref(), session.view)
         );
-        if !yes_or_no(&format!("Is the host of {name} switched off or destroyed?")).await? {
-            return Err(CliError::Failed(format!("{name} was not confirmed off")));
+        match yes_or_no(&format!("Is the host of {name} switched off or destroyed?")).await? {
+            Some(true) => {}
+            Some(false) => return Err(CliError::Declined(format!("{name} was not confirmed off"))),
+            None => {
+                let what =
+                    format!("nobody can be asked whether {name} is off; add --yes once you have made sure");
+                return Err(CliError::Failed(what));
+            }
         }
     }
+    let action = if found.confirmed_off.is_some() { PlanAction::Unchanged } else { PlanAction::Update };
     // By id and time, so that exactly the death is confirmed that was shown.
     let request = ConfirmNodeOffRequest { node: found.id, dead_since: found.changed_at };
     let node = client.confirm_node_off(request).await?.node.unwrap_or_default();
-    session.answer(&node, |_| format!("{name} is confirmed off. Nothing waits for its lease any more.\n"))
+    session.changed(&node, action, |_| {
+        format!("{name} is confirmed off. Nothing waits for its lease any more.\n")
+    })
 }
 
 pub async fn get(client: &CliClient, node: &str) -> Result<Node, CliError> {

@@ -3,7 +3,7 @@
 use super::{
     departure::Departure,
     error::CliError,
-    majority,
+    error_json, majority,
     node::{all, get, workload_names},
     session::Session,
     text::{or_dash, span},
@@ -65,10 +65,10 @@ pub async fn drain(
     if !jobs.is_empty() {
         eprintln!("{}", describe_wait(&name, &jobs, job_limit_ms));
     }
-    let mut node = answer.node.unwrap_or_default();
+    let (action, mut node) = (answer.action(), answer.node.unwrap_or_default());
     if no_wait {
         let text = |n: &Node| format!("{} is draining; see holdfast node show {0}\n", or_dash(&n.name));
-        return session.answer(&node, text);
+        return session.changed(&node, action, text);
     }
     let mut began = Instant::now();
     let (mut shown_workloads, mut unreachable) = (usize::MAX, None);
@@ -136,7 +136,7 @@ pub async fn drain(
     }
     // The drain is done, so an error isn't worth failing for.
     let workloads = workload::all(client).await.unwrap_or_default();
-    session.answer(&node, |node| describe_drained(&node.name, &workloads))
+    session.changed(&node, action, |node| describe_drained(&node.name, &workloads))
 }
 
 fn describe_drained(node: &str, workloads: &[Workload]) -> String {
@@ -189,7 +189,11 @@ fn running_with_data(workloads: &[Workload], node: &str) -> Vec<String> {
 async fn wait_until_it_runs(client: &CliClient, name: &str, node: &str) -> Result<(), CliError> {
     let began = Instant::now();
     loop {
-        let workload = client.follow_workload(name).await?;
+        let workload = match client.follow_workload(name).await.map_err(CliError::from) {
+            // It was deleted meanwhile.
+            Err(error) if error_json::code(&error) == "not_found" => return Ok(()),
+            workload => workload?,
+        };
         let why = match arrival(&workload, node) {
             Some(Ok(())) => return Ok(()),
             Some(Err(why)) => why,
@@ -212,7 +216,7 @@ async fn wait_until_it_runs(client: &CliClient, name: &str, node: &str) -> Resul
 /// Whether the instances that left `node` run elsewhere, or why not. `None` while one starts.
 fn arrival(workload: &Workload, node: &str) -> Option<Result<(), String>> {
     let elsewhere = workload.instances.iter().filter(|i| i.state() != InstanceState::Running);
-    for instance in elsewhere.filter(|_| !workload.stopped) {
+    for instance in elsewhere.filter(|_| !workload.stopped && !workload.deleted) {
         // It has run there, or has no node at all: the command has warned about that.
         let has_run = instance.newest_data.as_ref().is_some_and(|newest| newest.node != node);
         if has_run || workload.placement.iter().any(|unplaced| unplaced.index == instance.index) {
@@ -221,7 +225,8 @@ fn arrival(workload: &Workload, node: &str) -> Option<Result<(), String>> {
         let why = or_dash(instance.detail.as_deref().unwrap_or_default());
         return (instance.state() == InstanceState::Failed).then_some(Err(why));
     }
-    let is_back = workload.instances.iter().any(|instance| instance.node.as_deref() == Some(node));
+    let is_back =
+        !workload.deleted && workload.instances.iter().any(|instance| instance.node.as_deref() == Some(node));
     Some(if is_back { Err("it didn't start there, and is back".to_owned()) } else { Ok(()) })
 }
 

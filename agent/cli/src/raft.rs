@@ -1,6 +1,7 @@
 //! The commands `holdfast raft …`.
 
 use super::{
+    action::with_note,
     error::CliError,
     ledger::{self, SnapshotArgs},
     recover::{self, RecoverArgs},
@@ -45,14 +46,18 @@ pub async fn run(session: &Session, command: RaftCommand) -> Result<u8, CliError
         }
         RaftCommand::Transfer { node } => {
             let answer = session.connect().await?.transfer_leader(TransferLeaderRequest { node }).await?;
-            session.answer(&answer, |a| format!("{} leads now.\n", or_dash(&a.leader)))?;
+            session
+                .answer(&answer, |a| with_note(format!("{} leads now.\n", or_dash(&a.leader)), a.action()))?;
         }
         RaftCommand::Voters { count, timeout } => {
             let request =
                 SetVotersRequest { count, timeout_ms: timeout.unwrap_or(0), request_id: String::new() };
             let answer = session.connect().await?.set_voters(request).await?;
-            session.answer(&answer, |_| {
-                "Set. The leader changes the voters one by one: see holdfast raft status\n".to_owned()
+            session.answer(&answer, |answer| {
+                with_note(
+                    "Set. The leader changes the voters one by one: see holdfast raft status\n".to_owned(),
+                    answer.action(),
+                )
             })?;
         }
         RaftCommand::Snapshot(args) => ledger::run(session, args).await?,

@@ -1,6 +1,7 @@
 //! The commands `holdfast raft recover` and `holdfast rejoin`.
 
 use super::{
+    confirm,
     error::CliError,
     session::{Session, print},
     table::Table,
@@ -14,7 +15,6 @@ use holdfast_proto::v1::{
 };
 use std::{
     collections::BTreeSet,
-    io::{IsTerminal as _, stderr, stdin},
     path::PathBuf,
     time::{Duration, Instant},
 };
@@ -178,34 +178,33 @@ async fn ask(
     args: RecoverArgs,
 ) -> Result<(Vec<String>, Vec<String>), CliError> {
     let RecoverArgs { off, accept_loss: mut accepted, .. } = args;
-    if !stdin().is_terminal() || !stderr().is_terminal() {
+    let unasked = || {
         let what = "a recovery leaves nodes behind, and nobody can be asked here; add --yes to begin it, and --off \
                     with the nodes that are switched off";
-        return Err(CliError::Usage(what.into()));
-    }
+        CliError::Usage(what.into())
+    };
     let lost: Vec<String> = found.members.iter().filter(|m| !m.reachable).map(|m| m.name.clone()).collect();
     let off = if off.is_empty() && !lost.is_empty() {
         let names = clean(&lost.join(" ")).into_owned();
         let question =
             format!("Are these nodes switched off or destroyed: {names}? Type yes, no, or those that are: ");
-        nodes_off(&question_answered(question).await?, &lost)
+        let known = lost.clone();
+        let is_answer = move |line: &str| nodes_off(line, &known).iter().all(|name| known.contains(name));
+        nodes_off(&confirm::ask(&question, is_answer).await?.ok_or_else(unasked)?, &lost)
     } else {
         off
     };
     for name in with_lost_data(found) {
-        let question = format!("Start {} without these writes? Type yes or no: ", clean(&name));
-        if !accepted.contains(&name)
-            && ["yes", "y"].contains(&question_answered(question).await?.to_lowercase().as_str())
-        {
+        let question = format!("Start {} without these writes?", clean(&name));
+        if !accepted.contains(&name) && confirm::yes_or_no(&question).await?.ok_or_else(unasked)? {
             accepted.push(name);
         }
     }
-    let name = clean(&found.cluster).into_owned();
-    let answer = question_answered(format!("Type the cluster's name ({name}) to recover it: ")).await?;
-    if answer == found.cluster {
+    let question = format!("Type the cluster's name ({}) to recover it: ", clean(&found.cluster));
+    if confirm::is_name_typed(&question, &found.cluster).await?.ok_or_else(unasked)? {
         Ok((off, accepted))
     } else {
-        Err(CliError::Failed("nothing was changed".into()))
+        Err(CliError::Declined("nothing was changed".into()))
     }
 }
 
@@ -216,15 +215,6 @@ fn nodes_off(answer: &str, lost: &[String]) -> Vec<String> {
         "no" | "n" | "" => Vec::new(),
         _ => answer.split([' ', ',']).filter(|name| !name.is_empty()).map(ToOwned::to_owned).collect(),
     }
-}
-
-async fn question_answered(question: String) -> Result<String, CliError> {
-    eprint!("{question}");
-    let read = tokio::task::spawn_blocking(|| {
-        let mut answer = String::new();
-        stdin().read_line(&mut answer).map(|_| answer.trim().to_owned())
-    });
-    Ok(read.await.map_err(|error| CliError::Failed(format!("no answer could be read: {error}")))??)
 }
 
 /// Waits until the agent has started itself anew and leads.

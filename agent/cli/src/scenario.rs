@@ -2,11 +2,12 @@
 
 use super::{
     error::CliError,
+    input_files,
     table::{Cell, Table},
     text::{NOTHING, RenderContext, Tone, clean, or_dash, span},
 };
 use crate::client::ClientError;
-use holdfast_config::{FileError, read, scenario};
+use holdfast_config::{FileError, scenario};
 use holdfast_proto::v1::{Fault, Interruption, SimulateResponse};
 use std::path::Path;
 
@@ -15,8 +16,8 @@ const EXPLAINED: usize = 5;
 
 /// Reads the file, or standard input if it is `-`.
 pub async fn faults(file: &Path) -> Result<Vec<Fault>, CliError> {
-    let path = if file == Path::new("-") { "/dev/stdin".into() } else { file.to_owned() };
-    let text = tokio::task::spawn_blocking(move || read(&path)).await;
+    let path = file.to_owned();
+    let text = tokio::task::spawn_blocking(move || input_files::read(&path)).await;
     let text = text.map_err(|error| CliError::Failed(format!("the file can't be read: {error}")))??;
     Ok(scenario::faults(&file.display().to_string(), &text)?)
 }
@@ -176,7 +177,13 @@ The times are estimates:
     #[test]
     fn a_refused_line_is_named_with_its_file() {
         let refused = |message: &str| {
-            let error = ClientError::Refused { reason: None, message: message.into(), hint: String::new() };
+            let error = ClientError::Refused {
+                code: tonic::Code::InvalidArgument,
+                reason: None,
+                word: None,
+                message: message.into(),
+                hint: String::new(),
+            };
             with_file(Path::new("rack.txt"), error).to_string()
         };
         assert_eq!(refused("line 3: there is no node \"x\""), "rack.txt:3: there is no node \"x\"");

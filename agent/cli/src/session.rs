@@ -19,11 +19,14 @@ use std::{
     io::Write as _,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
 };
 
 const DEFAULT_ADDRESS: &str = "127.0.0.1:7400";
 /// The maximum number of pages of one list. An agent that sends more repeats itself.
 const PAGES: usize = 10_000;
+
+static HAS_PRINTED: AtomicBool = AtomicBool::new(false);
 
 /// The context of one command. It connects only on request, so that mistakes in files are reported without an agent.
 pub struct Session {
@@ -159,9 +162,15 @@ pub fn print(text: &str) -> Result<(), CliError> {
 }
 
 pub fn print_bytes(bytes: &[u8]) -> Result<(), CliError> {
+    HAS_PRINTED.fetch_or(!bytes.is_empty(), Ordering::Relaxed);
     let mut out = std::io::stdout().lock();
     out.write_all(bytes)?;
     Ok(out.flush()?)
+}
+
+/// Whether the command has written to standard output.
+pub fn has_printed() -> bool {
+    HAS_PRINTED.load(Ordering::Relaxed)
 }
 
 /// Fetches all pages of a list. `fetch` takes a page's token, and returns the page's items and the next token.

@@ -3,19 +3,24 @@
 //! The leader decides which alerts a silence matches.
 
 use super::{
+    action::IfExists,
+    client::ClientError,
     error::CliError,
     session::{Session, pages},
     table::{Cell, Table},
     text::{RenderContext, Tone, absolute, ago, count, millis, or_dash, span, word},
 };
-use cluster_core::{alerting::Matching, ledger};
+use cluster_core::{
+    alerting::Matching,
+    ledger::{self, RejectionReason},
+};
 use holdfast_config::{
     alerting::matchers::{self, check_silence},
     duration::milliseconds,
 };
 use holdfast_proto::v1::{
-    AddSilenceRequest, AddSilenceResponse, EndSilenceRequest, ListSilencesRequest, MatchOp, Matcher, Silence,
-    SilenceState,
+    AddSilenceRequest, AddSilenceResponse, EndSilenceRequest, ListSilencesRequest, MatchOp, Matcher,
+    PlanAction, Silence, SilenceState,
 };
 use prost_types::Timestamp;
 
@@ -40,12 +45,19 @@ pub async fn add(
 ) -> Result<(), CliError> {
     let request = request(matchers, when, comment, session.view.now_ms)?;
     let answer = session.connect().await?.add_silence(request).await?;
-    session.answer(&answer, |answer| added(answer, session.view))
+    session.changed(&answer, PlanAction::Create, |answer| added(answer, session.view))
 }
 
-pub async fn end(session: &Session, id: String) -> Result<(), CliError> {
-    let answer = session.connect().await?.end_silence(EndSilenceRequest { id }).await?;
-    session.answer(&answer.silence.unwrap_or_default(), |silence| {
+pub async fn end(session: &Session, id: String, if_exists: IfExists) -> Result<(), CliError> {
+    let ended = session.connect().await?.end_silence(EndSilenceRequest { id: id.clone() }).await;
+    let is_over = matches!(&ended, Err(ClientError::Refused { word: Some(word), .. }) if word == RejectionReason::Ended.as_str());
+    let answer = match ended.map_err(CliError::from) {
+        Err(error) if if_exists.excuses(&error) || (if_exists.if_exists && is_over) => {
+            return session.absent("active silence", &id);
+        }
+        ended => ended?,
+    };
+    session.changed(&answer.silence.unwrap_or_default(), PlanAction::Delete, |silence| {
         format!(
             "Silence {} has ended: alerts that it suppressed are sent from now on.\n",
             or_dash(&silence.id)

@@ -1,6 +1,7 @@
 //! The commands `holdfast token`: words with which nodes join, and scripts send requests.
 
 use super::{
+    action::IfExists,
     client::{CliClient, ClientError},
     error::{CliError, EXIT_NO_AGENT},
     session::{Session, print},
@@ -11,7 +12,10 @@ use clap::{Args, Subcommand, ValueEnum};
 use holdfast_config::duration::milliseconds;
 use holdfast_proto::{
     ErrorReason,
-    v1::{AccessRole, CreateTokenRequest, CreateTokenResponse, DeleteTokenRequest, GetAccessRequest, Token},
+    v1::{
+        AccessRole, CreateTokenRequest, CreateTokenResponse, DeleteTokenRequest, GetAccessRequest,
+        PlanAction, Token,
+    },
 };
 use std::time::{Duration, Instant};
 
@@ -33,6 +37,8 @@ pub enum TokenCommand {
     Delete {
         /// The token's id, from `token list`, or the token itself
         id: String,
+        #[command(flatten)]
+        if_exists: IfExists,
     },
 }
 
@@ -86,10 +92,13 @@ pub async fn run(session: &Session, command: TokenCommand) -> Result<u8, CliErro
             let access = session.connect().await?.get_access(GetAccessRequest {}).await?;
             session.answer_list("tokens", &access.tokens, |tokens| listed(tokens, session.view))?;
         }
-        TokenCommand::Delete { id } => {
+        TokenCommand::Delete { id, if_exists } => {
             let request = DeleteTokenRequest { request_id: super::request_ids::next(), id: id.clone() };
-            session.connect().await?.delete_token(request).await?;
-            session.done(&format!("Token {id} can't be used any more."))?;
+            match session.connect().await?.delete_token(request).await.map_err(CliError::from) {
+                Ok(_) => session.acted(PlanAction::Delete, &format!("Token {id} can't be used any more."))?,
+                Err(error) if if_exists.excuses(&error) => session.absent("token", &id)?,
+                Err(error) => return Err(error),
+            }
         }
     }
     Ok(0)

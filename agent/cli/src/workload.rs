@@ -1,10 +1,11 @@
 //! The commands `holdfast workload …`.
 
 use super::{
+    action::IfExists,
     error::CliError,
     session::{Session, pages},
     text::or_dash,
-    workload_changes, workload_files,
+    workload_apply::{self, ApplyArgs},
     workload_logs::{self, LogsArgs},
     workload_move::{self, MigrateArgs},
     workload_state,
@@ -15,28 +16,14 @@ use super::{
 use crate::client::CliClient;
 use clap::Subcommand;
 use holdfast_proto::v1::{
-    ApplyWorkloadsRequest, ApplyWorkloadsResponse, DeleteWorkloadRequest, GetWorkloadRequest,
-    ListWorkloadsRequest, PlanAction, PlannedChange, RestartWorkloadRequest, RollbackWorkloadRequest,
-    StartWorkloadRequest, Workload, WorkloadKind,
+    DeleteWorkloadRequest, GetWorkloadRequest, ListWorkloadsRequest, PlanAction, RestartWorkloadRequest,
+    RollbackWorkloadRequest, StartWorkloadRequest, Workload, WorkloadKind,
 };
-use std::{collections::BTreeSet, path::PathBuf};
 
 #[derive(Clone, Debug, Subcommand, PartialEq, Eq)]
 pub enum WorkloadCommand {
     /// Create or update the workloads in the files
-    Apply {
-        #[arg(required = true, value_name = "FILE")]
-        files: Vec<PathBuf>,
-        /// Only show what would change; fail if no node has the user, program or directory of a workload
-        #[arg(long)]
-        dry_run: bool,
-        /// Apply only if this is the workload's current version; 0: only if the workload is new
-        #[arg(long, value_name = "VERSION")]
-        if_version: Option<u64>,
-        /// Wait until all instances are healthy and `once` jobs have completed; fail if one fails or a change is taken back
-        #[arg(long, conflicts_with = "dry_run")]
-        wait: bool,
-    },
+    Apply(ApplyArgs),
     /// All workloads and where they run
     List,
     /// Everything about one workload
@@ -69,13 +56,16 @@ pub enum WorkloadCommand {
         to: Option<u64>,
     },
     /// Stop all instances and delete the workload
-    Delete { workload: String },
+    Delete {
+        workload: String,
+        #[command(flatten)]
+        if_exists: IfExists,
+    },
 }
 
 pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliError> {
-    // The files are read before connecting, so that mistakes in them are reported without an agent.
-    if let WorkloadCommand::Apply { files, dry_run, if_version, wait } = command {
-        return apply(session, &files, dry_run, if_version, wait).await;
+    if let WorkloadCommand::Apply(args) = command {
+        return workload_apply::apply(session, args).await;
     }
     let client = session.connect().await?;
     match command {
@@ -89,12 +79,10 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
         WorkloadCommand::Start { workload, accept_loss, wait } => {
             let answer = client.start_workload(StartWorkloadRequest { name: workload, accept_loss }).await?;
             let nodes = workload_state::nodes(&client).await;
-            let workload = answer.workload.unwrap_or_default();
-            session.answer(&workload, |w| workload_state::started(w, &nodes))?;
+            let (action, workload) = (answer.action(), answer.workload.unwrap_or_default());
+            session.changed(&workload, action, |w| workload_state::started(w, &nodes))?;
             if wait {
-                for sentence in workload_wait::wait_for_start(&client, &workload).await? {
-                    eprintln!("{sentence}");
-                }
+                workload_wait::wait_for_start(&client, &workload).await?;
             }
         }
         WorkloadCommand::Restart { workload } => {
@@ -112,7 +100,10 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
                 format!("{} is restarting, one instance at a time; {place}.\n{missing}", or_dash(&w.name))
             };
             answer.workload.iter().for_each(workload_stop::warn_of_lost_nodes);
-            session.answer(&answer.workload.unwrap_or_default(), text)?;
+            let workload = answer.workload.unwrap_or_default();
+            let action = workload_state::not_restarted(&workload)
+                .map_or(PlanAction::Update, |_| PlanAction::Unchanged);
+            session.changed(&workload, action, text)?;
         }
         WorkloadCommand::Migrate(args) => return workload_move::migrate(session, &client, args).await,
         WorkloadCommand::History { workload } => {
@@ -125,130 +116,44 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
             let answer = client.rollback_workload(request).await?;
             let text = |w: &Workload| {
                 let note = w.versions.last().and_then(|version| version.note.clone()).unwrap_or_default();
-                format!("{} goes {}, as version {}.\n", or_dash(&w.name), or_dash(&note), w.version)
+                let stopped =
+                    if w.stopped { format!("{}.\n", workload_state::stopped(w)) } else { String::new() };
+                format!("{} goes {}, as version {}.\n{stopped}", or_dash(&w.name), or_dash(&note), w.version)
             };
             answer.workload.iter().for_each(workload_stop::warn_of_lost_nodes);
-            session.answer(&answer.workload.unwrap_or_default(), text)?;
+            session.changed(&answer.workload.unwrap_or_default(), PlanAction::Update, text)?;
         }
-        WorkloadCommand::Delete { workload } => {
-            let known = client.get_workload(GetWorkloadRequest { name: workload.clone() }).await;
-            client.delete_workload(DeleteWorkloadRequest { name: workload.clone() }).await?;
-            let known = known.ok().and_then(|known| known.workload).unwrap_or_default();
-            workload_stop::warn_of_lost_nodes(&known);
-            let instances = known.instances;
-            if instances.iter().any(|instance| !instance.left.is_empty()) {
-                eprintln!(
-                    "holdfast: data that {} left behind is kept, and is listed again if it is applied again",
-                    or_dash(&workload)
-                );
-            }
-            session.done(&format!("{} is deleted; its instances stop.", or_dash(&workload)))?;
+        WorkloadCommand::Delete { workload, if_exists } => {
+            delete(session, &client, &workload, if_exists).await?
         }
-        WorkloadCommand::Apply { .. } => {
+        WorkloadCommand::Apply(_) => {
             unreachable!("handled above, or rejected by the parser")
         }
     }
     Ok(0)
 }
 
-async fn apply(
+async fn delete(
     session: &Session,
-    files: &[PathBuf],
-    dry_run: bool,
-    if_version: Option<u64>,
-    wait: bool,
-) -> Result<u8, CliError> {
-    let specs = workload_files::read_all(files)?;
-    if if_version.is_some() && specs.len() != 1 {
-        let what = format!("--if-version is for one workload, but the files have {}", specs.len());
-        return Err(CliError::Usage(what));
-    }
-    let request = ApplyWorkloadsRequest {
-        specs: specs.clone(),
-        if_version,
-        dry_run,
-        request_id: super::request_ids::next(),
+    client: &CliClient,
+    name: &str,
+    if_exists: IfExists,
+) -> Result<(), CliError> {
+    let known = client.get_workload(GetWorkloadRequest { name: name.to_owned() }).await;
+    let deleted = client.delete_workload(DeleteWorkloadRequest { name: name.to_owned() }).await;
+    match deleted.map_err(CliError::from) {
+        Err(error) if if_exists.excuses(&error) => return session.absent("workload", name),
+        deleted => deleted?,
     };
-    let client = session.connect().await?;
-    let mut answer = client.apply_workloads(request).await?;
-    if dry_run {
-        for change in answer.changes.iter_mut().filter(|change| change.action() == PlanAction::Update) {
-            let request = GetWorkloadRequest { name: change.workload.clone() };
-            let known = client.get_workload(request).await?.workload.and_then(|workload| workload.spec);
-            let wanted = specs.iter().find(|spec| spec.name == change.workload);
-            if let Some((known, wanted)) = known.zip(wanted) {
-                change.notes.splice(0..0, workload_changes::differences(&known, wanted));
-            }
-        }
+    let known = known.ok().and_then(|known| known.workload).unwrap_or_default();
+    workload_stop::warn_of_lost_nodes(&known);
+    let name = or_dash(name);
+    if known.instances.iter().any(|instance| !instance.left.is_empty()) {
+        eprintln!(
+            "holdfast: data that {name} left behind is kept, and is listed again if it is applied again"
+        );
     }
-    session.answer(&answer, |answer| plan(answer, dry_run))?;
-    if !dry_run {
-        workload_files::warn_of_dropped_settings(&client, &specs).await;
-    }
-    let updated = answer.changes.iter().filter(|change| change.action() == PlanAction::Update);
-    let updated: BTreeSet<&String> = updated.map(|change| &change.workload).collect();
-    if !updated.is_empty() {
-        // The change was made, so an error isn't worth failing for.
-        let known = all(&client).await.unwrap_or_default();
-        known
-            .iter()
-            .filter(|known| updated.contains(&known.name))
-            .for_each(workload_stop::warn_of_lost_nodes);
-    }
-    let failing = answer.changes.iter().filter(|change| change.cannot_start);
-    let failing: Vec<String> = failing.map(|change| or_dash(&change.workload)).collect();
-    if !failing.is_empty() {
-        let names = failing.join(", ");
-        let what =
-            format!("{names} would start on no node that was asked; correct the file, or prepare the hosts");
-        return Err(CliError::Failed(what));
-    }
-
-    if wait {
-        for sentence in workload_wait::wait(&client, &answer.changes).await? {
-            eprintln!("{sentence}");
-        }
-    }
-    Ok(0)
-}
-
-fn plan(answer: &ApplyWorkloadsResponse, dry_run: bool) -> String {
-    let mut out: String = answer.changes.iter().map(|change| planned(change, dry_run)).collect();
-    if dry_run {
-        out.push_str("Nothing was changed: this is a dry run.\n");
-    }
-    out
-}
-
-fn planned(change: &PlannedChange, dry_run: bool) -> String {
-    let name = or_dash(&change.workload);
-    let done = match (change.action(), dry_run) {
-        (PlanAction::Create, true) => format!("{name} would be created"),
-        (PlanAction::Create, false) => format!("{name} created, version {}", change.version),
-        (PlanAction::Update, true) => format!("{name} would be updated, now version {}", change.version),
-        (PlanAction::Update, false) => format!("{name} updated, version {}", change.version),
-        (PlanAction::Unchanged, _) => format!("{name} unchanged, version {}", change.version),
-        (PlanAction::Unspecified, _) => {
-            format!("{name}: the agent's answer has an unknown action; update this command")
-        }
-    };
-    let places: Vec<String> = change
-        .nodes
-        .iter()
-        .enumerate()
-        .filter(|(_, node)| !node.is_empty())
-        .map(|(index, node)| format!("{index} on {}", or_dash(node)))
-        .collect();
-    let mut out = match places.is_empty() {
-        true => format!("{done}\n"),
-        false => {
-            format!("{done}; {}: {}\n", if dry_run { "would be placed" } else { "placed" }, places.join(", "))
-        }
-    };
-    for note in &change.notes {
-        out.push_str(&format!("  {}\n", or_dash(note)));
-    }
-    out
+    session.acted(PlanAction::Delete, &format!("{name} is deleted; its instances stop."))
 }
 
 pub async fn all(client: &CliClient) -> Result<Vec<Workload>, CliError> {

@@ -1,10 +1,10 @@
 //! Reads the files of `holdfast workload apply`, and reports the mistakes of all of them together.
 
-use super::{error::CliError, text::or_dash};
+use super::{error::CliError, input_files, text::or_dash};
 use crate::client::CliClient;
 use holdfast_config::{FileError, workload::parse_all, workload_message::from_wire};
 use holdfast_proto::v1::{GetWorkloadRequest, WorkloadSpec};
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 /// The most mistakes that are shown.
 const SHOWN_MAX: usize = 20;
@@ -31,17 +31,24 @@ fn has_new_settings(spec: &WorkloadSpec) -> bool {
     from_wire(spec).is_ok_and(|spec| !spec.is_of_level_2())
 }
 
-pub fn read_all(files: &[PathBuf]) -> Result<Vec<WorkloadSpec>, CliError> {
+/// Reads files, directories and standard input.
+pub fn read_all(arguments: &[PathBuf]) -> Result<Vec<WorkloadSpec>, CliError> {
+    if arguments.iter().filter(|path| input_files::is_standard_input(path)).count() > 1 {
+        return Err(CliError::Usage("standard input can be read only once; give - once".into()));
+    }
     let (mut specs, mut mistakes) = (Vec::<WorkloadSpec>::new(), Vec::new());
-    for path in files {
-        let file = path.display().to_string();
-        let text = holdfast_config::read(path).map_err(|error| vec![error]);
+    let mut origins = BTreeMap::<String, String>::new();
+    for path in files_of(arguments, &mut mistakes) {
+        let file = input_files::name(&path);
+        let text = input_files::read(&path).map_err(|error| vec![error]);
         match text.and_then(|text| parse_all(&file, &text)) {
             Ok(found) => {
-                let twice = found.iter().filter(|spec| specs.iter().any(|other| other.name == spec.name));
-                mistakes.extend(twice.map(|WorkloadSpec { name, .. }| {
-                    format!("{file}: workload.{name} is also in an earlier file; keep one of them")
-                }));
+                for WorkloadSpec { name, .. } in &found {
+                    if let Some(other) = origins.insert(name.clone(), file.clone()) {
+                        mistakes
+                            .push(format!("{file}: workload.{name} is also in {other}; keep one of them"));
+                    }
+                }
                 specs.extend(found);
             }
             Err(mut errors) => {
@@ -52,17 +59,41 @@ pub fn read_all(files: &[PathBuf]) -> Result<Vec<WorkloadSpec>, CliError> {
     }
     match &mistakes[..] {
         [] => Ok(specs),
-        [one] => Err(CliError::Failed(one.clone())),
+        [one] => Err(CliError::InvalidFiles(one.clone())),
         all => {
             let shown = all[..all.len().min(SHOWN_MAX)].join("\n");
             let first =
                 if all.len() > SHOWN_MAX { format!("; the first {SHOWN_MAX}") } else { String::new() };
-            Err(CliError::Failed(format!(
+            Err(CliError::InvalidFiles(format!(
                 "found {} mistakes, so nothing was applied{first}:\n{shown}",
                 all.len()
             )))
         }
     }
+}
+
+/// The arguments, with the files of each directory in its place.
+fn files_of(arguments: &[PathBuf], mistakes: &mut Vec<String>) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for path in arguments {
+        if input_files::is_standard_input(path) || !path.is_dir() {
+            files.push(path.clone());
+            continue;
+        }
+        match input_files::list(path) {
+            Ok(listing) => {
+                files.extend(listing.files);
+                for skipped in listing.skipped.iter().filter(|skipped| !arguments.contains(skipped)) {
+                    eprintln!(
+                        "holdfast: the files in {} aren't read; name that directory, too",
+                        skipped.display()
+                    );
+                }
+            }
+            Err(mistake) => mistakes.push(mistake),
+        }
+    }
+    files
 }
 
 #[cfg(test)]
@@ -76,6 +107,11 @@ mod tests {
             std::fs::write(path, format!("[workload.a]\nexec.command = [\"a\"]\n{text}")).unwrap();
         }
         read_all(&files).unwrap_err().to_string().replace(&format!("{}/", dir.path().display()), "")
+    }
+
+    #[test]
+    fn a_workload_in_two_files_names_both() {
+        assert_eq!(error(&["", ""]), "1.toml: workload.a is also in 0.toml; keep one of them");
     }
 
     #[test]

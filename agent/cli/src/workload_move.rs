@@ -5,11 +5,14 @@ use super::{
     error::CliError,
     session::Session,
     text::{or_dash, span},
+    workload_state,
 };
 use crate::client::CliClient;
 use clap::Args;
 use holdfast_config::workload_message;
-use holdfast_proto::v1::{GetNodeRequest, Instance, InstanceState, MigrateWorkloadRequest, Workload};
+use holdfast_proto::v1::{
+    GetNodeRequest, Instance, InstanceState, MigrateWorkloadRequest, PlanAction, Workload,
+};
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(500);
@@ -42,7 +45,7 @@ pub async fn migrate(session: &Session, client: &CliClient, args: MigrateArgs) -
     let chosen = |i: &&Instance| index.is_none_or(|index| index == i.index);
     let is_there = to.is_some() && ordered.instances.iter().filter(chosen).all(|i| i.node == to);
     let does = if is_there { "stays on" } else { "is moving to" };
-    session.answer(&ordered, |w| format!("{} {does} {there}.\n", or_dash(&w.name)))?;
+    session.changed(&ordered, PlanAction::Update, |w| format!("{} {does} {there}.\n", or_dash(&w.name)))?;
     if no_wait {
         return Ok(0);
     }
@@ -133,8 +136,8 @@ impl Moving {
     }
 
     fn state(&self, workload: &Workload) -> State {
-        if workload.stopped {
-            return State::Failed(format!("{} was stopped meanwhile", self.name));
+        if let Some(what) = workload_state::interruption(workload) {
+            return State::Failed(format!("{} {what}", self.name));
         }
         let mut places = Vec::new();
         for (index, from, generation) in &self.from {

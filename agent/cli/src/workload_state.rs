@@ -45,6 +45,21 @@ pub fn started(workload: &Workload, nodes: &[Node]) -> String {
     }
 }
 
+/// Says that the workload is stopped, and how to start it.
+pub fn stopped(workload: &Workload) -> String {
+    let name = or_dash(&workload.name);
+    format!("{name} is stopped, and stays stopped until `holdfast workload start {name}`")
+}
+
+/// Says that an operator has stopped or deleted a workload that a command waits for. `None` if neither happened.
+pub fn interruption(workload: &Workload) -> Option<&'static str> {
+    match workload {
+        Workload { deleted: true, .. } => Some("was deleted meanwhile"),
+        Workload { stopped: true, .. } => Some("was stopped meanwhile"),
+        _ => None,
+    }
+}
+
 /// The answer of `workload restart` for a job whose run is over.
 pub fn not_restarted(workload: &Workload) -> Option<String> {
     let is_job = matches!(workload.kind(), WorkloadKind::Once | WorkloadKind::Cron);

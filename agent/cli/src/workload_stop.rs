@@ -36,7 +36,7 @@ pub struct StopArgs {
 pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Result<u8, CliError> {
     let StopArgs { workload, accept_loss, no_wait } = args;
     let answer = client.stop_workload(StopWorkloadRequest { name: workload, accept_loss }).await?;
-    let mut workload = answer.workload.unwrap_or_default();
+    let (action, mut workload) = (answer.action(), answer.workload.unwrap_or_default());
     let name = workload.name.clone();
     let ordered = |error: CliError| match error {
         CliError::Client(error) => CliError::Failed(format!(
@@ -52,12 +52,15 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
             workload = wait_until_saved(client, workload).await.map_err(ordered)?;
         }
     }
+    if !workload.stopped {
+        return Err(CliError::Failed(format!("{} was started again meanwhile", or_dash(&name))));
+    }
     let text = |w: &Workload| match (unreachable.is_empty(), has_ended(w)) {
         (true, true) => format!("{} is stopped, and stays stopped.\n", or_dash(&w.name)),
         (true, false) => format!("{} is stopping, and stays stopped.\n", or_dash(&w.name)),
         (false, _) => format!("{} will stop, and stays stopped.\n", or_dash(&w.name)),
     };
-    session.answer(&workload, text)?;
+    session.changed(&workload, action, text)?;
     for instance in workload.instances.iter().filter(|i| i.detail.as_deref() == Some(KILLED_AT_STOP)) {
         eprintln!("holdfast: instance {} was {KILLED_AT_STOP}; see recovery.stop_timeout", instance.index);
     }

@@ -3,10 +3,11 @@
 
 use super::{
     error::CliError,
+    error_json,
     text::{or_dash, span},
     workload_state,
 };
-use crate::client::CliClient;
+use crate::client::{CliClient, ClientError};
 use holdfast_proto::v1::{
     CheckState, Instance, InstanceState, PlanAction, PlannedChange, VersionState, Workload, WorkloadKind,
 };
@@ -21,74 +22,106 @@ const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(30);
 const NODES_NAMED: usize = 5;
 /// A change takes at most `healthy_within` for each instance, and this time.
 const GRACE: Duration = Duration::from_secs(60);
+/// The same if an instance keeps failing, or has no node. The leader needs this long to take the change back.
+const GRACE_AFTER_FAILURE: Duration = Duration::from_secs(5);
 const HEALTHY: &str = "is healthy";
 
-/// Returns a sentence for each change that succeeded, and the instances that don't run all the same.
+/// Waits for each change, and says how it has ended. A stopped workload doesn't end the wait for the others.
 ///
 /// # Errors
-/// The first change that was taken back, failed, or isn't finished in time.
-pub async fn wait(client: &CliClient, changes: &[PlannedChange]) -> Result<Vec<String>, CliError> {
-    let mut done = Vec::new();
+/// The first change that was taken back, failed, or isn't finished in time. Otherwise the workloads that are stopped.
+pub async fn wait(client: &CliClient, changes: &[PlannedChange]) -> Result<(), CliError> {
+    let mut stopped = Vec::new();
     for change in changes {
-        let began = Instant::now();
-        // An earlier change may still be under way.
-        let mut waited = change.action() != PlanAction::Unchanged;
-        let name = or_dash(&change.workload);
-        let mut told: Option<(String, Instant)> = None;
-        loop {
-            let applied = |error| {
-                let what = format!("{name} was applied, but this command can't follow it any more: {error}");
-                CliError::Failed(what)
-            };
-            let workload = client.follow_workload(&change.workload).await.map_err(applied)?;
-            if let Some(error) = failed_job(&workload, change.version) {
-                return Err(error);
-            }
-            if is_stopped_job(&workload, waited) {
-                let what = format!(
-                    "{name} is stopped, and hasn't completed; holdfast workload start --wait {name} runs it"
-                );
-                return Err(CliError::Failed(what));
-            }
-            match outcome(&workload, change.version) {
-                Some(Ok(state)) => {
-                    // The wait leaves out what can't run now, such as a daemon on a node that is away.
-                    let missing = workload_state::missing(&workload, &workload_state::nodes(client).await);
-                    let state = match missing {
-                        Some(_) if state == HEALTHY => "is applied",
-                        _ => state,
-                    };
-                    done.extend(waited.then(|| format!("{name} {state} in version {}", change.version)));
-                    done.extend(missing);
-                    break;
-                }
-                // The last change was taken back, and the specification before it is unchanged.
-                Some(Err(_)) if !waited => break,
-                Some(Err(why)) => return Err(CliError::Failed(format!("{name}: {why}"))),
-                None if began.elapsed() > limit(&workload) && !runs_once(&workload) => {
-                    let why = match obstacle(&workload) {
-                        why if why.is_empty() => "holdfast workload show tells why".to_owned(),
-                        why => why,
-                    };
-                    return Err(CliError::Failed(format!("{name} isn't healthy yet: {why}")));
-                }
-                None => {
-                    waited = true;
-                    let why = Some(obstacle(&workload)).filter(|why| !why.is_empty());
-                    let why = why.unwrap_or_else(|| progress(&workload, change.version));
-                    let is_news = told
-                        .as_ref()
-                        .is_none_or(|(last, at)| *last != why || at.elapsed() >= TOLD_AGAIN_AFTER);
-                    if is_news && began.elapsed() >= TOLD_AFTER {
-                        eprintln!("Still waiting after {}: {why}", span(began.elapsed().as_secs() * 1_000));
-                        told = Some((why, Instant::now()));
-                    }
-                    tokio::time::sleep(POLL).await;
-                }
-            }
+        if let End::Stopped(what) = follow(client, change, false).await? {
+            stopped.push(what);
         }
     }
-    Ok(done)
+    if stopped.is_empty() { Ok(()) } else { Err(CliError::Failed(stopped.join("\n"))) }
+}
+
+enum End {
+    Done,
+    /// The change can't take effect before an operator starts the workload.
+    Stopped(String),
+}
+
+/// `was_started`: the workload is known not to have been stopped when the wait began.
+async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: bool) -> Result<End, CliError> {
+    let (began, name) = (Instant::now(), or_dash(&change.workload));
+    // An earlier change may still be under way.
+    let mut waited = change.action() != PlanAction::Unchanged;
+    let mut told: Option<(String, Instant)> = None;
+    // An instance that is restarted again and again shows its reason only at times.
+    let mut last_obstacle = None;
+    loop {
+        let workload = client.follow_workload(&change.workload).await.map_err(|error| lost(&name, error))?;
+        if let Some(error) = failed_job(&workload, change.version) {
+            return Err(error);
+        }
+        if let Some(what) =
+            workload_state::interruption(&workload).filter(|_| was_started || workload.deleted)
+        {
+            return Err(CliError::Failed(format!("{name} {what}")));
+        }
+        if let Some(what) = why_stopped(&workload, change.version, waited) {
+            return Ok(End::Stopped(what));
+        }
+        was_started = true;
+        let why = obstacle(&workload);
+        match outcome(&workload, change.version) {
+            Some(Ok(state)) => {
+                // The wait leaves out what can't run now, such as a daemon on a node that is away.
+                let missing = workload_state::missing(&workload, &workload_state::nodes(client).await);
+                let state = if missing.is_some() && state == HEALTHY { "is applied" } else { state };
+                let done = waited.then(|| format!("{name} {state} in version {}", change.version));
+                for sentence in done.into_iter().chain(missing) {
+                    eprintln!("{sentence}");
+                }
+                return Ok(End::Done);
+            }
+            // The last change was taken back, and the specification before it is unchanged.
+            Some(Err(_)) if !waited => return Ok(End::Done),
+            Some(Err(why)) => return Err(CliError::Failed(format!("{name}: {why}"))),
+            None => {}
+        }
+        waited = true;
+        last_obstacle = why.clone().or(last_obstacle);
+        let elapsed = span(began.elapsed().as_secs() * 1_000);
+        if began.elapsed() > limit(&workload) && !runs_once(&workload) {
+            let why = last_obstacle.unwrap_or_else(|| progress(&workload, change.version));
+            return Err(CliError::Failed(format!("{name} isn't healthy after {elapsed}: {why}")));
+        }
+        let why = why.unwrap_or_else(|| progress(&workload, change.version));
+        let is_news = told.as_ref().is_none_or(|(last, at)| *last != why || at.elapsed() >= TOLD_AGAIN_AFTER);
+        if is_news && began.elapsed() >= TOLD_AFTER {
+            eprintln!("Still waiting after {elapsed}: {why}");
+            told = Some((why, Instant::now()));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// The error if the workload can't be asked for.
+fn lost(name: &str, error: ClientError) -> CliError {
+    let error = CliError::from(error);
+    CliError::Failed(match error_json::code(&error) {
+        "not_found" => format!("{name} was deleted meanwhile"),
+        _ => format!("{name} was applied, but this command can't follow it any more: {error}"),
+    })
+}
+
+/// Says that the workload is stopped, if this version would have to run first. `is_new`: as for [`is_stopped_job`].
+fn why_stopped(workload: &Workload, version: u64, is_new: bool) -> Option<String> {
+    if is_stopped_job(workload, is_new) {
+        let name = or_dash(&workload.name);
+        return Some(format!(
+            "{name} is stopped, and hasn't completed; holdfast workload start --wait {name} runs it"
+        ));
+    }
+    (workload.stopped && outcome(workload, version).is_none()).then(|| {
+        format!("{}; version {version} is applied, and runs from then on", workload_state::stopped(workload))
+    })
 }
 
 /// Whether it is a job whose run has begun. It may take as long as it needs.
@@ -119,14 +152,12 @@ fn is_stopped_job(workload: &Workload, is_new: bool) -> bool {
 ///
 /// # Errors
 /// It has failed, or isn't healthy in time.
-pub async fn wait_for_start(client: &CliClient, workload: &Workload) -> Result<Vec<String>, CliError> {
+pub async fn wait_for_start(client: &CliClient, workload: &Workload) -> Result<(), CliError> {
     let version = workload.versions.last().map_or(workload.version, |last| last.version);
     let action = PlanAction::Update.into();
-    wait(
-        client,
-        &[PlannedChange { workload: workload.name.clone(), version, action, ..PlannedChange::default() }],
-    )
-    .await
+    let change =
+        PlannedChange { workload: workload.name.clone(), version, action, ..PlannedChange::default() };
+    follow(client, &change, true).await.map(drop)
 }
 
 /// How far it is, while nothing is wrong.
@@ -153,21 +184,23 @@ fn progress(workload: &Workload, version: u64) -> String {
     text
 }
 
-/// Why an instance isn't healthy yet. Empty if nothing is wrong.
-fn obstacle(workload: &Workload) -> String {
+/// Why an instance isn't healthy yet. `None` if nothing is known to be wrong.
+fn obstacle(workload: &Workload) -> Option<String> {
     if !workload.placement.is_empty() {
-        return no_node(workload);
+        return Some(no_node(workload));
     }
-    let failing =
-        |state| matches!(state, InstanceState::Failed | InstanceState::Unhealthy | InstanceState::Starting);
-    let failing = workload.instances.iter().find(|instance| {
-        (failing(instance.state()) || instance.keeps_failing)
-            && instance.detail.as_ref().is_some_and(|detail| !detail.is_empty())
-    });
-    failing.map_or_else(String::new, |instance| {
-        let detail = instance.detail.as_deref().unwrap_or_default();
-        format!("instance {} of {}: {}", instance.index, or_dash(&workload.name), or_dash(detail))
-    })
+    let has_failed = |i: &Instance| {
+        i.keeps_failing || matches!(i.state(), InstanceState::Failed | InstanceState::Unhealthy)
+    };
+    let waits = |i: &Instance| {
+        matches!(i.state(), InstanceState::Starting | InstanceState::Lost | InstanceState::Pending)
+    };
+    let explain = |instance: &Instance| {
+        let detail = instance.detail.as_deref().filter(|detail| !detail.is_empty())?;
+        Some(format!("instance {} of {}: {}", instance.index, or_dash(&workload.name), or_dash(detail)))
+    };
+    let instances = workload.instances.iter();
+    instances.clone().filter(|i| has_failed(i)).chain(instances.filter(|i| waits(i))).find_map(explain)
 }
 
 /// Why an instance finds no node.
@@ -183,7 +216,9 @@ fn no_node(workload: &Workload) -> String {
 
 fn limit(workload: &Workload) -> Duration {
     let update = workload.spec.as_ref().and_then(|spec| spec.update);
-    GRACE
+    let has_failed = !workload.placement.is_empty() || workload.instances.iter().any(|i| i.keeps_failing);
+    let grace = if has_failed && update.is_some() { GRACE_AFTER_FAILURE } else { GRACE };
+    grace
         + Duration::from_millis(update.map_or(0, |update| update.healthy_within_ms)) * workload.desired.max(1)
 }
 
@@ -223,7 +258,7 @@ fn in_force(workload: &Workload) -> Option<Result<&'static str, String>> {
             // Older releases count no attempts, and repeat it for ever.
             let gives_up =
                 workload.instances.iter().any(|instance| instance.keeps_failing && instance.attempts == 0);
-            (gives_up && all(InstanceState::Failed)).then(|| Err(obstacle(workload)))
+            (gives_up && all(InstanceState::Failed)).then(|| Err(obstacle(workload).unwrap_or_default()))
         }
         _ => (workload.healthy >= workload.desired).then_some(Ok(HEALTHY)),
     }
@@ -273,6 +308,39 @@ mod tests {
         assert_eq!(exit_code_of(true, Some(42)), Some(42));
         assert_eq!(exit_code_of(true, None), Some(1), "its deadline has passed");
         assert_eq!(exit_code_of(true, Some(0)), Some(1), "a hook has failed");
+    }
+
+    #[test]
+    fn a_stopped_workload_isnt_waited_for() {
+        let workload = |state: VersionState| {
+            let versions =
+                vec![WorkloadVersion { version: 7, state: state.into(), ..WorkloadVersion::default() }];
+            Workload { name: "web".into(), stopped: true, versions, ..Workload::default() }
+        };
+        let why = why_stopped(&workload(VersionState::Updating), 7, true).unwrap();
+        assert!(
+            why.starts_with("web is stopped, and stays stopped until `holdfast workload start web`"),
+            "{why}"
+        );
+        assert_eq!(why_stopped(&workload(VersionState::Current), 7, false), None, "this version has run");
+    }
+
+    #[test]
+    fn a_failure_is_named_before_a_wait() {
+        let instance = |index, state: InstanceState, detail: &str| Instance {
+            index,
+            state: state.into(),
+            detail: Some(detail.into()),
+            ..Instance::default()
+        };
+        let instances = vec![
+            instance(0, InstanceState::Lost, "waits for n2"),
+            instance(1, InstanceState::Failed, "code 3"),
+        ];
+        let mut workload = Workload { name: "web".into(), instances, ..Workload::default() };
+        assert_eq!(obstacle(&workload).unwrap(), "instance 1 of web: code 3");
+        workload.instances.pop();
+        assert_eq!(obstacle(&workload).unwrap(), "instance 0 of web: waits for n2");
     }
 
     #[test]

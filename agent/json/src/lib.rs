@@ -51,6 +51,14 @@ pub fn object<M: Public>(message: &M) -> String {
     out
 }
 
+/// As [`object`], with one more field after those of the message. `None` is `null`.
+pub fn object_with<M: Public>(message: &M, name: &str, text: Option<&str>) -> String {
+    let object = object(message);
+    let fields = object.strip_suffix('}').expect("an object ends with a brace").trim_end();
+    let comma = if fields == "{" { "" } else { "," };
+    format!("{fields}{comma}\n{INDENT}\"{name}\": {}\n}}", serde_json::Value::from(text))
+}
+
 /// One object on one line.
 pub fn line<M: Public>(message: &M) -> String {
     let mut out = String::new();
