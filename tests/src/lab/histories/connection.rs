@@ -96,7 +96,7 @@ impl Connection {
                 }
             }
             Self::CommandLine { target, file } => match run(target, file, host, request) {
-                Ok(Output { stdout, .. }) if !stdout.trim().is_empty() => Ok(stdout),
+                Ok(Output { stdout, .. }) if is_answer(&stdout) => Ok(stdout),
                 Ok(Output { stderr, .. }) => Err(stderr.trim().to_owned()),
                 Err(error) => Err(error.to_string()),
             },
@@ -117,6 +117,13 @@ impl Connection {
             },
         }
     }
+}
+
+/// Whether a command has printed an answer, and not an error.
+fn is_answer(stdout: &str) -> bool {
+    let is_error =
+        serde_json::from_str::<serde_json::Value>(stdout).is_ok_and(|json| json["error"].is_object());
+    !is_error && !stdout.trim().is_empty()
 }
 
 /// Sends the request and returns the answer as `holdfast --json` prints it.
