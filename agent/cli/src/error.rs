@@ -37,9 +37,6 @@ pub enum CliError {
     /// The answer to a question was no.
     #[error("{0}")]
     Declined(String),
-    /// No agent has answered within the command's own limit.
-    #[error("{0}")]
-    NoAgent(String),
     /// The command failed for another reason.
     #[error("{0}")]
     Failed(String),
@@ -64,7 +61,7 @@ impl CliError {
             Self::Config(e) | Self::Settings(e) if e.is_usage() => EXIT_USAGE,
             Self::Settings(e) if e.may_pass() => EXIT_FAILED,
             Self::Settings(_) => EXIT_SETTINGS,
-            Self::NoAgent(_) | Self::Client(ClientError::NoAnswer { .. } | ClientError::Tls { .. }) => {
+            Self::Client(ClientError::NoAnswer { .. } | ClientError::Tls { .. }) => {
                 EXIT_NO_AGENT
             }
             Self::Client(ClientError::Unclear { cause, .. })

@@ -67,7 +67,6 @@ pub fn code(error: &CliError) -> &'static str {
         }
         CliError::NotFound(_) => "not_found",
         CliError::Declined(_) => "declined",
-        CliError::NoAgent(_) => "no_agent",
         _ => "failed",
     }
 }

@@ -35,13 +35,14 @@ const BRIEF_WITHIN: Duration = Duration::from_millis(2_500);
 
 pub async fn run(session: &Session, args: StatusArgs) -> Result<u8, CliError> {
     let within = if args.brief { BRIEF_WITHIN } else { Duration::MAX };
-    let late = |_| Err(CliError::NoAgent(format!("no agent answered within {} s", within.as_secs_f64())));
+    let late = |_| Err(CliError::Failed(format!("no agent answered within {} s", within.as_secs_f64())));
     let (status, failures) = match timeout(within, fetch(session, args)).await.unwrap_or_else(late) {
         Ok(answer) => answer,
         // The usual exit code of an error would mean "degraded" here.
         Err(e) if e.exit_code() == EXIT_USAGE => return Err(e),
         Err(e) => {
-            super::error_json::report(&session.explain(e), session.json());
+            // Nothing on standard output, also with `--json`: programs that poll take any object there for a status.
+            eprintln!("holdfast: {}", session.explain(e));
             return Ok(EXIT_NO_AGENT);
         }
     };

@@ -28,12 +28,12 @@ pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
         let mixed = crate::lab::certificates::Files { ca: ours.ca.clone(), ..theirs.clone() };
         for (what, files) in [("of another authority", &mixed), ("and trust of another authority", &theirs)] {
             let answer = lab.cli_as(files, 0, &["status", "--json"])?;
-            run.check(answer.code == Some(NO_ANSWER) && answer.stdout.contains("\"no_agent\""), || {
+            run.check(answer.code == Some(NO_ANSWER) && answer.stdout.is_empty(), || {
                 format!("a certificate {what} got {answer:?}")
             });
         }
         let bare = lab.cli_without_tls(0, &["status", "--json"])?;
-        run.check(bare.code == Some(NO_ANSWER) && bare.stdout.contains("\"no_agent\""), || {
+        run.check(bare.code == Some(NO_ANSWER) && bare.stdout.is_empty(), || {
             format!("without TLS got {bare:?}")
         });
         report.add(run);
