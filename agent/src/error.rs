@@ -37,6 +37,9 @@ pub enum AgentError {
     LogRules { path: PathBuf, why: String },
     #[error("no thread can be started: {0}")]
     Thread(std::io::Error),
+    /// The data directory is a copy of another agent's. Another start wouldn't help.
+    #[error("{0}")]
+    Copied(String),
     #[error("{0}")]
     Ended(String),
 }

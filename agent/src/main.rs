@@ -3,7 +3,7 @@
 
 use holdfast::{
     demo,
-    run::{self, End},
+    run::{self, AgentError, End},
     start_pause, telemetry,
 };
 use holdfast_cli::Entry;
@@ -18,6 +18,9 @@ use std::{
     process::{Command, ExitCode},
     time::{Duration, Instant},
 };
+
+/// The exit code after which the unit doesn't start the agent again.
+const EXIT_FOR_GOOD: u8 = 78;
 
 fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().collect();
@@ -87,13 +90,16 @@ fn agent(config: AgentConfig) -> ExitCode {
     let ended = runtime.block_on(async { tokio::spawn(run::agent(config, runtimes)).await });
     if let Ok(Err(error)) = &ended {
         failed(&error.to_string());
-        runtime.block_on(start_pause::wait(start_pause::after(began.elapsed(), start_pause::PAUSE_MAX)));
+        if !matches!(error, AgentError::Copied(_)) {
+            runtime.block_on(start_pause::wait(start_pause::after(began.elapsed(), start_pause::PAUSE_MAX)));
+        }
     }
     drop(threads);
     runtime.shutdown_timeout(LAST_CALLS);
     match ended {
         Ok(Ok(End::Stopped)) => ExitCode::SUCCESS,
         Ok(Ok(End::Restart)) => restart(program),
+        Ok(Err(AgentError::Copied(_))) => ExitCode::from(EXIT_FOR_GOOD),
         Ok(Err(_)) => ExitCode::FAILURE,
         Err(panic) => {
             failed(&format!("the agent's main loop ended by a panic: {panic}; start the agent again"))

@@ -280,7 +280,7 @@ fn build(read: &Reader<'_>, fencing: Fencing, context: &Context) -> Result<Agent
         dev: context.dev,
         in_memory: context.dev && read.value("data_dir").is_none(),
         unused: unused(read, context.dev),
-        proposed: ["agent_timeout", "drain_when_sick"]
+        proposed: ["profile", "agent_timeout", "drain_when_sick"]
             .into_iter()
             .filter(|k| read.value(k).is_some())
             .collect(),

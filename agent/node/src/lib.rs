@@ -4,9 +4,11 @@
 
 pub mod contacts;
 pub mod data_dir;
+pub mod host_file;
 pub mod membership;
 pub mod node_file;
 pub mod own_address;
+pub mod profile_file;
 pub mod propose;
 pub mod pulse;
 pub mod raft;

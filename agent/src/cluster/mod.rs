@@ -1,9 +1,11 @@
 //! This node as a member of its cluster: it joins or founds it, gets its ledger and its time, and recovers it.
 
 mod address;
+pub mod copied_directory;
 pub mod duplicate_identity;
 pub mod follow;
 pub mod join;
+pub mod profile;
 pub mod recovery;
 mod seeds;
 pub mod timekeeper;

@@ -335,7 +335,6 @@ impl EventLoop {
             self.adopt_view(now);
         }
         context.replica.read(|ledger| {
-            self.registration.check_profile(ledger);
             if self.registration.has_this_session(ledger) {
                 self.instances.lease(now, &mut |epoch| self.lease.holds(epoch));
                 self.instances.apply_desired(now, ledger);

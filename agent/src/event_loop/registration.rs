@@ -2,6 +2,7 @@
 //! leaves.
 
 use crate::{
+    cluster::profile::differs,
     context::LoopContext,
     input::Input,
     peer_calls::handler::duplicate_error,
@@ -130,6 +131,9 @@ impl Registration {
         if !founded && known.is_none() && context.live.borrow().leader.is_none() {
             return;
         }
+        if context.replica.read(|ledger| differs(ledger, &context.timing)) {
+            return;
+        }
         // A dead node adds what it saw of its own outage. The leader decides by that when the node is alive again.
         let dead = known.as_ref().is_some_and(|n| n.state == NodeState::Dead);
         let returning = dead.then(|| self.rejoin_report(now, members));
@@ -191,22 +195,12 @@ impl Registration {
         }
     }
 
-    /// Ends this agent if the cluster has another timing profile. The agent would run by the profile of its file, and
-    /// would never hold a lease.
-    pub fn check_profile(&mut self, ledger: &Ledger) {
-        let mine = self.context.timing.name;
-        if let Some(theirs) = ledger.cluster.as_ref().map(|c| &c.settings.profile).filter(|p| *p != mine) {
-            self.fatal = Some(format!(
-                "this cluster was founded with profile \"{theirs}\", this agent is configured with \"{mine}\"; set \
-                 profile = \"{theirs}\""
-            ));
-        }
-    }
-
-    /// Whether the ledger shows this run of the agent. Then the copy is no older than the agent's start.
+    /// Whether the ledger shows this run of the agent. Then the copy is no older than the agent's start. A run with
+    /// another profile than the cluster's doesn't count: it is about to start anew, and must not hold a lease.
     pub fn has_this_session(&self, ledger: &Ledger) -> bool {
         let identity = &self.context.identity;
         ledger.nodes.get(&identity.node).is_some_and(|n| n.session == identity.session)
+            && !differs(ledger, &self.context.timing)
     }
 
     /// Starts a task that takes this node out of the cluster. The event loop goes on meanwhile.

@@ -3,12 +3,15 @@
 //! It doesn't read the ledger, which the running agent has locked, and asks no other host.
 
 use super::settings;
-use crate::{cluster::recovery::plan::RecoveryPlan, error::AgentError};
+use crate::{
+    cluster::{copied_directory::copy_error, recovery::plan::RecoveryPlan},
+    error::AgentError,
+};
 use holdfast_access::signer::Signer;
 use holdfast_common::{StorageError, clock};
 use holdfast_config::AgentConfig;
 use holdfast_consensus::LOG_FILE;
-use holdfast_node::{data_dir, node_file::NodeFile};
+use holdfast_node::{data_dir, host_file::HostRecord, node_file::NodeFile};
 use rustix::{fs::Access, io::Errno, net::SocketType};
 use std::{
     fs,
@@ -26,6 +29,9 @@ pub fn check(mut config: AgentConfig) -> Result<AgentConfig, AgentError> {
     let file = NodeFile::new(&config.data_dir);
     data_dir::complete_names(&mut config, file.load()?)?;
     let identity = file.load_for(&config.name, &config.cluster)?;
+    if let Some(original) = HostRecord::load(&config.data_dir).and_then(|record| record.original) {
+        return Err(copy_error(&config.name, &config.data_dir, &original));
+    }
     let has_authority = Signer::check(&config.data_dir, settings::passphrase(&config)?.as_deref())?;
     holdfast_access::first_certificate::check(&config, has_authority)?;
     // A recovery replaces the log at the next start.

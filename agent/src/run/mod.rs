@@ -12,7 +12,7 @@ pub use crate::error::AgentError;
 pub use check::check;
 
 use crate::{
-    cluster::{self, recovery::Restart},
+    cluster::{self, copied_directory::CopyCheck, profile, recovery::Restart},
     event_loop::{self, Ending, EventLoop, last_resort::LastResort},
     input::Input,
     instances, peer_calls, start_pause, stop,
@@ -33,7 +33,7 @@ use tokio::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Stopped,
-    /// The program must start itself anew with the same arguments, to follow the recovery of its cluster.
+    /// The program must start itself anew with the same arguments, for example to follow the recovery of its cluster.
     Restart,
 }
 
@@ -42,6 +42,10 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     // This node: its files, its ports, its ledger, and what still runs on it.
     let (startup, listeners, mut processes) = Startup::open(&mut config, &runtimes).await?;
     let config = &config;
+    let mut copy_check = CopyCheck::new(&startup.identity, startup.tls.as_ref());
+    if let Some(original) = copy_check.ask_at_start(startup.timing.answer_within).await {
+        return Err(startup.give_way(&original, &mut processes).await);
+    }
     if startup.was_left_behind(config, &mut processes).await? {
         return Ok(End::Restart);
     }
@@ -49,6 +53,15 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         watch::channel(Arc::new(ClusterSnapshot { is_starting: true, ..ClusterSnapshot::default() }));
     let (inputs, input_queue) = mpsc::channel(LOOP_QUEUE);
     let base = startup.open_ledger(config, &runtimes, live, inputs).await?;
+    if let Some(original) = copy_check.ask_by_log(&base, config.names_node).await {
+        base.consensus.shutdown().await;
+        return Err(startup.give_way(&original, &mut processes).await);
+    }
+    // A voter's log has the profile, so the keeper never gets a wrong one.
+    if profile::store(&base.local).await? {
+        base.consensus.shutdown().await;
+        return Ok(End::Restart);
+    }
     let adopted = base.supervisor.adopt().await?;
     let (local, me, tls) = (&base.local, base.local.identity.node, startup.tls.as_ref());
 
@@ -56,7 +69,9 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     let tasks = &mut JoinSet::new();
     let (stopping, stop) = watch::channel(false);
     let restart = Restart::new(stopping.clone());
-    let settings = settings::settings_of(config, &local.timing);
+    tasks.spawn(copy_check.watch(restart.clone()));
+    tasks.spawn(profile::follow(local.clone(), restart.clone(), base.inputs.clone()));
+    let settings = settings::settings_of(config, &config.profile);
     tasks.spawn(settings::name_unused_settings(
         base.replica.clone(),
         settings.clone(),

@@ -138,6 +138,7 @@ pub async fn name_unused_settings(replica: Arc<Replica>, ours: Settings, set: Ve
     };
     for key in set {
         let (mine, used) = match key {
+            "profile" => (ours.profile.clone(), theirs.profile.clone()),
             "agent_timeout" => (span(ours.agent_timeout_ms), span(theirs.agent_timeout_ms)),
             _ => (ours.drain_when_sick.to_string(), theirs.drain_when_sick.to_string()),
         };

@@ -4,7 +4,8 @@ use super::{serve, settings};
 use crate::{
     base::Base,
     cluster::{
-        duplicate_identity,
+        copied_directory::copy_error,
+        duplicate_identity, profile,
         recovery::{left_behind, plan},
         transport::RaftTransport,
     },
@@ -14,6 +15,7 @@ use crate::{
 use cluster_core::{
     ids::{BootId, Incarnation},
     lease::Fact,
+    timing::Timing,
 };
 use holdfast_access::{first_certificate, secret_files::SecretFiles, signer::Signer};
 use holdfast_certificates::credentials::tls_files;
@@ -25,6 +27,7 @@ use holdfast_keeper::handle::{Keeper, KeeperEvent, Setup};
 use holdfast_node::{
     Identity, LocalNode,
     data_dir::DataDir,
+    host_file::Original,
     membership::ClusterMembership,
     propose::Proposer,
     replica::{BookKeeper, Replica, ReplicaMachine},
@@ -32,6 +35,7 @@ use holdfast_node::{
     threads::Runtimes,
 };
 use holdfast_peer::raft::RaftStreams;
+use holdfast_probes::host_name;
 use holdfast_transport::{client::Peers, tls::Tls};
 use holdfast_workload::supervisor::Supervisor;
 use std::{path::PathBuf, sync::Arc};
@@ -45,7 +49,9 @@ use tokio::{
 pub struct Startup {
     boot: BootId,
     exe: PathBuf,
-    identity: Identity,
+    pub identity: Identity,
+    /// The profile by which this process runs.
+    pub timing: Timing,
     supervisor: Arc<Supervisor>,
     peers: Arc<Peers>,
     pub secret_files: SecretFiles,
@@ -84,6 +90,10 @@ impl Startup {
             tracing::warn!("{} {}", file.found, file.advice);
         }
         let mut dir = DataDir::open(config)?;
+        if let Some((found, advice)) = host_name::difference(&config.name).filter(|_| !config.names_node) {
+            tracing::warn!("{found} {advice}");
+        }
+        let timing = profile::at_start(&dir, config.profile);
         let signer = Arc::new(Signer::open(&dir.path, settings::passphrase(config)?)?);
         let tls = first_certificate::load(config, &dir.identity, &signer).await?;
         plan::carry_out(&mut dir, &config.listen.advertise).await?;
@@ -111,7 +121,8 @@ impl Startup {
         );
         // Served here even if a request of a client opens them.
         let peers = Arc::new(Peers::new(tls.clone()).on(Handle::current()));
-        let startup = Self { boot, exe, identity, supervisor, peers, secret_files, signer, tls, secret, dir };
+        let startup =
+            Self { boot, exe, identity, timing, supervisor, peers, secret_files, signer, tls, secret, dir };
         Ok((startup, Listeners { grpc, http }, KeptProcesses { keeper, keeper_events, guard_events }))
     }
 
@@ -121,6 +132,19 @@ impl Startup {
             Some(tls) if tls.is_managed() => Some(tls_files(&self.dir.path)),
             _ => config.tls.clone(),
         }
+    }
+
+    /// Ends what this copy of a data directory runs, and returns why its agent ends.
+    pub async fn give_way(&self, original: &Original, processes: &mut KeptProcesses) -> AgentError {
+        processes.keeper.retire();
+        // They are killed: an orderly stop would save their data as the newest snapshot.
+        if original.copy_has_run
+            && let Err(error) =
+                left_behind::end_instances(&self.supervisor, &mut processes.guard_events).await
+        {
+            tracing::error!("{error}");
+        }
+        copy_error(&self.identity.name, &self.dir.path, original)
     }
 
     /// Asks other members whether this node may take part. Returns true if its cluster was recovered without it: its
@@ -133,7 +157,7 @@ impl Startup {
         let Self { identity, dir, .. } = self;
         let Some(cluster) = dir.identity.cluster_id else { return Ok(false) };
         let others: Vec<String> = config.join.seeds.iter().chain(&dir.contacts).cloned().collect();
-        let (incarnation, within) = (Incarnation(dir.identity.incarnation), config.profile.answer_within);
+        let (incarnation, within) = (Incarnation(dir.identity.incarnation), self.timing.answer_within);
         let asked =
             duplicate_identity::ensure_unique(identity, incarnation, cluster, &others, &self.peers, within);
         let Some((new, notice)) = asked.await.map_err(AgentError::Ended)? else { return Ok(false) };
@@ -152,7 +176,7 @@ impl Startup {
         inputs: mpsc::Sender<Input>,
     ) -> Result<Base, AgentError> {
         let Self { dir, peers, .. } = self;
-        let (me, timing, replica) = (self.identity.node, config.profile, Replica::new());
+        let (me, timing, replica) = (self.identity.node, self.timing, Replica::new());
         let membership = ClusterMembership::new(dir.identity.clone(), dir.file.clone());
         let transport = RaftTransport {
             me,

@@ -56,7 +56,7 @@ pub async fn follow(
 }
 
 /// Kills all instances, and returns once it is proven that none of their processes is left.
-async fn end_instances(
+pub async fn end_instances(
     supervisor: &Supervisor,
     guards: &mut mpsc::Receiver<GuardEvent>,
 ) -> Result<(), AgentError> {
@@ -81,7 +81,7 @@ async fn end_instances(
     if tokio::time::timeout(END_WITHIN, ended).await.is_err() {
         let ids: Vec<String> = left.iter().map(ToString::to_string).collect();
         return Err(AgentError::Ended(format!(
-            "these instances from before the recovery haven't ended: {}; restart this host, then start the agent",
+            "these instances haven't ended: {}; restart this host, then start the agent",
             ids.join(" ")
         )));
     }

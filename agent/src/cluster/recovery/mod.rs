@@ -67,9 +67,13 @@ impl Restart {
         let this = self.clone();
         tokio::spawn(async move {
             tokio::time::sleep(ANSWERED_WITHIN).await;
-            this.wanted.store(true, Ordering::Release);
-            this.stop.send_replace(true);
+            this.now();
         });
+    }
+
+    pub fn now(&self) {
+        self.wanted.store(true, Ordering::Release);
+        self.stop.send_replace(true);
     }
 
     #[must_use]

@@ -10,6 +10,7 @@ mod connections;
 mod disk_space;
 mod disk_write;
 mod heartbeats;
+pub mod host_name;
 mod keeper;
 pub mod last_resort;
 mod lease;
@@ -41,6 +42,8 @@ pub struct ProbeContext {
     start_arguments: Option<Vec<OsString>>,
     /// Whether `[last_resort]` is set.
     has_last_resort: bool,
+    /// Whether `name` is set.
+    names_node: bool,
     secret_files: SecretFiles,
     /// `join.seeds`.
     seeds: Vec<String>,
@@ -53,6 +56,7 @@ impl ProbeContext {
             local,
             start_arguments: (!config.dev).then(|| std::env::args_os().skip(1).collect()),
             has_last_resort: config.last_resort.is_set(),
+            names_node: config.names_node,
             secret_files,
             seeds: config.join.seeds.clone(),
         }
@@ -62,7 +66,14 @@ impl ProbeContext {
     #[must_use]
     pub fn without_settings(local: LocalNode) -> Self {
         let secret_files = SecretFiles::default();
-        Self { local, start_arguments: None, has_last_resort: false, secret_files, seeds: Vec::new() }
+        Self {
+            local,
+            start_arguments: None,
+            has_last_resort: false,
+            names_node: true,
+            secret_files,
+            seeds: Vec::new(),
+        }
     }
 }
 
@@ -124,6 +135,7 @@ pub const PROBES: &[NodeProbe] = &[
     disk_space::PROBE,
     disk_write::PROBE,
     heartbeats::PROBE,
+    host_name::PROBE,
     keeper::PROBE,
     last_resort::PROBE,
     lease::PROBE,

@@ -42,7 +42,9 @@ pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
         }
         for host in 0..HOSTS {
             let bridge = ["link add docker0 up type bridge", "addr add 172.17.0.1/16 dev docker0"];
-            for command in ["-4 addr flush dev eth0", "-6 addr flush dev eth0 scope global"].iter().chain(&bridge) {
+            for command in
+                ["-4 addr flush dev eth0", "-6 addr flush dev eth0 scope global"].iter().chain(&bridge)
+            {
                 lab.net().ip(host, command)?;
             }
             lab.power_on(host)?;
@@ -65,7 +67,9 @@ fn configure(lab: &mut Lab) -> Result<Vec<PathBuf>, LabError> {
         host.replace_file("/etc/host.conf", "multi on\n")?;
         let expect = if at == 0 { "expect = 1\n" } else { "" };
         let (name, data) = (&host.name, host.directory.join("data"));
-        let text = format!("name = \"{name}\"\ncluster = \"lab\"\ndata_dir = {data:?}\n[join]\nseeds = [\"{SEED}\"]\n{expect}");
+        let text = format!(
+            "name = \"{name}\"\ncluster = \"lab\"\ndata_dir = {data:?}\n[join]\nseeds = [\"{SEED}\"]\n{expect}"
+        );
         std::fs::write(host.config(), text).map_err(LabError::io("write an agent's file"))?;
     }
     publish(&files, &ipv4_addresses(lab))?;
@@ -107,7 +111,9 @@ fn assign(
     publish(name_files, &ipv4_addresses(lab))?;
     let began = Instant::now();
     let is_listed = |status: &Status| {
-        lab.hosts[..HOSTS].iter().all(|host| status.node(&host.name).is_some_and(|node| node.address == host.address))
+        lab.hosts[..HOSTS]
+            .iter()
+            .all(|host| status.node(&host.name).is_some_and(|node| node.address == host.address))
     };
     lab.until(0, "the new addresses", SETTLES, |status| status.consistent && is_listed(status))?;
     let took = began.elapsed();
@@ -131,8 +137,9 @@ fn join_by_ipv6(lab: &mut Lab, token: &str, name_files: &[PathBuf]) -> Result<Ru
     run.took("a member", Some(began.elapsed()));
     // A singleton needs the ledger, and a lease from the voters.
     let (name, file) = (&lab.hosts[HOSTS].name, "six.toml");
-    let workload =
-        format!("[workload.six]\nexec.command = [\"/bin/sleep\", \"600\"]\nplacement.require = \"name == '{name}'\"\n");
+    let workload = format!(
+        "[workload.six]\nexec.command = [\"/bin/sleep\", \"600\"]\nplacement.require = \"name == '{name}'\"\n"
+    );
     lab.apply(0, file, &workload)?;
     lab.until(0, "a singleton on that host", SETTLES, |status| status.running("six").is_some())?;
     Ok(run)
