@@ -8,7 +8,7 @@ use crate::{base::Base, error::AgentError};
 use cluster_core::ids::Incarnation;
 use holdfast_common::clock;
 use holdfast_node::{
-    Identity,
+    Identity, LocalNode,
     host_file::{EarlierAddress, HostRecord, Original},
 };
 use holdfast_peer::{calls::DiscoveryMessage, discover::discover_all};
@@ -57,6 +57,16 @@ pub fn copy_error(name: &str, data_dir: &Path, original: &Original) -> AgentErro
 fn is_of_this_host(address: &str) -> Option<bool> {
     let ip = address.parse::<SocketAddr>().ok()?.ip();
     Some(UdpSocket::bind((ip, 0)).is_ok())
+}
+
+/// Shows the original this copy's record. The members have that record, and ignore the original until it has refuted it
+/// with a higher incarnation.
+async fn hand_back(local: &LocalNode, original: String) {
+    let known = local.live.borrow().members.get(&local.identity.node).map(|me| me.incarnation.0);
+    // One more, as this process may still refute the original once.
+    let incarnation = Incarnation(known.unwrap_or(0).saturating_add(1));
+    let mine = Arc::new(meeting(&local.identity, incarnation, local.membership.cluster()));
+    discover_all(&local.peers, [original], &mine, ANSWER_WITHIN).join_all().await;
 }
 
 impl CopyCheck {
@@ -120,7 +130,7 @@ impl CopyCheck {
 
     /// Records changes of the address, and keeps asking the earlier ones: the original may have been down or out of reach.
     /// If it answers, the agent starts itself anew, and that start ends the instances.
-    pub async fn watch(mut self, restart: Arc<Restart>) {
+    pub async fn watch(mut self, local: LocalNode, restart: Arc<Restart>) {
         let Some(mut record) = self.record.take() else { return };
         let (began, mut due) = (tokio::time::Instant::now(), Duration::ZERO);
         loop {
@@ -135,8 +145,9 @@ impl CopyCheck {
                         address,
                         "the original of this host's data_dir answers; this copy gives way"
                     );
-                    record.original = Some(Original { address, copy_has_run: true });
+                    record.original = Some(Original { address: address.clone(), copy_has_run: true });
                     if self.save(&record).await {
+                        hand_back(&local, address).await;
                         return restart.now();
                     }
                 }

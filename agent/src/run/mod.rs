@@ -69,7 +69,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     let tasks = &mut JoinSet::new();
     let (stopping, stop) = watch::channel(false);
     let restart = Restart::new(stopping.clone());
-    tasks.spawn(copy_check.watch(restart.clone()));
+    tasks.spawn(copy_check.watch(local.clone(), restart.clone()));
     tasks.spawn(profile::follow(local.clone(), restart.clone(), base.inputs.clone()));
     let settings = settings::settings_of(config, &config.profile);
     tasks.spawn(settings::name_unused_settings(
