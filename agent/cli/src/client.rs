@@ -2,7 +2,8 @@
 
 pub use super::client_error::ClientError;
 use super::{request_ids, text::clean};
-use futures::{Stream, StreamExt as _};
+use cluster_core::time::span_of;
+use futures::{Stream, StreamExt as _, future::BoxFuture};
 use holdfast_proto::{
     ErrorReason, STALE_METADATA,
     internal::{LeaveRequest, LeaveResponse, peer_service_client::PeerServiceClient},
@@ -14,12 +15,18 @@ use holdfast_proto::{
     },
 };
 use holdfast_transport::{
-    client::endpoint, connect_error::ConnectError, connector::Connector, reachability::Reachability, tls::Tls,
+    client::endpoint,
+    connect_error::ConnectError,
+    connector::Connector,
+    path_mtu::{self, Measured},
+    reachability::Reachability,
+    tls::Tls,
 };
 use hyper_util::rt::TokioIo;
 use rustls_pki_types::CertificateDer;
 use std::{
     future::Future,
+    net::SocketAddr,
     path::Path,
     sync::{
         Arc, OnceLock,
@@ -38,6 +45,8 @@ use tonic_types::StatusExt as _;
 
 /// Time limit for connecting. A healthy agent takes milliseconds.
 pub const CONNECT_LIMIT: Duration = Duration::from_millis(1_500);
+/// How long a connection with small packets is tried after one has hung.
+const MEASURE_LIMIT: Duration = Duration::from_millis(1_000);
 /// Time limit for a status request. Without an answer from the leader, an agent answers from its own state within a
 /// second.
 pub const STATUS_LIMIT: Duration = Duration::from_millis(3_000);
@@ -94,6 +103,8 @@ pub struct CliClient {
     headers: Headers,
     address: String,
     reachability: Arc<Reachability>,
+    /// `None` for the local socket.
+    connector: Option<Connector>,
     /// The certificate that the agent shows.
     certificate: Arc<OnceLock<CertificateDer<'static>>>,
     /// Whether the user was told that answers may be old.
@@ -125,26 +136,40 @@ macro_rules! changes {
 impl CliClient {
     /// Connects to the agent at `address`. Fails if no agent answers there.
     pub async fn connect(address: &str, tls: Option<&Tls>, token: Option<&str>) -> Result<Self, ClientError> {
-        let no_answer = |cause: String| ClientError::NoAnswer { address: address.to_owned(), cause };
         let (endpoint, reachability) = (endpoint(address, tls)?, Arc::<Reachability>::default());
         let certificate = Arc::<OnceLock<_>>::default();
         let connector = Connector::new(address, tls, reachability.clone())?.noting(certificate.clone());
-        let connecting =
-            endpoint.connect_with_connector(tower::service_fn(move |_: Uri| connector.clone().connect()));
-        let channel = match tokio::time::timeout(CONNECT_LIMIT, connecting).await {
-            Ok(Ok(channel)) => channel,
-            Ok(Err(e)) => {
-                return Err(match reachability.cause(address) {
-                    Some(cause) if cause.is_tls() => ClientError::Tls { address: address.to_owned(), cause },
-                    Some(cause) => no_answer(cause.to_string()),
-                    None => no_answer(root_cause(&e)),
-                });
-            }
-            Err(_) => return Err(no_answer(ConnectError::TimedOut(CONNECT_LIMIT).to_string())),
+        let connect = || {
+            let connector = connector.clone();
+            endpoint.connect_with_connector(tower::service_fn(move |_: Uri| {
+                connector.clone().connect_within(CONNECT_LIMIT)
+            }))
         };
+        let mut connected = connect().await;
+        if matches!(reachability.cause(address), Some(ConnectError::NoHandshake(_)))
+            && let Measured::Limited(limit) = path_mtu::measure(&connector, MEASURE_LIMIT).await
+        {
+            eprintln!("holdfast: {}: {}", clean(address), ConnectError::from(limit));
+            connected = connect().await;
+        }
+        let channel = connected.map_err(|error| match reachability.cause(address) {
+            Some(cause) if cause.is_tls() => ClientError::Tls { address: address.to_owned(), cause },
+            cause => ClientError::NoAnswer {
+                address: address.to_owned(),
+                cause: cause.map_or_else(|| root_cause(&error), |cause| cause.to_string()),
+            },
+        })?;
         let headers = Headers::new(token);
         let (address, has_noted_age) = (address.to_owned(), Arc::default());
-        Ok(Self { channel, headers, address, reachability, certificate, has_noted_age })
+        Ok(Self {
+            channel,
+            headers,
+            address,
+            reachability,
+            connector: Some(connector),
+            certificate,
+            has_noted_age,
+        })
     }
 
     /// As [`CliClient::connect`], to the agent's socket for users of this host.
@@ -160,10 +185,18 @@ impl CliClient {
             Ok(Ok(channel)) => {
                 let (reachability, headers) = (Arc::default(), Headers::new(token));
                 let (certificate, has_noted_age) = (Arc::default(), Arc::default());
-                return Ok(Self { channel, headers, address, reachability, certificate, has_noted_age });
+                return Ok(Self {
+                    channel,
+                    headers,
+                    address,
+                    reachability,
+                    connector: None,
+                    certificate,
+                    has_noted_age,
+                });
             }
             Ok(Err(error)) => root_cause(&error),
-            Err(_) => ConnectError::TimedOut(CONNECT_LIMIT).to_string(),
+            Err(_) => format!("no answer within {}", span_of(CONNECT_LIMIT)),
         };
         Err(ClientError::NoAnswer { address, cause })
     }
@@ -391,11 +424,23 @@ impl CliClient {
         match tokio::time::timeout(limit, call).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(status)) => Err(self.convert_error(&status)),
-            Err(_) => Err(ClientError::NoAnswer {
-                address: self.address.clone(),
-                cause: format!("no response within {} s", limit.as_secs()),
-            }),
+            Err(_) => {
+                let cause = self.large_packets_lost().await;
+                let cause = cause.unwrap_or_else(|| format!("no response within {} s", limit.as_secs()));
+                Err(ClientError::NoAnswer { address: self.address.clone(), cause })
+            }
         }
+    }
+
+    /// A sentence if large packets are lost on the way. Without TLS, that shows only once a large answer is missing.
+    fn large_packets_lost(&self) -> BoxFuture<'_, Option<String>> {
+        Box::pin(async {
+            let is_local = self.address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+            match path_mtu::measure(self.connector.as_ref().filter(|_| !is_local)?, MEASURE_LIMIT).await {
+                Measured::Limited(limit) => Some(ConnectError::from(limit).to_string()),
+                Measured::AllPass | Measured::Unknown => None,
+            }
+        })
     }
 
     /// Converts a gRPC status: the agent's refusal, or the loss of the connection.

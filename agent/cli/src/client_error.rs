@@ -10,9 +10,7 @@ pub enum ClientError {
     #[error(transparent)]
     BadAddress(#[from] BadAddress),
     /// Nothing listens at the address, or no answer came in time.
-    #[error(
-        "no agent answers at {address} ({cause}); start it with `systemctl start holdfast` or `holdfast agent`, or name another with --addr"
-    )]
+    #[error("no agent answers at {address} ({cause}){}", start_hint(.cause))]
     NoAnswer { address: String, cause: String },
     /// An agent listens at the address, but its TLS settings and those of this command don't match.
     #[error("can't connect to the agent at {address}: {cause}{}", tls_hint(.cause))]
@@ -59,6 +57,14 @@ impl ClientError {
     }
 }
 
+/// Says how to start an agent, unless the cause has other advice: about DNS, the address, or an agent that runs.
+fn start_hint(cause: &str) -> &'static str {
+    if ["DNS", "zone", "brackets", "TCP connects", "MTU"].iter().any(|word| cause.contains(word)) {
+        return "";
+    }
+    "; start it with `systemctl start holdfast` or `holdfast agent`, or name another with --addr"
+}
+
 /// What to change on the command line.
 const fn tls_hint(cause: &ConnectError) -> &'static str {
     match cause {
@@ -77,6 +83,23 @@ const fn tls_hint(cause: &ConnectError) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_agent_is_to_be_started_only_if_it_may_be_stopped() {
+        let advises = |cause: ConnectError| {
+            let error = ClientError::NoAnswer { address: "n1:7400".to_owned(), cause: cause.to_string() };
+            error.to_string().contains("systemctl start")
+        };
+        assert!(advises(ConnectError::Refused));
+        for cause in [
+            ConnectError::NoDns { name: "n1".to_owned(), servers: "10.0.0.1".to_owned() },
+            ConnectError::NoZone,
+            ConnectError::NoHandshake(std::time::Duration::ZERO),
+            ConnectError::LargePackets(1_300),
+        ] {
+            assert!(!advises(cause.clone()), "{cause}");
+        }
+    }
 
     #[test]
     fn only_a_change_that_may_have_been_made_names_its_id() {

@@ -11,6 +11,7 @@ use holdfast_config::{LocalAgent, with_port};
 use holdfast_proto::ErrorReason;
 use holdfast_transport::{
     connector,
+    resolve::resolve_within,
     tls::{Tls, TlsError},
 };
 use serde::Serialize;
@@ -258,8 +259,8 @@ async fn socket_instead(target: &Target) -> Option<PathBuf> {
     if !socket.exists() {
         return None;
     }
-    let found = tokio::time::timeout(CONNECT_LIMIT, tokio::net::lookup_host(&target.address)).await;
-    let is_here = found.ok()?.ok()?.any(is_own);
+    let found = resolve_within(&target.address, CONNECT_LIMIT).await;
+    let is_here = found.ok()?.addresses.into_iter().any(is_own);
     (is_here && connector::expects_tls(&target.address).await).then_some(socket)
 }
 

@@ -9,7 +9,7 @@ use super::{
     export,
     fencing::{self, Fencing},
     layers::{self, ConfigError, FlagValue, Setting, Value},
-    names::{check_address, check_name, check_node_name},
+    names::{check_name, check_node_name, check_seed, or_port},
 };
 use cluster_core::{
     ledger::{AccessRole, Role, Settings},
@@ -431,7 +431,7 @@ fn join(read: &Reader<'_>, dev: bool, data_dir: &Path) -> Result<Join, ConfigErr
         return Err(read.refuse("join.seeds", what));
     }
     for seed in &seeds {
-        check_address(seed).map_err(|why| read.refuse("join.seeds", why))?;
+        check_seed(seed).map_err(|why| read.refuse("join.seeds", why))?;
     }
     let expect = match read.value("join.expect") {
         Some(Value::Number(n @ 1..=MOST_EXPECTED)) => Some(u32::try_from(*n).expect("at most MOST_EXPECTED")),
@@ -449,8 +449,7 @@ fn join(read: &Reader<'_>, dev: bool, data_dir: &Path) -> Result<Join, ConfigErr
 /// Adds the usual port to a host without one.
 #[must_use]
 pub fn with_port(seed: &str) -> String {
-    let has_port = seed.is_empty() || seed.contains(':') && !seed.ends_with(']');
-    if has_port { seed.to_owned() } else { format!("{seed}:{PORT}") }
+    or_port(seed, PORT)
 }
 
 fn logs(read: &Reader<'_>) -> Result<Logs, ConfigError> {

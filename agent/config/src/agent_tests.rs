@@ -286,6 +286,21 @@ fn a_token_names_the_cluster_and_lets_the_agent_listen_to_others() {
 }
 
 #[test]
+fn ipv6_addresses_need_no_brackets_and_no_port() {
+    let file = "insecure = true\n[listen]\ngrpc = \"[::]:7500\"\nhttp = \"::1\"\nadvertise = \"fd00::1\"\n\
+                names = [\"fd00::2\", \"[fd00::3]\"]\n[join]\nseeds = [\"fd00::4\", \"fe80::1%eth0\"]";
+    let config = with(file, &[], &[]).config();
+    assert_eq!(config.listen.advertise, "[fd00::1]:7500");
+    assert_eq!(config.listen.http.to_string(), "[::1]:7401");
+    assert_eq!(config.listen.names, ["fd00::2", "fd00::3"]);
+    assert_eq!(config.join.seeds, ["[fd00::4]:7400", "[fe80::1%eth0]:7400"]);
+    for key in ["grpc", "advertise"] {
+        let error = error_text(&format!("[listen]\n{key} = \"fe80::1%eth0\""));
+        assert!(error.contains("is link-local"), "{error}");
+    }
+}
+
+#[test]
 fn a_passphrase_is_the_first_line_of_its_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("passphrase");

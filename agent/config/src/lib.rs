@@ -63,9 +63,13 @@ pub fn local_agent(path: &Path) -> Result<Option<LocalAgent>, ConfigError> {
         }
         _ => None,
     };
+    let grpc = text("listen.grpc").map(|address| with_port(&address));
+    let port = grpc.as_ref().and_then(|address| address.rsplit_once(':')?.1.parse().ok());
+    let advertised =
+        |address: String| port.map_or_else(|| with_port(&address), |port| names::or_port(&address, port));
     Ok(Some(LocalAgent {
-        grpc: text("listen.grpc"),
-        advertise: text("listen.advertise"),
+        grpc,
+        advertise: text("listen.advertise").map(advertised),
         tls,
         cluster: text("cluster"),
         data_dir: text("data_dir").map(PathBuf::from),

@@ -1,7 +1,7 @@
 //! `[listen]`: the addresses of the agent.
 
 use super::{AddressChoice, ConfigError, PORT, Reader, Value, first_address};
-use crate::names::check_address;
+use crate::names::{check_address, check_announced, is_link_local, or_port};
 use holdfast_common::listening;
 use std::{net::SocketAddr, path::Path};
 
@@ -53,7 +53,7 @@ pub fn listen(
         return Err(read.refuse("listen.http", format!("{http} is also listen.grpc; choose another port")));
     }
     let mut choice = None;
-    let advertise = match read.checked("listen.advertise", check_address)? {
+    let advertise = match advertised(read, grpc.port())? {
         Some(address) if address.starts_with("0.0.0.0:") || address.starts_with("[::]:") => {
             let what = format!("other hosts can't reach {address}; give this host's own address");
             return Err(read.refuse("listen.advertise", what));
@@ -82,25 +82,38 @@ pub fn listen(
     Ok(Listen { grpc, advertise, choice, http, alerts, plain_http, names })
 }
 
-fn names(read: &Reader<'_>) -> Result<Vec<String>, ConfigError> {
-    let names = match read.value("listen.names") {
-        Some(Value::List(names)) => names.clone(),
-        _ => Vec::new(),
-    };
-    for name in &names {
-        check_address(&format!("{name}:{PORT}")).map_err(|_| {
-            read.refuse(
-                "listen.names",
-                format!("\"{}\" is no name or address of a host", name.escape_debug()),
-            )
-        })?;
-    }
-    Ok(names)
+/// `listen.advertise`, if it is set. Without a port it gets `port`.
+fn advertised(read: &Reader<'_>, port: u16) -> Result<Option<String>, ConfigError> {
+    let written = read.checked("listen.advertise", |address| check_announced(&or_port(address, port)))?;
+    Ok(written.map(|address| or_port(&address, port)))
 }
 
+/// IPv6 addresses are returned without brackets, as certificates have them.
+fn names(read: &Reader<'_>) -> Result<Vec<String>, ConfigError> {
+    let Some(Value::List(names)) = read.value("listen.names") else { return Ok(Vec::new()) };
+    let checked = |name: &String| {
+        let address = or_port(name, PORT);
+        if address == *name || check_address(&address).is_err() {
+            let what = format!("\"{}\" is no name or address of a host", name.escape_debug());
+            let hint = if name.contains('%') { "; leave out the zone" } else { "" };
+            return Err(read.refuse("listen.names", what + hint));
+        }
+        Ok(name.trim_matches(['[', ']']).to_owned())
+    };
+    names.iter().map(checked).collect()
+}
+
+/// An address without a port gets that of `default`.
 fn socket(read: &Reader<'_>, key: &'static str, default: &str) -> Result<SocketAddr, ConfigError> {
     let text = read.text(key).unwrap_or(default);
-    match text.parse::<SocketAddr>() {
+    let address = or_port(text, default.parse::<SocketAddr>().map_or(PORT, |default| default.port()));
+    match address.parse::<SocketAddr>() {
+        parsed
+            if is_link_local(&address) && !matches!(parsed, Ok(SocketAddr::V6(at)) if at.scope_id() != 0) =>
+        {
+            let what = format!("{text} is link-local; listen on another address, or on all with \"::\"");
+            Err(read.refuse(key, what))
+        }
         Ok(address) if address.port() == 0 => {
             Err(read.refuse(key, format!("{text} has port 0; give the port that clients connect to")))
         }

@@ -1,5 +1,7 @@
 //! Checks names and addresses.
 
+use std::net::Ipv6Addr;
+
 /// Names are shown in tables, labels and file names; longer ones are refused.
 pub const NAME_BYTES: usize = 63;
 
@@ -21,7 +23,7 @@ pub enum NameError {
 
 /// A text isn't an address to connect to.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("\"{}\" {fault}; write it as HOST:PORT", .address.escape_debug())]
+#[error("\"{}\" {fault}{}", .address.escape_debug(), .fault.advice())]
 pub struct AddressError {
     pub address: String,
     pub fault: AddressFault,
@@ -39,6 +41,19 @@ pub enum AddressFault {
     NoBrackets,
     #[error("has no usable host")]
     NoHost,
+    #[error("has a zone, which only the address of a seed can have")]
+    Zone,
+    #[error("is link-local, so other hosts would need a zone of their own to reach it")]
+    LinkLocal,
+}
+
+impl AddressFault {
+    const fn advice(self) -> &'static str {
+        match self {
+            Self::Zone | Self::LinkLocal => "; choose another address",
+            _ => "; write it as HOST:PORT",
+        }
+    }
 }
 
 /// Checks the name of a node, cluster, workload or channel.
@@ -76,7 +91,7 @@ pub fn check_address(address: &str) -> Result<(), AddressError> {
     }
     let in_brackets = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
     let good = match in_brackets {
-        Some(inner) => inner.parse::<std::net::Ipv6Addr>().is_ok(),
+        Some(inner) => inner.parse::<Ipv6Addr>().is_ok(),
         None => {
             !host.is_empty()
                 && host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'))
@@ -84,9 +99,50 @@ pub fn check_address(address: &str) -> Result<(), AddressError> {
     };
     match good {
         true => Ok(()),
-        false if host.contains(':') => Err(wrong(AddressFault::NoBrackets)),
+        false if in_brackets.and_then(ipv6).is_some() => Err(wrong(AddressFault::Zone)),
+        false if in_brackets.is_none() && host.contains(':') => Err(wrong(AddressFault::NoBrackets)),
         false => Err(wrong(AddressFault::NoHost)),
     }
+}
+
+/// As [`check_address`], but an IPv6 address may have a zone. Its interface needn't exist yet.
+pub fn check_seed(address: &str) -> Result<(), AddressError> {
+    check_address(address)
+        .or_else(|error| if error.fault == AddressFault::Zone { Ok(()) } else { Err(error) })
+}
+
+/// As [`check_address`], for the address that all other hosts use.
+pub fn check_announced(address: &str) -> Result<(), AddressError> {
+    if is_link_local(address) {
+        return Err(AddressError { address: address.to_owned(), fault: AddressFault::LinkLocal });
+    }
+    check_address(address)
+}
+
+/// Whether the host of `HOST:PORT` is a link-local IPv6 address.
+#[must_use]
+pub fn is_link_local(address: &str) -> bool {
+    let host = address.strip_prefix('[').and_then(|rest| rest.split_once(']'));
+    host.and_then(|(host, _)| ipv6(host)).is_some_and(|ip| ip.is_unicast_link_local())
+}
+
+/// Reads an IPv6 address without brackets, with or without a zone.
+fn ipv6(text: &str) -> Option<Ipv6Addr> {
+    let is_zone = |zone: &str| !zone.is_empty() && !zone.contains([':', '/', '%', ' ', '[', ']']);
+    match text.split_once('%') {
+        Some((ip, zone)) => ip.parse().ok().filter(|_| is_zone(zone)),
+        None => text.parse().ok(),
+    }
+}
+
+/// Adds `port` to a host without one. An IPv6 address gets its brackets; `fd00::1:7400` is one, and has no port.
+#[must_use]
+pub fn or_port(address: &str, port: u16) -> String {
+    if ipv6(address).is_some() {
+        return format!("[{address}]:{port}");
+    }
+    let has_port = address.is_empty() || address.contains(':') && !address.ends_with(']');
+    if has_port { address.to_owned() } else { format!("{address}:{port}") }
 }
 
 #[cfg(test)]
@@ -102,6 +158,30 @@ mod tests {
             assert!(check_name(wrong).is_err(), "{wrong}");
         }
         assert!(check_node_name("00abcdef01234567").unwrap_err().to_string().contains("id"));
+    }
+
+    #[test]
+    fn ipv6_addresses_are_accepted_as_people_write_them() {
+        for (written, meant) in [
+            ("fd00::1", "[fd00::1]:7400"),
+            ("[fd00::1]", "[fd00::1]:7400"),
+            ("[fd00::1]:9", "[fd00::1]:9"),
+            ("fd00::1:7400", "[fd00::1:7400]:7400"),
+            ("fe80::1%eth0", "[fe80::1%eth0]:7400"),
+            ("[fe80::1%2]:9", "[fe80::1%2]:9"),
+            ("web-1", "web-1:7400"),
+        ] {
+            assert_eq!((or_port(written, 7_400).as_str(), check_seed(meant)), (meant, Ok(())));
+        }
+        let fault = |check: fn(&str) -> Result<(), AddressError>, written| {
+            check(&or_port(written, 7_400)).unwrap_err().fault
+        };
+        assert_eq!(fault(check_seed, "fd00::1:22001"), AddressFault::NoBrackets);
+        assert_eq!(fault(check_seed, "fe80::1%eth0:7400"), AddressFault::NoBrackets);
+        assert_eq!(fault(check_seed, "[fe80::1%]"), AddressFault::NoHost);
+        assert_eq!(fault(check_address, "fe80::1%eth0"), AddressFault::Zone);
+        assert_eq!(fault(check_announced, "fe80::1%eth0"), AddressFault::LinkLocal);
+        assert_eq!(fault(check_announced, "fe80::1"), AddressFault::LinkLocal);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use crate::{
     findings::{SentReport, report_from_wire, report_to_wire},
     refused::Refused,
     sender::NodeProof,
+    sources::Source,
 };
 use cluster_core::ids::{ClusterId, NodeId};
 use futures::{Stream, StreamExt as _, future::BoxFuture};
@@ -21,6 +22,7 @@ use holdfast_guard::keeper::secret::Introduction;
 use holdfast_proto::internal as pb;
 use holdfast_transport::client::Peers;
 use std::{
+    net::IpAddr,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -250,16 +252,17 @@ async fn read_stream(
     }
 }
 
-/// Serves a stream that another agent opened.
+/// Serves a stream that another agent opened. `from`: its address, if it is on another host.
 pub(super) fn accept(
     gossip_listener: Arc<dyn GossipListener>,
     inbound: Streaming<pb::Heartbeat>,
     proof: NodeProof,
+    from: Option<IpAddr>,
 ) -> impl Stream<Item = Result<pb::Heartbeat, Status>> + Send {
     let (into, queued) = mpsc::channel(OUTBOX);
     // Ends with the stream that it reads, and reports that end, which failure detection uses.
     tokio::spawn(async move {
-        if let Some(refused) = serve_stream(&*gossip_listener, inbound, &proof, &into).await {
+        if let Some(refused) = serve_stream(&*gossip_listener, inbound, &proof, from, &into).await {
             let _gone = into.send(Outgoing::Refusal(refused)).await;
         }
     });
@@ -275,6 +278,7 @@ async fn serve_stream(
     gossip_listener: &dyn GossipListener,
     mut inbound: Streaming<pb::Heartbeat>,
     proof: &NodeProof,
+    from: Option<IpAddr>,
     into: &mpsc::Sender<Outgoing>,
 ) -> Option<Refused> {
     let mut reader = Reader::default();
@@ -289,6 +293,7 @@ async fn serve_stream(
         Err(refused) => return Some(refused),
     };
     let (peer, id) = (beat.heartbeat.from, StreamId::next());
+    let _source = from.map(|ip| Source::new(peer, ip));
     gossip_listener
         .stream(StreamEvent::Opened { peer, id, outbox: Outbox(into.clone()), dialled: false })
         .await;

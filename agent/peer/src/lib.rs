@@ -23,5 +23,6 @@ pub mod refused;
 pub mod seeds;
 pub mod sender;
 pub mod server;
+pub mod sources;
 pub mod status;
 pub mod streams;

@@ -30,6 +30,7 @@ use futures::{Stream, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use holdfast_common::limits::MESSAGE_BYTES;
 use holdfast_guard::keeper::secret::Introduction;
 use holdfast_proto::{internal as pb, internal::peer_service_server::PeerServiceServer};
+use holdfast_transport::origin::Origin;
 use std::{pin::Pin, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -224,7 +225,8 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         request: Request<Streaming<pb::Heartbeat>>,
     ) -> Result<Response<Self::GossipStream>, Status> {
         let proof = Sender::of(&request).node;
-        Ok(Response::new(Box::pin(accept(self.handler.gossip_listener(), request.into_inner(), proof))))
+        let from = request.extensions().get::<Origin>().and_then(Origin::remote_ip);
+        Ok(Response::new(Box::pin(accept(self.handler.gossip_listener(), request.into_inner(), proof, from))))
     }
 
     type RenewStream = Answers<pb::RenewalAnswer>;

@@ -417,7 +417,7 @@ impl Gossip {
     /// A keeper answered the datagrams with this nonce.
     pub fn datagram_answered(&mut self, peer: NodeId, nonce: u64) {
         if let Some(address) = self.datagrams.answered(peer, nonce) {
-            self.context.peers.reachability().probed(&address, true);
+            self.context.peers.reachability().datagram_answered(&address);
         }
     }
 }

@@ -271,7 +271,10 @@ impl Accept for TcpListener {
     type Socket = TcpStream;
 
     async fn accept_one(&self) -> io::Result<(TcpStream, Option<SocketAddr>)> {
-        self.accept().await.map(|(socket, remote)| (socket, Some(remote)))
+        let (socket, mut remote) = self.accept().await?;
+        // A port for both IP versions has addresses of IPv4 in the form of IPv6.
+        remote.set_ip(remote.ip().to_canonical());
+        Ok((socket, Some(remote)))
     }
 }
 

@@ -2,7 +2,9 @@
 
 use super::{
     connector::{BadAddress, Connector},
+    path_watch::PathWatch,
     reachability::Reachability,
+    resolve::Parts,
 };
 use crate::tls::Tls;
 use holdfast_common::limits::{
@@ -10,6 +12,7 @@ use holdfast_common::limits::{
 };
 use std::{
     collections::BTreeMap,
+    net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard},
 };
 use tokio::runtime::Handle;
@@ -22,6 +25,7 @@ pub struct Peers {
     tls: Option<Tls>,
     cache: Mutex<ChannelCache>,
     reachability: Arc<Reachability>,
+    paths: Arc<PathWatch>,
     /// Serves the connections. `None`: the runtime that opens them.
     runtime: Option<Handle>,
 }
@@ -46,14 +50,16 @@ pub struct ChannelId(pub u64);
 impl Peers {
     #[must_use]
     pub fn new(tls: Option<Tls>) -> Self {
-        Self { tls, cache: Mutex::default(), reachability: Arc::default(), runtime: None }
+        let reachability = Arc::<Reachability>::default();
+        let paths = PathWatch::new(reachability.clone());
+        Self { tls, cache: Mutex::default(), reachability, paths, runtime: None }
     }
 
     /// Connections of their own to the same agents, which this runtime serves.
     #[must_use]
     pub fn on(&self, runtime: Handle) -> Self {
-        let reachability = self.reachability.clone();
-        Self { tls: self.tls.clone(), cache: Mutex::default(), reachability, runtime: Some(runtime) }
+        let (reachability, paths) = (self.reachability.clone(), self.paths.clone());
+        Self { tls: self.tls.clone(), cache: Mutex::default(), reachability, paths, runtime: Some(runtime) }
     }
 
     #[must_use]
@@ -92,12 +98,21 @@ impl Peers {
             oldest.map(|oldest| cache.channels.remove(&oldest));
         }
         let connector = Connector::new(address, self.tls.as_ref(), self.reachability.clone())?;
+        let connector = connector.watched_by(self.paths.clone());
         let _served_there = self.runtime.as_ref().map(Handle::enter);
         let connect = tower::service_fn(move |_: Uri| connector.clone().connect());
         let channel = endpoint(address, self.tls.as_ref())?.connect_with_connector_lazy(connect);
         let id = ChannelId(used);
         cache.channels.insert(address.to_owned(), CachedChannel { channel: channel.clone(), id, used });
         Ok((channel, id))
+    }
+
+    /// Finds out in the background whether large packets reach the agent at this address, unless that was done before.
+    pub fn measure_path_once(&self, address: &str) {
+        let is_local = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+        if !is_local && let Ok(connector) = Connector::new(address, self.tls(), self.reachability.clone()) {
+            self.paths.measure_once(&connector);
+        }
     }
 
     /// The id of the current channel to this address, if there is one.
@@ -124,8 +139,10 @@ impl Peers {
 /// Settings of all connections to agents. [`Connector`] adds TLS.
 pub fn endpoint(address: &str, tls: Option<&Tls>) -> Result<Endpoint, BadAddress> {
     let bad = |cause: String| BadAddress { address: address.to_owned(), cause };
-    address.rsplit_once(':').ok_or_else(|| bad("the port is missing".into()))?;
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+    // A zone means something only on this host.
+    let Parts { host, port, .. } = Parts::of(address).ok_or_else(|| BadAddress::of(address))?;
+    let authority = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let endpoint = Endpoint::from_shared(format!("http://{authority}"))
         .map_err(|e| bad(e.to_string()))?
         .tcp_nodelay(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -135,7 +152,7 @@ pub fn endpoint(address: &str, tls: Option<&Tls>) -> Result<Endpoint, BadAddress
     match tls {
         None => Ok(endpoint),
         Some(_) => {
-            Ok(endpoint.origin(format!("https://{address}").parse().map_err(|e| bad(format!("{e}")))?))
+            Ok(endpoint.origin(format!("https://{authority}").parse().map_err(|e| bad(format!("{e}")))?))
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use cluster_core::{ids::NodeId, time::span_of};
 use rustls::{AlertDescription, CertificateError};
-use std::{io, time::Duration};
+use std::{io, net::IpAddr, time::Duration};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectError {
@@ -25,10 +25,34 @@ pub enum ConnectError {
     Refused,
     #[error("no route ({0}); check that the host is up, and the network and firewalls on the way")]
     NoRoute(String),
-    #[error(
-        "no answer within {}; the host is down, its agent hangs, or a firewall drops TCP", span_of(*.0)
-    )]
+    #[error("no answer within {} to a new TCP connection; the host is down, or a firewall drops TCP", span_of(*.0))]
     TimedOut(Duration),
+    #[error("connection refused at {0}, and no answer at the other addresses of its name")]
+    PartlyRefused(IpAddr),
+    /// No address of a name takes the connection.
+    #[error("{cause} (tried {addresses})")]
+    AtResolved { cause: Box<Self>, addresses: String },
+    #[error("DNS gives no answer, so its last known address was tried ({addresses}): {cause}")]
+    AtLastKnown { cause: Box<Self>, addresses: String },
+    /// The last group of an IPv6 address looks like a port.
+    #[error("{cause}; if its last group is meant as the port, write the address in brackets: {meant}")]
+    PortInAddress { cause: Box<Self>, meant: String },
+    #[error(
+        "TCP connects, but the TLS handshake gets no answer within {}; its agent hangs or is overloaded, or packets \
+         are lost on the way", span_of(*.0)
+    )]
+    NoHandshake(Duration),
+    #[error(
+        "TCP connects, but no answer arrives within {}; its agent hangs or is overloaded, or packets are lost on \
+         the way", span_of(*.0)
+    )]
+    NoAnswer(Duration),
+    /// The size of the largest packets that pass.
+    #[error(
+        "packets of more than about {0} bytes are lost on the way, so Holdfast sends smaller ones; set the MTU of the \
+         interface to {0}, or clamp the MSS of TCP at the tunnel"
+    )]
+    LargePackets(u16),
     /// This side rejects the peer's certificate.
     #[error("TLS: its certificate {0}")]
     PeerCertificate(String),
@@ -59,9 +83,21 @@ pub enum ConnectError {
     NoHeartbeats(String),
     #[error("{0}")]
     Other(String),
-    /// Probes get no answer over UDP, while the TCP port answers.
+    /// Probes get no answer over UDP, and the agent has just answered over a new TCP connection to the same address.
     #[error("its UDP port doesn't answer, though its TCP port does; allow UDP between the hosts, both ways")]
     NoDatagrams,
+    /// The agent is heard over an open connection, but nothing new reaches it.
+    #[error(
+        "its heartbeats arrive, but neither a new TCP connection nor UDP reaches the address that it announces; a \
+         firewall lets nothing in, or it is behind NAT and needs listen.advertise"
+    )]
+    OneWay,
+    /// As `OneWay`, and its connection comes from another address than the one that it announces.
+    #[error(
+        "it connects from {0}, but neither TCP nor UDP reaches the address that it announces; if it is behind NAT, \
+         forward its port and set listen.advertise there, or else a firewall lets nothing in"
+    )]
+    OneWayFrom(IpAddr),
 }
 
 impl ConnectError {
@@ -137,13 +173,28 @@ impl ConnectError {
     #[must_use]
     pub const fn is_persistent(&self) -> bool {
         let passes = matches!(self, Self::Closed | Self::Tls(_));
-        (self.is_tls() && !passes) || matches!(self, Self::NoDatagrams | Self::AnotherNode { .. })
+        (self.is_tls() && !passes)
+            || matches!(
+                self,
+                Self::NoZone
+                    | Self::LargePackets(_)
+                    | Self::NoDatagrams
+                    | Self::OneWay
+                    | Self::OneWayFrom(_)
+                    | Self::AnotherNode { .. }
+            )
     }
 
     /// Whether the failure is over once the peer has opened a gossip stream to this agent.
     #[must_use]
     pub const fn ends_with_stream(&self) -> bool {
-        !self.is_persistent() && !matches!(self, Self::NoHeartbeats(_))
+        !self.is_persistent() && !matches!(self, Self::NoHeartbeats(_) | Self::NoDns { .. })
+    }
+
+    /// Whether the failure came before a packet was sent to the agent's host.
+    #[must_use]
+    pub const fn is_unresolved(&self) -> bool {
+        matches!(self, Self::Unresolved(_) | Self::NoDns { .. } | Self::NoZone | Self::UnknownZone(_))
     }
 
     /// Whether TLS is the reason: an agent listens at the address, but the TLS settings don't match.

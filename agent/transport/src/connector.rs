@@ -3,9 +3,16 @@
 //! A connection counts as established once the peer has sent data. Only then is it known that the peer accepts this
 //! agent's certificate, and that it doesn't expect TLS on a plain-text connection.
 
-use super::{connect_error::ConnectError, reachability::Reachability, socket::prepare};
 use crate::{
     certificate::ClientCertificate,
+    connect_error::ConnectError,
+    echo::PREFACE,
+    path_mtu,
+    path_watch::PathWatch,
+    reachability::Reachability,
+    resolve::Parts,
+    socket::prepare,
+    tcp,
     tls::{HTTP2, Tls},
 };
 use holdfast_common::limits::CONNECT_TIMEOUT;
@@ -16,6 +23,7 @@ use std::{
     pin::Pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll},
+    time::Duration,
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf},
@@ -35,6 +43,21 @@ pub struct BadAddress {
     pub cause: String,
 }
 
+impl BadAddress {
+    /// The error for an address that has no host and port.
+    pub(crate) fn of(address: &str) -> Self {
+        let cause = match address.rsplit_once(':') {
+            _ if address.contains("://") => "it is a URL",
+            Some((host, _)) if host.contains(':') && !host.starts_with('[') => {
+                "an IPv6 address with a port needs brackets, like [fd00::1]:7400"
+            }
+            Some(_) => "it has no port number after its last colon",
+            None => "the port is missing",
+        };
+        Self { address: address.to_owned(), cause: cause.to_owned() }
+    }
+}
+
 /// Connects to one address.
 #[derive(Clone)]
 pub struct Connector {
@@ -42,6 +65,7 @@ pub struct Connector {
     tls: Option<(Tls, ServerName<'static>)>,
     reachability: Arc<Reachability>,
     shown: Option<Arc<OnceLock<CertificateDer<'static>>>>,
+    paths: Option<Arc<PathWatch>>,
 }
 
 impl Connector {
@@ -52,12 +76,13 @@ impl Connector {
         reachability: Arc<Reachability>,
     ) -> Result<Self, BadAddress> {
         let bad = |cause: String| BadAddress { address: address.to_owned(), cause };
-        let (host, _port) = address.rsplit_once(':').ok_or_else(|| bad("the port is missing".into()))?;
+        let Parts { host, .. } = Parts::of(address).ok_or_else(|| BadAddress::of(address))?;
         let secured = |tls: &Tls| {
-            let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+            let name = ServerName::try_from(host.to_owned());
             Ok((tls.clone(), name.map_err(|e| bad(e.to_string()))?))
         };
-        Ok(Self { address: address.into(), tls: tls.map(secured).transpose()?, reachability, shown: None })
+        let tls = tls.map(secured).transpose()?;
+        Ok(Self { address: address.into(), tls, reachability, shown: None, paths: None })
     }
 
     /// Also stores the certificate that the agent shows.
@@ -66,16 +91,57 @@ impl Connector {
         Self { shown: Some(shown), ..self }
     }
 
+    /// Has the packet size measured when a connection hangs.
+    pub(crate) fn watched_by(self, paths: Arc<PathWatch>) -> Self {
+        Self { paths: Some(paths), ..self }
+    }
+
+    pub(crate) fn unwatched(&self) -> Self {
+        Self { paths: None, ..self.clone() }
+    }
+
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
+    pub(crate) const fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
     /// Gives up after `CONNECT_TIMEOUT`.
     pub async fn connect(self) -> io::Result<TokioIo<Connection>> {
-        let until = Instant::now() + CONNECT_TIMEOUT;
-        let connected = tokio::time::timeout_at(until, async {
-            let socket = self.open().await?;
-            prepare(&socket).map_err(|e| ConnectError::from_tcp(&e))?;
-            self.handshake(socket).await
-        });
-        let connected = connected.await.unwrap_or(Err(ConnectError::TimedOut(CONNECT_TIMEOUT)));
+        self.connect_within(CONNECT_TIMEOUT).await
+    }
+
+    /// As [`Connector::connect`], with another time limit.
+    pub async fn connect_within(self, limit: Duration) -> io::Result<TokioIo<Connection>> {
+        let connected = self.establish(limit).await;
         self.record_failure(connected)
+    }
+
+    async fn establish(&self, limit: Duration) -> Result<Connection, ConnectError> {
+        let (until, segment) = (Instant::now() + limit, path_mtu::segment_limit(&self.address));
+        let opened = tcp::open(&self.address, limit, segment).await;
+        let socket = opened.map_err(|failed| failed.explain(&self.address))?;
+        prepare(&socket).map_err(|e| ConnectError::from_tcp(&e))?;
+        let is_remote = socket.peer_addr().is_ok_and(|peer| !peer.ip().to_canonical().is_loopback());
+        match &self.paths {
+            // A limit is reported for as long as it is used.
+            Some(paths) if segment.is_some() => paths.measure(self),
+            // Without TLS, no handshake shows whether large packets pass.
+            Some(paths) if is_remote && self.tls.is_none() => paths.measure_once(self),
+            _ => {}
+        }
+        tokio::time::timeout_at(until, self.handshake(socket)).await.unwrap_or_else(|_| {
+            self.measure_path();
+            Err(ConnectError::NoHandshake(limit))
+        })
+    }
+
+    fn measure_path(&self) {
+        if let Some(paths) = &self.paths {
+            paths.measure(self);
+        }
     }
 
     /// As [`Connector::connect`], over a socket that is already connected.
@@ -91,17 +157,12 @@ impl Connector {
         })
     }
 
-    async fn open(&self) -> Result<TcpStream, ConnectError> {
-        let found = tokio::net::lookup_host(&*self.address).await;
-        let found = found.map_err(|e| ConnectError::Unresolved(e.to_string()))?;
-        let mut failed = ConnectError::Unresolved("it has no address".into());
-        for address in found {
-            match TcpStream::connect(address).await {
-                Ok(socket) => return Ok(socket),
-                Err(error) => failed = ConnectError::from_tcp(&error),
-            }
-        }
-        Err(failed)
+    /// As [`Connector::secure`], but nothing that happens to the connection is recorded.
+    pub(crate) async fn handshake_unrecorded(&self, socket: TcpStream) -> Result<Connection, ConnectError> {
+        socket.set_nodelay(true).map_err(|e| ConnectError::from_tcp(&e))?;
+        let mut connection = self.unwatched().handshake(socket).await?;
+        connection.is_proven = true;
+        Ok(connection)
     }
 
     async fn handshake(&self, socket: TcpStream) -> Result<Connection, ConnectError> {
@@ -123,7 +184,7 @@ impl Connector {
                 Stream::Tls(Box::new(stream))
             }
         };
-        Ok(Connection { stream, unproven: Some(self.clone()) })
+        Ok(Connection { stream, connector: self.clone(), opened: Instant::now(), is_proven: false })
     }
 
     /// Records the result of the first read: data from the peer, or the end of the connection.
@@ -155,11 +216,7 @@ pub enum NamesError {
 /// The names in the certificate that the agent at this address shows.
 pub async fn names_of(address: &str, tls: &Tls) -> Result<Vec<String>, NamesError> {
     let connector = Connector::new(address, Some(tls), Arc::default())?;
-    let shown = tokio::time::timeout(CONNECT_TIMEOUT, async {
-        let socket = connector.open().await?;
-        connector.handshake(socket).await
-    });
-    let connection = shown.await.unwrap_or(Err(ConnectError::TimedOut(CONNECT_TIMEOUT)));
+    let connection = connector.establish(CONNECT_TIMEOUT).await;
     let Stream::Tls(stream) = &connection?.stream else {
         return Err(NamesError::NoTls);
     };
@@ -170,13 +227,13 @@ pub async fn names_of(address: &str, tls: &Tls) -> Result<Vec<String>, NamesErro
 /// Whether the agent at this address answers plain text with an alert of TLS.
 pub async fn expects_tls(address: &str) -> bool {
     let asking = async {
-        let mut socket = TcpStream::connect(address).await?;
-        socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await?;
-        socket.shutdown().await?;
-        socket.read_u16().await
+        let mut socket = tcp::open(address, CONNECT_TIMEOUT, None).await.ok()?;
+        socket.write_all(PREFACE).await.ok()?;
+        socket.shutdown().await.ok()?;
+        socket.read_u16().await.ok()
     };
     let answer = tokio::time::timeout(CONNECT_TIMEOUT, asking).await;
-    matches!(answer, Ok(Ok(first)) if first.to_be_bytes() == TLS_ALERT)
+    matches!(answer, Ok(Some(first)) if first.to_be_bytes() == TLS_ALERT)
 }
 
 fn is_disconnect(error: &io::Error) -> bool {
@@ -191,15 +248,20 @@ enum Stream {
 /// A connection to an agent, with or without TLS.
 pub struct Connection {
     stream: Stream,
-    /// Set until the peer has sent data.
-    unproven: Option<Connector>,
+    connector: Connector,
+    opened: Instant,
+    /// Whether the peer has sent data.
+    is_proven: bool,
 }
 
 /// A writer may drop a refused connection before it reads the peer's reason. The reason is still in the socket's
 /// buffer, so it is read here.
 impl Drop for Connection {
     fn drop(&mut self) {
-        let Some(connector) = self.unproven.take() else { return };
+        if self.is_proven {
+            return;
+        }
+        let connector = &self.connector;
         let mut bytes = [0; 64];
         let read = match &mut self.stream {
             Stream::Plain(socket) => read_arrived(socket, &mut bytes),
@@ -211,7 +273,13 @@ impl Drop for Connection {
         };
         match read {
             // The peer has sent nothing: this side closed the connection.
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                if self.opened.elapsed() >= CONNECT_TIMEOUT {
+                    connector
+                        .reachability
+                        .failed(&connector.address, ConnectError::NoAnswer(CONNECT_TIMEOUT));
+                }
+            }
             read => {
                 connector.record_first_read(read.as_ref().map(|count| &bytes[..(*count).min(bytes.len())]))
             }
@@ -258,10 +326,14 @@ impl AsyncRead for Connection {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let polled = with_stream!(self.as_mut(), stream => stream.poll_read(cx, buffer));
-        if let Poll::Ready(outcome) = &polled
-            && let Some(connector) = self.unproven.take()
-        {
-            connector.record_first_read(outcome.as_ref().map(|()| &buffer.filled()[before..]));
+        if let Poll::Ready(outcome) = &polled {
+            if !std::mem::replace(&mut self.is_proven, true) {
+                self.connector.record_first_read(outcome.as_ref().map(|()| &buffer.filled()[before..]));
+            }
+            // Data that was sent got no acknowledgement.
+            if outcome.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
+                self.connector.measure_path();
+            }
         }
         polled
     }

@@ -177,6 +177,69 @@ async fn refused_connection_is_reported_until_an_agent_answers() {
     assert_eq!(peers.reachability().cause(&address), None);
 }
 
+#[tokio::test]
+async fn a_frozen_agent_takes_the_connection_and_is_no_loss_of_large_packets() {
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let tls = authority.issue(dir.path(), &authority, |_| {});
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, limit) = (listener.local_addr().unwrap().to_string(), Duration::from_millis(100));
+    let connector = Connector::new(&address, Some(&tls), Arc::default()).unwrap();
+    assert_eq!(connector.establish(limit).await.err(), Some(ConnectError::NoHandshake(limit)));
+    assert_eq!(path_mtu::measure(&connector, limit).await, path_mtu::Measured::Unknown);
+}
+
+/// Passes connections on to `server`. One whose segments are larger than `payload` bytes hangs.
+async fn tunnel(server: String, payload: u16) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        let mut hanging = Vec::new();
+        while let Ok((mut near, _)) = listener.accept().await {
+            if tcp::payload_limit(&near).unwrap() > payload {
+                hanging.push(near);
+                continue;
+            }
+            let mut far = TcpStream::connect(&server).await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn a_tunnel_that_swallows_large_packets_is_named_and_passed_with_smaller_ones() {
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let tls = authority.issue(dir.path(), &authority, |_| {});
+    let through_tunnel = async |tls: Option<&Tls>| {
+        let (server, patience) = (serve(tls).await, Duration::from_secs(10));
+        let direct = Connector::new(&server, tls, Arc::default()).unwrap();
+        assert_eq!(path_mtu::measure(&direct, patience).await, path_mtu::Measured::AllPass);
+        let (address, peers) = (tunnel(server, 1_248).await, Peers::new(tls.cloned()));
+        let watch = PathWatch::new(peers.reachability().clone());
+        watch.measure(&Connector::new(&address, tls, Arc::default()).unwrap());
+        let until = Instant::now() + patience * 3;
+        while peers.reachability().failing().is_empty() && Instant::now() < until {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        let failing = peers.reachability().failing();
+        // The size is 12 bytes less where TCP has no timestamps.
+        assert!(matches!(failing[..], [(_, ConnectError::LargePackets(1_288 | 1_300))]), "{failing:?}");
+        let answer = tokio::time::timeout(patience, ping(&peers, &address)).await.unwrap();
+        assert_eq!(answer.unwrap_err().code(), tonic::Code::Unimplemented);
+    };
+    tokio::join!(through_tunnel(Some(&tls)), through_tunnel(None));
+}
+
+#[tokio::test]
+async fn a_zone_is_no_part_of_the_uri_or_of_the_name_for_tls() {
+    let (tls, reachability) = (Tls::pinned("none"), Arc::<Reachability>::default());
+    let endpoint = crate::client::endpoint("[fe80::1%eth0]:7400", Some(&tls)).unwrap();
+    assert_eq!(endpoint.uri().authority().unwrap(), "[fe80::1]:7400");
+    assert!(Connector::new("[fe80::1%eth0]:7400", Some(&tls), reachability).is_ok());
+    let error = crate::client::endpoint("fd00::1:22001", None).unwrap_err();
+    assert!(error.cause.contains("brackets"), "{error}");
+}
+
 /// A certificate that Holdfast's authority made for a node at another address.
 #[tokio::test]
 async fn a_node_is_recognized_at_any_address_and_a_person_is_no_server() {

@@ -3,12 +3,11 @@
 //! Agents and clients use one port, and without TLS only their requests tell them apart. Holdfast's own clients send
 //! the first request at once. Other ones may wait for the server's settings, so nothing is expected of them.
 
+use crate::echo::PREFACE;
 use holdfast_common::limits::{FIRST_REQUEST_BYTES, STREAM_WINDOW_BYTES};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// The first bytes of a client that speaks HTTP/2.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The length of a frame's header.
 const FRAME_HEADER: usize = 9;
 const HEADERS: u8 = 1;

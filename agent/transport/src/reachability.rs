@@ -3,7 +3,7 @@
 //! Every connection attempt of this process is recorded. A failure that may pass by itself is reported only after some
 //! seconds, as agents restart.
 
-use super::connect_error::ConnectError;
+use super::{connect_error::ConnectError, path_mtu::Measured, path_watch::MEASURE_AGAIN};
 use cluster_core::ids::NodeId;
 use std::{
     collections::BTreeMap,
@@ -25,6 +25,8 @@ const ADDRESSES_MAX: usize = 256;
 enum Check {
     Tcp,
     Udp,
+    /// Only small packets pass.
+    PacketSize,
     /// An agent answers, but it belongs to another node.
     Node,
     /// The agent answers, but one side refuses the other's heartbeats.
@@ -37,6 +39,7 @@ impl Check {
     const fn over_after(self) -> Duration {
         match self {
             Self::Heartbeats => Duration::from_secs(3),
+            Self::PacketSize => MEASURE_AGAIN.saturating_mul(2),
             Self::Tcp | Self::Udp | Self::Node => OVER_AFTER,
         }
     }
@@ -77,12 +80,27 @@ impl Reachability {
         self.clear(address, Check::Tcp);
     }
 
-    /// Records whether the address answers datagrams, while its agent can be reached over TCP.
-    pub fn probed(&self, address: &str, answers: bool) {
-        if answers {
-            self.clear(address, Check::Udp);
-        } else {
-            self.record(Instant::now(), address, Check::Udp, ConnectError::NoDatagrams);
+    /// Records that the address answers datagrams.
+    pub fn datagram_answered(&self, address: &str) {
+        self.clear(address, Check::Udp);
+    }
+
+    /// Records that the address answers no datagrams, though its agent is heard. `cause` includes what a new TCP
+    /// connection has shown.
+    pub fn datagrams_failed(&self, address: &str, cause: ConnectError) {
+        self.record(Instant::now(), address, Check::Udp, cause);
+    }
+
+    /// Records which packets pass on the way to the address.
+    pub fn measured(&self, address: &str, measured: Measured) {
+        match measured {
+            Measured::AllPass => self.clear(address, Check::PacketSize),
+            Measured::Limited(limit) => {
+                // That explains the connections that hung.
+                self.failures().remove(&(address.to_owned(), Check::Tcp));
+                self.record(Instant::now(), address, Check::PacketSize, limit.into());
+            }
+            Measured::Unknown => {}
         }
     }
 
@@ -175,7 +193,7 @@ mod tests {
         reachability.record(later, "a:1", Check::Udp, ConnectError::NoDatagrams);
         reachability.reached("a:1");
         assert_eq!(failing(later)[0], ("a:1".to_owned(), ConnectError::NoDatagrams));
-        reachability.probed("a:1", true);
+        reachability.datagram_answered("a:1");
         assert_eq!(failing(later).len(), 1);
         assert_eq!(failing(later + OVER_AFTER), [], "the address is no longer used");
     }

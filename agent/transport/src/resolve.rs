@@ -3,7 +3,7 @@
 //! A lookup can't be cancelled, and hangs for many seconds if DNS is silent. So it runs in a thread of its own, one for
 //! each name. While DNS gives no answer, the last known addresses of a name stay in use.
 
-use crate::{connect_error::ConnectError, second_addresses};
+use crate::{connect_error::ConnectError, connector::BadAddress, second_addresses};
 use holdfast_common::limits::CONNECT_TIMEOUT;
 use std::{
     collections::BTreeMap,
@@ -67,11 +67,15 @@ pub struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// `None` if the port is missing.
+    /// `None` if the port is missing, or an IPv6 address has no brackets.
     #[must_use]
     pub fn of(address: &'a str) -> Option<Self> {
         let (host, port) = unpin(address).0.rsplit_once(':')?;
-        let host = host.trim_matches(['[', ']']);
+        let host = match host.strip_prefix('[') {
+            Some(rest) => rest.strip_suffix(']')?,
+            None if host.contains(':') => return None,
+            None => host,
+        };
         let (host, zone) = host.split_once('%').map_or((host, None), |(host, zone)| (host, Some(zone)));
         Some(Self { host, zone, port: port.parse().ok()? })
     }
@@ -174,7 +178,7 @@ impl Resolver {
 
     async fn resolve(self: &Arc<Self>, address: &str, limit: Duration) -> Result<Resolved, ConnectError> {
         let Parts { host, zone, port } =
-            Parts::of(address).ok_or_else(|| ConnectError::Other("the port is missing".into()))?;
+            Parts::of(address).ok_or_else(|| ConnectError::Other(BadAddress::of(address).cause))?;
         let literal = match unpin(address).1.map_or_else(|| host.parse(), Ok) {
             Ok(IpAddr::V4(ip)) => SocketAddr::from((ip, port)),
             Ok(IpAddr::V6(ip)) => with_zone(ip, zone, port)?,

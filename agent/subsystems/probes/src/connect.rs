@@ -11,12 +11,13 @@ use cluster_core::{
 use holdfast_common::addresses::{authority, host_of};
 use holdfast_node::snapshot::{ClusterSnapshot, LiveState};
 use holdfast_peer::calls;
+use holdfast_transport::{connect_error::ConnectError, tcp};
 use std::{
     collections::BTreeSet,
     net::IpAddr,
     time::{Duration, Instant},
 };
-use tokio::{net::TcpStream, sync::Semaphore};
+use tokio::sync::Semaphore;
 
 /// The time limit of one connection.
 pub const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
@@ -38,10 +39,13 @@ pub struct ConnectAttempt {
 /// Opens a connection and closes it again.
 pub async fn connect(address: &str, within: Duration) -> Result<Duration, String> {
     let began = Instant::now();
-    match tokio::time::timeout(within, TcpStream::connect(address)).await {
-        Ok(Ok(_)) => Ok(began.elapsed()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {}", span_of(within))),
+    match tcp::open(address, within, None).await.map_err(|failed| failed.cause) {
+        Ok(_) => Ok(began.elapsed()),
+        // The advice of these is about agents, and the address may be that of a service.
+        Err(ConnectError::TimedOut(_)) => Err(format!("no answer within {}", span_of(within))),
+        Err(ConnectError::Refused) => Err(std::io::Error::from(rustix::io::Errno::CONNREFUSED).to_string()),
+        Err(ConnectError::NoRoute(why)) => Err(why),
+        Err(other) => Err(other.to_string()),
     }
 }
 

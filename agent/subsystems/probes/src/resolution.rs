@@ -4,6 +4,7 @@ use crate::{Finding, NodeProbe, ProbeContext, thread};
 use cluster_core::{ledger::Probe as Check, time::span_of};
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_common::addresses::host_of;
+use holdfast_transport::resolve::name_servers;
 use std::{
     collections::BTreeSet,
     net::{IpAddr, ToSocketAddrs as _},
@@ -39,7 +40,7 @@ async fn probe(context: &ProbeContext) -> Vec<Finding> {
             Ok(Ok(Ok(0))) => Err("it has no address".to_owned()),
             Ok(Ok(Err(error))) => Err(error.to_string()),
             Ok(Err(why)) => Err(why),
-            Err(_) => Err(format!("no answer within {}", span_of(EACH_WITHIN))),
+            Err(_) => Err(format!("DNS gives no answer within {}", span_of(EACH_WITHIN))),
         };
         (name, found)
     }))
@@ -60,7 +61,10 @@ async fn probe(context: &ProbeContext) -> Vec<Finding> {
             Err(why) => found.push(Finding::failed(
                 NAME,
                 format!("{name} can't be resolved: {why}."),
-                "Check the name servers in /etc/resolv.conf, or put the name into /etc/hosts.",
+                format!(
+                    "Check the DNS servers of /etc/resolv.conf ({}), or put the name into /etc/hosts.",
+                    name_servers()
+                ),
             )),
         }
     }
@@ -90,5 +94,6 @@ fn names(context: &ProbeContext) -> Vec<String> {
         }
     });
     let hosts = addresses.iter().filter_map(|address| host_of(address));
-    hosts.filter(|host| host.parse::<IpAddr>().is_err()).map(str::to_owned).collect()
+    // An address with a zone is no name either.
+    hosts.filter(|host| host.parse::<IpAddr>().is_err() && !host.contains('%')).map(str::to_owned).collect()
 }
