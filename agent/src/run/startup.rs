@@ -85,17 +85,19 @@ impl Startup {
         for unused in &config.unused {
             tracing::warn!("{unused}");
         }
-        let secret_files = SecretFiles::of(config);
-        for file in secret_files.exposed() {
-            tracing::warn!("{} {}", file.found, file.advice);
-        }
         let mut dir = DataDir::open(config)?;
         if let Some((found, advice)) = host_name::difference(&config.name).filter(|_| !config.names_node) {
             tracing::warn!("{found} {advice}");
         }
         let timing = profile::at_start(&dir, config.profile);
         let signer = Arc::new(Signer::open(&dir.path, settings::passphrase(config)?)?);
-        let tls = first_certificate::load(config, &dir.identity, &signer).await?;
+        let tls = first_certificate::load(config, &dir.identity, &signer).await;
+        // Only now: the advice is to delete the token, which a new host needs until it has joined.
+        let secret_files = SecretFiles::of(config);
+        for file in secret_files.exposed() {
+            tracing::warn!("{} {}", file.found, file.advice);
+        }
+        let tls = tls?;
         plan::carry_out(&mut dir, &config.listen.advertise).await?;
         let grpc = serve::bind("listen.grpc", config.listen.grpc, &runtimes.connections).await?;
         let http = serve::bind("listen.http", config.listen.http, &runtimes.requests).await?;
