@@ -133,12 +133,20 @@ impl CopyCheck {
     pub async fn watch(mut self, local: LocalNode, restart: Arc<Restart>) {
         let Some(mut record) = self.record.take() else { return };
         let (began, mut due) = (tokio::time::Instant::now(), Duration::ZERO);
+        let (mut changes, mut has_had_address) = (self.identity.address.subscribe(), false);
         loop {
-            // A running process that changes its address is no copy, so the address before isn't kept.
             if record.address != self.own_address() {
-                record.address = self.own_address();
+                // A running process that loses its address is no copy. A copy that starts before DHCP answers announces
+                // the original's address until then.
+                if has_had_address {
+                    record.address = self.own_address();
+                } else {
+                    let host_name = record.host_name.clone();
+                    record.record_start(clock::wall(), &self.own_address(), &host_name);
+                }
                 self.save(&record).await;
             }
+            has_had_address |= is_of_this_host(&record.address) == Some(true);
             if began.elapsed() >= due {
                 if let Some(address) = self.confirm_original(&record.earlier).await {
                     tracing::error!(
@@ -153,7 +161,7 @@ impl CopyCheck {
                 }
                 due = if began.elapsed() < OFTEN_FOR { Duration::ZERO } else { began.elapsed() + ASK_RARELY };
             }
-            tokio::time::sleep(ASK_OFTEN).await;
+            let _unchanged = tokio::time::timeout(ASK_OFTEN, changes.changed()).await.is_err();
         }
     }
 
