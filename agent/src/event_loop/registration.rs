@@ -20,7 +20,7 @@ use holdfast_common::clock;
 use holdfast_node::{Identity, raft::RaftHandle as _};
 use holdfast_workload::units;
 use std::{sync::Arc, time::Duration};
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, task::AbortHandle};
 
 /// A `NodeUp` without an answer is proposed again after this.
 const UNANSWERED_AGAIN: Duration = Duration::from_secs(2);
@@ -34,6 +34,8 @@ pub struct Registration {
     profile_is_whole: bool,
     /// When `NodeUp` was proposed last.
     proposed_at: Option<Instant>,
+    /// The task that proposes it.
+    proposing: Option<AbortHandle>,
     /// Whether the newest `NodeUp` was answered, by acceptance or refusal.
     answered: bool,
     /// Whether the ledger's entry for this node is up to date.
@@ -54,6 +56,7 @@ impl Registration {
             profile_is_whole: false,
             context,
             proposed_at: None,
+            proposing: None,
             answered: false,
             is_current: false,
             refused: None,
@@ -92,6 +95,8 @@ impl Registration {
         }
         if context.identity.address.announced().address != self.profile.address {
             (self.profile.address, self.proposed_at) = (context.identity.address.get(), None);
+            // It may still wait for a leader, and has the old address.
+            self.proposing.take().inspect(AbortHandle::abort);
         }
         let again = if self.answered { REFUSED_AGAIN } else { UNANSWERED_AGAIN };
         if self.proposed_at.is_some_and(|at| now.since(at) < again) || self.removed {
@@ -149,12 +154,13 @@ impl Registration {
         };
         let (proposer, inputs) = (context.proposer.clone(), context.inputs.clone());
         let actor = format!("node:{}", context.identity.name);
-        // Answers exactly once, after the proposer's own timeout at the latest.
-        tokio::spawn(async move {
+        // Answers once, after the proposer's own timeout at the latest.
+        let proposing = tokio::spawn(async move {
             let answer = proposer.propose(actor.into(), RequestId(rand::random()), body).await;
             let answer = answer.map(|(_, reply)| reply).map_err(|e| e.to_string());
             let _stopping = inputs.send(Input::Joined(answer)).await;
         });
+        self.proposing = Some(proposing.abort_handle());
         (self.proposed_at, self.answered) = (Some(now), false);
     }
 

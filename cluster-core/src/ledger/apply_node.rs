@@ -46,7 +46,8 @@ impl Ledger {
         }
         self.free_name(*node, &profile.name);
         let issued = LeaseEpoch(entry.at.index);
-        let long = if self.has_level(3) { LeaseEpoch::long(entry.at.index) } else { NONE };
+        let has_level_3 = self.has_level(3);
+        let long = if has_level_3 { LeaseEpoch::long(entry.at.index) } else { NONE };
         let Some(known) = self.nodes.get_mut(node) else {
             let node_record = Node {
                 profile: profile.clone(),
@@ -80,7 +81,12 @@ impl Ledger {
         // An agent that was started anew on a host that ran on says neither.
         let ran_on = if restarted { (known.boot != *boot).then_some(false) } else { Some(true) };
         let wrongly_off = known.off.take().filter(|_| known.boot == *boot);
-        known.profile = profile.clone();
+        let before = core::mem::replace(&mut known.profile, profile.clone());
+        // This entry was proposed before the host got another address, and has been overtaken.
+        if has_level_3 && !restarted && *incarnation < known.incarnation && before.address != profile.address
+        {
+            known.profile = before;
+        }
         known.fence_failure = None;
         let host_restarted = known.boot != *boot;
         known.boot = *boot;

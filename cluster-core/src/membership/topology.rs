@@ -93,7 +93,9 @@ impl Membership {
             return;
         }
         self.me.address = address;
-        self.me.incarnation = Incarnation(self.me.incarnation.0.saturating_add(1));
+        let committed = self.table.committed_view().get(self.me.node).map(|me| me.record.incarnation);
+        let highest = self.me.incarnation.max(committed.unwrap_or_default());
+        self.me.incarnation = Incarnation(highest.0.saturating_add(1));
         self.publish_own_record();
         effects.push(Effect::Refuted { incarnation: self.me.incarnation });
         let (node, state) = (self.me.node, self.me.state);
