@@ -103,6 +103,11 @@ fn prune_deletes_only_with_consent_and_good_files() {
     assert_eq!(cluster.apply("d --prune --dry-run", ""), "a create, b create, old delete");
     assert_eq!(cluster.apply("d --prune", "y\n"), "a create, b create, old delete");
     assert_eq!(cluster.apply("d --prune", ""), "a unchanged, b unchanged");
+
+    fs::create_dir(cluster.dir.path().join("d/team")).unwrap();
+    fs::rename(cluster.dir.path().join("d/b.toml"), cluster.dir.path().join("d/team/b.TOML")).unwrap();
+    cluster.fails("workload apply d --prune --yes", "", 64, "usage");
+    assert_eq!(cluster.apply("d d/team --prune", ""), "a unchanged, b unchanged");
 }
 
 #[test]

@@ -72,7 +72,7 @@ fn visible(directory: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 fn is_toml(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "toml")
+    path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
 }
 
 #[cfg(test)]

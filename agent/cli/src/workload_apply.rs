@@ -57,6 +57,13 @@ pub async fn apply(session: &Session, args: ApplyArgs) -> Result<u8, CliError> {
     let client = session.connect().await?;
     let prune = if pruning.prune { Prune::new(all(&client).await?, &specs) } else { Prune::default() };
     if !prune.is_empty() {
+        if let Some(skipped) = workload_files::skipped(&files) {
+            return Err(CliError::Usage(format!(
+                "nothing was applied or deleted, as --prune would delete the workloads in {}; name that directory too, or \
+                 move it away",
+                skipped.display()
+            )));
+        }
         eprint!("{}", prune.warning(files.iter().any(|path| path.is_dir())));
         if !pruning.yes && !dry_run {
             prune.confirm().await?;

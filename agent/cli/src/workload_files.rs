@@ -96,6 +96,12 @@ fn files_of(arguments: &[PathBuf], mistakes: &mut Vec<String>) -> Vec<PathBuf> {
     files
 }
 
+/// The first subdirectory with `*.toml` files that these arguments leave out.
+pub fn skipped(arguments: &[PathBuf]) -> Option<PathBuf> {
+    let listings = arguments.iter().filter_map(|path| input_files::list(path).ok());
+    listings.flat_map(|listing| listing.skipped).find(|skipped| !arguments.contains(skipped))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
