@@ -16,6 +16,8 @@ const ANY_AFTER: Duration = Duration::from_secs(15);
 /// How long an address is on trial: in a network that the cluster uses, and in any other.
 const TRIAL: Duration = Duration::from_mins(10);
 const TRIAL_ELSEWHERE: Duration = Duration::from_hours(24);
+/// An address that came so shortly before the announced one went is its successor, and no further address.
+const SUCCEEDS_WITHIN: Duration = Duration::from_secs(30);
 /// The other hosts to which routes are looked up.
 const ROUTES_MAX: usize = 8;
 
@@ -96,6 +98,8 @@ pub struct AddressChoice {
     settled: Option<IpAddr>,
     /// The addresses in `listen.names`. They may move between hosts.
     floating: Vec<IpAddr>,
+    /// The other addresses that the host had beside the settled one, and since when. They may float, too.
+    further: Vec<(IpAddr, Duration)>,
     chosen_at: Duration,
     missing_since: Option<Duration>,
 }
@@ -110,11 +114,12 @@ impl AddressChoice {
         earlier: Option<IpAddr>,
         floating: Vec<IpAddr>,
     ) -> Option<Self> {
-        let current = last.or(earlier).or_else(|| Some(best(network, None, None, &floating)?.ip))?;
+        let current = last.or(earlier).or_else(|| Some(best(network, None, None, &floating, &[])?.ip))?;
         let mut choice = Self {
             current,
             settled: earlier.or(last),
             floating,
+            further: Vec::new(),
             chosen_at: Duration::ZERO,
             missing_since: None,
         };
@@ -158,10 +163,26 @@ impl AddressChoice {
         self.choose(now, network, ROUTED_AFTER, any_after);
     }
 
+    fn note_further(&mut self, now: Duration, network: &Network, is_present: bool) {
+        if !self.is_settled() {
+            return;
+        }
+        if !is_present {
+            return self.further.retain(|(_, since)| since.is_zero() || now >= *since + SUCCEEDS_WITHIN);
+        }
+        let since = |ip| self.further.iter().find(|(known, _)| *known == ip).map_or(now, |(_, since)| *since);
+        let others = network.addresses.iter().map(|address| address.ip).filter(|ip| *ip != self.current);
+        self.further = others.map(|ip| (ip, since(ip))).collect();
+    }
+
     fn choose(&mut self, now: Duration, network: &Network, routed_after: Duration, any_after: Duration) {
         let is_present = network.has(self.current);
+        self.note_further(now, network, is_present);
         self.missing_since = if is_present { None } else { self.missing_since.or(Some(now)) };
-        let Some(best) = best(network, Some(self.current), self.settled, &self.floating) else { return };
+        let further: Vec<IpAddr> = self.further.iter().map(|(ip, _)| *ip).collect();
+        let Some(best) = best(network, Some(self.current), self.settled, &self.floating, &further) else {
+            return;
+        };
         if network.is_private(best) {
             return;
         }
@@ -196,6 +217,7 @@ fn best<'n>(
     current: Option<IpAddr>,
     settled: Option<IpAddr>,
     floating: &[IpAddr],
+    further: &[IpAddr],
 ) -> Option<&'n HostAddress> {
     // `listen.names` may list the host's own address, too.
     let may_float = current.is_none_or(|current| floating.contains(&current));
@@ -210,6 +232,7 @@ fn best<'n>(
             network.is_beside(address, &network.sources),
             network.is_beside(address, &network.default_sources),
             settled.is_some_and(|settled| settled.is_ipv4() == ip.is_ipv4()),
+            !further.contains(&ip),
             Some(ip) == current,
             address.has_link,
             !floating.contains(&ip),

@@ -96,6 +96,19 @@ fn a_lost_address_is_replaced_at_once_but_not_by_a_floating_one() {
 }
 
 #[test]
+fn a_further_address_only_stands_in_for_a_new_one() {
+    let unlisted = "eth0 10.0.0.200/24";
+    let before = network(&[OWN, unlisted], &[PEER]);
+    let mut choice = member(&before);
+    assert_eq!(at(&mut choice, 100, &network(&[unlisted], &[PEER])), ip(unlisted));
+    assert_eq!(at(&mut choice, 101, &network(&[unlisted, NEW], &[PEER])), ip(NEW));
+
+    let mut choice = member(&before);
+    assert_eq!(at(&mut choice, 100, &network(&[OWN, unlisted, NEW], &[PEER])), ip(OWN));
+    assert_eq!(at(&mut choice, 101, &network(&[unlisted, NEW], &[PEER])), ip(NEW));
+}
+
+#[test]
 fn a_bridge_for_containers_never_replaces_an_address() {
     let booting = network(&[DOCKER], &[PEER]);
     let mut choice = member(&booting);
