@@ -42,6 +42,7 @@ pub struct EarlierAddress {
 /// The agent that runs with the directory from which this one was copied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Original {
+    /// Empty if only other members have heard it.
     pub address: String,
     /// Whether the copy has run. If not, the instances in its files are those of the original.
     pub copy_has_run: bool,

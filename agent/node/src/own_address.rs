@@ -1,8 +1,14 @@
 //! Where other hosts reach this agent. It changes while the agent runs if the host gets another address.
 
 use cluster_core::ids::Incarnation;
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::sync::watch;
+
+/// Other hosts that get new addresses for the same reason have them after this time.
+const RECENT_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announced {
@@ -14,7 +20,7 @@ pub struct Announced {
     pub second_address: String,
     /// The URL of the HTTP server, as other hosts reach it. Empty: only this host does.
     pub http: String,
-    /// Set from when the host gets another address until the agent has found its leader again.
+    /// Set from when the host gets another address until that is no longer recent, and a leader is known.
     pub moved: Option<Move>,
     /// Whether the host has lost the address, and has no other that could replace it.
     pub is_missing: bool,
@@ -27,6 +33,13 @@ pub struct Move {
     /// What was announced before.
     pub from: String,
     pub at: Instant,
+}
+
+impl Move {
+    #[must_use]
+    pub fn is_recent(&self) -> bool {
+        self.at.elapsed() < RECENT_FOR
+    }
 }
 
 /// Clones share one value.

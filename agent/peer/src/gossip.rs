@@ -122,6 +122,10 @@ pub trait GossipListener: Send + Sync + 'static {
     /// opened, as it checked the certificate then. Returns `false` if the heartbeat is to be ignored, as one of the two agents
     /// belongs to no cluster yet.
     fn admit(&self, beat: &Beat, proof: &NodeProof) -> Result<bool, Refused>;
+    /// Checks the first heartbeat of a stream that another agent has opened, after `admit`.
+    fn admit_stream(&self, _first: &Beat) -> Result<(), Refused> {
+        Ok(())
+    }
     /// Handles a message. Called in the order of the stream.
     fn on_message(&self, said: GossipMessage) -> BoxFuture<'_, ()>;
     fn stream(&self, event: StreamEvent) -> BoxFuture<'_, ()>;
@@ -292,6 +296,9 @@ async fn serve_stream(
         Ok(admitted) => admitted,
         Err(refused) => return Some(refused),
     };
+    if let Err(refused) = gossip_listener.admit_stream(&beat) {
+        return Some(refused);
+    }
     let (peer, id) = (beat.heartbeat.from, StreamId::next());
     let _source = from.map(|ip| Source::new(peer, ip));
     gossip_listener

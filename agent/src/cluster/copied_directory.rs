@@ -34,6 +34,9 @@ const OFTEN_FOR: Duration = Duration::from_secs(3_600);
 /// that two such hosts don't both end.
 const CONFIRM_AFTER_MS: std::ops::Range<u64> = 6_000..12_000;
 
+/// For so long after a start at another address or under another name, a refusal of the members marks a copy.
+const NEW_PLACE_FOR_MS: u64 = 600_000;
+
 pub struct CopyCheck {
     identity: Identity,
     tls: Option<Tls>,
@@ -44,7 +47,8 @@ pub struct CopyCheck {
 /// The error of an agent whose data directory is a copy. `name` is that of the node.
 #[must_use]
 pub fn copy_error(name: &str, data_dir: &Path, original: &Original) -> AgentError {
-    let (address, dir, file) = (&original.address, data_dir.display(), HostRecord::path(data_dir));
+    let (dir, file) = (data_dir.display(), HostRecord::path(data_dir));
+    let address = if original.address.is_empty() { "another address" } else { &original.address };
     AgentError::Copied(format!(
         "another agent runs as node {name}, at {address}, and this host has a copy of its data_dir, so nothing runs here: \
          delete {dir} on this host, and let it join with a token (INSTALL.md, \"Images\"). If this host is to replace that \
@@ -126,6 +130,16 @@ impl CopyCheck {
         self.save(&record).await;
         self.record = Some(record);
         self.ask_at_start(base.local.timing.answer_within).await
+    }
+
+    /// The members hear another process of this node. If the directory has just changed its place, it is the copy. It must
+    /// not try again and again, because it would get in as soon as the original is cut off for a moment.
+    pub async fn refused(&mut self) -> Option<Original> {
+        let (mut record, now) = (self.record.clone()?, clock::wall());
+        record.earlier.iter().find(|earlier| now.0.saturating_sub(earlier.left_at_ms) < NEW_PLACE_FOR_MS)?;
+        record.original = Some(Original { address: String::new(), copy_has_run: false });
+        self.save(&record).await;
+        self.record.insert(record).original.clone()
     }
 
     /// Records changes of the address, and keeps asking the earlier ones: the original may have been down or out of reach.

@@ -3,7 +3,7 @@
 //!
 //! It never gives up, and one reachable seed is enough.
 
-use super::{follow::Hints, recovery::QuorumRecovery};
+use super::{follow::Hints, recovery::QuorumRecovery, seeds};
 use crate::input::Input;
 use cluster_core::{
     founding::{Candidate, Effect, Event, Founding, Pledge},
@@ -13,7 +13,7 @@ use cluster_core::{
 use holdfast_access::validity::NODE_REMOVED;
 use holdfast_common::{StorageError, clock};
 use holdfast_consensus::{Consensus, ConsensusError};
-use holdfast_node::{Identity, membership::ClusterMembership, snapshot::ClusterSnapshot};
+use holdfast_node::{Identity, membership::ClusterMembership, replica::Replica, snapshot::ClusterSnapshot};
 use holdfast_peer::{
     calls::{self, AgentDescription, DiscoveryMessage, PeerError, PledgeAnswer, PledgeMessage},
     discover::{discover_all, discover_more},
@@ -47,9 +47,6 @@ const ASK_MORE_AFTER: Duration = Duration::from_millis(300);
 /// Pause between two rounds while members are heard but no leader is known. While there is a leader there are no
 /// rounds: the work of a seed would grow with the cluster, and gossip finds separated parts of the cluster by itself.
 const ROUND_LEADERLESS: Duration = Duration::from_secs(10);
-/// For so long after its host got another address, an agent without a leader doesn't pause for `ROUND_LEADERLESS`. The
-/// members that it hears may be a minority that has lost the others' addresses, too.
-const EAGER_AFTER_MOVE: Duration = Duration::from_secs(60);
 /// Pause between two warnings.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 /// The most agents met in one round.
@@ -69,6 +66,7 @@ pub struct ClusterJoiner {
     pub membership: ClusterMembership,
     pub founding: SharedFounding,
     pub consensus: Consensus,
+    pub replica: Arc<Replica>,
     pub peers: Arc<Peers>,
     pub live: watch::Receiver<Arc<ClusterSnapshot>>,
     pub hints: Arc<Mutex<Hints>>,
@@ -159,6 +157,8 @@ impl ClusterJoiner {
         if let Err(error) = self.finish_founding().await {
             return error;
         }
+        // An agent that may found a cluster must have asked its seeds first.
+        let _has_none = self.seeds.clone().changed().await.is_err();
         loop {
             let met = self.discover_all().await;
             let (mut named, mut refusal) = (BTreeMap::new(), None);
@@ -178,6 +178,11 @@ impl ClusterJoiner {
                         if taken_since.is_some_and(|at| at.elapsed() < GIVE_UP_AFTER) =>
                     {
                         None
+                    }
+                    // This host had no network at its start, when `duplicate_identity` asked. The next start asks again.
+                    Err(PeerError::Taken(why)) if !self.has_been_member() => {
+                        let _stopping = self.inputs.send(Input::Fatal(why)).await;
+                        return std::future::pending().await;
                     }
                     Err(PeerError::Refused(why) | PeerError::Busy(why) | PeerError::Taken(why)) => {
                         Some(format!("{address}: {why}"))
@@ -203,7 +208,11 @@ impl ClusterJoiner {
             }
             tokio::time::sleep(if self.is_heard() { ROUND_HEARD } else { ROUND_EAGER }).await;
             let (mut live, mut led_at) = (self.live.clone(), tokio::time::Instant::now());
-            while !self.is_eager() && !self.is_lost_after_move() && led_at.elapsed() < ROUND_LEADERLESS {
+            while taken_since.is_none()
+                && !self.is_eager()
+                && !self.is_searching()
+                && led_at.elapsed() < ROUND_LEADERLESS
+            {
                 // The cluster snapshot changes several times a second. Its channel closes when this agent ends, and
                 // this task ends with it.
                 let Ok(()) = live.changed().await else { return std::future::pending().await };
@@ -220,9 +229,14 @@ impl ClusterJoiner {
         !self.is_heard() || !self.knows_voters()
     }
 
-    fn is_lost_after_move(&self) -> bool {
-        let moved_at = self.identity.address.announced().moved.as_ref().map(|moved| moved.at);
-        self.live.borrow().leader.is_none() && moved_at.is_some_and(|at| at.elapsed() < EAGER_AFTER_MOVE)
+    /// Whether the ledger shows this run of the agent.
+    fn has_been_member(&self) -> bool {
+        let Identity { node, session, .. } = &self.identity;
+        self.replica.read(|ledger| ledger.nodes.get(node).is_some_and(|listed| listed.session == *session))
+    }
+
+    fn is_searching(&self) -> bool {
+        seeds::is_searching(&self.identity, &self.live.borrow())
     }
 
     /// Whether this agent hears a member of its cluster.
@@ -248,7 +262,7 @@ impl ClusterJoiner {
     }
 
     /// Meets one seed or neighbour, and further ones while none answers. Ends at the first answer from a member of this
-    /// agent's cluster. After an answer from any other agent it meets all the others at once, including those that
+    /// agent's cluster, unless this one is searching. After any other answer it meets all the others at once, including those that
     /// would found a cluster with this agent.
     async fn discover_all(&self) -> Vec<(String, Result<DiscoveryMessage, PeerError>)> {
         let (waiting, regular_contacts) = {
@@ -260,11 +274,11 @@ impl ClusterJoiner {
         let unfounded = self.membership.cluster().is_none();
         let others = regular_contacts.iter().filter(|_| unfounded).map(|(_, address)| address);
         // An agent that hears its cluster asks only one agent a round, each time a random one.
-        let many = if self.is_eager() || self.is_lost_after_move() { MEET_MAX } else { 1 };
+        let many = if self.is_eager() || self.is_searching() { MEET_MAX } else { 1 };
         let neighbours = if unfounded || self.knows_voters() { Vec::new() } else { self.neighbours() };
         // The first address may be the only one asked, so the order is random.
-        let (seeds, own) = (self.seeds.borrow().to_ask.clone(), self.identity.address.get());
-        let mut first: Vec<&String> = seeds.iter().chain(&neighbours).collect();
+        let (to_ask, own) = (self.seeds.borrow().to_ask.clone(), self.identity.address.get());
+        let mut first: Vec<&String> = to_ask.iter().chain(&neighbours).collect();
         first.sort_by_cached_key(|_| rand::random::<u64>());
         let mut seen = BTreeSet::from([&own]);
         let addresses = first.into_iter().chain(others).filter(|a| seen.insert(*a)).take(many);
@@ -286,7 +300,7 @@ impl ClusterJoiner {
                     });
                     let answered = !matches!(answer, Err(PeerError::Unreachable(_)));
                     met.push((address, answer));
-                    if is_member {
+                    if is_member && !self.is_searching() {
                         return met;
                     }
                     answered

@@ -18,6 +18,7 @@ use cluster_core::{
     ledger::Settings,
 };
 use follow::{FeedStatus, Follower};
+use holdfast_certificates::credentials::Credentials;
 use holdfast_common::clock;
 use holdfast_config::AgentConfig;
 use holdfast_node::{contacts, data_dir::DataDir};
@@ -58,7 +59,8 @@ pub fn start(
     if !config.in_memory {
         tasks.spawn(contacts::keep(dir.path.clone(), me, local.live.clone()));
     }
-    let expect = config.join.expect.map(|e| usize::try_from(e).unwrap_or(usize::MAX));
+    let expect = config.join.expect.filter(|_| !is_enrolled(config));
+    let expect = expect.map(|e| usize::try_from(e).unwrap_or(usize::MAX));
     let candidate =
         Candidate { address: identity.address.get(), zone: identity.zone.clone(), role: identity.role };
     let founding = Founding::new(me, candidate, expect, dir.identity.pledge.clone());
@@ -68,7 +70,8 @@ pub fn start(
     let joiner = ClusterJoiner {
         identity: identity.clone(),
         incarnation: base.incarnation,
-        founds: config.join.expect.is_some(),
+        founds: expect.is_some(),
+        replica: replica.clone(),
         seeds: follow_addresses(tasks, base, config, dir),
         membership: local.membership.clone(),
         founding: founding.clone(),
@@ -114,6 +117,13 @@ pub fn start(
     ClusterLink { settings, founding, recovery, feed, refusal }
 }
 
+/// Whether a running cluster has made this node's certificate for a token. Such a node must not found a second one, even
+/// with the settings of the host that founded the first.
+fn is_enrolled(config: &AgentConfig) -> bool {
+    let credentials = Credentials::load(&config.data_dir).ok().flatten();
+    config.tls.is_none() && credentials.is_some_and(|credentials| !credentials.token.is_empty())
+}
+
 /// Follows the addresses of the seeds, and those of this host. Returns the former.
 fn follow_addresses(
     tasks: &mut JoinSet<()>,
@@ -122,12 +132,14 @@ fn follow_addresses(
     dir: &DataDir,
 ) -> watch::Receiver<Seeds> {
     let seeds = if config.join.seeds.is_empty() { dir.contacts.clone() } else { config.join.seeds.clone() };
-    let (resolved, receiver) = watch::channel(Seeds { to_ask: seeds.clone(), addresses: Vec::new() });
+    let (resolved, receiver) = watch::channel(Seeds::default());
     let (local, inputs) = (&base.local, &base.inputs);
     if !seeds.is_empty() {
         let (listens, live) = (config.listen.grpc, local.live.clone());
         let inputs = (!config.join.seeds.is_empty()).then(|| inputs.clone());
-        tasks.spawn(SeedResolver { seeds, listens, resolved, live, inputs }.run());
+        tasks.spawn(
+            SeedResolver { identity: local.identity.clone(), seeds, listens, resolved, live, inputs }.run(),
+        );
     }
     if address::can_change(&config.listen) {
         let watcher =

@@ -5,7 +5,7 @@ use crate::{
     cluster::profile::differs,
     context::LoopContext,
     input::Input,
-    peer_calls::handler::duplicate_error,
+    peer_calls::duplicates::duplicate_error,
     stop::{host_stop::HostStop, leave},
 };
 use cluster_core::{

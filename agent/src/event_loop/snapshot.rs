@@ -13,8 +13,6 @@ use holdfast_transport::resolve::unpin;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-/// A leader that is known so long after this host got another address isn't one from before.
-const MOVE_SETTLES: Duration = Duration::from_secs(10);
 /// Interval of snapshots while nothing changes.
 const SNAPSHOT_EVERY: Duration = Duration::from_millis(250);
 /// The same while much changes: this long for every so many members, up to `SNAPSHOT_EVERY`.
@@ -136,7 +134,7 @@ impl SnapshotPublisher {
     /// A sentence while this host lacks its address, or finds no leader since it has got another one.
     fn address_note(&self) -> Option<String> {
         let (live, identity) = (self.live.borrow(), &self.context.identity);
-        let is_over = |moved: &Move| live.leader.is_some() && moved.at.elapsed() >= MOVE_SETTLES;
+        let is_over = |moved: &Move| live.leader.is_some() && !moved.is_recent();
         if identity.address.announced().moved.as_ref().is_some_and(is_over) {
             identity.address.change(|announced| announced.moved = None);
         }

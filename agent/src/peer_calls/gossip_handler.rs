@@ -1,5 +1,6 @@
 //! Receives gossip streams: decides which nodes may send, and queues their messages for the event loop in order.
 
+use super::duplicates::ensure_only_process;
 use crate::input::Input;
 use cluster_core::ids::ClusterId;
 use futures::future::BoxFuture;
@@ -72,6 +73,10 @@ impl GossipListener for GossipHandler {
         }
         self.check_sender(beat, proof)?;
         is_same_cluster(self.membership.cluster(), beat.cluster)
+    }
+
+    fn admit_stream(&self, first: &Beat) -> Result<(), Refused> {
+        ensure_only_process(&self.live.borrow(), first.heartbeat.from, first.heartbeat.session)
     }
 
     fn on_message(&self, said: GossipMessage) -> BoxFuture<'_, ()> {

@@ -1,5 +1,6 @@
 //! Handles calls from other agents: checks each call and passes it to the state machine or task that answers it.
 
+use super::duplicates::ensure_only_process;
 use super::{fault::Faults, gossip_handler::GossipHandler};
 use crate::{
     cluster::{
@@ -15,8 +16,8 @@ use cluster_core::{
     founding::{Effect, Event},
     ids::{ClusterId, Incarnation, LeaseEpoch, LogId, NodeId},
     lease::{Account, Renewal, RenewalAnswer},
-    ledger::{AllowedProposer, Body, Node},
-    membership::{AgentState, Opinion},
+    ledger::{AllowedProposer, Body, Command, Node},
+    membership::Opinion,
     signers,
     time::WallTime,
     timing::Timing,
@@ -59,8 +60,6 @@ use holdfast_recording::Recorder;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-/// A node that sent a heartbeat within this time is alive, so another process that uses its identity is a copy.
-const ALIVE_WITHIN: Duration = Duration::from_millis(900);
 /// The time limit of `leave`, in which everything on this node must end and start elsewhere.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -175,33 +174,19 @@ impl Handler {
     }
 }
 
-/// Whether another live process uses the sender's node id: this agent receives heartbeats of another session than the
-/// sender's. The session in the ledger doesn't tell, since it is that of the sender's previous process until a leader
-/// has written the new one.
-fn is_duplicate(live: &ClusterSnapshot, sender: &AgentDescription) -> bool {
-    let Some(member) = live.members.get(&sender.node) else { return false };
-    let heard = live.silences.get(&sender.node).is_some_and(|silence| *silence < ALIVE_WITHIN);
-    heard && member.agent == AgentState::Up && member.session != sender.session
-}
-
-/// The error for two live processes with one identity. It doesn't advise to empty a data directory, because that might
-/// cost a voter its vote.
-#[must_use]
-pub fn duplicate_error(node: NodeId, name: &str) -> String {
-    format!(
-        "another agent runs as node {node} ({name}), so one of the two uses a copy of the other's data_dir: stop the agent \
-         on the host that has the copy, and start it with a data_dir of its own; leave the original as it is"
-    )
-}
-
 impl Handler {
     /// Refuses commands that an agent can't propose: those of the leader, and reports about another node. A voter that
     /// led a moment ago passes on what others sent to it.
     fn check_proposal(&self, sender: &Sender, command: &[u8]) -> Result<(), Refused> {
+        let command = codec::decode_command(command);
+        if let Ok(Command { body: Body::NodeUp { node, session, .. }, .. }) = &command {
+            // It would revoke the leases of the process that runs.
+            ensure_only_process(&self.live.borrow(), *node, *session)?;
+        }
         if matches!(sender.node, NodeProof::Any { .. }) {
             return Ok(());
         }
-        let command = codec::decode_command(command).map_err(|error| Refused::No(error.to_string()))?;
+        let command = command.map_err(|error| Refused::No(error.to_string()))?;
         let node = match command.body.proposer() {
             AllowedProposer::Any => return Ok(()),
             AllowedProposer::Leader => {
@@ -256,8 +241,8 @@ impl PeerHandler for Handler {
             let same_name = meeting.cluster_name == self.identity.cluster_name;
             let theirs = meeting.cluster.filter(|theirs| same_name && cluster != Some(*theirs));
             let replaced = theirs.and_then(|theirs| self.notice(meeting.sender.node, theirs));
-            if same_name && cluster.is_some() && is_duplicate(&self.live.borrow(), &meeting.sender) {
-                return Err(Refused::Taken(duplicate_error(meeting.sender.node, &meeting.sender.name)));
+            if same_name && cluster.is_some() {
+                ensure_only_process(&self.live.borrow(), meeting.sender.node, meeting.sender.session)?;
             }
             if theirs.is_some() && cluster.is_some() && replaced.is_none() {
                 let (recovery, address) = (self.recovery.clone(), meeting.sender.address.clone());
@@ -577,28 +562,5 @@ impl PeerHandler for Handler {
                 ))),
             }
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use cluster_core::ids::SessionId;
-    use holdfast_node::testing::{heard, identity};
-
-    #[test]
-    fn an_agent_is_no_duplicate_of_its_previous_process() {
-        let sender = join::introduction(&identity(4), Incarnation(2));
-        let of = |session, silence_ms| {
-            let member = holdfast_node::snapshot::LiveNode { session: SessionId(session), ..heard(4) };
-            let mut live = ClusterSnapshot::default();
-            Arc::make_mut(&mut live.members).insert(NodeId(4), Arc::new(member));
-            live.silences.insert(NodeId(4), Duration::from_millis(silence_ms));
-            live
-        };
-        assert!(!is_duplicate(&of(4, 10), &sender), "these are its own heartbeats");
-        assert!(!is_duplicate(&of(9, 1_000), &sender), "the previous process is silent");
-        assert!(is_duplicate(&of(9, 10), &sender), "another process uses this node id");
-        assert!(!is_duplicate(&ClusterSnapshot::default(), &sender));
     }
 }

@@ -1,5 +1,6 @@
 //! Answers other agents: their calls, their gossip streams, and their orders in a drill.
 
+pub mod duplicates;
 mod fault;
 pub mod gossip_handler;
 pub mod handler;

@@ -21,6 +21,7 @@ use holdfast_common::limits::LOOP_QUEUE;
 use holdfast_config::AgentConfig;
 use holdfast_node::{snapshot::ClusterSnapshot, threads::Runtimes};
 use holdfast_observation::{ObserverParts, host_metrics};
+use holdfast_probes::host_name;
 use parts::Subsystems;
 use startup::Startup;
 use std::sync::Arc;
@@ -46,7 +47,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     if let Some(original) = copy_check.ask_at_start(startup.timing.answer_within).await {
         return Err(startup.give_way(&original, &mut processes).await);
     }
-    if startup.was_left_behind(config, &mut processes).await? {
+    if startup.was_left_behind(config, &mut copy_check, &mut processes).await? {
         return Ok(End::Restart);
     }
     let (snapshots, live) =
@@ -56,6 +57,10 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     if let Some(original) = copy_check.ask_by_log(&base, config.names_node).await {
         base.consensus.shutdown().await;
         return Err(startup.give_way(&original, &mut processes).await);
+    }
+    // Only now: a copy must not get the advice to leave.
+    if let Some((found, advice)) = host_name::difference(&config.name).filter(|_| !config.names_node) {
+        tracing::warn!("{found} {advice}");
     }
     // A voter's log has the profile, so the keeper never gets a wrong one.
     if profile::store(&base.local).await? {

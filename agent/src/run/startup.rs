@@ -4,7 +4,7 @@ use super::{serve, settings};
 use crate::{
     base::Base,
     cluster::{
-        copied_directory::copy_error,
+        copied_directory::{CopyCheck, copy_error},
         duplicate_identity, profile,
         recovery::{left_behind, plan},
         transport::RaftTransport,
@@ -35,7 +35,6 @@ use holdfast_node::{
     threads::Runtimes,
 };
 use holdfast_peer::raft::RaftStreams;
-use holdfast_probes::host_name;
 use holdfast_transport::{client::Peers, tls::Tls};
 use holdfast_workload::supervisor::Supervisor;
 use std::{path::PathBuf, sync::Arc};
@@ -86,9 +85,6 @@ impl Startup {
             tracing::warn!("{unused}");
         }
         let mut dir = DataDir::open(config)?;
-        if let Some((found, advice)) = host_name::difference(&config.name).filter(|_| !config.names_node) {
-            tracing::warn!("{found} {advice}");
-        }
         let timing = profile::at_start(&dir, config.profile);
         let signer = Arc::new(Signer::open(&dir.path, settings::passphrase(config)?)?);
         let tls = first_certificate::load(config, &dir.identity, &signer).await;
@@ -154,6 +150,7 @@ impl Startup {
     pub async fn was_left_behind(
         &self,
         config: &AgentConfig,
+        copy_check: &mut CopyCheck,
         processes: &mut KeptProcesses,
     ) -> Result<bool, AgentError> {
         let Self { identity, dir, .. } = self;
@@ -162,7 +159,14 @@ impl Startup {
         let (incarnation, within) = (Incarnation(dir.identity.incarnation), self.timing.answer_within);
         let asked =
             duplicate_identity::ensure_unique(identity, incarnation, cluster, &others, &self.peers, within);
-        let Some((new, notice)) = asked.await.map_err(AgentError::Ended)? else { return Ok(false) };
+        let (new, notice) = match asked.await {
+            Ok(None) => return Ok(false),
+            Ok(Some(replaced)) => replaced,
+            Err(why) => {
+                let Some(original) = copy_check.refused().await else { return Err(AgentError::Ended(why)) };
+                return Err(self.give_way(&original, processes).await);
+            }
+        };
         let KeptProcesses { keeper, guard_events, .. } = processes;
         left_behind::follow(&identity.name, &dir.path, new, &notice, &self.supervisor, keeper, guard_events)
             .await?;

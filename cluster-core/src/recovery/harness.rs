@@ -94,6 +94,7 @@ pub(crate) struct Got {
 }
 
 #[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant, reason = "most of them are commits")]
 enum Happens {
     Commit(Body, WallTime),
     Confirmed {

@@ -65,7 +65,9 @@ impl AddressWatcher {
 
     fn name_first_choice(&self) {
         let candidates = Network::read(self.listen.grpc, &[]).candidates();
-        if self.listen.choice.is_some() && candidates.len() > 1 {
+        if self.listen.choice.as_ref().is_some_and(|choice| candidates.contains(&choice.current()))
+            && candidates.len() > 1
+        {
             let candidates: Vec<String> = candidates.iter().map(IpAddr::to_string).collect();
             tracing::info!(
                 "this host has several addresses ({}), and announces {}; listen.advertise chooses another",

@@ -392,6 +392,6 @@ fn a_node_that_moves_dials_its_peers_and_all_learn_its_address() {
     lab.run_to(11_500);
     for host in 0..5 {
         assert_eq!(lab.hosts[host].members.member(id(3)).unwrap().record.address, "10.0.1.4:7400");
-        assert_eq!(lab.list(host), ALL_ALIVE);
+        assert_eq!(lab.list(host), super::ALL_ALIVE);
     }
 }

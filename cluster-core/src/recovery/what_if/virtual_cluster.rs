@@ -42,6 +42,7 @@ const SETTLED_AFTER_MS: u64 = 5_000;
 /// Decisions of the leader; a scenario that needs more isn't played to its end.
 const ROUNDS_MAX: usize = 50_000;
 
+#[allow(clippy::large_enum_variant, reason = "most events are commits")]
 enum Event {
     Step(Step),
     Declare(BTreeSet<NodeId>),

@@ -4,9 +4,11 @@
 use super::{SETTLES, access, check_at_most_once, in_empty_lab, of_founders, start_stampers};
 use crate::lab::{
     Lab, LabError,
+    command::tool,
     network::HUB_ADDRESS,
     report::{Report, Run},
     state::Status,
+    wait::wait_until,
 };
 use std::{
     fmt::Write as _,
@@ -15,12 +17,13 @@ use std::{
 };
 
 const SEED: &str = "all.lab.example";
-/// The hosts with both versions of IP. One more has only IPv6.
+/// The hosts with both versions of IP. One more has only IPv6, and the last one is a copy.
 const HOSTS: usize = 3;
+const COPY: usize = HOSTS + 1;
 const BACK_WITHIN: Duration = Duration::from_secs(10);
 
 pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
-    in_empty_lab(of_founders(HOSTS + 1, 1), |lab| {
+    in_empty_lab(of_founders(HOSTS + 2, 1), |lab| {
         let name_files = configure(lab)?;
         let token = access::found_configured(lab, HOSTS)?;
         let workloads = start_stampers(lab, HOSTS)?;
@@ -35,6 +38,8 @@ pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
             run.check(after.processes() == before, || format!("processes have ended: {}", after.brief()));
             report.add(run);
         }
+
+        report.add(start_copy(lab)?);
 
         let mut run = Run::new("after a power cut, Docker's bridge is there before DHCP answers");
         for host in 0..HOSTS {
@@ -65,11 +70,11 @@ fn configure(lab: &mut Lab) -> Result<Vec<PathBuf>, LabError> {
     for (at, host) in lab.hosts.iter_mut().enumerate() {
         files.push(host.replace_file("/etc/hosts", "")?);
         host.replace_file("/etc/host.conf", "multi on\n")?;
-        let expect = if at == 0 { "expect = 1\n" } else { "" };
+        // The first host has no seeds, so the others must find it. They have tokens, so `expect` must not count.
+        let join =
+            if at == 0 { String::new() } else { format!("[join]\nseeds = [\"{SEED}\"]\nexpect = 1\n") };
         let (name, data) = (&host.name, host.directory.join("data"));
-        let text = format!(
-            "name = \"{name}\"\ncluster = \"lab\"\ndata_dir = {data:?}\n[join]\nseeds = [\"{SEED}\"]\n{expect}"
-        );
+        let text = format!("name = \"{name}\"\ncluster = \"lab\"\ndata_dir = {data:?}\n{join}");
         std::fs::write(host.config(), text).map_err(LabError::io("write an agent's file"))?;
     }
     publish(&files, &ipv4_addresses(lab))?;
@@ -103,12 +108,18 @@ fn assign(
     name_files: &[PathBuf],
 ) -> Result<Status, LabError> {
     for host in hosts {
+        lab.hosts[*host].address = format!("10.77.{network}.{}:7400", host + 1);
+    }
+    publish(name_files, &ipv4_addresses(lab))?;
+    for host in hosts.iter().rev() {
+        if *host == 0 {
+            // Meanwhile the others find each other, and elect a leader.
+            std::thread::sleep(Duration::from_millis(1_500));
+        }
         let address = format!("10.77.{network}.{}", host + 1);
         lab.net().ip(*host, &format!("addr add {address}/16 dev eth0"))?;
         lab.net().ip(*host, &format!("route replace default via {HUB_ADDRESS}"))?;
-        lab.hosts[*host].address = format!("{address}:7400");
     }
-    publish(name_files, &ipv4_addresses(lab))?;
     let began = Instant::now();
     let is_listed = |status: &Status| {
         lab.hosts[..HOSTS]
@@ -120,6 +131,33 @@ fn assign(
     run.took("one cluster", Some(took));
     run.check(took < BACK_WITHIN, || format!("it took {took:?}"));
     until_healthy(lab, HOSTS)
+}
+
+fn start_copy(lab: &mut Lab) -> Result<Run, LabError> {
+    let mut run = Run::new("an image of a member starts before DHCP answers");
+    let before = until_healthy(lab, HOSTS)?.processes();
+    let [from, to] = [2, COPY].map(|host| lab.hosts[host].directory.join("data").display().to_string());
+    // A file may be replaced while it is copied. The process ids in `guards` mean nothing on another machine.
+    tool(&["sh", "-c", "cp -a \"$0\" \"$1\"; rm -r \"$1/guards\"", &from, &to], None)?;
+    let (name, copy) = (lab.hosts[2].name.clone(), &mut lab.hosts[COPY]);
+    copy.set_variable("HOLDFAST_NAME", &name);
+    copy.replace_file("/proc/sys/kernel/random/boot_id", "00000000-0000-4000-8000-000000000048\n")?;
+    lab.net().ip(COPY, "-4 addr flush dev eth0")?;
+    lab.start(COPY)?;
+    let log = lab.hosts[COPY].log();
+    let until_said = |words: &str| {
+        wait_until(words, SETTLES, || {
+            let said = std::fs::read_to_string(&log).unwrap_or_default();
+            if said.contains(words) { Ok(()) } else { Err(said) }
+        })
+    };
+    until_said("the agent runs")?;
+    lab.net().ip(COPY, "addr add 10.77.9.9/16 dev eth0")?;
+    until_said("another agent runs as node")?;
+    lab.power_off(COPY)?;
+    let after = until_healthy(lab, HOSTS)?;
+    run.check(after.processes() == before, || format!("processes have ended: {}", after.brief()));
+    Ok(run)
 }
 
 fn join_by_ipv6(lab: &mut Lab, token: &str, name_files: &[PathBuf]) -> Result<Run, LabError> {
