@@ -29,10 +29,17 @@ pub fn report(error: &CliError, json: bool) {
         return;
     }
     eprintln!("holdfast: {error}");
-    if json && !session::has_printed() {
+    if json && is_answer(error) && !session::has_printed() {
         // It is no further error if the reader has ended.
         let _ = session::print(&format!("{}\n", render(error)));
     }
+}
+
+/// Whether the error tells something about the request. Otherwise standard output stays empty: programs that wait for an
+/// agent or a leader take any object there for the answer.
+fn is_answer(error: &CliError) -> bool {
+    matches!(client_error(error), Some(ClientError::Unclear { .. }))
+        || !matches!(code(error), "no_agent" | "unavailable")
 }
 
 fn render(error: &CliError) -> String {
@@ -129,12 +136,21 @@ mod tests {
     }
 
     #[test]
+    fn nothing_is_printed_while_no_agent_or_leader_answers() {
+        let lost = ClientError::NoAnswer { address: "n1:7400".into(), cause: "broken pipe".into() };
+        assert!(!is_answer(&lost.into()) && !is_answer(&refused(Code::Unavailable, "NO_LEADER").into()));
+        assert!(is_answer(&refused(Code::NotFound, "WORKLOAD_NOT_FOUND").into()));
+    }
+
+    #[test]
     fn a_change_that_may_have_been_made_has_its_id() {
         let lost = ClientError::NoAnswer { address: "n1:7400".into(), cause: "broken pipe".into() };
         for (cause, expected) in
             [(lost, "no_agent"), (refused(Code::DeadlineExceeded, "TIMEOUT"), "unavailable")]
         {
-            let printed: Value = serde_json::from_str(&render(&cause.of_change().into())).unwrap();
+            let error = CliError::from(cause.of_change());
+            assert!(is_answer(&error));
+            let printed: Value = serde_json::from_str(&render(&error)).unwrap();
             assert_eq!(printed["error"]["code"], expected);
             assert_eq!(printed["error"]["request_id"], crate::request_ids::first());
         }
