@@ -133,6 +133,19 @@ mod tests {
     }
 
     #[test]
+    fn format_1_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = r#"{"format": 1, "address": "b", "host_name": "web-2",
+            "earlier": [{"address": "a", "left_at_ms": 1, "is_renamed": true}],
+            "original": {"address": "a", "copy_has_run": false}}"#;
+        std::fs::write(HostRecord::path(dir.path()), text).unwrap();
+        let mut record = HostRecord::new("a".into(), "web-1".into());
+        record.record_start(WallTime(1), "b", "web-2");
+        record.original = Some(Original { address: "a".into(), copy_has_run: false });
+        assert_eq!(HostRecord::load(dir.path()), Some(record));
+    }
+
+    #[test]
     fn a_saved_record_is_read_back_and_a_damaged_one_counts_as_none() {
         let dir = tempfile::tempdir().unwrap();
         let mut record = HostRecord::new("a".into(), "web-1".into());

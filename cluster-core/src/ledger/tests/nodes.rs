@@ -225,16 +225,16 @@ fn an_agent_whose_node_was_removed_is_rejected_until_it_restarts() {
 #[test]
 fn a_late_entry_doesnt_bring_back_the_address_that_a_host_has_lost() {
     let up = |address: &str, of_session, at| {
-        let mut body = node_up("a", 1, None);
+        let mut body = node_up("n1", 1, None);
         let Body::NodeUp { profile, session, incarnation, .. } = &mut body else { unreachable!() };
         (profile.address, *session, *incarnation) =
             (address.to_owned(), SessionId(of_session), Incarnation(at));
         body
     };
-    let mut script = Script::with(&["a"]);
+    let mut script = Script::with(&["n1"]);
     script.ok(up("new:7400", 1, 3));
     script.ok(up("old:7400", 1, 2));
-    assert_eq!(script.node("a").profile.address, "new:7400");
+    assert_eq!(script.node("n1").profile.address, "new:7400");
     script.ok(up("restarted:7400", 2, 2));
-    assert_eq!(script.node("a").profile.address, "restarted:7400");
+    assert_eq!(script.node("n1").profile.address, "restarted:7400");
 }
