@@ -53,7 +53,9 @@ impl Cluster {
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         let output = child.wait_with_output().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-        let json = serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("{line}: {e}: {stderr}"));
+        // Nothing is printed until the agent answers and leads.
+        let printed: &[u8] = if output.stdout.is_empty() { b"null" } else { &output.stdout };
+        let json = serde_json::from_slice(printed).unwrap_or_else(|e| panic!("{line}: {e}: {stderr}"));
         Ended { code: output.status.code().unwrap(), json, stderr }
     }
 
