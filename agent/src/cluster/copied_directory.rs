@@ -194,7 +194,7 @@ impl CopyCheck {
         addresses.retain(|address| *address != self.own_address() || is_of_this_host(address) != Some(true));
         // Connections of their own: an earlier address is no member, and its silence is no trouble to report.
         let peers = Peers::new(self.tls.clone());
-        // Without the cluster's name, any agent only says who it is, and doesn't take this one for a member.
+        // Without the cluster's name, an agent only returns its identity, and doesn't treat this one as a member.
         let mine = meeting(&self.identity, Incarnation(0), None);
         let mine = Arc::new(DiscoveryMessage { cluster_name: String::new(), ..mine });
         let mut answers = discover_all(&peers, addresses, &mine, within);
