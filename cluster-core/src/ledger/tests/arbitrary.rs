@@ -112,7 +112,7 @@ fn assert_consistent(ledger: &Ledger) {
             );
             assert!(slot.failure.is_none_or(|f| ledger.failures[&f].recovered_at.is_none()));
             assert!(
-                *index < workload.spec.replicas || slot.placement.is_some(),
+                workload.has_index(*index) || slot.placement.is_some(),
                 "an empty surplus slot wasn't removed"
             );
         }
