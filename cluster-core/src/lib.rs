@@ -4,6 +4,7 @@
 //! Each state machine has one entry point, `step(now, event, …)`. Time and randomness are arguments, and required
 //! actions are returned as data. The agent and the simulator run the same state machines.
 
+pub mod address;
 pub mod alerting;
 pub mod availability;
 mod calendar;

@@ -61,6 +61,10 @@ pub const SLOTS_MAX: usize = 50_000;
 pub const PAUSES_MAX: usize = 64;
 /// Named ports of one workload; more are refused.
 pub const PORTS_MAX: usize = 32;
+/// Addresses of one workload; more are rejected.
+pub const ADDRESSES_MAX: usize = 16;
+/// The longest `drain_wait`; a longer one is rejected. A shutdown of the host waits for it.
+pub const DRAIN_WAIT_MAX_MS: u64 = 5 * 60_000;
 /// Ports that are assigned where a workload asks for port 0: below those that Linux gives to clients.
 pub const ASSIGNED_PORTS: core::ops::RangeInclusive<u16> = 20_000..=32_000;
 /// Specifications of one workload that are kept, with the current one; at the limit the oldest is forgotten.

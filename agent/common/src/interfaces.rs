@@ -9,9 +9,15 @@ use std::{
 
 /// Flags of an address in `/proc/net/if_inet6`.
 const TEMPORARY: u8 = 0x01;
+const NO_DUPLICATE_CHECK: u8 = 0x02;
 const DUPLICATE: u8 = 0x08;
 const DEPRECATED: u8 = 0x20;
 const TENTATIVE: u8 = 0x40;
+const PERMANENT: u8 = 0x80;
+
+/// How the label of an IPv4 address ends that Holdfast has set for a workload. IPv6 has no labels, and such an address is
+/// known by its flags.
+pub const WORKLOAD_LABEL: &str = ":hf";
 
 /// How the interfaces begin that container engines and hypervisors make for their guests.
 const GUEST_INTERFACES: &[&str] =
@@ -54,11 +60,11 @@ fn bits(ip: IpAddr) -> u128 {
 }
 
 /// All addresses by which other hosts could reach this one, in the kernel's order. Those of loopback and of a single link
-/// are left out, and so are IPv6 addresses that the kernel hasn't found to be unique yet.
+/// are left out, and so are those of workloads, and IPv6 addresses that the kernel hasn't found to be unique yet.
 pub fn addresses() -> io::Result<Vec<HostAddress>> {
     let mut found = all_addresses()?;
     found.retain(|address| !address.ip.is_loopback() && !is_link_local(address.ip));
-    let flags = ipv6_flags(&std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default());
+    let flags = read_ipv6_flags();
     found.retain_mut(|address| {
         let flags = flags.iter().find(|(ip, _)| address.ip == *ip).map_or(0, |(_, flags)| *flags);
         address.is_transient = flags & (TEMPORARY | DEPRECATED) != 0;
@@ -67,8 +73,47 @@ pub fn addresses() -> io::Result<Vec<HostAddress>> {
     Ok(found)
 }
 
-/// Every address that an interface has.
+/// Every address that an interface has, except for those of workloads.
 pub fn all_addresses() -> io::Result<Vec<HostAddress>> {
+    Ok(own_and_of_workloads()?.0)
+}
+
+/// Every address that an interface has: the host's own, and those that Holdfast has set for workloads.
+pub fn own_and_of_workloads() -> io::Result<(Vec<HostAddress>, Vec<HostAddress>)> {
+    let (mut own, mut of_workloads, mut flags) = (Vec::new(), Vec::new(), None);
+    for (address, has_label) in labelled_addresses()? {
+        let mut has_flags = || {
+            let mut flags = flags.get_or_insert_with(read_ipv6_flags).iter();
+            flags.any(|(ip, flags)| address.ip == *ip && are_flags_of_workload(*flags))
+        };
+        if has_label || (address.prefix == 128 && !address.ip.is_loopback() && has_flags()) {
+            of_workloads.push(address);
+        } else {
+            own.push(address);
+        }
+    }
+    Ok((own, of_workloads))
+}
+
+const fn are_flags_of_workload(flags: u8) -> bool {
+    flags & (NO_DUPLICATE_CHECK | DEPRECATED | PERMANENT) == NO_DUPLICATE_CHECK | DEPRECATED
+}
+
+/// Whether this notice of netlink says that an address of a workload was set or renewed. That happens every second.
+#[must_use]
+pub fn is_workload_renewal(notice: &[u8]) -> bool {
+    let &[_, _, _, _, kind_0, kind_1, ..] = notice else { return false };
+    let Some(&[_family, prefix, flags]) = notice.get(16..19) else { return false };
+    let is_label = |bytes: &[u8]| bytes.strip_suffix(b"\0") == Some(WORKLOAD_LABEL.as_bytes());
+    u16::from_ne_bytes([kind_0, kind_1]) == libc::RTM_NEWADDR
+        && match prefix {
+            128 => are_flags_of_workload(flags),
+            _ => notice.windows(WORKLOAD_LABEL.len() + 1).any(is_label),
+        }
+}
+
+/// Every address, and whether it has the label of a workload's address.
+fn labelled_addresses() -> io::Result<Vec<(HostAddress, bool)>> {
     let mut first: *mut libc::ifaddrs = ptr::null_mut();
     // SAFETY: `first` is a valid place for the list's address.
     if unsafe { libc::getifaddrs(&raw mut first) } != 0 {
@@ -80,14 +125,15 @@ pub fn all_addresses() -> io::Result<Vec<HostAddress>> {
         while let Some(entry) = next.as_ref() {
             if let Some(ip) = ip_of(entry.ifa_addr) {
                 let label = CStr::from_ptr(entry.ifa_name).to_string_lossy();
-                found.push(HostAddress {
+                let address = HostAddress {
                     ip,
                     prefix: ip_of(entry.ifa_netmask).map_or(128, |mask| bits(mask).count_ones()),
                     // The label of an IPv4 address may be `eth0:1`.
                     interface: label.split(':').next().unwrap_or_default().to_owned(),
                     has_link: entry.ifa_flags & libc::IFF_RUNNING.unsigned_abs() != 0,
                     is_transient: false,
-                });
+                };
+                found.push((address, label.ends_with(WORKLOAD_LABEL)));
             }
             next = entry.ifa_next;
         }
@@ -112,6 +158,11 @@ unsafe fn ip_of(address: *const libc::sockaddr) -> Option<IpAddr> {
             _ => None,
         }
     }
+}
+
+fn read_ipv6_flags() -> Vec<(Ipv6Addr, u8)> {
+    // Not `/proc/net`, which shows the namespace of the main thread.
+    ipv6_flags(&std::fs::read_to_string("/proc/thread-self/net/if_inet6").unwrap_or_default())
 }
 
 fn ipv6_flags(table: &str) -> Vec<(Ipv6Addr, u8)> {

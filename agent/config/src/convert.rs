@@ -6,7 +6,7 @@
 use cluster_core::time::WallTime;
 use holdfast_proto::{milliseconds, timestamp};
 use prost_types::Timestamp;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 /// A value that a message has as `W`.
 pub trait ToWire<W> {
@@ -33,6 +33,8 @@ pub enum InvalidValue {
     NoExec,
     #[error("port {name} = {port} is above 65535")]
     Port { name: String, port: u32 },
+    #[error("\"{}\" isn't an IP address", .0.escape_debug())]
+    Ip(String),
     #[error("a secret has neither a file nor a variable")]
     NoSource,
     #[error("its data has no backup")]
@@ -181,6 +183,18 @@ impl ToWire<u32> for u8 {
 impl ToWire<u32> for u16 {
     fn to_wire(&self) -> u32 {
         (*self).into()
+    }
+}
+
+impl ToWire<String> for IpAddr {
+    fn to_wire(&self) -> String {
+        self.to_string()
+    }
+}
+
+impl FromWire<String> for IpAddr {
+    fn from_wire(text: &String) -> Result<Self, InvalidValue> {
+        text.parse().map_err(|_| InvalidValue::Ip(text.clone()))
     }
 }
 

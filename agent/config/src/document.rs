@@ -118,6 +118,12 @@ pub struct Section<'d> {
 
 type Found<T> = Result<Option<T>, FileError>;
 
+/// A value that may be a text, or a table with further settings.
+pub enum Item<'d> {
+    Text(&'d str),
+    Table(Section<'d>),
+}
+
 impl<'d> Section<'d> {
     /// Rejects every key that isn't in `known`. Keys in `unbuilt` are documented but not implemented yet, and have an
     /// error of their own.
@@ -248,6 +254,23 @@ impl<'d> Section<'d> {
                 None => Err(self.wrong_type(key, item.get_ref(), &wanted)),
             })
             .collect()
+    }
+
+    /// The value of `key` if it is a text or a table, and its items if it is a list of those. `wanted` describes that.
+    pub fn items(&self, key: &str, wanted: &str) -> Result<Vec<Item<'d>>, FileError> {
+        let Some((_, value)) = self.entry(key) else { return Ok(Vec::new()) };
+        let item = |item: &'d Spanned<DeValue<'d>>| match (item.get_ref().as_str(), item.get_ref().as_table())
+        {
+            (Some(text), _) => Ok(Item::Text(text)),
+            (_, Some(table)) => {
+                Ok(Item::Table(self.subsection(self.full_key(key), item.span().start, table)))
+            }
+            _ => Err(self.wrong_type(key, item.get_ref(), wanted)),
+        };
+        match value.get_ref().as_array() {
+            Some(list) => list.iter().map(item).collect(),
+            None => Ok(vec![item(value)?]),
+        }
     }
 
     /// All keys, in the order of the file: for tables whose keys are names that the user chose.

@@ -2,6 +2,7 @@
 //!
 //! The command line is in `holdfast_cli`, and `holdfast_transport::tls` loads keys and certificates.
 
+mod address;
 mod agent;
 pub mod alerting;
 pub mod alertmanager;

@@ -4,6 +4,7 @@
 //! mistake. Rules that depend on a wrong value aren't checked, so that one mistake causes one error.
 
 use super::{
+    address::addresses,
     check::{check_url, checks},
     document::{Document, FileError, Section},
     driver::driver,
@@ -15,7 +16,10 @@ use super::{
     scheduling::{placement, resources, schedule, update},
     workload_message::to_wire,
 };
-use cluster_core::ledger::{Driver, Kind, MetricsSpec, WorkloadSpec};
+use cluster_core::{
+    ledger::{Driver, Kind, MetricsSpec, WorkloadSpec},
+    limits::DRAIN_WAIT_MAX_MS,
+};
 use holdfast_proto::v1;
 use std::collections::BTreeMap;
 
@@ -71,7 +75,7 @@ const KINDS: [(&str, Kind); 5] = [
     ("cron", Kind::Cron),
 ];
 
-pub(super) const KEYS: [&str; 20] = [
+pub(super) const KEYS: [&str; 22] = [
     "kind",
     "replicas",
     "priority",
@@ -80,6 +84,8 @@ pub(super) const KEYS: [&str; 20] = [
     "missed",
     "deadline",
     "ports",
+    "address",
+    "drain_wait",
     "driver",
     "exec",
     "systemd",
@@ -96,7 +102,7 @@ pub(super) const KEYS: [&str; 20] = [
 
 /// After a mistake the result is of no use.
 fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> WorkloadSpec {
-    for unknown in section.refused(&KEYS, &["address"]) {
+    for unknown in section.unknown(&KEYS) {
         mistakes.add(unknown);
     }
     // `None`: it isn't known which kind is meant.
@@ -116,6 +122,11 @@ fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> Workl
     if let Some(job @ (Kind::Once | Kind::Cron)) = kind.filter(|_| !checks.is_empty()) {
         let what = format!("a {} workload runs to its end, and isn't checked; take it out", job.word());
         mistakes.add(section.bad("check", what));
+    }
+    if let Some(job @ (Kind::Once | Kind::Cron)) = kind {
+        for key in ["address", "drain_wait"].into_iter().filter(|key| section.has(key)) {
+            mistakes.add(section.bad(key, format!("a {} workload has no clients; take it out", job.word())));
+        }
     }
     if data.is_some() && kind.is_some_and(|kind| !matches!(kind, Kind::Singleton | Kind::Replicas)) {
         mistakes.add(section.bad("data", "only a singleton or replicas can have data; take it out"));
@@ -139,6 +150,8 @@ fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> Workl
         data,
         metrics: metrics(section, mistakes),
         deadline_ms: mistakes.or_default(deadline(kind, section)),
+        addresses: addresses(section, mistakes),
+        drain_wait_ms: mistakes.or_default(time(section, "drain_wait", 0..=DRAIN_WAIT_MAX_MS)),
     }
 }
 

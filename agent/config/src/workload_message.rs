@@ -4,9 +4,9 @@ use crate::convert::{
     FromWire, InvalidValue, ToWire, convert_enum, convert_oneof, convert_struct, or_default,
 };
 use cluster_core::ledger::{
-    BackupSpec, CheckSpec, CronSchedule, DataSpec, DockerSpec, Driver, ExecSpec, Hook, Hooks, KeepLonger,
-    Kind, MetricsSpec, MoveAfter, PlacementSpec, Probe, Pull, RecoverySpec, Resources, Restore, Secret,
-    Spread, StopSignal, UpdateSpec, WorkloadSpec,
+    AddressSpec, BackupSpec, CheckSpec, CronSchedule, DataSpec, DockerSpec, Driver, ExecSpec, Hook, Hooks,
+    KeepLonger, Kind, MetricsSpec, MoveAfter, PlacementSpec, Probe, Pull, RecoverySpec, Resources, Restore,
+    Secret, Spread, StopSignal, UpdateSpec, WorkloadSpec,
 };
 use holdfast_proto::v1::{self, StepAction, secret_source::Source};
 use std::collections::BTreeMap;
@@ -49,6 +49,8 @@ convert_struct! {
         data,
         metrics,
         deadline_ms,
+        addresses,
+        drain_wait_ms,
     }
     read { driver = read_driver(message)? }
     write {
@@ -71,6 +73,18 @@ convert_struct! { UpdateSpec <=> UpdateSpec { max_unavailable, healthy_within_ms
 convert_struct! { Hooks <=> HookSpecs { pre_start, post_start, pre_stop, post_stop } }
 convert_struct! { Hook <=> HookSpec { command, timeout_ms } }
 convert_struct! { MetricsSpec <=> MetricsSpec { url } }
+
+convert_struct! {
+    AddressSpec(address) <=> AddressSpec(message) {
+        ip,
+        interface,
+        command,
+        port = message.port.map(|port| {
+            u16::try_from(port).map_err(|_| InvalidValue::Port { name: message.ip.clone(), port })
+        }).transpose()?,
+        probe,
+    }
+}
 
 convert_struct! {
     DockerSpec(docker) <=> DockerSpec(message) { image, pull, volumes, network, ports = read_ports(&message.ports)?, ignore_healthcheck }

@@ -138,10 +138,6 @@ fn every_mistake_has_an_error() {
             "w.toml:2: unknown key workload.web.exec.comand; did you mean workload.web.exec.command?",
         ),
         (
-            "address = \"10.0.0.9\"",
-            "w.toml:2: workload.web.address isn't supported by this version yet; take it out",
-        ),
-        (
             "resources.cpu = 0\nexec.command = [\"a\"]",
             "w.toml:2: workload.web.resources.cpu: 0 is out of range; write a number of CPUs, like 0.5, up to 1024",
         ),

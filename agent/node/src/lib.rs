@@ -4,6 +4,7 @@
 
 pub mod contacts;
 pub mod data_dir;
+pub mod directory;
 pub mod host_file;
 pub mod membership;
 pub mod node_file;

@@ -7,7 +7,7 @@ use cluster_core::{
 };
 use holdfast_peer::read_index::{LeaderReport, Unreached};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, RwLock},
     time::Duration,
 };
@@ -74,6 +74,9 @@ pub struct ClusterSnapshot {
     pub notes: Vec<String>,
     /// Living members that this agent can't reach.
     pub unreached: Vec<Unreached>,
+    /// The slots of this node whose instance doesn't serve now, by workload and index. The ledger shows that later, and
+    /// not at all without a leader.
+    pub not_serving: Arc<BTreeSet<(String, u32)>>,
 }
 
 impl ClusterSnapshot {

@@ -75,6 +75,7 @@ const ZH: Phrases = Phrases {
         ("CrashLoop", "反复崩溃"),
         ("JobFailed", "任务失败"),
         ("JobOverdue", "任务逾期"),
+        ("AddressTrouble", "地址故障"),
         ("Test", "测试"),
     ],
 };

@@ -6,6 +6,7 @@
 //!
 //! Not here: the texts (`text` and `text_*`), users' rules (`user_rules`), routes, sending (`outbox`).
 
+mod addresses;
 mod data;
 mod jobs;
 mod outage;
@@ -76,7 +77,7 @@ pub const BACKUPS_MISSED: u32 = 2;
 pub const QUARANTINED_FOR: Duration = Duration::from_mins(1);
 
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
-pub const BUILT_IN: [&str; 26] = [
+pub const BUILT_IN: [&str; 27] = [
     "NodeDead",
     "LeaseLost",
     "AgentDown",
@@ -88,6 +89,7 @@ pub const BUILT_IN: [&str; 26] = [
     "JobOverdue",
     "Unplaceable",
     "UpdateRolledBack",
+    "AddressTrouble",
     "BackupOverdue",
     "LedgerBackupOverdue",
     "DataLeft",
@@ -184,6 +186,7 @@ impl Rules {
         evaluation.instances();
         evaluation.updates();
         evaluation.overdue_runs();
+        evaluation.addresses();
         evaluation.backups();
         evaluation.ledger_backup();
         evaluation.data();

@@ -107,6 +107,7 @@ impl Ledger {
             Report::MemoryKills { count } => self.apply_memory_kills(entry, reported, *count),
             Report::PortsChosen { ports } => self.apply_ports_chosen(reported, ports),
             Report::Finished => self.apply_finished(entry, reported),
+            Report::Addresses { statuses } => self.apply_addresses(entry, reported, statuses),
         }
         Ok(Reply::Done)
     }

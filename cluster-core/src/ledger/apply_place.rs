@@ -97,6 +97,7 @@ impl Ledger {
             stop_timeout_ms: None,
             kept_through: 0,
             finished_at: None,
+            addresses: Vec::new(),
         });
         if let Some(drained) = self.nodes.get_mut(&node).filter(|node| node.scheduling == Scheduling::Drained)
         {

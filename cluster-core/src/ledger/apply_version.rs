@@ -108,6 +108,11 @@ impl Ledger {
             return Err(reject(RejectionReason::Unchanged, message));
         }
         let (version, spec) = (found.version, found.spec.as_deref().expect("it differs").clone());
+        // The leader's rollback isn't refused. The hosts find out if two workloads have one address then.
+        if failed.is_none() {
+            self.check_addresses(core::slice::from_ref(&spec))?;
+        }
+        let workload = self.workload_mut(name)?;
         let note = match failed {
             Some(failed) => {
                 format!("back to version {version}, as version {} failed: {}", failed.version, failed.reason)

@@ -53,6 +53,7 @@ impl Ledger {
                 return Err(reject(RejectionReason::KindChange, message));
             }
         }
+        self.check_addresses(specs)?;
         let new = names.iter().filter(|name| !self.workloads.contains_key(name)).count();
         if self.workloads.len() + new > WORKLOADS_MAX {
             return Err(reject(
@@ -313,6 +314,8 @@ impl WorkloadSpec {
         let hooks = [&hooks.pre_start, &hooks.post_start, &hooks.pre_stop, &hooks.post_stop];
         texts.extend(hooks.into_iter().flatten().flat_map(|hook| &hook.command));
         texts.extend(self.schedule.iter().flat_map(|schedule| [&schedule.cron, &schedule.timezone]));
+        let commands = self.addresses.iter().filter_map(|address| address.command.as_ref());
+        texts.extend(commands.flat_map(|hook| &hook.command));
         let secrets = self.exec.secrets.values();
         texts.extend(secrets.map(|secret| match secret {
             Secret::File(text) | Secret::Env(text) => text,
@@ -333,6 +336,8 @@ impl WorkloadSpec {
         const AROUND_BYTES: usize = 8;
         /// Size of a health check without its target.
         const CHECK_BYTES: usize = 128;
+        /// Size of an address without its command.
+        const ADDRESS_BYTES: usize = 96;
         let exec = &self.exec;
         let texts = exec.command.iter().chain(&exec.user).chain(&exec.group).chain(&exec.working_dir);
         let texts = texts.chain(exec.env.keys()).chain(exec.env.values()).chain(self.ports.keys());
@@ -342,6 +347,10 @@ impl WorkloadSpec {
             let host = if let Probe::HttpHost { host, .. } = &check.probe { host.len() } else { 0 };
             CHECK_BYTES + check.probe.target().len() + host
         });
-        FIXED_BYTES + 2 * self.name.len() + texts + checks.sum::<usize>()
+        FIXED_BYTES
+            + 2 * self.name.len()
+            + texts
+            + checks.sum::<usize>()
+            + self.addresses.len() * ADDRESS_BYTES
     }
 }

@@ -146,6 +146,7 @@ impl Body {
                     | Report::MemoryKills { .. }
                     | Report::PortsChosen { .. }
                     | Report::Finished
+                    | Report::Addresses { .. }
                     | Report::SnapshotFound { .. },
                 ..
             } => 3,

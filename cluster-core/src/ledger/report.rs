@@ -1,6 +1,8 @@
 //! What a node reports about an instance that is or was placed on it.
 
-use super::{state_backup::Snapshot, state_diagnosis::LastWords, state_workload::Exit};
+use super::{
+    state_address::AddressStatus, state_backup::Snapshot, state_diagnosis::LastWords, state_workload::Exit,
+};
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -95,4 +97,8 @@ pub enum Report {
     },
     /// The instance of a service has ended with exit code 0 after a healthy run, and starts again. Feature level 3.
     Finished,
+    /// What the host has of the addresses of the workload. Replaces the last such report. Feature level 3.
+    Addresses {
+        statuses: Vec<AddressStatus>,
+    },
 }

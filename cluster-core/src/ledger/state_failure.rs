@@ -145,6 +145,8 @@ pub enum EventType {
     VotersChanged,
     /// An instance went on without its newest data, or that data was saved. From feature level 3 on.
     DataLeft,
+    /// A host has taken an address of a workload, or reports a problem with it. From feature level 3 on.
+    AddressChanged,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

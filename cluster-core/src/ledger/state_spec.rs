@@ -5,6 +5,7 @@
 
 use super::{
     state::is_default,
+    state_address::AddressSpec,
     state_check::{CheckSpec, Probe},
     state_recovery::{MoveAfter, RecoverySpec, Restore},
 };
@@ -75,12 +76,21 @@ pub struct WorkloadSpec {
     /// For jobs only: how long a run may take, with all of its attempts. From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub deadline_ms: Option<u64>,
+    /// The addresses that follow its instances. From feature level 3 on, as what follows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub addresses: Vec<AddressSpec>,
+    /// How long an instance goes on serving after it has left addresses, names and lists. See `drain_wait`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub drain_wait_ms: Option<u64>,
 }
 
 /// How long a host must be lost before an instance with data starts elsewhere. Servers take minutes to boot.
 pub const MOVE_AFTER: Duration = Duration::from_secs(5 * 60);
 /// How long an instance waits frozen for its lease, unless its file says otherwise.
 pub const FREEZE_FOR_MS: u64 = 60_000;
+/// How long clients take to notice that an instance has left: an answer of DNS is valid for a second, a resolver may have
+/// it for another one, and balancers ask once a second.
+pub const DRAIN_WAIT_MS: u64 = 3_000;
 
 /// How long downloading an image, or saving or restoring data, usually takes at most.
 const TRANSFER_MS: u64 = 60 * 60 * 1_000;
@@ -112,6 +122,8 @@ impl WorkloadSpec {
             data: None,
             metrics: None,
             deadline_ms: None,
+            addresses: Vec::new(),
+            drain_wait_ms: None,
         }
     }
 
@@ -139,6 +151,8 @@ impl WorkloadSpec {
         let data = self.data.as_ref();
         self.recovery.is_of_level_2()
             && self.deadline_ms.is_none()
+            && self.addresses.is_empty()
+            && self.drain_wait_ms.is_none()
             && self.exec.group.is_none()
             && !self.checks.iter().any(|check| matches!(check.probe, Probe::HttpHost { .. }))
             && !matches!(&self.driver, Driver::Docker(docker) if docker.ignore_healthcheck)
@@ -262,12 +276,22 @@ impl WorkloadSpec {
         matches!(self.kind, Kind::Singleton | Kind::Replicas | Kind::Daemon)
     }
 
+    /// How long a planned stop waits before it ends an instance that has served. By default it waits only if clients may
+    /// know the instance, and have another one to go to.
+    #[must_use]
+    pub fn drain_wait(&self, others_serve: bool) -> Duration {
+        let is_listed = !self.ports.is_empty() || !self.addresses.is_empty();
+        let usual = if others_serve && is_listed && !self.runs_once() { DRAIN_WAIT_MS } else { 0 };
+        Duration::from_millis(self.drain_wait_ms.unwrap_or(usual))
+    }
+
     /// How long an instance may take to end after the order, with the steps around its end.
     #[must_use]
     pub fn stops_within_ms(&self) -> u64 {
         let Hooks { pre_stop, post_stop, .. } = &self.hooks;
         let data = if self.data.is_some() { TRANSFER_MS } else { 0 };
-        self.recovery.stop_timeout_ms + timeout_ms(pre_stop) + timeout_ms(post_stop) + data
+        let drain = u64::try_from(self.drain_wait(true).as_millis()).unwrap_or_default();
+        drain + self.recovery.stop_timeout_ms + timeout_ms(pre_stop) + timeout_ms(post_stop) + data
     }
 
     /// How long the steps around the start of an instance may take.

@@ -2,6 +2,7 @@
 
 use super::{
     state::{DeathRecord, is_default},
+    state_address::{AddressStatus, LastHolder},
     state_backup::{BackupStatus, DataRole, LeftData, LossAccepted, NewestData, Restoring},
     state_check::CheckResult,
     state_diagnosis::LastWords,
@@ -56,6 +57,8 @@ pub struct Workload {
     pub gaps: BTreeSet<u32>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub overdue: Option<OverdueRun>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_holders: Vec<LastHolder>,
 }
 
 impl Workload {
@@ -79,6 +82,7 @@ impl Workload {
             last_run_due: WallTime::default(),
             gaps: BTreeSet::new(),
             overdue: None,
+            last_holders: Vec::new(),
         }
     }
 }
@@ -280,6 +284,9 @@ pub struct Placement {
     /// When it last ended with exit code 0 after a healthy run, and was started again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub finished_at: Option<WallTime>,
+    /// What its host has reported about the addresses of the workload.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub addresses: Vec<AddressStatus>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,6 +5,7 @@
 use super::state_recovery::MoveAfter;
 use super::{
     apply::reject,
+    apply_address,
     rejection::{Rejection, RejectionReason},
     state::{NodeProfile, Settings},
     state_spec::{Driver, Kind, WorkloadSpec},
@@ -100,6 +101,7 @@ pub(super) fn spec(spec: &WorkloadSpec, lease_ms: u64, level: u16, span: impl Fn
     })?;
     check_exec(spec)?;
     validate_runtime::check(spec)?;
+    apply_address::check(spec)?;
     check_checks(spec)?;
     let recovery = &spec.recovery;
     ensure(recovery.backoff_min_ms <= recovery.backoff_max_ms, || {

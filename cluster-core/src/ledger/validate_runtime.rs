@@ -103,7 +103,7 @@ fn check_docker(name: &str, docker: &DockerSpec) -> Checked {
     })
 }
 
-fn check_hook(name: &str, hook: &Hook) -> Checked {
+pub(super) fn check_hook(name: &str, hook: &Hook) -> Checked {
     let bytes: usize = hook.command.iter().map(|word| word.len() + 1).sum();
     let usable = hook.command.first().is_some_and(|program| !program.is_empty())
         && bytes <= COMMAND_BYTES

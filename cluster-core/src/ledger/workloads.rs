@@ -36,11 +36,20 @@ pub enum Mark {
     Overdue,
     /// It runs once on each node.
     Daemon,
+    /// It has addresses.
+    Addressed,
 }
 
 impl Mark {
-    const ALL: [Self; 6] =
-        [Self::Unsettled, Self::Scheduled, Self::Data, Self::RolledBack, Self::Overdue, Self::Daemon];
+    const ALL: [Self; 7] = [
+        Self::Unsettled,
+        Self::Scheduled,
+        Self::Data,
+        Self::RolledBack,
+        Self::Overdue,
+        Self::Daemon,
+        Self::Addressed,
+    ];
 
     fn is_of(self, workload: &Workload) -> bool {
         match self {
@@ -50,6 +59,7 @@ impl Mark {
             Self::RolledBack => workload.rolled_back.is_some(),
             Self::Overdue => workload.overdue.is_some(),
             Self::Daemon => workload.spec.kind == Kind::Daemon,
+            Self::Addressed => !workload.spec.addresses.is_empty(),
         }
     }
 }

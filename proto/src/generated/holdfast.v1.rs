@@ -315,6 +315,26 @@ pub struct Workload {
     /// It was deleted, and is listed only until its last instance has ended.
     #[prost(bool, tag = "16")]
     pub deleted: bool,
+    /// Where each of its addresses is.
+    #[prost(message, repeated, tag = "17")]
+    pub addresses: ::prost::alloc::vec::Vec<WorkloadAddress>,
+    /// Its name in DNS, such as `db.shop.internal`. Unset for jobs.
+    #[prost(string, optional, tag = "18")]
+    pub dns_name: ::core::option::Option<::prost::alloc::string::String>,
+    /// The addresses that this name leads to now.
+    #[prost(string, repeated, tag = "19")]
+    pub dns_answers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkloadAddress {
+    #[prost(string, tag = "1")]
+    pub ip: ::prost::alloc::string::String,
+    /// The nodes that report to have it. There are two for a moment while it is handed over.
+    #[prost(string, repeated, tag = "2")]
+    pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What nodes report about it, a sentence each.
+    #[prost(string, repeated, tag = "3")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Why a node can't run an instance.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -384,6 +404,31 @@ pub struct WorkloadSpec {
     /// For jobs only: how long a run may take, with all of its attempts. Then it is ended, and has failed.
     #[prost(uint64, optional, tag = "18")]
     pub deadline_ms: ::core::option::Option<u64>,
+    /// The addresses that follow its instances.
+    #[prost(message, repeated, tag = "19")]
+    pub addresses: ::prost::alloc::vec::Vec<AddressSpec>,
+    /// How long a planned stop waits between leaving addresses, names and lists, and ending the instance. Unset: 3 s if the
+    /// workload has ports or addresses and another instance serves, else no time.
+    #[prost(uint64, optional, tag = "20")]
+    pub drain_wait_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddressSpec {
+    /// IPv4 or IPv6, without a prefix length.
+    #[prost(string, tag = "1")]
+    pub ip: ::prost::alloc::string::String,
+    /// Unset: the interface whose subnet contains the address.
+    #[prost(string, optional, tag = "2")]
+    pub interface: ::core::option::Option<::prost::alloc::string::String>,
+    /// Runs on the new owner, and tells a cloud or a router about it.
+    #[prost(message, optional, tag = "3")]
+    pub command: ::core::option::Option<HookSpec>,
+    /// A TCP port that only the owner answers.
+    #[prost(uint32, optional, tag = "4")]
+    pub port: ::core::option::Option<u32>,
+    /// Whether hosts ask the network which device has the address. Unset: unless a command or a port is set.
+    #[prost(bool, optional, tag = "5")]
+    pub probe: ::core::option::Option<bool>,
 }
 /// Where an instance exports metrics, in the text format of Prometheus or in that of OpenMetrics.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1540,6 +1585,8 @@ pub enum EventType {
     Audit = 21,
     /// An instance went on without its newest data, or that data was saved.
     DataLeft = 22,
+    /// A host has taken an address of a workload, or reports a problem with it.
+    AddressChanged = 23,
 }
 impl EventType {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1571,6 +1618,7 @@ impl EventType {
             Self::NodeFenceFailed => "EVENT_TYPE_NODE_FENCE_FAILED",
             Self::Audit => "EVENT_TYPE_AUDIT",
             Self::DataLeft => "EVENT_TYPE_DATA_LEFT",
+            Self::AddressChanged => "EVENT_TYPE_ADDRESS_CHANGED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1599,6 +1647,7 @@ impl EventType {
             "EVENT_TYPE_NODE_FENCE_FAILED" => Some(Self::NodeFenceFailed),
             "EVENT_TYPE_AUDIT" => Some(Self::Audit),
             "EVENT_TYPE_DATA_LEFT" => Some(Self::DataLeft),
+            "EVENT_TYPE_ADDRESS_CHANGED" => Some(Self::AddressChanged),
             _ => None,
         }
     }

@@ -68,6 +68,7 @@ fn kind(kind: EventType) -> v1::EventType {
         EventType::LeaseRevoked => v1::EventType::LeaseRevoked,
         EventType::NodeConfirmedOff => v1::EventType::NodeConfirmedOff,
         EventType::DataLeft => v1::EventType::DataLeft,
+        EventType::AddressChanged => v1::EventType::AddressChanged,
         EventType::NodeFenceFailed => v1::EventType::NodeFenceFailed,
         EventType::SafeToStart => v1::EventType::SafeToStart,
         EventType::FailureOpened => v1::EventType::FailureOpened,

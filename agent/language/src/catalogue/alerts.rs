@@ -88,6 +88,16 @@ pub static WITH_PATTERN: &[Translation] = translations! {
     RUN_SKIPPED "{0} 的一次运行已被跳过：上一次运行尚未结束"
     RUN_DELAYED "{0} 的一次运行已逾期：上一次运行尚未结束"
     RUN_OVERDUE_ADVICE "`holdfast workload show {0}` 会显示它当前的状态。在其文件中设置 `deadline` 可以结束卡住的运行。"
+    ADDRESS_NO_SUBNET "{2} 没有包含 {1} 的地址 {0} 的子网：请换一个地址，或指定其网络接口"
+    ADDRESS_NO_INTERFACE "{2} 没有供 {1} 的地址 {0} 使用的网络接口 {3}"
+    ADDRESS_NO_LINK "{2} 的网络接口 {3} 没有链路，因此无法持有 {1} 的地址 {0}"
+    ADDRESS_REFUSED "{2} 无法设置 {1} 的地址 {0}：{3}"
+    ADDRESS_OTHER_DEVICE "另一台设备 {2} 在应答 {1} 的地址 {0}：请释放该地址，或换一个地址"
+    ADDRESS_OTHER_PROGRAM "另一个程序已在 {2} 上设置了 {1} 的地址 {0}：该程序将其删除后，Holdfast 会接管"
+    ADDRESS_DELETED "另一个程序删除了 {2} 上 {1} 的地址 {0}，现已重新设置：未设置 KeepConfiguration=yes 的 systemd-networkd 会这样做"
+    ADDRESS_COMMAND_FAILED "{1} 的地址 {0} 的命令在 {2} 上失败：{3}"
+    ADDRESS_PORT_FAILED "{2} 无法为 {1} 的地址 {0} 打开端口：{3}"
+    ADDRESS_ADVICE "客户端可能无法访问 {0}。`holdfast doctor` 会从每台主机探测其地址。"
 };
 
 pub static BY_ID_ONLY: &[Translation] = translations! {

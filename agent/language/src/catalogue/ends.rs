@@ -41,6 +41,7 @@ pub static WITH_PATTERN: &[Translation] = translations! {
     JOB_COMPLETED "任务 {0} 已完成"
     NO_RUN_OVERDUE "{0} 已没有逾期的运行"
     JOB_WAITS_NO_LONGER "任务 {0} 不再等待节点"
+    ADDRESS_WORKS "{1} 的地址 {0} 已无需处理"
 };
 
 pub static BY_ID_ONLY: &[Translation] = translations! {

@@ -42,4 +42,5 @@ templates! {
     338 JOB_COMPLETED "the job {0} has completed"
     339 NO_RUN_OVERDUE "no run of {0} is overdue any more"
     340 JOB_WAITS_NO_LONGER "the job {0} no longer waits for a node"
+    341 ADDRESS_WORKS "the address {0} of {1} needs no attention any more"
 }

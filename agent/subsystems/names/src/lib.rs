@@ -1,0 +1,1 @@
+//! Answers DNS for the workloads and nodes of the cluster.
