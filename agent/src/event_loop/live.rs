@@ -93,6 +93,7 @@ pub fn build(s: &Sources<'_>) -> ClusterSnapshot {
         refusal: s.refusal.clone(),
         notes: s.notes.to_vec(),
         unreached: s.unreached.clone(),
+        not_serving: Arc::default(),
     }
 }
 

@@ -116,7 +116,6 @@ impl SnapshotPublisher {
             refusal: context.refusal.borrow().clone(),
             notes: &notes,
             unreached,
-            not_serving: Arc::default(),
         });
         // A node that never joined a cluster can't be cut off from it.
         if next.cluster.is_some() {
