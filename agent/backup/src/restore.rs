@@ -29,8 +29,8 @@ pub enum Restored {
 /// - Without data, the newest snapshot is restored. An empty directory counts as no data. If there is no snapshot
 ///   either, the service begins with an empty directory that belongs to its user.
 /// - Data that a placement wrote on this node is replaced only if there is a snapshot of a later placement.
-/// - Other data, such as what an operator copied to the node, is replaced only if the newest snapshot is from another
-///   node. A backup on this node makes it the newest.
+/// - Other data, such as what an operator copied to the node, is replaced only if the newest snapshot is of another
+///   placement; before feature level 3, of another node. A backup on this node makes it the newest.
 ///
 /// A start of the same placement needs no access to the repository.
 ///
@@ -168,6 +168,10 @@ pub(crate) fn is_newer(snapshot: &Snapshot, record: Option<&Record>, settings: &
         Some(record) if record.cluster == snapshot.cluster => snapshot.generation > record.generation,
         // The snapshot is from an earlier cluster.
         Some(record) if record.cluster == settings.cluster => false,
+        // The node's name proves nothing: a new host may have it, and the empty database of a package.
+        None if settings.known.is_some() => {
+            (snapshot.cluster, snapshot.generation) != (settings.cluster, settings.generation)
+        }
         _ => snapshot.node != settings.node,
     }
 }

@@ -32,6 +32,10 @@ const TESTS: &[(&str, fn())] = &[
     ("two_nodes_can_create_a_repository_at_once", generations::two_nodes_at_once),
     ("known_data_is_kept_or_put_back", starts::known_data_is_kept_or_put_back),
     ("a_replaced_disk_is_noticed", starts::a_replaced_disk_is_noticed),
+    (
+        "a_new_host_with_the_name_of_the_last_one_restores",
+        starts::a_new_host_with_the_name_of_the_last_one_restores,
+    ),
     ("a_disk_that_isnt_mounted_is_noticed", starts::a_disk_that_isnt_mounted_is_noticed),
     ("the_store_must_have_the_newest_snapshot", starts::the_store_must_have_the_newest_snapshot),
     (

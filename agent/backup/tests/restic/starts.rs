@@ -89,6 +89,23 @@ pub fn a_replaced_disk_is_noticed() {
     assert_eq!(restore_if_needed(&lost).unwrap(), Restored::Current);
 }
 
+pub fn a_new_host_with_the_name_of_the_last_one_restores() {
+    let site = Site::new();
+    site.write("a", "file", "orders");
+    let snapshot = backup(&site.settings("a", 1)).unwrap().unwrap();
+    let newest = known(&snapshot, &site.settings("a", 1));
+    for (generation, newest) in [(2, newest), (3, None)] {
+        fs::remove_dir_all(site.data("a")).unwrap();
+        site.write("a", "file", "as the package made it");
+        let settings = with(site.settings("a", generation), Known { newest, ..Known::default() });
+        assert!(matches!(
+            restore_if_needed(&settings).unwrap(),
+            Restored::Snapshot { replaced: Some(_), .. }
+        ));
+        assert_eq!(site.read("a", "file"), "orders");
+    }
+}
+
 /// As root only, in a mount namespace of its own.
 pub fn a_disk_that_isnt_mounted_is_noticed() {
     if !is_root() {
