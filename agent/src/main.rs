@@ -36,6 +36,9 @@ fn main() -> ExitCode {
         "data" => return holdfast_backup::main(word(2)),
         holdfast_guard::guard::check::COMMAND => return holdfast_guard::guard::check::main(),
         freezer::COMMAND => return freezer::main(word(2)),
+        holdfast_guard::address::protocol::COMMAND => {
+            return holdfast_guard::address::main(arguments.get(2).map_or(Path::new(""), Path::new));
+        }
         holdfast_systemd::CLIENT_COMMAND => return holdfast_systemd::run(),
         holdfast_systemd::MAY_START_COMMAND => {
             return holdfast_systemd::may_start(word(2), arguments.get(3).and_then(|code| code.to_str()));

@@ -39,6 +39,7 @@ pub struct Sources<'a> {
     pub refusal: Option<String>,
     pub notes: &'a [String],
     pub unreached: Vec<Unreached>,
+    pub not_serving: Arc<BTreeSet<(String, u32)>>,
     /// The previous snapshot. Unchanged parts are taken from it.
     pub before: &'a ClusterSnapshot,
     /// Whether members may have changed since the previous snapshot.
@@ -93,7 +94,7 @@ pub fn build(s: &Sources<'_>) -> ClusterSnapshot {
         refusal: s.refusal.clone(),
         notes: s.notes.to_vec(),
         unreached: s.unreached.clone(),
-        not_serving: Arc::default(),
+        not_serving: s.not_serving.clone(),
     }
 }
 

@@ -396,6 +396,6 @@ impl EventLoop {
             notes
         };
         let parts = snapshot::Parts { gossip, leadership, voters };
-        self.snapshot.publish_if_due(now, &mut self.signals, parts, notes, || instances.cut_off());
+        self.snapshot.publish_if_due(now, &mut self.signals, parts, notes, instances);
     }
 }

@@ -4,7 +4,7 @@
 use super::{
     gossip::Gossip, last_resort::LastResort, leadership::Leadership, live, signals::Signals, voters::Voters,
 };
-use crate::{cluster::follow, context::LoopContext};
+use crate::{cluster::follow, context::LoopContext, instances::Instances};
 use cluster_core::{ids::NodeId, membership::MemberState, time::Instant};
 use holdfast_common::clock;
 use holdfast_node::{own_address::Move, snapshot::ClusterSnapshot};
@@ -69,15 +69,14 @@ impl SnapshotPublisher {
         self.published_at + lasts
     }
 
-    /// Publishes a new snapshot if one is due. `notes` are sentences for `status`, and `cut_off` names the instances
-    /// that were stopped with the lease.
+    /// Publishes a new snapshot if one is due. `notes` are sentences for `status`.
     pub fn publish_if_due(
         &mut self,
         now: Instant,
         signals: &mut Signals,
         parts: Parts<'_>,
         notes: impl FnOnce() -> Vec<String>,
-        cut_off: impl FnOnce() -> BTreeSet<String>,
+        instances: &Instances,
     ) {
         if now < self.due(signals) {
             return;
@@ -116,10 +115,11 @@ impl SnapshotPublisher {
             refusal: context.refusal.borrow().clone(),
             notes: &notes,
             unreached,
+            not_serving: Arc::new(instances.not_serving()),
         });
         // A node that never joined a cluster can't be cut off from it.
         if next.cluster.is_some() {
-            self.last_resort.update(now, clock::wall(), next.leader.is_some(), &cut_off());
+            self.last_resort.update(now, clock::wall(), next.leader.is_some(), &instances.cut_off());
         }
         self.live.send_replace(Arc::new(next));
     }

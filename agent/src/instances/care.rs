@@ -43,8 +43,12 @@ impl Instances {
             tracing::warn!(workload = key.0, index = key.1, %instance, why, "the instance is unhealthy");
             let suspect = Suspect { workload: key.0.clone(), index: key.1 };
             let _full = self.suspects.try_send(suspect);
+            self.serving.note_unhealthy(instance);
             self.step(now, key, Event::Unhealthy { instance, why });
             self.update_care();
+        } else if passing && !self.serving.is_healthy(instance) {
+            self.update_serving();
+            self.order_addresses();
         }
     }
 
@@ -112,6 +116,8 @@ impl Instances {
         self.scrapes.set(urls);
         self.update_followed();
         self.update_readiness();
+        self.update_serving();
+        self.order_addresses();
     }
 
     /// Sets the instances whose output and use of resources are observed.

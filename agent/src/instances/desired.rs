@@ -1,7 +1,11 @@
 //! Passes what the ledger wants of this node to its slots: the instances that are placed here, and those that are away
 //! here and run on.
 
-use super::{Instances, Key, Wanted, stored::StoredInstance};
+use super::{
+    Instances, Key, Wanted,
+    addresses::{Reported, WantedAddress},
+    stored::StoredInstance,
+};
 use cluster_core::{
     ids::{Generation, LeaseEpoch, NodeId},
     instance::{Event, Placement, Policy, Slot},
@@ -82,6 +86,7 @@ impl Instances {
         let mut desired: BTreeMap<Key, Option<Placement>> =
             self.slots.keys().map(|key| (key.clone(), None)).collect();
         self.wanted.clear();
+        self.reported_addresses.clear();
         let me = self.identity.node;
         let long_epoch = ledger.nodes.get(&me).map(|node| node.long_epoch);
         for (name, index, placement) in instances_here(ledger, me) {
@@ -97,6 +102,12 @@ impl Instances {
                 && !self.slots.get(&key).is_some_and(Slot::holds_instance);
             let ends = self.stopping || placement.evicted.is_some() || !is_wanted || is_over;
             if let Some(workload) = workload.filter(|_| !is_replaced) {
+                self.note_serving(workload, index);
+                if !workload.spec.addresses.is_empty() || !placement.addresses.is_empty() {
+                    let reported =
+                        Reported { generation: placement.generation, statuses: placement.addresses.clone() };
+                    self.reported_addresses.insert(key.clone(), reported);
+                }
                 let wanted = self.wanted_of(ledger, workload, (index, placement), ends);
                 let want = (!ends).then(|| Placement {
                     generation: placement.generation,
@@ -137,6 +148,10 @@ impl Instances {
         let variables = ports.iter().map(|(name, port)| (port_variable(name), port.to_string()));
         let env = spec.exec.env.clone().into_iter().chain(variables).collect();
         let backup = workload.slots.get(&index).and_then(|slot| slot.backup.as_ref());
+        let serves = |(other, slot): (&u32, &ledger::Slot)| {
+            let placed = slot.placement.as_ref().filter(|_| *other != index && workload.wants(*other));
+            placed.is_some_and(|placed| placed.serves_since(workload.spec_of(placed)).is_some())
+        };
         Wanted {
             created_at: workload.created_at,
             tried: workload.tried_checks(placement),
@@ -153,6 +168,8 @@ impl Instances {
             ),
             stays: !self.stopping && (placement.stays || !ends),
             order: backup.and_then(|backup| backup.ordered_at),
+            addresses: WantedAddress::all(ledger, workload, self.identity.node),
+            others_serve: workload.slots.iter().any(serves),
             spec,
         }
     }
@@ -162,7 +179,9 @@ impl Instances {
     fn is_concerned(&mut self, now: Instant, ledger: &Ledger) -> bool {
         let seen = self.seen.replace(ledger.applied.index);
         // What another workload does may be what an instance here waits for.
-        let waits = !self.unidentified.is_empty() || !self.awaited.is_empty();
+        // The owner of an address also changes with the nodes.
+        let waits =
+            !self.unidentified.is_empty() || !self.awaited.is_empty() || !self.reported_addresses.is_empty();
         let changed = seen.filter(|_| now < self.apply_all_at && !waits);
         if let Some(mut changed) = changed.and_then(|seen| ledger.workloads.changed_since(seen)) {
             let me = self.identity.node;

@@ -73,6 +73,7 @@ impl Instances {
             for key in self.slots.keys().cloned().collect::<Vec<Key>>() {
                 self.step(now, key, Event::Leaderless(is_leaderless));
             }
+            self.order_addresses();
         }
         let Some((since, stored)) = self.leaderless_since.zip(self.earlier.as_ref()) else { return };
         let wait = if stored.boot == self.boot { STORED_AFTER } else { STORED_AFTER_BOOT };

@@ -4,6 +4,7 @@
 //! No instance is stopped because of a ledger copy that may be old. The slots receive the desired state only once the
 //! ledger shows this session of the agent.
 
+mod addresses;
 mod care;
 mod causes;
 mod desired;
@@ -16,6 +17,7 @@ mod ports;
 mod readiness;
 mod reporter;
 mod reports;
+mod serving;
 mod starts;
 mod stops;
 mod stored;
@@ -36,6 +38,7 @@ use holdfast_observation::{Followed, investigator::Suspect};
 use holdfast_peer::recording::Observation;
 use holdfast_workload::{
     abilities::Abilities,
+    addresses::Addresses,
     backups::Backups,
     exported::Scrapes,
     health_checks::{HealthChecks, Process},
@@ -72,6 +75,7 @@ pub struct Parts {
     pub dev: bool,
     pub reports: mpsc::Sender<Body>,
     pub checks: HealthChecks,
+    pub addresses: Addresses,
     pub backups: Backups,
     pub preparations: Preparations,
     pub unsaved: UnsavedData,
@@ -105,6 +109,11 @@ struct Wanted {
     stays: bool,
     /// When an operator ordered a snapshot of its data.
     order: Option<WallTime>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    addresses: Vec<addresses::WantedAddress>,
+    /// Whether another instance of the workload serves.
+    #[serde(skip)]
+    others_serve: bool,
 }
 
 pub struct Instances {
@@ -188,6 +197,10 @@ pub struct Instances {
     unproven: BTreeMap<InstanceId, String>,
     memory_kills: memory_kills::MemoryKills,
     clients: holdfast_workload::readiness::Clients,
+    serving: serving::Serving,
+    addresses: Addresses,
+    reported_addresses: BTreeMap<Key, addresses::Reported>,
+    sent_addresses: addresses::Sent,
 }
 
 impl Instances {
@@ -246,6 +259,10 @@ impl Instances {
             unproven: BTreeMap::new(),
             memory_kills: memory_kills::MemoryKills::default(),
             clients: holdfast_workload::readiness::Clients::default(),
+            serving: serving::Serving::default(),
+            addresses: parts.addresses,
+            reported_addresses: BTreeMap::new(),
+            sent_addresses: BTreeMap::new(),
         };
         for found in adopted {
             this.adopt(now, found);
@@ -265,6 +282,8 @@ impl Instances {
                 let key = (spec.workload.clone(), spec.index);
                 self.of_instance.insert(spec.instance, key.clone());
                 self.adopted.insert(spec.instance);
+                // It keeps its addresses until a check fails.
+                self.serving.note_healthy(spec.instance);
                 self.outside.insert(spec.instance, spec.outside.clone());
                 self.may_pause.extend((spec.freeze_for_ms > 0).then_some((spec.instance, spec.epoch)));
                 let placement = Placement {
@@ -321,10 +340,10 @@ impl Instances {
         self.unreadable.values().cloned().chain(unproven).chain(self.isolation_note()).collect()
     }
 
-    /// Whether an instance is to start as soon as the lease and the back-off allow it.
+    /// Whether an instance waits for its start or its stop.
     #[must_use]
     pub fn wait(&self) -> bool {
-        self.slots.values().any(Slot::waits)
+        self.slots.values().any(Slot::waits) || !self.deferred.is_empty() || self.serving.is_draining()
     }
 
     /// The instances that were paused or ended with the lease and don't run again yet: the workload's name, or
@@ -422,6 +441,7 @@ impl Instances {
                 let own_advice = self.advice_for_end(instance, &outcome);
                 self.was_killed_at_stop = self.is_kill_at_stop(instance, &outcome);
                 self.running.remove(&instance);
+                self.serving.forget(instance);
                 self.passed.remove(&instance);
                 self.adopted.remove(&instance);
                 self.pids.remove(&instance);
@@ -462,6 +482,8 @@ impl Instances {
     /// Restarts the instances whose back-off is over.
     pub fn tick(&mut self, now: Instant) {
         self.start_deferred(now);
+        self.stop_drained(now);
+        self.report_addresses(now);
         self.report_memory_kills(now);
         self.report_readiness(now);
         let due = |slot: &Slot| slot.wake_at().is_some_and(|at| at <= now);
@@ -493,7 +515,7 @@ impl Instances {
     fn apply_effect(&mut self, now: Instant, key: &Key, effect: Effect) {
         match effect {
             Effect::Start { instance, placement } => self.start(now, key, instance, placement),
-            Effect::Stop { instance } => self.stop_instance(now, key, instance),
+            Effect::Stop { instance } => self.drain_and_stop(now, key, instance),
             Effect::Forget { instance } => self.forget(instance),
             Effect::Report(report) => self.handle_report(now, key, report),
         }

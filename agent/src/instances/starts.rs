@@ -19,7 +19,7 @@ use std::time::Duration;
 /// but not for longer.
 const EXAMINED_WITHIN: Duration = Duration::from_secs(10);
 
-/// A start that waits until the host is examined, or until the ledger has assigned free ports.
+/// A start that waits until the host is examined, the ledger has assigned free ports, and its addresses are set.
 pub(super) struct Deferred {
     key: Key,
     instance: InstanceId,
@@ -37,10 +37,11 @@ impl Instances {
         if !has_ports {
             self.propose_ports(key, placement.generation, instance, taken);
         }
-        if has_ports && self.wanted.get(key).is_none_or(is_examined) {
+        if has_ports && self.has_addresses(key) && self.wanted.get(key).is_none_or(is_examined) {
             self.launch(now, key, instance, placement);
         } else {
             self.deferred.push(Deferred { key: key.clone(), instance, placement, since: now });
+            self.order_addresses();
         }
     }
 
@@ -51,7 +52,8 @@ impl Instances {
                 .wanted
                 .get(&start.key)
                 .is_none_or(|wanted| drivers::is_examined(&wanted.spec, &self.abilities.borrow()));
-            let is_ready = is_examined && self.taken_ports(&start.key).is_empty();
+            let is_ready =
+                is_examined && self.has_addresses(&start.key) && self.taken_ports(&start.key).is_empty();
             if is_ready || now.since(start.since) >= EXAMINED_WITHIN {
                 self.launch(now, &start.key, start.instance, start.placement);
             } else {
@@ -90,6 +92,7 @@ impl Instances {
             tracing::error!(workload = key.0, index = key.1, reason, "can't start an instance");
             let outcome = Outcome::StartFailed(reason);
             self.step(now, key.clone(), Event::GuardEnded { instance, outcome, confirmed: true });
+            self.order_addresses();
         }
     }
 

@@ -81,6 +81,7 @@ impl Instances {
 
     pub(super) fn forget(&mut self, instance: InstanceId) {
         self.data_paths.remove(&instance);
+        self.serving.forget(instance);
         self.may_pause.remove(&instance);
         self.memory_kills.forget(instance);
         self.of_instance.remove(&instance);

@@ -7,6 +7,7 @@ use holdfast_logs::Rules;
 use holdfast_observation::InstanceLinks;
 use holdfast_workload::{
     abilities::{self, Abilities},
+    addresses::{self, Addresses},
     backups::Backups,
     exported::Scrapes,
     health_checks::HealthChecks,
@@ -41,6 +42,9 @@ pub fn start(
     let (checked, check_results) = mpsc::channel(LOOP_QUEUE);
     let (data_news, results) = mpsc::channel(LOOP_QUEUE);
     base.relay(tasks, results, Input::DataNews);
+    let (exe, node) = (local.exe.clone(), local.identity.name.clone());
+    let (addresses, task) = Addresses::new(addresses::Setup { exe, guards: guards.to_owned(), node });
+    tasks.spawn(task);
     let parts = Parts {
         identity: local.identity.clone(),
         boot: base.boot,
@@ -49,6 +53,7 @@ pub fn start(
         stored,
         dev,
         checks: HealthChecks::new(checked, observer.latencies),
+        addresses,
         backups: Backups::new(local.exe.clone(), data_news),
         preparations: Preparations::new(local.exe.clone(), reports.clone()),
         unsaved: UnsavedData::new(local.exe.clone(), reports.clone()),

@@ -5,6 +5,7 @@ use super::*;
 use cluster_core::ledger::Report as LedgerReport;
 use holdfast_guard::state::{self, Lock};
 use holdfast_node::testing::{TestCluster, identity};
+use holdfast_workload::addresses::Setup;
 use std::{path::Path, time::Duration};
 
 const PLACED: InstanceId = InstanceId(9); // the instance that `TestCluster::place` places
@@ -40,6 +41,12 @@ impl Rig {
             dev: false,
             reports: reporter,
             checks: HealthChecks::new(mpsc::channel(1).0, Default::default()),
+            addresses: Addresses::new(Setup {
+                exe: "/bin/false".into(),
+                guards: dir.path().into(),
+                node: "n2".into(),
+            })
+            .0,
             backups: Backups::new("/bin/false".into(), mpsc::channel(1).0),
             preparations: Preparations::new("/bin/false".into(), mpsc::channel(1).0),
             unsaved: UnsavedData::new("/bin/false".into(), mpsc::channel(1).0),

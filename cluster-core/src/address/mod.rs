@@ -78,7 +78,8 @@ impl Role {
         self.standing == Standing::Sole || (self.standing == Standing::Owner && self.is_confirmed)
     }
 
-    const fn owns(&self) -> bool {
+    #[must_use]
+    pub const fn owns(&self) -> bool {
         matches!(self.standing, Standing::Sole | Standing::Owner)
     }
 }

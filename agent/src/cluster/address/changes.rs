@@ -1,6 +1,7 @@
 //! The kernel's notices that an address of this host has come or gone.
 
-use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, netlink::SocketAddrNetlink};
+use holdfast_guard::address::read_notices;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink::SocketAddrNetlink};
 use std::{io, os::fd::OwnedFd, time::Duration};
 use tokio::io::{Interest, unix::AsyncFd};
 
@@ -20,15 +21,16 @@ impl AddressChanges {
         Ok(Self(unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?))
     }
 
-    /// Waits for a notice, and discards all that have come. The caller reads the addresses itself.
+    /// Waits for a notice that isn't about the renewal of a workload's address, and discards all that have come. The caller
+    /// reads the addresses itself.
     pub async fn next(&self) {
-        let ready = self.0.readable().await;
-        tokio::time::sleep(BURST).await;
-        if let Ok(mut ready) = ready {
+        while let Ok(mut ready) = self.0.readable().await {
             ready.clear_ready();
+            if read_notices(self.0.get_ref()) {
+                break;
+            }
         }
-        // The kernel reports once that it has dropped notices.
-        let read = || rustix::net::recv(self.0.get_ref(), &mut [0; 16], RecvFlags::empty());
-        while matches!(read(), Ok(_) | Err(rustix::io::Errno::NOBUFS)) {}
+        tokio::time::sleep(BURST).await;
+        read_notices(self.0.get_ref());
     }
 }

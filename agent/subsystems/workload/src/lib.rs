@@ -4,6 +4,7 @@
 //! `cluster_core::instance` decides what runs.
 
 pub mod abilities;
+pub mod addresses;
 pub mod backups;
 mod child;
 pub mod data;

@@ -1,0 +1,144 @@
+//! The network interfaces of this host, and which of them an address belongs on.
+
+use cluster_core::ledger::{AddressProblem, AddressSpec, Hardware};
+use holdfast_common::interfaces::{self, HostAddress};
+use std::{ffi::CStr, io, net::IpAddr, ptr};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Link {
+    pub name: String,
+    pub index: u32,
+    /// `None` unless it has neighbours that are found by ARP.
+    pub hardware: Option<Hardware>,
+    pub has_link: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Links {
+    links: Vec<Link>,
+    /// Addresses that other programs have set.
+    own: Vec<HostAddress>,
+    of_workloads: Vec<HostAddress>,
+}
+
+impl Links {
+    pub fn read() -> io::Result<Self> {
+        let (own, of_workloads) = interfaces::own_and_of_workloads()?;
+        Ok(Self { links: read_links()?, own, of_workloads })
+    }
+
+    fn named(&self, name: &str) -> Option<&Link> {
+        self.links.iter().find(|link| link.name == name)
+    }
+
+    /// The interface for an address. It stays `before` while the host's own address is missing, as after a lost link.
+    pub fn choose(&self, address: &AddressSpec, before: Option<&str>) -> Result<&Link, AddressProblem> {
+        if let Some(name) = &address.interface {
+            return self.named(name).ok_or_else(|| AddressProblem::NoInterface(name.clone()));
+        }
+        let contains = |own: &&HostAddress| match own.prefix {
+            // DHCPv6 gives addresses without their subnet.
+            128 => HostAddress { prefix: 64, ..(*own).clone() }.has_in_network(address.ip),
+            _ => own.has_in_network(address.ip),
+        };
+        let in_subnet = self.own.iter().filter(contains).max_by_key(|own| (own.prefix, own.has_link));
+        let name =
+            in_subnet.map(|own| own.interface.as_str()).or(before).or(address.is_routed().then_some("lo"));
+        name.and_then(|name| self.named(name)).ok_or(AddressProblem::NoSubnet)
+    }
+
+    pub fn is_set_by_other_program(&self, ip: IpAddr) -> bool {
+        self.own.iter().any(|own| own.ip == ip)
+    }
+
+    /// Whether this or an earlier holder has set the address.
+    pub fn is_set(&self, ip: IpAddr) -> bool {
+        self.of_workloads.iter().any(|set| set.ip == ip)
+    }
+
+    /// A host with two interfaces on one switch hears its own packets.
+    pub fn is_own(&self, hardware: Hardware) -> bool {
+        self.links.iter().any(|link| link.hardware == Some(hardware))
+    }
+
+    /// The address from which this interface asks its IPv6 neighbours.
+    pub fn ipv6_source(&self, link: &Link) -> Option<IpAddr> {
+        let all = self.own.iter().filter(|own| own.interface == link.name && own.ip.is_ipv6());
+        all.map(|own| own.ip).max_by_key(|ip| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()))
+    }
+}
+
+fn read_links() -> io::Result<Vec<Link>> {
+    let mut first: *mut libc::ifaddrs = ptr::null_mut();
+    // SAFETY: `first` is a valid place for the list's address.
+    if unsafe { libc::getifaddrs(&raw mut first) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    let (mut found, mut next) = (Vec::<Link>::new(), first);
+    // SAFETY: the list is valid until `freeifaddrs`. Each entry has a name, and an address that is null or of its family.
+    unsafe {
+        while let Some(entry) = next.as_ref() {
+            next = entry.ifa_next;
+            let hardware = match entry.ifa_addr.as_ref().map(|address| i32::from(address.sa_family)) {
+                Some(libc::AF_PACKET) => Some(entry.ifa_addr.cast::<libc::sockaddr_ll>().read_unaligned()),
+                // A tunnel has no hardware address.
+                None => None,
+                Some(_) => continue,
+            };
+            let has = |flags: libc::c_int| entry.ifa_flags & flags.unsigned_abs() != 0;
+            let is_ethernet = |address: &libc::sockaddr_ll| address.sll_hatype == libc::ARPHRD_ETHER;
+            let hardware = hardware.filter(|address| is_ethernet(address) && !has(libc::IFF_NOARP));
+            found.push(Link {
+                name: CStr::from_ptr(entry.ifa_name).to_string_lossy().into_owned(),
+                index: hardware
+                    .map_or_else(|| libc::if_nametoindex(entry.ifa_name), |at| at.sll_ifindex.unsigned_abs()),
+                hardware: hardware.and_then(|address| address.sll_addr.first_chunk().copied()).map(Hardware),
+                has_link: has(libc::IFF_RUNNING),
+            });
+        }
+        libc::freeifaddrs(first);
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn host() -> Links {
+        let link = |name: &str| Link { name: name.to_owned(), index: 1, hardware: None, has_link: true };
+        let own = |(ip, prefix, interface): (&str, u32, &str)| HostAddress {
+            ip: ip.parse().unwrap(),
+            prefix,
+            interface: interface.to_owned(),
+            has_link: true,
+            is_transient: false,
+        };
+        let own =
+            [("10.0.0.1", 8, "eth0"), ("10.1.0.1", 24, "eth1"), ("fd00::1", 128, "eth1")].map(own).into();
+        Links { links: ["lo", "eth0", "eth1"].map(link).into(), own, of_workloads: Vec::new() }
+    }
+
+    #[test]
+    fn an_address_goes_to_the_smallest_subnet_that_contains_it() {
+        let (host, at) = (host(), |ip: &str| AddressSpec::new(ip.parse().unwrap()));
+        let chosen = |address, before| host.choose(&address, before).map(|link| link.name.as_str());
+        assert_eq!(chosen(at("10.1.0.9"), None), Ok("eth1"));
+        assert_eq!(chosen(at("10.2.0.9"), Some("eth1")), Ok("eth0"));
+        assert_eq!(chosen(at("fd00::9"), None), Ok("eth1"));
+        assert_eq!(chosen(at("192.0.2.9"), None), Err(AddressProblem::NoSubnet));
+        assert_eq!(chosen(at("192.0.2.9"), Some("eth0")), Ok("eth0"));
+        assert_eq!(chosen(AddressSpec { port: Some(7), ..at("192.0.2.9") }, None), Ok("lo"));
+        let named = AddressSpec { interface: Some("bond0".to_owned()), ..at("10.1.0.9") };
+        assert_eq!(chosen(named, None), Err(AddressProblem::NoInterface("bond0".to_owned())));
+    }
+
+    #[test]
+    fn loopback_has_no_neighbours() {
+        let links = Links::read().unwrap();
+        assert_eq!(
+            links.named("lo"),
+            Some(&Link { name: "lo".to_owned(), index: 1, hardware: None, has_link: true })
+        );
+    }
+}

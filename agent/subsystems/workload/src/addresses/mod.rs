@@ -1,0 +1,143 @@
+//! The agent's side of the addresses of workloads: passes orders to the address holder, and what that has to the agent.
+
+mod commands;
+mod holder;
+
+use cluster_core::ledger::{AddressProblem, AddressStatus};
+use commands::Commands;
+use holder::Holder;
+use holdfast_guard::address::protocol::{CONFIRM_EVERY, Held, Order};
+use std::{io, path::PathBuf};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until},
+};
+
+pub struct Setup {
+    /// This program.
+    pub exe: PathBuf,
+    pub guards: PathBuf,
+    pub node: String,
+}
+
+/// Both values are `None` until they are known. The holder of an earlier agent goes on until then.
+pub struct Addresses {
+    orders: watch::Sender<Option<Vec<Order>>>,
+    held: watch::Receiver<Option<Vec<Held>>>,
+}
+
+impl Addresses {
+    /// Returns the task that does the work, too.
+    pub fn new(setup: Setup) -> (Self, impl Future<Output = ()>) {
+        let ((orders, ordered), (reports, held)) = (watch::channel(None), watch::channel(None));
+        let commands = Commands::new(setup.node.clone());
+        (Self { orders, held }, Task { setup, ordered, reports, commands, has_replaced: false }.run())
+    }
+
+    pub fn order(&self, orders: Vec<Order>) {
+        self.orders.send_if_modified(|known| known.replace(orders).as_ref() != known.as_ref());
+    }
+
+    /// What this host has of the addresses of a workload.
+    #[must_use]
+    pub fn statuses(&self, workload: &str) -> Option<Vec<AddressStatus>> {
+        let held = self.held.borrow();
+        let of_workload = held.as_ref()?.iter().filter(|held| held.workload == workload);
+        Some(of_workload.map(|held| held.status.clone()).collect())
+    }
+}
+
+struct Task {
+    setup: Setup,
+    ordered: watch::Receiver<Option<Vec<Order>>>,
+    reports: watch::Sender<Option<Vec<Held>>>,
+    commands: Commands,
+    /// Whether the holders of earlier agents were ended.
+    has_replaced: bool,
+}
+
+impl Task {
+    async fn run(mut self) {
+        if self.ordered.wait_for(Option::is_some).await.is_err() {
+            return;
+        }
+        loop {
+            if self.orders().is_empty() {
+                self.replace_earlier(None).await;
+                self.publish(&[], &[]);
+                if self.ordered.changed().await.is_err() {
+                    return;
+                }
+            } else if let Err(error) = self.follow_holder().await {
+                tracing::error!(%error, "the address holder has failed, and is started again");
+                // A holder that was killed is replaced before its addresses lapse.
+                if error.kind() != io::ErrorKind::UnexpectedEof {
+                    self.publish_failure(&error);
+                    sleep(CONFIRM_EVERY).await;
+                }
+            }
+        }
+    }
+
+    fn orders(&mut self) -> Vec<Order> {
+        self.ordered.borrow_and_update().clone().unwrap_or_default()
+    }
+
+    /// Starts a holder, and talks to it until it has no address left.
+    async fn follow_holder(&mut self) -> io::Result<()> {
+        let mut holder = Holder::start(&self.setup).await?;
+        let (mut orders, mut confirm_at) = (self.orders(), Instant::now() + CONFIRM_EVERY);
+        holder.send(Some(&orders)).await?;
+        let mut held = holder.next().await?;
+        self.replace_earlier(Some(holder.pid())).await;
+        while !(orders.is_empty() && held.is_empty()) {
+            self.publish(&orders, &held);
+            tokio::select! {
+                Ok(()) = self.ordered.changed() => {
+                    orders = self.orders();
+                    holder.send(Some(&orders)).await?;
+                }
+                next = holder.next() => held = next?,
+                () = self.commands.next_end() => {}
+                () = sleep_until(confirm_at) => {
+                    confirm_at = Instant::now() + CONFIRM_EVERY;
+                    holder.send(None).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn replace_earlier(&mut self, own: Option<u32>) {
+        if !core::mem::replace(&mut self.has_replaced, true) {
+            let guards = self.setup.guards.clone();
+            let _ended = tokio::task::spawn_blocking(move || holder::end_others(&guards, own)).await;
+        }
+    }
+
+    fn publish(&mut self, orders: &[Order], held: &[Held]) {
+        self.commands.update(orders, held);
+        let mut held = held.to_vec();
+        for Held { status, .. } in &mut held {
+            let failed = self.commands.error(status.ip).map(AddressProblem::CommandFailed);
+            status.problem = failed.or(status.problem.take());
+        }
+        self.reports.send_if_modified(|known| {
+            for now in held.iter().filter(|now| !known.iter().flatten().any(|before| before == *now)) {
+                let AddressStatus { ip, is_held, problem, .. } = &now.status;
+                tracing::info!(workload = now.workload, address = %ip, is_held, ?problem, "an address has changed");
+            }
+            known.replace(held).as_ref() != known.as_ref()
+        });
+    }
+
+    fn publish_failure(&mut self, error: &io::Error) {
+        let failed = |order: Order| {
+            let problem = Some(AddressProblem::Refused(error.to_string()));
+            let status = AddressStatus { ip: order.address.ip, is_held: false, hardware: None, problem };
+            Held { workload: order.workload, interface: None, status }
+        };
+        let held: Vec<Held> = self.orders().into_iter().map(failed).collect();
+        self.publish(&[], &held);
+    }
+}
