@@ -3,9 +3,9 @@
 use cluster_core::{
     ids::{BootId, ClusterId, Generation, Incarnation, InstanceId, LeaseEpoch, NodeId, RequestId, SessionId},
     ledger::{
-        AccessRole, BackupSpec, Body, Caller, CheckSpec, Command, DataSpec, Exit, KeepLonger, Kind,
-        LossScope, MoveAfter, NodeProfile, Probe, Report, Settings, Severity, Snapshot, StopSignal,
-        WorkloadSpec,
+        AccessRole, AddressProblem, AddressSpec, AddressStatus, BackupSpec, Body, Caller, CheckSpec, Command,
+        DataSpec, Exit, Hardware, Hook, KeepLonger, Kind, LossScope, MoveAfter, NodeProfile, Probe, Report,
+        Settings, Severity, Snapshot, StopSignal, WorkloadSpec,
     },
     text::{
         Text,
@@ -75,6 +75,18 @@ fn own_terms(first: u64) -> Vec<Body> {
     (pool.exec.group, pool.ports) = (Some("shop".to_owned()), [("http".to_owned(), 0)].into());
     (pool.recovery.stop_signal, pool.recovery.stop_all) = (Some(StopSignal::Quit), Some(true));
     let checks = vec![CheckSpec::new(Probe::http("http://127.0.0.1/".to_owned(), Some("shop".to_owned())))];
+    let ip = [10, 0, 0, 100].into();
+    let command = Some(Hook { command: vec!["move".to_owned()], timeout_ms: 1_000 });
+    let routed = AddressSpec {
+        interface: Some("lo".to_owned()),
+        command,
+        port: Some(7),
+        probe: Some(true),
+        ..AddressSpec::new([0xfd00, 0, 0, 0, 0, 0, 0, 0x100].into())
+    };
+    (pool.addresses, pool.drain_wait_ms) = (vec![AddressSpec::new(ip), routed], Some(5_000));
+    let problem = Some(AddressProblem::OtherDevice(Hardware([9; 6])));
+    let statuses = vec![AddressStatus { ip, is_held: true, hardware: Some(Hardware([2; 6])), problem }];
     let smaller = WorkloadSpec { replicas: 1, checks, ..pool.clone() };
     let job = WorkloadSpec {
         deadline_ms: Some(HOUR_MS),
@@ -115,6 +127,7 @@ fn own_terms(first: u64) -> Vec<Body> {
         Body::NodeDraining { node },
         reported("import", 0, 6, Report::GaveUp { exit: Exit::Code(3), detail: String::new() }),
         Body::RunFailed { name: "import".to_owned(), began_at: now, reason: "it is late".to_owned() },
+        reported("pool", 1, 5, Report::Addresses { statuses }),
     ]
 }
 

@@ -1,10 +1,10 @@
-"""A small shop: POST /orders adds an order, and GET /orders lists them. libpq finds the host of the database."""
+"""A small shop: POST /orders adds an order, and GET /orders lists them."""
 
 import http.server
 import os
 import subprocess
 
-DATABASE = "dbname=postgres user=postgres connect_timeout=2 target_session_attrs=read-write"
+DATABASE = "dbname=postgres user=postgres connect_timeout=2"
 
 
 def query(sql, **variables):

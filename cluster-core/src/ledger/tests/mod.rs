@@ -3,6 +3,7 @@
 //! Nodes are called n1, n2, …, and have the ids 1, 2, …. The entries of a script have the indexes 1, 2, ….
 
 mod access;
+mod addresses;
 mod alerts;
 mod arbitrary;
 mod arbitrary_leases;

@@ -39,6 +39,7 @@ mod removed;
 mod replaced;
 mod restart;
 mod rungs;
+mod service_address;
 mod shop;
 mod sick;
 mod simulate;
@@ -223,6 +224,15 @@ pub const ALL: &[Scenario] = &[
         namespaces: true,
         peer: None,
         run: dhcp::run,
+    },
+    Scenario {
+        name: "service-address",
+        about: "addresses follow replicas and a singleton through kills, a drain, a freeze, a cut, and the loss of two hosts",
+        short: 1,
+        usual: 3,
+        namespaces: true,
+        peer: Some("python3"),
+        run: service_address::run,
     },
     Scenario {
         name: "agent-gone",

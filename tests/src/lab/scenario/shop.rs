@@ -4,7 +4,7 @@
 
 use super::{in_empty_lab, of};
 use crate::lab::{
-    Lab, LabError, command, load, network,
+    Lab, LabError, command, load,
     report::{Report, Run},
     wait::wait_until,
 };
@@ -17,6 +17,7 @@ use std::{
 };
 
 const HOSTS: usize = 4;
+const SHOP: &str = "10.77.9.100";
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/examples");
 const FILES: [&str; 4] = ["shop.toml", "nginx.conf", "app.py", "postgres"];
 /// For creating a database, or restoring one, on a busy machine.
@@ -43,8 +44,10 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
 fn install(lab: &Lab) -> Result<(), LabError> {
     let at = |name: &str| lab.directory().join(name);
     let path = |name: &str| at(name).display().to_string();
-    let hosts = (0..HOSTS).map(|host| (format!("shop-{}", host + 1), network::address(host)));
-    let paths = [
+    let changes = [
+        ("10.0.0.100", SHOP.to_owned()),
+        ("10.0.0.101", "10.77.9.101".to_owned()),
+        (".shop.internal", ".lab.internal".to_owned()),
         ("/srv/shop-data", path("disk/shop-data")),
         ("/srv/shop", path("shop")),
         ("/mnt/backup", path("backup")),
@@ -53,8 +56,6 @@ fn install(lab: &Lab) -> Result<(), LabError> {
         // The lost host doesn't return.
         ("stop_timeout = \"30s\"", "stop_timeout = \"30s\"\nmove_after = \"0s\"".to_owned()),
     ];
-    let changes: Vec<(String, String)> =
-        paths.into_iter().map(|(from, to)| (from.to_owned(), to)).chain(hosts).collect();
     let copy = || {
         // The database doesn't run as root.
         fs::set_permissions(lab.directory(), fs::Permissions::from_mode(0o755))?;
@@ -80,20 +81,12 @@ fn postgres_uid() -> Option<u32> {
     users.lines().find_map(|line| line.strip_prefix("postgres:")?.split(':').nth(1)?.parse().ok())
 }
 
-/// Asks the shop through any host that answers, from a place that reaches all.
+/// Asks the shop at its address, as a customer.
 fn ask(lab: &Lab, request: impl Fn(SocketAddr) -> Result<String, String> + Sync) -> Result<String, String> {
     let hub = lab.network.as_ref().expect("the scenario uses namespaces").hub();
     let attempt = || {
         command::move_thread(&hub).map_err(|error| error.to_string())?;
-        let mut last = Err("there is no host".to_owned());
-        for host in 0..HOSTS {
-            let address = format!("{}:8080", network::address(host)).parse().expect("an address");
-            last = request(address);
-            if last.is_ok() {
-                break;
-            }
-        }
-        last
+        request(format!("{SHOP}:8080").parse().expect("an address"))
     };
     std::thread::scope(|scope| scope.spawn(attempt).join().expect("a request doesn't panic"))
 }
