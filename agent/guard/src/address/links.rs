@@ -61,10 +61,14 @@ impl Links {
         self.links.iter().any(|link| link.hardware == Some(hardware))
     }
 
-    /// The address from which this interface asks its IPv6 neighbours.
-    pub fn ipv6_source(&self, link: &Link) -> Option<IpAddr> {
-        let all = self.own.iter().filter(|own| own.interface == link.name && own.ip.is_ipv6());
-        all.map(|own| own.ip).max_by_key(|ip| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()))
+    /// The address from which this interface asks for `ip`. Switches of clouds drop probes that have none.
+    pub fn source(&self, link: &Link, ip: IpAddr) -> Option<IpAddr> {
+        let all = self.own.iter().filter(|own| own.interface == link.name && own.ip != ip);
+        let is_usable = |own: &&HostAddress| match own.ip {
+            IpAddr::V6(own) if own.is_unicast_link_local() => ip.is_ipv6(),
+            _ => own.has_in_network(ip),
+        };
+        all.filter(is_usable).map(|own| own.ip).next_back()
     }
 }
 

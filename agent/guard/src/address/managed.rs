@@ -188,7 +188,7 @@ impl Managed {
         for effect in effects {
             match *effect {
                 Effect::Probe(to) => {
-                    neighbours.send(&packets::probe(ip, own, around.links.ipv6_source(link)), link, to)
+                    neighbours.send(&packets::probe(ip, own, around.links.source(link, ip)), link, to)
                 }
                 Effect::Announce(to) if self.set.is_some() => {
                     packets::announcements(ip, own)

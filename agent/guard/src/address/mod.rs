@@ -65,7 +65,8 @@ impl Agent {
         match self.socket.read_to_end(&mut self.received) {
             Ok(_) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
-            Err(_) if self.received.len() > before => self.heard_at = now,
+            // Each line gets an answer, so that the agent notices a holder that hangs.
+            Err(_) if self.received.len() > before => (self.heard_at, self.reported) = (now, None),
             Err(_) => {}
         }
         let Some(end) = self.received.iter().rposition(|byte| *byte == b'\n') else { return Ok(None) };

@@ -2,7 +2,7 @@
 
 use super::{
     links::Link,
-    packets::{self, ADVERTISEMENT, ICMP_V6, Packet},
+    packets::{self, ADVERTISEMENT, ARP_REPLY, ICMP_V6, Packet},
 };
 use cluster_core::ledger::Hardware;
 use std::{
@@ -25,11 +25,22 @@ const fn instruction(code: u16, k: u32, if_equal: u8, otherwise: u8) -> libc::so
 const LOAD_WORD: u16 = 0x20;
 const LOAD_BYTE: u16 = 0x30;
 const COMPARE: u16 = 0x15;
+const REMEMBER: u16 = 0x07;
+const COMPARE_WITH_REMEMBERED: u16 = 0x1d;
 const KEEP: libc::sock_filter = instruction(0x06, PACKET_BYTES as u32, 0, 0);
 const DROP: libc::sock_filter = instruction(0x06, 0, 0, 0);
 /// Filters in the kernel, so that neither the probes of other hosts nor ordinary traffic wake the holder.
-const NO_PROBES: [libc::sock_filter; 4] =
-    [instruction(LOAD_WORD, 14, 0, 0), instruction(COMPARE, 0, 1, 0), KEEP, DROP];
+/// Of ARP they keep replies, and requests whose sender is their target.
+const ONLY_CLAIMS: [libc::sock_filter; 8] = [
+    instruction(LOAD_BYTE, 7, 0, 0),
+    instruction(COMPARE, ARP_REPLY as u32, 4, 0),
+    instruction(LOAD_WORD, 14, 0, 0),
+    instruction(REMEMBER, 0, 0, 0),
+    instruction(LOAD_WORD, 24, 0, 0),
+    instruction(COMPARE_WITH_REMEMBERED, 0, 0, 1),
+    KEEP,
+    DROP,
+];
 const ONLY_ADVERTISEMENTS: [libc::sock_filter; 6] = [
     instruction(LOAD_BYTE, 6, 0, 0),
     instruction(COMPARE, ICMP_V6 as u32, 0, 3),
@@ -55,7 +66,7 @@ impl Neighbours {
     /// For the version of IP that this address has.
     pub fn open(like: IpAddr) -> io::Result<Self> {
         let (protocol, filter) =
-            if like.is_ipv4() { (ARP, &NO_PROBES[..]) } else { (IP_V6, &ONLY_ADVERTISEMENTS[..]) };
+            if like.is_ipv4() { (ARP, &ONLY_CLAIMS[..]) } else { (IP_V6, &ONLY_ADVERTISEMENTS[..]) };
         let kind = libc::SOCK_DGRAM | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
         let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_ptr().cast_mut() };
         // SAFETY: the new descriptor has no other owner. The kernel copies the program, and doesn't change it.

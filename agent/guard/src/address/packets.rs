@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// Ethernet, IPv4, and the lengths of their addresses.
 const ARP_HEAD: [u8; 6] = [0, 1, 8, 0, 6, 4];
 const ARP_REQUEST: u8 = 1;
-const ARP_REPLY: u8 = 2;
+pub const ARP_REPLY: u8 = 2;
 pub const ICMP_V6: u8 = 58;
 const SOLICITATION: u8 = 135;
 pub const ADVERTISEMENT: u8 = 136;
@@ -24,10 +24,13 @@ pub struct Packet {
     pub bytes: Vec<u8>,
 }
 
-/// Asks which device has `ip`. Changes no client's idea of it. `source`: an IPv6 address of the interface.
+/// Asks which device has `ip`. Changes no client's idea of it. `source`: an address of the interface.
 pub fn probe(ip: IpAddr, own: Hardware, source: Option<IpAddr>) -> Packet {
     match ip {
-        IpAddr::V4(ip) => arp(ARP_REQUEST, (own, Ipv4Addr::UNSPECIFIED), (Hardware::default(), ip)),
+        IpAddr::V4(ip) => {
+            let source = if let Some(IpAddr::V4(source)) = source { source } else { Ipv4Addr::UNSPECIFIED };
+            arp(ARP_REQUEST, (own, source), (Hardware::default(), ip))
+        }
         IpAddr::V6(ip) => {
             let group = Ipv6Addr::from_bits((0xff02 << 112) | 0x1_ff00_0000 | (ip.to_bits() & 0xff_ffff));
             let (source, option) = match source {

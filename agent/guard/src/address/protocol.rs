@@ -30,7 +30,7 @@ pub struct Order {
     pub guard: Option<ProcessId>,
 }
 
-/// The holder sends these for all orders in one line, whenever one changes.
+/// The holder sends these for all orders in one line, whenever one changes and after each line of the agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
     pub workload: String,

@@ -100,6 +100,13 @@ fn processes(lab: &mut Lab, host: usize, command: &str) -> Vec<i32> {
     process::running(&lab.net().namespace(host), command)
 }
 
+fn until_replaced(lab: &mut Lab, host: usize, old: &[i32]) -> Result<(), LabError> {
+    wait_until("a new address holder", SETTLES, || match processes(lab, host, "address-holder") {
+        new if new.len() == 1 && new != old => Ok(()),
+        all => Err(format!("{all:?}")),
+    })
+}
+
 fn has_address(lab: &mut Lab, host: usize, address: &str) -> Result<bool, LabError> {
     let namespace = format!("--net={}", lab.net().namespace(host).display());
     Ok(tool(&["nsenter", &namespace, "ip", "address"], None)?.contains(address))
@@ -121,7 +128,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             let workloads = format!(
                 "[workload.web]\nkind = \"daemon\"\naddress = [\"10.77.9.100\", \"fd00:77::100\"]\n\
                  exec.command = [\"/usr/bin/python3\", {server:?}, \"8080\"]\n\
-                 check = [{{ tcp = \"127.0.0.1:8080\", interval = \"500ms\" }}]\n\
+                 check = [{{ tcp = \"127.0.0.1:8080\", interval = \"1s\" }}]\n\
                  [workload.db]\naddress = [\"10.77.9.101\", \"fd00:77::101\"]\n\
                  exec.command = [\"/usr/bin/python3\", {server:?}, \"5432\", \"10.77.9.101\"]\n"
             );
@@ -129,6 +136,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             let [web, db] = [WEB, DB].map(|both| both.map(|address| Client::start(&hub, address)));
             host_of(lab, &db, None)?;
             report.add(without_agent(lab, &web)?);
+            report.add(hanging_holder(lab, &db)?);
             report.add(drain(lab, &web)?);
             report.add(freeze(lab, &db)?);
             report.add(cut(lab, &web)?);
@@ -150,14 +158,23 @@ fn without_agent(lab: &mut Lab, web: &[Client; 2]) -> Result<Run, LabError> {
     // Longer than the lifetime of the address.
     std::thread::sleep(Duration::from_secs(4));
     lab.start(owner)?;
-    wait_until("a new holder", SETTLES, || match processes(lab, owner, "address-holder") {
-        new if new.len() == 1 && new != old => Ok(()),
-        all => Err(format!("{all:?}")),
-    })?;
+    until_replaced(lab, owner, &old)?;
     check_gap(&mut run, web, began, HANDOVER);
     let others =
         web.iter().flat_map(|client| client.since(began)).any(|(_, name)| name != lab.hosts[owner].name);
     run.check(!others, || "the address has moved".to_owned());
+    Ok(run)
+}
+
+fn hanging_holder(lab: &mut Lab, db: &[Client; 2]) -> Result<Run, LabError> {
+    let mut run = Run::new("only the singleton's address holder is frozen");
+    let (host, began) = (host_of(lab, db, None)?, Instant::now());
+    let old = processes(lab, host, "address-holder");
+    old.iter().for_each(|pid| process::signal(*pid, libc::SIGSTOP));
+    until_replaced(lab, host, &old)?;
+    let now = host_of(lab, db, None)?;
+    run.took("back", Some(began.elapsed()));
+    run.check(now == host, || "the singleton has moved".to_owned());
     Ok(run)
 }
 

@@ -13,6 +13,9 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
+/// A holder that hasn't answered this many confirmations is replaced.
+const UNANSWERED_MAX: u32 = 3;
+
 pub struct Setup {
     /// This program.
     pub exe: PathBuf,
@@ -70,7 +73,7 @@ impl Task {
                 }
             } else if let Err(error) = self.follow_holder().await {
                 tracing::error!(%error, "the address holder has failed, and is started again");
-                // A holder that was killed is replaced before its addresses lapse.
+                // One that has worked is replaced at once, before its addresses lapse.
                 if error.kind() != io::ErrorKind::UnexpectedEof {
                     self.publish_failure(&error);
                     sleep(CONFIRM_EVERY).await;
@@ -88,7 +91,7 @@ impl Task {
         let mut holder = Holder::start(&self.setup).await?;
         let (mut orders, mut confirm_at) = (self.orders(), Instant::now() + CONFIRM_EVERY);
         holder.send(Some(&orders)).await?;
-        let mut held = holder.next().await?;
+        let (mut held, mut unanswered) = (holder.next().await?, 0);
         self.replace_earlier(Some(holder.pid())).await;
         while !(orders.is_empty() && held.is_empty()) {
             self.publish(&orders, &held);
@@ -97,10 +100,14 @@ impl Task {
                     orders = self.orders();
                     holder.send(Some(&orders)).await?;
                 }
-                next = holder.next() => held = next?,
+                next = holder.next() => (held, unanswered) = (next?, 0),
                 () = self.commands.next_end() => {}
                 () = sleep_until(confirm_at) => {
-                    confirm_at = Instant::now() + CONFIRM_EVERY;
+                    if unanswered == UNANSWERED_MAX {
+                        self.has_replaced = false;
+                        return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the address holder hangs"));
+                    }
+                    (confirm_at, unanswered) = (Instant::now() + CONFIRM_EVERY, unanswered + 1);
                     holder.send(None).await?;
                 }
             }
