@@ -34,7 +34,7 @@ fn each_id_has_one_translation_with_the_same_values() {
 #[test]
 fn a_text_has_the_same_translation_without_its_id() {
     for (template, _) in WITH_PATTERN.iter().flat_map(|(_, translations)| *translations) {
-        let values: [&dyn Value; 3] = [&"v0", &"v1", &"v2"];
+        let values: [&dyn Value; 4] = [&"v0", &"v1", &"v2", &"v3"];
         let text = template.with(&values[..template.value_count()]);
         assert_eq!(crate::translate(&without_ids(&text)), crate::translate(&text), "{text}");
     }
