@@ -1,11 +1,12 @@
-//! The HTTP server: the dashboard, probes, `/metrics`, the list of agents for Prometheus, alerts that other systems post
-//! as to an Alertmanager, and the page behind acknowledgement links.
+//! The HTTP server: the dashboard, probes, `/metrics`, the list of agents for Prometheus, lists and checks for load
+//! balancers, alerts that other systems post as to an Alertmanager, and the page behind acknowledgement links.
 //!
 //! The API of Holdfast uses gRPC (`holdfast_api`).
 
 mod acknowledge;
 mod alerts;
 pub mod dashboard;
+mod discovery;
 mod export_alerts;
 mod exports;
 mod metrics;
@@ -59,7 +60,7 @@ use tokio::{
 const TEXT: &str = "text/plain; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const CLASSIC_METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
-const POINTER: &str = "Holdfast. HTTP has the dashboard at /, and /healthz /readyz /metrics /v1/targets /api/v2/alerts. For the rest, see `holdfast --help`.\n";
+const POINTER: &str = "Holdfast. HTTP has the dashboard at /, and /healthz /readyz /metrics /v1/targets /v1/discovery/traefik /v1/discovery/prometheus /v1/healthy/NAME /api/v2/alerts. For the rest, see `holdfast --help`.\n";
 
 /// What other hosts may do.
 #[derive(Clone, Debug, Default)]
@@ -68,7 +69,7 @@ pub struct HttpRules {
     pub alerts_from_anywhere: bool,
     /// Everything needs TLS.
     pub needs_tls: bool,
-    /// Except for metrics and health checks.
+    /// Except for metrics, health checks and the lists for balancers.
     pub plain_metrics: bool,
     /// Where this server listens, if only this host reaches it.
     pub loopback: Option<SocketAddr>,
@@ -94,6 +95,7 @@ struct Agent {
     pulse: Arc<Pulse>,
     rules: HttpRules,
     pages: Arc<MetricsPages>,
+    lists: Arc<discovery::Lists>,
     overview: Arc<dashboard::OverviewCache>,
     /// One permit for each page of the dashboard that is kept current.
     streams: Arc<Semaphore>,
@@ -131,6 +133,7 @@ fn router(backend: Arc<Backend>, pulse: Arc<Pulse>, rules: HttpRules) -> Router 
         pulse,
         rules: rules.clone(),
         pages: Arc::default(),
+        lists: Arc::default(),
         overview: Arc::default(),
         streams: Arc::new(Semaphore::new(WEB_STREAMS)),
     };
@@ -159,11 +162,15 @@ fn router(backend: Arc<Backend>, pulse: Arc<Pulse>, rules: HttpRules) -> Router 
 /// Refuses plain text from other hosts where TLS is needed.
 async fn check_tls(State(rules): State<HttpRules>, request: Request, next: Next) -> Response {
     const OPEN: [&str; 6] = ["/metrics", "/v1/targets", "/healthz", "/readyz", "/-/healthy", "/-/ready"];
+    const OPEN_BELOW: [&str; 2] = ["/v1/discovery/", "/v1/healthy/"];
     let is_plain =
         request.extensions().get::<Client>().is_some_and(|client| matches!(client.0.proof, Proof::PlainText));
-    let is_open = rules.plain_metrics && OPEN.contains(&request.uri().path());
+    let path = request.uri().path();
+    let is_open =
+        rules.plain_metrics && (OPEN.contains(&path) || OPEN_BELOW.iter().any(|open| path.starts_with(open)));
     if rules.needs_tls && is_plain && !is_open {
-        let more = "; plain_http = true in [listen] of this agent's file opens metrics and health checks";
+        let more = "; plain_http = true in [listen] of this agent's file opens metrics and health checks, \
+                    and the lists for balancers";
         let more = if rules.plain_metrics { "" } else { more };
         let sentence = format!(
             "this port speaks HTTPS: use https:// with the cluster's authority (`holdfast ca show`){more}\n"

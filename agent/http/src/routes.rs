@@ -1,6 +1,6 @@
 //! All routes of the HTTP server, with what each needs. The only place that adds routes, besides the dashboard's list.
 
-use crate::{Agent, acknowledge, alerts, dashboard, healthz, metrics, readyz, targets};
+use crate::{Agent, acknowledge, alerts, dashboard, discovery, healthz, metrics, readyz, targets};
 use axum::{
     extract::DefaultBodyLimit,
     routing::{MethodRouter, get, post},
@@ -28,10 +28,14 @@ pub(super) fn groups() -> [(usize, Vec<Route>); 4] {
         ("/readyz", RouteNeeds::Nothing, get(readyz)),
         ("/-/healthy", RouteNeeds::Nothing, get(healthz)),
         ("/-/ready", RouteNeeds::Nothing, get(readyz)),
+        // HAProxy asks with OPTIONS unless it is told otherwise.
+        ("/v1/healthy/{name}", RouteNeeds::Place, get(discovery::healthy).options(discovery::healthy)),
     ];
     let scrapes = vec![
         ("/metrics", RouteNeeds::Place, get(metrics)),
         ("/v1/targets", RouteNeeds::Place, get(targets::targets)),
+        ("/v1/discovery/traefik", RouteNeeds::Place, get(discovery::traefik)),
+        ("/v1/discovery/prometheus", RouteNeeds::Place, get(discovery::prometheus)),
         ("/api/v2/status", RouteNeeds::Place, get(alerts::status)),
     ];
     let posts = vec![

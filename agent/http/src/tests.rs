@@ -164,7 +164,7 @@ async fn status_of(router: &Router, method: &str, path: &str, headers: &[(&str, 
 #[tokio::test]
 async fn no_route_serves_a_page_of_another_site() {
     let stage = TestCluster::healthy();
-    let agent = SharedLedger::of(&stage).agent(1, stage.live.clone());
+    let agent = SharedLedger::of(&stage).agent(2, stage.live.clone());
     let names = Arc::new(["https://Ops.example.com/x", "web-1.example.com:7400"].into_iter().collect());
     let router =
         router(Arc::clone(&agent.backend), Arc::default(), HttpRules { names, ..HttpRules::default() });
@@ -175,6 +175,7 @@ async fn no_route_serves_a_page_of_another_site() {
             continue;
         }
         let path = path
+            .replace("healthy/{name}", "healthy/counter")
             .split('/')
             .map(|part| if part.starts_with('{') { "1" } else { part })
             .collect::<Vec<_>>()
