@@ -61,6 +61,7 @@ mod unsaved;
 mod upgrade;
 mod web;
 mod workload;
+mod workload_addresses;
 mod workload_apply;
 mod workload_changes;
 mod workload_files;

@@ -8,7 +8,9 @@ use super::{
     failure,
     node::{self, node_row},
     session::Session,
-    text::{RenderContext, Tone, clean, count},
+    table::Table,
+    text::{RenderContext, Tone, clean, count, or_dash},
+    workload_addresses::{has_clients, name_leads_to},
     workload_text::{self, workload_row},
 };
 use crate::client::{CliClient, STATUS_LIMIT};
@@ -100,6 +102,7 @@ fn render(status: &GetStatusResponse, failures: &[Failure], view: RenderContext)
     let mut out = summary(status, view);
     out.push_str(&nodes(status, view));
     out.push_str(&workloads(status, view));
+    out.push_str(&names(status, view));
     if !failures.is_empty() {
         out.push_str(&format!("\n{}\n", Tone::Heading.paint("Open failures", view.color)));
         let shown = &failures[..failures.len().min(ROWS)];
@@ -184,6 +187,23 @@ fn workloads(status: &GetStatusResponse, view: RenderContext) -> String {
     }
     out.push_str(&table.render(2, view.color));
     out + &remaining_rows(workloads.len().saturating_sub(ROWS), "holdfast workload list")
+}
+
+/// Where the names of workloads with ports or addresses lead.
+fn names(status: &GetStatusResponse, view: RenderContext) -> String {
+    let mut named: Vec<_> = status.workloads.iter().filter(|workload| has_clients(workload)).collect();
+    if named.is_empty() {
+        return String::new();
+    }
+    if named.len() > ROWS {
+        named.sort_by_key(|w| (w.addresses.is_empty(), w.stopped || !w.dns_answers.is_empty()));
+    }
+    let mut table = Table::new(&["NAME", "LEADS TO"]);
+    for workload in named.iter().take(ROWS) {
+        table.row([or_dash(workload.dns_name()).into(), name_leads_to(workload).into()]);
+    }
+    let more = remaining_rows(named.len().saturating_sub(ROWS), "holdfast workload show NAME");
+    format!("\n{}\n{}{more}", Tone::Heading.paint("Names", view.color), table.render(2, view.color))
 }
 
 fn remaining_rows(n: usize, command: &str) -> String {

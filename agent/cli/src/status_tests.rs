@@ -92,6 +92,21 @@ Workloads
 }
 
 #[test]
+fn names_are_listed_if_their_workloads_have_ports_or_addresses() {
+    let mut status = healthy();
+    for workload in &mut status.workloads {
+        workload.dns_name = Some(format!("{}.shop.internal", workload.name));
+    }
+    assert_eq!(text(&status, &[]), text(&healthy(), &[]));
+    let nodes = vec!["web-1".into()];
+    let address = holdfast_proto::v1::WorkloadAddress { ip: "10.0.0.100".into(), nodes, problems: vec![] };
+    status.workloads[0].addresses.push(address);
+    let names =
+        "\nNames\n  NAME                    LEADS TO\n  checkout.shop.internal  10.0.0.100 on web-1\n";
+    assert!(text(&status, &[]).ends_with(names), "{}", text(&status, &[]));
+}
+
+#[test]
 fn a_degraded_cluster_says_why_first_and_ends_with_the_failures() {
     let mut status = healthy();
     status.health = Health::Degraded.into();

@@ -8,7 +8,7 @@ use cluster_core::{
 };
 use holdfast_config::workload_message::{from_wire, to_wire};
 use holdfast_logs::secrets;
-use holdfast_proto::v1::{Workload, WorkloadKind, WorkloadSpec};
+use holdfast_proto::v1::{AddressSpec, Workload, WorkloadKind, WorkloadSpec};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,7 +53,8 @@ pub fn differences(before: &WorkloadSpec, after: &WorkloadSpec) -> Vec<String> {
         .iter()
         .map(|name| line(name, text(&old, name).as_deref(), text(&new, name).as_deref()))
         .collect();
-    lines.extend(check_lines(&checks(before), &checks(after)));
+    lines.extend(list_lines("address", &addresses(before), &addresses(after)));
+    lines.extend(list_lines("check", &checks(before), &checks(after)));
     if lines.len() > SHOWN_MAX {
         let more = lines.split_off(SHOWN_MAX).len();
         lines.push(format!("and {more} more settings"));
@@ -79,16 +80,34 @@ fn line(name: &str, before: Option<&str>, after: Option<&str>) -> String {
     }
 }
 
-/// Checks have no names, so each is compared as a whole.
-fn check_lines(before: &[String], after: &[String]) -> Vec<String> {
-    let removed: Vec<&str> =
-        before.iter().filter(|check| !after.contains(check)).map(String::as_str).collect();
-    let added: Vec<&str> = after.iter().filter(|check| !before.contains(check)).map(String::as_str).collect();
+/// The items of a list have no names, so each is compared as a whole.
+fn list_lines(key: &str, before: &[String], after: &[String]) -> Vec<String> {
+    let removed: Vec<&str> = before.iter().filter(|item| !after.contains(item)).map(String::as_str).collect();
+    let added: Vec<&str> = after.iter().filter(|item| !before.contains(item)).map(String::as_str).collect();
     if removed.is_empty() && added.is_empty() && before != after {
-        return vec!["check: the order changes".to_owned()];
+        return vec![format!("{key}: the order changes")];
     }
-    let pair = |at: usize| line("check", removed.get(at).copied(), added.get(at).copied());
+    let pair = |at: usize| line(key, removed.get(at).copied(), added.get(at).copied());
     (0..removed.len().max(added.len())).map(pair).collect()
+}
+
+/// Each address as a text, or as an inline table if it has settings.
+fn addresses(spec: &WorkloadSpec) -> Vec<String> {
+    let item = |address: &AddressSpec| {
+        let hook = address.command.as_ref();
+        let keys: [(&str, Value); 5] = [
+            ("interface", address.interface.clone().into()),
+            ("command", hook.map(|hook| hook.command.clone()).into()),
+            ("timeout", hook.map(|hook| duration(hook.timeout_ms)).into()),
+            ("port", address.port.into()),
+            ("probe", address.probe.into()),
+        ];
+        let set = keys.iter().filter(|(_, value)| !value.is_null());
+        let set: Vec<String> = set.map(|(key, value)| format!("{key} = {value}")).collect();
+        let ip = Value::from(address.ip.as_str());
+        if set.is_empty() { ip.to_string() } else { format!("{{ ip = {ip}, {} }}", set.join(", ")) }
+    };
+    spec.addresses.iter().map(item).collect()
 }
 
 /// Each check as an inline table, without its default values.
@@ -117,12 +136,15 @@ fn checks(spec: &WorkloadSpec) -> Vec<String> {
     from_wire(spec).map(|spec| spec.checks.iter().map(table).collect()).unwrap_or_default()
 }
 
-/// The settings other than checks by key, such as `exec.command`. New fields of the message appear by themselves.
+/// The settings other than checks and addresses by key, such as `exec.command`. New fields of the message appear by
+/// themselves.
 fn settings(spec: &WorkloadSpec) -> Settings {
     // This fills in the defaults that a message leaves out.
     let spec = from_wire(spec).map_or_else(|_| spec.clone(), |spec| to_wire(&spec));
-    let workload =
-        Workload { spec: Some(WorkloadSpec { checks: Vec::new(), ..spec.clone() }), ..Workload::default() };
+    let workload = Workload {
+        spec: Some(WorkloadSpec { checks: Vec::new(), addresses: Vec::new(), ..spec.clone() }),
+        ..Workload::default()
+    };
     let printed = serde_json::from_str::<Value>(&json::line(&workload)).unwrap_or_default();
     let mut fields = Settings::new();
     flatten("", &printed["spec"], &mut fields);
@@ -229,6 +251,13 @@ mod tests {
             ("exec.env.EMPTY", r#""""#, "nothing"),
             ("exec.env.URL.file", r#""/etc/url""#, "nothing"),
             ("ports.wait_ms", "0", "nothing"),
+            ("address", r#""10.0.0.9""#, "nothing"),
+            (
+                "address",
+                r#"{ ip = "fd00::9", command = ["move"], timeout = "1m", probe = false }"#,
+                "nothing",
+            ),
+            ("drain_wait", r#""0s""#, "nothing"),
             ("resources.cpu", "0.5", "nothing"),
             ("resources.memory", r#""256MiB""#, "nothing"),
             ("placement.require", r#""zone == 'a'""#, "nothing"),

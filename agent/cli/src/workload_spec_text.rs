@@ -5,7 +5,9 @@ use cluster_core::{
     lease::{LONG_LEASE_MS, LeaseKind},
     ledger::{self, Driver},
 };
-use holdfast_proto::v1::{RecoverySpec, StepAction, WorkloadKind, WorkloadSpec, secret_source::Source};
+use holdfast_proto::v1::{
+    AddressSpec, RecoverySpec, StepAction, WorkloadKind, WorkloadSpec, secret_source::Source,
+};
 
 pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
     lines.push(("Priority", spec.priority.to_string()));
@@ -16,6 +18,7 @@ pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
     let mut ports: Vec<String> = spec.ports.iter().map(port).collect();
     ports.sort();
     lines.push(("Ports", or_dash(&ports.join(", "))));
+    lines.extend(spec.addresses.iter().filter_map(address_settings).map(|text| ("Address keys", text)));
     if let Some(systemd) = &spec.systemd {
         lines.push(("Unit", or_dash(&systemd.unit)));
     }
@@ -82,9 +85,38 @@ pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
         lines.push(("Exit code 0", next.to_owned()));
     }
     if let Ok(spec) = holdfast_config::workload_message::from_wire(spec) {
+        lines.extend(drain_wait(&spec).map(|text| ("Drain wait", text)));
         lines.push(("Stop", how_it_stops(&spec)));
         lines.push(("Cut off", when_cut_off(&spec)));
     }
+}
+
+/// What is set beside the address itself.
+fn address_settings(address: &AddressSpec) -> Option<String> {
+    let command = address.command.as_ref().map(|hook| {
+        format!("a new owner runs {}, for up to {}", hook.command.join(" "), span(hook.timeout_ms))
+    });
+    let probe =
+        |is_on: bool| if is_on { "probed before it is set" } else { "set without a probe" }.to_owned();
+    let settings = [
+        address.interface.as_ref().map(|name| format!("on the interface {name}")),
+        command,
+        address.port.map(|port| format!("only the owner answers port {port}")),
+        address.probe.map(probe),
+    ];
+    let settings: Vec<String> = settings.into_iter().flatten().collect();
+    (!settings.is_empty()).then(|| or_dash(&format!("{}: {}", address.ip, settings.join("; "))))
+}
+
+/// How long a planned stop waits for clients. Nothing if it has neither clients nor the setting.
+fn drain_wait(spec: &ledger::WorkloadSpec) -> Option<String> {
+    let wait = spec.drain_wait(true);
+    if wait.is_zero() {
+        return spec.drain_wait_ms.map(|_| "none".to_owned());
+    }
+    let condition = if spec.drain_wait(false).is_zero() { ", if another instance serves" } else { "" };
+    let wait = cluster_core::time::span_of(wait);
+    Some(format!("{wait} between leaving addresses, names and lists, and a planned stop{condition}"))
 }
 
 fn service_recovery(spec: &WorkloadSpec, recovery: &RecoverySpec) -> String {
@@ -233,6 +265,15 @@ mod tests {
             (image, "recovery.stop_timeout = \"10s\"", "Stop", "the image's signal; SIGKILL after 10 s"),
             (exec, "", "Exit code 0", "it is started again; that is no failure after a healthy run"),
             (exec, "recovery.restart.on = \"failure\"", "Exit code 0", "ends the instance for good"),
+            (exec, "drain_wait = \"7s\"", "Drain wait", "7 s between leaving addresses, names and lists"),
+            (exec, "kind = \"daemon\"\nports.http = 80", "Drain wait", "3 s between"),
+            (exec, "ports.http = 80\ndrain_wait = \"0s\"", "Drain wait", "none"),
+            (
+                exec,
+                "address = { ip = \"10.0.0.9\", interface = \"lo\", port = 7 }",
+                "Address keys",
+                "10.0.0.9: on the interface lo; only the owner answers port 7",
+            ),
             (exec, "exec.group = \"shop\"", "Group", "shop"),
             (
                 exec,

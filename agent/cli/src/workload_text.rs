@@ -4,6 +4,7 @@ use super::{
     backup_left, json,
     table::{Cell, Table, field_lines},
     text::{NOTHING, RenderContext, Tone, absolute, ago, count, or_dash, span, word},
+    workload_addresses,
     workload_spec_text::describe,
 };
 use holdfast_proto::v1::{
@@ -34,7 +35,7 @@ pub fn workload_row(table: &mut Table, workload: &Workload, view: RenderContext)
     ]);
 }
 
-/// The node of each instance, and the instance's state if it isn't running.
+/// The node of each instance, and the instance's state if it isn't running. Then the node of each address.
 fn instances(workload: &Workload, view: RenderContext) -> String {
     if workload.stopped && workload.instances.iter().all(|i| i.node.is_none()) {
         return "stopped by an operator".into();
@@ -45,7 +46,9 @@ fn instances(workload: &Workload, view: RenderContext) -> String {
     if workload.instances.len() > NAMED_INSTANCES {
         shown.push(format!("and {} more", workload.instances.len() - NAMED_INSTANCES));
     }
-    or_dash(&shown.join(", "))
+    let addresses =
+        workload.addresses.iter().map(|one| format!("; address {}", workload_addresses::place(one)));
+    std::iter::once(or_dash(&shown.join(", "))).chain(addresses).collect()
 }
 
 fn instance(instance: &Instance, single: bool, view: RenderContext) -> String {
@@ -107,6 +110,7 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         let local = schedule.and_then(|schedule| json::time_in_zone(at.seconds, &schedule.timezone));
         lines.push(("Next run", local.unwrap_or_else(|| absolute(at))));
     }
+    workload_addresses::describe(workload, &mut lines);
     if let Some(spec) = &workload.spec {
         describe(spec, &mut lines);
     }

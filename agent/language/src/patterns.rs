@@ -163,7 +163,7 @@ pub fn translate(text: &str) -> Option<String> {
     let parts: Vec<&str> = text.split(separator).collect();
     let translated: Vec<Option<String>> = parts.iter().map(|part| translate_part(part, 0)).collect();
     if parts.len() == 1 || translated.iter().all(Option::is_none) {
-        return None;
+        return translate_capitalized(text);
     }
     let end = if joint.is_empty() { "。" } else { "" };
     let mut out = Vec::with_capacity(parts.len());
@@ -177,6 +177,13 @@ pub fn translate(text: &str) -> Option<String> {
         });
     }
     Some(out.join(joint))
+}
+
+/// Translates a text of the catalogue that was made a sentence, with a capital letter and a full stop.
+fn translate_capitalized(text: &str) -> Option<String> {
+    let (first, rest) = text.split_at_checked(1).filter(|_| text.ends_with('.'))?;
+    let small = first.to_ascii_lowercase();
+    (small != first).then(|| translate_part(&(small + rest), 0))?
 }
 
 /// As [`translate`], for an event or a refusal: the patterns of its section come first.

@@ -4,8 +4,8 @@ use holdfast_common::limits::PAGE_BYTES;
 use holdfast_proto::v1;
 use prost::Message as _;
 
-/// Leaves parts out until the status fits: first the specifications and labels of the largest items, then workloads and
-/// nodes, starting with the healthy ones. A reason says how many workloads and nodes were left out.
+/// Leaves parts out until the status fits: first the specifications, names in DNS and labels of the largest items, then
+/// workloads and nodes, starting with the healthy ones. A reason says how many of these were left out.
 pub fn shrink_to_fit(status: &mut v1::GetStatusResponse) {
     let mut excess = status.encoded_len().saturating_sub(PAGE_BYTES);
     if excess == 0 {
@@ -15,6 +15,8 @@ pub fn shrink_to_fit(status: &mut v1::GetStatusResponse) {
         let before = workload.encoded_len();
         workload.spec = None;
         workload.checks.clear();
+        workload.dns_name = None;
+        workload.dns_answers.clear();
         before - workload.encoded_len()
     });
     excess = drop_details(&mut status.nodes, excess, |node| {

@@ -2,6 +2,7 @@
 //!
 //! This is pure conversion, without I/O. The services decide which agent answers a request.
 
+mod addresses;
 mod alerts;
 mod answer_size;
 mod availability;

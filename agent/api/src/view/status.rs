@@ -2,7 +2,7 @@
 //!
 //! - Critical: there is no leader, or a workload has no running instance although it should.
 //! - Degraded: a node is dead, suspect, sick or quarantined, an agent or a voter is down, an instance is missing, a
-//!   failure is open, or notifications can't be delivered.
+//!   failure is open, the owner of an address can't use it, or notifications can't be delivered.
 //! - Healthy: everything else, including what an operator has planned, such as drained nodes, and stopped or starting
 //!   workloads.
 
@@ -104,6 +104,7 @@ impl ApiView<'_> {
         self.check_leader(&mut verdict);
         self.check_voters(&mut verdict);
         self.check_workloads(workloads, &mut verdict);
+        self.check_addresses(&mut verdict);
         self.check_stops(workloads, &mut verdict);
         self.check_backups(workloads, &mut verdict);
         self.check_left_data(&mut verdict);
@@ -131,6 +132,7 @@ impl ApiView<'_> {
             verdict.add(v1::Health::Degraded, unreached.why.clone());
         }
         verdict.reasons.extend(self.live.notes.iter().cloned());
+        verdict.reasons.extend(self.address_notes());
         verdict.finish()
     }
 

@@ -35,7 +35,7 @@ impl ApiView<'_> {
         self.ledger.workloads.iter().map(|(name, w)| self.workload(name, w)).collect()
     }
 
-    /// As [`ApiView::workloads`], without specifications, checks and versions. In large clusters this is much quicker.
+    /// As [`ApiView::workloads`], without specifications, checks, versions and names. In large clusters this is much quicker.
     #[must_use]
     pub fn workload_states(&self) -> Vec<v1::Workload> {
         self.ledger.workloads.iter().map(|(name, w)| self.workload_state(name, w)).collect()
@@ -43,7 +43,10 @@ impl ApiView<'_> {
 
     #[must_use]
     pub fn workload(&self, name: &str, workload: &Workload) -> v1::Workload {
+        let (dns_name, dns_answers) = self.dns(workload);
         v1::Workload {
+            dns_name,
+            dns_answers,
             checks: checks::results(self.ledger, workload),
             spec: Some(spec(&workload.spec)),
             versions: versions::of(workload),
@@ -52,7 +55,7 @@ impl ApiView<'_> {
         }
     }
 
-    /// As [`ApiView::workload`], without its specification, checks and versions.
+    /// As [`ApiView::workload`], without its specification, checks, versions and name in DNS.
     #[must_use]
     pub fn workload_state(&self, name: &str, workload: &Workload) -> v1::Workload {
         let desired = self.desired(workload);
@@ -95,6 +98,7 @@ impl ApiView<'_> {
             stopped: workload.stopped,
             deleted: workload.deleted,
             away: self.away_instances(name),
+            addresses: self.addresses(workload),
             ..v1::Workload::default()
         }
     }

@@ -115,6 +115,12 @@ fn workload_of(name: &str, running: u32) -> v1::Workload {
         running,
         healthy: running,
         instances: vec![instance(0), instance(1)],
+        dns_name: Some(format!("{name}.shop.internal")),
+        addresses: vec![v1::WorkloadAddress {
+            ip: "fd00::9".into(),
+            nodes: vec![],
+            problems: vec![MARKUP.into()],
+        }],
         checks: vec![v1::Check {
             output: Some(MARKUP.into()),
             target: MARKUP.into(),
@@ -226,6 +232,31 @@ fn every_page_escapes_the_texts_of_users() {
             assert!(page.ends_with("</html>\n") || page.ends_with("</html>"), "{name}: {page}");
         }
     }
+}
+
+#[test]
+fn a_workload_shows_where_its_name_and_its_addresses_lead() {
+    let mut db = workload_of("db", 1);
+    db.dns_answers = vec!["10.0.0.100".into(), "fd00::9".into()];
+    let problem = "n3 has no interface eth9 for the address 10.0.0.100 of db.";
+    let held = v1::WorkloadAddress {
+        ip: "10.0.0.100".into(),
+        nodes: vec!["n2".into()],
+        problems: vec![problem.into()],
+    };
+    db.addresses.push(held);
+    let shown = WorkloadPage { workload: &db, failures: &[], nodes: &[], index: 0, output: Ok("") };
+    let page = workload(&frame(Language::English, "/workloads/db"), &shown);
+    for text in [
+        "db.shop.internal leads to: 10.0.0.100, fd00::9<",
+        "<td>fd00::9</td><td>no host</td>",
+        "<td>10.0.0.100</td><td><a href=\"/nodes/n2\">n2</a></td>",
+        problem,
+    ] {
+        assert!(page.contains(text), "{text}: {page}");
+    }
+    let page = workload(&frame(Language::Chinese, "/workloads/db"), &shown);
+    assert!(page.contains("n3 没有供 db 的地址 10.0.0.100 使用的网络接口 eth9"), "{page}");
 }
 
 #[test]

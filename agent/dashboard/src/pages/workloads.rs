@@ -9,6 +9,9 @@ use crate::{Frame, condition::Condition};
 use holdfast_proto::v1::{Check, Failure, Instance, VersionState, Workload, WorkloadKind, WorkloadVersion};
 use minijinja::{Value, context};
 
+/// The most answers of a name that are shown.
+const ANSWERS: usize = 20;
+
 pub(super) fn kind(workload: &Workload) -> Option<String> {
     let kind = workload.kind();
     let name = kind.as_str_name().trim_start_matches("WORKLOAD_KIND_").to_lowercase();
@@ -81,6 +84,8 @@ pub fn workload(frame: &Frame<'_>, shown: &WorkloadPage<'_>) -> String {
         running => running(workload, condition),
         kind => kind(workload),
         instances => workload.instances.iter().take(super::ROWS).map(instance).collect::<Value>(),
+        answers => workload.dns_answers.iter().take(ANSWERS).collect::<Value>(),
+        more_answers => workload.dns_answers.len().saturating_sub(ANSWERS),
         left => left.take(super::ROWS).collect::<Value>(),
         check_conditions => workload.checks.iter().take(super::ROWS).map(check).collect::<Value>(),
         versions => versions.collect::<Value>(),

@@ -87,6 +87,7 @@ fn composed_sentences_have_no_english_parts() {
     sentences.extend(
         [
             "no node can run it: n1 is quarantined, n2 is dead",
+            "Another device, 02:00:00:00:00:09, answers for the address 10.0.0.9 of web: free the address, or choose another one.",
             "Node n1 isn't quarantined although it was lost 3 times within 10 min, because no other node can run db; check \
              its host and its network.",
             "The agent of n2 was stopped, and its host answers and its workloads keep running while its lease is renewed; \
@@ -154,6 +155,8 @@ fn events_and_refusals_have_no_english_parts() {
         "web goes back to version 9, as version 12 failed: instance 0 keeps failing: exited with code 1 on n2, restarts \
          used up",
         "web is moved to another node",
+        "the address fd00::9 of web is on n2",
+        "n2 can't set the address 10.0.0.9 of web: x",
         "web on n2, generation 7",
         "web on n2: generation 7 ended, confirmed by its node",
         "web on n2: completed",
@@ -189,6 +192,7 @@ fn events_and_refusals_have_no_english_parts() {
         "web can't run on n3: port 80 is taken by api 0",
         "no other node can run web: n1: it is drained; n3: it is a witness, which runs nothing",
         "instance 0 of web runs on n1 already",
+        "workload web: 10.0.0.9 is the address of the workload db; choose another one",
         "web=1x: character 6: the brace that was opened isn't closed; add } at the end",
         "\"2x\" isn't a duration; write one like \"500ms\", \"10s\", \"5m\", \"2h\" or \"30d\"",
     ];
@@ -324,6 +328,7 @@ const SOURCES: &[&str] = &[
     "cluster-core/src/ledger/agent_process.rs",
     "cluster-core/src/ledger/apply.rs",
     "cluster-core/src/ledger/apply_access.rs",
+    "cluster-core/src/ledger/apply_address.rs",
     "cluster-core/src/ledger/apply_alert.rs",
     "cluster-core/src/ledger/apply_backup.rs",
     "cluster-core/src/ledger/apply_confirm.rs",
