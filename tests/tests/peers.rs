@@ -3,6 +3,8 @@
 
 #[path = "peers/alertmanager.rs"]
 mod alertmanager;
+#[path = "peers/balancers.rs"]
+mod balancers;
 #[path = "peers/dashboard.rs"]
 mod dashboard;
 #[path = "peers/export.rs"]
@@ -67,6 +69,7 @@ fn main() -> ExitCode {
             "alerts_that_prometheus_sends_to_three_agents_are_notified_once",
             prometheus::notifies_once,
         ),
+        Trial::ignorable_test("balancers_follow_a_workload_and_lose_no_request", balancers::lose_no_request),
         Trial::ignorable_test("a_browser_follows_a_failure", dashboard::follows_a_failure),
         Trial::ignorable_test("promtool_accepts_the_rules_and_the_configuration", monitoring::promtool),
         Trial::ignorable_test(

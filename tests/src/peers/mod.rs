@@ -1,6 +1,7 @@
 //! Third-party programs that must work with Holdfast.
 
 pub mod alertmanager;
+pub mod balancers;
 pub mod browser;
 pub mod daemon;
 pub mod export;
