@@ -44,6 +44,7 @@ fn main() -> ExitCode {
             return holdfast_systemd::may_start(word(2), arguments.get(3).and_then(|code| code.to_str()));
         }
         holdfast_systemd::SHUTDOWN_COMMAND => return holdfast_systemd::stop_for_shutdown(word(2)),
+        holdfast_names::resolved::REMOVE_COMMAND => return holdfast_names::resolved::remove_main(),
         _ => {}
     }
     // SAFETY: no thread has been started.
@@ -116,7 +117,10 @@ fn restart(program: std::io::Result<PathBuf>) -> ExitCode {
     // The next agent takes its priority at the start for that of workloads.
     priority::raise(false);
     let error = match program {
-        Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).exec(),
+        // The sockets that systemd has passed are closed by now.
+        Ok(program) => {
+            Command::new(program).args(std::env::args_os().skip(1)).env_remove("LISTEN_PID").exec()
+        }
         Err(error) => error,
     };
     failed(&format!("the agent can't start itself anew: {error}; start it again"))

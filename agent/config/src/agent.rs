@@ -37,7 +37,7 @@ mod token;
 mod web;
 
 pub use first_address::save_earlier;
-pub use listen::Listen;
+pub use listen::{DnsListen, Listen};
 pub use own_address::{AddressChoice, Network};
 use reader::Reader;
 pub use web::Web;

@@ -42,6 +42,24 @@ fn error_text(file: &str) -> String {
 }
 
 #[test]
+fn dns_has_a_port_or_an_address_or_is_off() {
+    let load = |value: &str| {
+        let context = Context { host_name: "web-1".into(), ..Context::default() };
+        load_text(Path::new("agent.toml"), &format!("listen.dns = {value}"), &context)
+    };
+    let local = |value| load(value).unwrap().listen.dns.map(|dns| dns.local().to_string());
+    assert_eq!(with("", &[], &[]).config().listen.dns, Some(DnsListen { ip: None, port: 7453 }));
+    assert_eq!([local("false"), local("'off'")], [None, None]);
+    for value in ["53", "'53'", "'10.0.0.1:53'", "'[::]:53'"] {
+        assert_eq!(local(value).unwrap(), "127.0.0.1:53");
+    }
+    assert_eq!(local("'127.0.0.2'").unwrap(), "127.0.0.2:7453");
+    for wrong in ["0", "70000", "'no'", "'web-1:53'", "[]"] {
+        assert!(load(wrong).unwrap_err().to_string().contains("dns"), "{wrong}");
+    }
+}
+
+#[test]
 fn the_default_is_a_cluster_of_one_on_loopback() {
     let config = with("", &[], &[]).config();
     assert_eq!(config.name, "web-1");

@@ -16,6 +16,8 @@ enum Shape {
     Text,
     /// A text, or in the file `{ file = "PATH" }`.
     Secret,
+    /// A text, or in the file a number or `false`.
+    Port,
     Number,
     Switch,
     List,
@@ -37,6 +39,7 @@ const KEYS: &[(&str, Shape)] = &[
     ("listen.grpc", Shape::Text),
     ("listen.advertise", Shape::Text),
     ("listen.http", Shape::Text),
+    ("listen.dns", Shape::Port),
     ("listen.alerts", Shape::Switch),
     ("join.seeds", Shape::List),
     ("listen.plain_http", Shape::Switch),
@@ -67,6 +70,7 @@ const OTHER_VARIABLES: &[&str] = &[
     "HOLDFAST_KEY",
     "HOLDFAST_TOKEN",
     "HOLDFAST_LOG",
+    "HOLDFAST_SET_UP_RESOLVED",
     "HOLDFAST_WORKLOAD",
     "HOLDFAST_INSTANCE",
     "HOLDFAST_INDEX",
@@ -185,6 +189,11 @@ pub fn from_document(path: &Path, document: &Document<'_>) -> Result<Settings, C
         };
         let value = match shape {
             Shape::Secret if section.is_table(key) => secret_file(section, key)?.map(Value::File),
+            Shape::Port => match (section.number(key), section.boolean(key)) {
+                (Ok(Some(number)), _) => Some(Value::Text(number.to_string())),
+                (_, Ok(Some(switch))) => Some(Value::Text(switch.to_string())),
+                _ => section.text(key)?.map(Value::Text),
+            },
             Shape::Text | Shape::Secret => section.text(key)?.map(Value::Text),
             Shape::Number => section.number(key)?.map(Value::Number),
             Shape::Switch => section.boolean(key)?.map(Value::Switch),
@@ -256,7 +265,7 @@ pub fn from_flags(flags: &[FlagValue]) -> Result<Settings, ConfigError> {
 fn parse_value(shape: Shape, text: &str) -> Result<Value, String> {
     let items = || text.split(',').map(str::trim).filter(|s| !s.is_empty());
     match shape {
-        Shape::Text | Shape::Secret => Ok(Value::Text(text.to_owned())),
+        Shape::Text | Shape::Secret | Shape::Port => Ok(Value::Text(text.to_owned())),
         Shape::Number => match text.parse() {
             Ok(number) => Ok(Value::Number(number)),
             Err(_) => Err(format!("\"{text}\" isn't a whole number; write digits alone")),

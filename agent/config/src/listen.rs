@@ -3,7 +3,12 @@
 use super::{AddressChoice, ConfigError, PORT, Reader, Value, first_address};
 use crate::names::{check_address, check_announced, is_link_local, or_port};
 use holdfast_common::listening;
-use std::{net::SocketAddr, path::Path};
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::Path,
+};
+
+const DNS_PORT: u16 = 7453;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
@@ -15,6 +20,8 @@ pub struct Listen {
     pub choice: Option<AddressChoice>,
     /// Default: `127.0.0.1:7401`.
     pub http: SocketAddr,
+    /// `None`: the agent answers no DNS.
+    pub dns: Option<DnsListen>,
     /// Whether other hosts may post alerts to `http`, which has no authentication. Default: no.
     pub alerts: bool,
     /// Whether other hosts may read metrics and health checks without TLS. Default: no. Only for certificates of
@@ -22,6 +29,22 @@ pub struct Listen {
     pub plain_http: bool,
     /// Further names and addresses of this host, or of a load balancer in front of it, for its certificate.
     pub names: Vec<String>,
+}
+
+/// Where the agent answers DNS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DnsListen {
+    /// `None`: the host's address, whichever that is.
+    pub ip: Option<IpAddr>,
+    pub port: u16,
+}
+
+impl DnsListen {
+    /// The address on loopback, which programs of this host ask.
+    #[must_use]
+    pub fn local(self) -> SocketAddr {
+        SocketAddr::new(self.ip.filter(IpAddr::is_loopback).unwrap_or(Ipv4Addr::LOCALHOST.into()), self.port)
+    }
 }
 
 /// `is_managed`: other hosts need certificates of Holdfast's authority, so the agent listens to them unless the file says
@@ -79,7 +102,23 @@ pub fn listen(
         None => grpc.to_string(),
     };
     let (alerts, plain_http) = (read.boolean("listen.alerts"), read.boolean("listen.plain_http"));
-    Ok(Listen { grpc, advertise, choice, http, alerts, plain_http, names })
+    Ok(Listen { grpc, advertise, choice, http, dns: dns(read)?, alerts, plain_http, names })
+}
+
+fn dns(read: &Reader<'_>) -> Result<Option<DnsListen>, ConfigError> {
+    const KEY: &str = "listen.dns";
+    match read.text(KEY) {
+        None | Some("true") => Ok(Some(DnsListen { ip: None, port: DNS_PORT })),
+        Some("off" | "false") => Ok(None),
+        Some(text) if !text.contains(['.', ':']) => match text.parse() {
+            Ok(port @ 1..) => Ok(Some(DnsListen { ip: None, port })),
+            _ => Err(read.refuse(KEY, format!("\"{text}\" is no port; write a port, IP:PORT or \"off\""))),
+        },
+        Some(_) => {
+            let address = socket(read, KEY, &format!("127.0.0.1:{DNS_PORT}"))?;
+            Ok(Some(DnsListen { ip: Some(address.ip()), port: address.port() }))
+        }
+    }
 }
 
 /// `listen.advertise`, if it is set. Without a port it gets `port`.

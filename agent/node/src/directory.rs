@@ -74,7 +74,15 @@ pub fn ips_of(host: &NodeProfile) -> impl Iterator<Item = IpAddr> {
 /// The domain of a cluster's names, without a dot at its end.
 #[must_use]
 pub fn domain(cluster: &str) -> String {
-    format!("{}.internal", cluster.to_ascii_lowercase())
+    format!("{}.internal", labels_of(cluster))
+}
+
+/// The name of a cluster or node as a part of a name in DNS, which has no empty labels and none above 63 bytes.
+#[must_use]
+pub fn labels_of(name: &str) -> String {
+    let labels = name.split('.').filter(|label| !label.is_empty());
+    let labels: Vec<&str> = labels.map(|label| label.get(..63).unwrap_or(label)).collect();
+    labels.join(".").to_ascii_lowercase()
 }
 
 /// The name of a workload in DNS.

@@ -50,6 +50,8 @@ pub struct Identity {
     pub name: String,
     pub cluster_name: String,
     pub address: OwnAddress,
+    /// Where programs of this host ask for the cluster's names. `None`: `listen.dns` is off.
+    pub dns: Option<SocketAddr>,
     pub zone: String,
     pub role: Role,
     pub labels: BTreeMap<String, String>,

@@ -6,6 +6,7 @@
 //! | main | the event loop, gossip, consensus, leases, and the requests of other agents that belong to them |
 //! | `requests` | the public API, HTTP with the dashboard, notifications, exports |
 //! | `connections` | new connections to the gRPC port, until their first request tells which of the other two serves them |
+//! | `names` | DNS, which must not wait for a large request |
 //!
 //! Work of the first one stays there from end to end, because each message between threads wakes the kernel. Blocking
 //! work has further threads.
@@ -26,12 +27,14 @@ pub const LAST_CALLS: Duration = Duration::from_millis(300);
 pub struct Runtimes {
     pub requests: Handle,
     pub connections: Handle,
+    pub names: Handle,
 }
 
 /// The threads of [`Runtimes`]. They end when this is dropped.
 pub struct Threads {
     requests: RuntimeThread,
     connections: RuntimeThread,
+    names: RuntimeThread,
 }
 
 impl Threads {
@@ -39,20 +42,26 @@ impl Threads {
         Ok(Self {
             requests: RuntimeThread::start("requests")?,
             connections: RuntimeThread::start("connections")?,
+            names: RuntimeThread::start("names")?,
         })
     }
 
     #[must_use]
     pub fn runtimes(&self) -> Runtimes {
-        Runtimes { requests: self.requests.runtime.clone(), connections: self.connections.runtime.clone() }
+        Runtimes {
+            requests: self.requests.runtime.clone(),
+            connections: self.connections.runtime.clone(),
+            names: self.names.runtime.clone(),
+        }
     }
 }
 
 impl Drop for Threads {
-    /// Both end at the same time.
+    /// All end at the same time.
     fn drop(&mut self) {
         self.requests.end.take();
         self.connections.end.take();
+        self.names.end.take();
     }
 }
 

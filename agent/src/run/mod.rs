@@ -155,6 +155,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
             tasks.spawn(certificate.follow());
         }
     }
+    holdfast_names::start(tasks, local, &config.listen, &runtimes.names);
     let routes = holdfast_api::routes(&backend).add_service(holdfast_peer::server::service(handler));
     let api = serve::GrpcServer { routes, gate, stop: stop.clone(), runtimes };
     serve::local(tasks, config.listen.grpc.port(), &api);

@@ -8,7 +8,7 @@ use cluster_core::{
     time::span,
     timing::Timing,
 };
-use holdfast_config::{AddressChoice, AgentConfig, Listen};
+use holdfast_config::{AddressChoice, AgentConfig, DnsListen, Listen};
 use holdfast_consensus::{Settings as RaftSettings, Store, Timings};
 use holdfast_logs::Rules;
 use holdfast_node::{
@@ -53,6 +53,7 @@ pub fn identity_of(
         name: config.name.clone(),
         cluster_name: config.cluster.clone(),
         address: OwnAddress::new(announced(&config.listen, is_managed)),
+        dns: config.listen.dns.map(DnsListen::local),
         zone: config.zone.clone(),
         role: config.role,
         labels: config.labels.clone(),
@@ -174,6 +175,7 @@ mod tests {
                 advertise: advertise.to_owned(),
                 choice: None,
                 http: http.parse().unwrap(),
+                dns: None,
                 alerts: false,
                 plain_http,
                 names: vec![],

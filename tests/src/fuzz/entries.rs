@@ -86,6 +86,7 @@ fn restore(ledger: Ledger) {
 fn show(ledger: &Ledger) {
     let live = ClusterSnapshot::default();
     let me = Identity {
+        dns: None,
         node: NodeId(1),
         name: "n1".to_owned(),
         cluster_name: "sim".to_owned(),

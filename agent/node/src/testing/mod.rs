@@ -132,6 +132,7 @@ pub fn identity(id: u64) -> Identity {
         name: format!("n{id}"),
         cluster_name: "shop".into(),
         address: format!("127.0.0.1:{id}").as_str().into(),
+        dns: None,
         zone: "a".into(),
         role: Role::Member,
         labels: BTreeMap::new(),

@@ -1,1 +1,32 @@
-//! Answers DNS for the workloads and nodes of the cluster.
+//! Answers DNS for the workloads and nodes of the cluster, from this agent's copy of the ledger.
+//!
+//! `ports` opens the sockets, `serve` reads questions from them, `message` encodes answers, and `zone` finds their
+//! records. `resolved` makes the host's resolver ask here.
+
+pub mod client;
+mod datagram;
+mod hosts;
+mod link;
+mod message;
+mod node_names;
+mod ports;
+pub mod resolved;
+mod serve;
+mod socket_store;
+#[cfg(test)]
+mod tests;
+mod zone;
+
+use holdfast_config::Listen;
+use holdfast_node::{LocalNode, directory};
+use tokio::{runtime::Handle, task::JoinSet};
+
+/// Starts the server on `runtime`. A port that can't be opened is tried again, and doesn't keep the agent from running.
+pub fn start(tasks: &mut JoinSet<()>, local: &LocalNode, listen: &Listen, runtime: &Handle) {
+    let server = serve::Server::new(local.clone());
+    tasks.spawn_on(ports::run(server, listen.dns, listen.grpc.ip()), runtime);
+    if resolved::is_wanted() {
+        let domain = directory::domain(&local.identity.cluster_name);
+        tasks.spawn_on(resolved::keep_set_up(domain, local.identity.dns), runtime);
+    }
+}

@@ -1,0 +1,120 @@
+//! Keeps the port open on 127.0.0.1 and on the host's address, which may change.
+
+use crate::{datagram, hosts, serve::Server, socket_store};
+use holdfast_common::{interfaces, listening};
+use holdfast_config::DnsListen;
+use holdfast_node::own_address::Announced;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    net::{IpAddr, SocketAddr, TcpListener, UdpSocket},
+    os::fd::AsFd as _,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    task::{AbortHandle, JoinSet},
+    time::timeout,
+};
+
+/// The first and the longest pause before a port is tried again.
+const RETRY_FIRST: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(10);
+
+/// The two sockets of one address.
+pub struct Port {
+    pub udp: UdpSocket,
+    pub tcp: TcpListener,
+}
+
+impl Port {
+    fn open(address: SocketAddr) -> io::Result<Self> {
+        Ok(Self { udp: listening::udp(address)?, tcp: listening::tcp(address)? })
+    }
+
+    fn serve(&self, server: &Arc<Server>, tasks: &mut JoinSet<()>) -> io::Result<AbortHandle> {
+        self.udp.set_nonblocking(true)?;
+        self.tcp.set_nonblocking(true)?;
+        let udp = tokio::net::UdpSocket::from_std(self.udp.try_clone()?)?;
+        datagram::report_destinations(&udp)?;
+        let tcp = tokio::net::TcpListener::from_std(self.tcp.try_clone()?)?;
+        Ok(tasks.spawn(server.clone().serve(udp, tcp)))
+    }
+}
+
+/// `grpc` is the address of `listen.grpc`.
+pub async fn run(server: Arc<Server>, listen: Option<DnsListen>, grpc: IpAddr) {
+    let mut inherited = socket_store::take();
+    let Some(listen) = listen else { return socket_store::replace(&[]) };
+    let mut announced = server.local.identity.address.subscribe();
+    let (mut tasks, mut open) = (JoinSet::new(), BTreeMap::<SocketAddr, (Port, AbortHandle)>::new());
+    let (mut stored, mut reported, mut pause) = (None, BTreeSet::new(), RETRY_FIRST);
+    loop {
+        let own = announced.borrow_and_update().clone();
+        let (wanted, mut is_complete) = addresses(listen, &own, grpc).await;
+        for (_, (_, task)) in open.extract_if(.., |address, _| !wanted.contains(address)) {
+            task.abort();
+        }
+        inherited.retain(|address, _| wanted.contains(address));
+        while tasks.try_join_next().is_some() {}
+        let closed: Vec<SocketAddr> =
+            wanted.into_iter().filter(|address| !open.contains_key(address)).collect();
+        for address in closed {
+            let port = inherited.remove(&address).map_or_else(|| Port::open(address), Ok);
+            match port.and_then(|port| Ok((port.serve(&server, &mut tasks)?, port))) {
+                Ok((task, port)) => {
+                    tracing::debug!(%address, "the agent answers DNS");
+                    open.insert(address, (port, task));
+                }
+                Err(error) => {
+                    is_complete = false;
+                    // Not at the first attempt: systemd may still have the port of the agent before this one.
+                    if pause > RETRY_FIRST && reported.insert(address) {
+                        tracing::warn!(
+                            "can't answer DNS on {address}: {error}; the agent keeps trying, and listen.dns chooses \
+                             another port"
+                        );
+                    }
+                }
+            }
+        }
+        let now: Vec<SocketAddr> = open.keys().copied().collect();
+        if stored.as_ref() != Some(&now) {
+            let sockets = open.values().flat_map(|(port, _)| [port.udp.as_fd(), port.tcp.as_fd()]);
+            socket_store::replace(&sockets.collect::<Vec<_>>());
+            stored = Some(now);
+        }
+        // The server has the sender of the announcements, so `changed` doesn't fail.
+        if is_complete {
+            pause = RETRY_FIRST;
+            let _changed = announced.changed().await;
+        } else {
+            let _changed = timeout(pause, announced.changed()).await;
+            pause = (pause * 2).min(RETRY_MAX);
+        }
+    }
+}
+
+/// The addresses to listen on, and whether the host has one.
+async fn addresses(listen: DnsListen, own: &Announced, grpc: IpAddr) -> (BTreeSet<SocketAddr>, bool) {
+    let ips = match listen.ip {
+        Some(ip) if ip.is_unspecified() => return ([SocketAddr::new(ip, listen.port)].into(), true),
+        Some(ip) => vec![ip],
+        None if grpc.is_unspecified() => host_addresses(own).await,
+        None => vec![grpc],
+    };
+    let on_host = ips.iter().map(|ip| SocketAddr::new(*ip, listen.port));
+    (on_host.chain([listen.local()]).collect(), !ips.is_empty())
+}
+
+/// The announced addresses. Behind NAT the host has none of them, and is reached at its first one.
+async fn host_addresses(own: &Announced) -> Vec<IpAddr> {
+    let mut ips = hosts::look_up(&own.address, true).await;
+    ips.extend(own.second_address.parse::<SocketAddr>().map(|second| second.ip()));
+    let present = interfaces::all_addresses().unwrap_or_default();
+    ips.retain(|ip| ip.is_loopback() || present.iter().any(|address| address.ip == *ip));
+    if ips.is_empty() && !own.is_missing {
+        ips.extend(hosts::first_address());
+    }
+    ips
+}

@@ -1,0 +1,158 @@
+//! Has systemd-resolved ask this agent for the cluster's domain, and for nothing else.
+//!
+//! The settings belong to an interface of their own. In `resolved.conf` the agent would be one more of the global servers,
+//! which resolved takes for equals. They stay while the agent is off, so that the cluster's names aren't sent to other
+//! servers, and end with the interface.
+
+use crate::link;
+use holdfast_process::Kill;
+use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use std::{
+    io,
+    mem::MaybeUninit,
+    net::SocketAddr,
+    os::fd::OwnedFd,
+    path::Path,
+    process::{Command, ExitCode},
+    time::Duration,
+};
+use tokio::{
+    io::{Interest, unix::AsyncFd},
+    time::{sleep, timeout},
+};
+
+/// The hidden command with which the package's removal undoes the settings.
+pub const REMOVE_COMMAND: &str = "remove-resolver";
+/// Set by the unit. Agents that are started in other ways leave the host's resolver alone.
+const VARIABLE: &str = "HOLDFAST_SET_UP_RESOLVED";
+/// resolved creates its directory at its first start, and its socket at each.
+const SYSTEMD_DIRECTORY: &str = "/run/systemd";
+const DIRECTORY: &str = "/run/systemd/resolve";
+const SOCKET: &str = "io.systemd.Resolve";
+const COMMAND_WITHIN: Duration = Duration::from_secs(10);
+/// resolved may need a moment to learn of the interface, or to start. The pause doubles with each attempt.
+const ATTEMPTS: u32 = 8;
+const RETRY_FIRST: Duration = Duration::from_millis(100);
+
+pub(crate) fn is_wanted() -> bool {
+    std::env::var(VARIABLE).is_ok_and(|value| matches!(value.as_str(), "true" | "1"))
+}
+
+#[must_use]
+pub fn remove_main() -> ExitCode {
+    let Err(error) = link::remove() else { return ExitCode::SUCCESS };
+    eprintln!("holdfast: can't remove the interface {}: {error}", link::NAME);
+    ExitCode::FAILURE
+}
+
+/// Sets resolved up now, and whenever it starts. Without a `server`, undoes that.
+pub(crate) async fn keep_set_up(domain: String, server: Option<SocketAddr>) {
+    let Some(server) = server else {
+        let _not_permitted = link::remove();
+        return;
+    };
+    let starts = Starts::watch();
+    loop {
+        if Path::new(DIRECTORY).join(SOCKET).exists() {
+            set_up(&domain, server).await;
+        }
+        let Ok(starts) = &starts else { return };
+        if starts.next().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn set_up(domain: &str, server: SocketAddr) {
+    if searches_in(&std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default(), domain) {
+        let _not_permitted = link::remove();
+        return tracing::warn!(
+            "this host's network uses {domain} itself, so systemd-resolved isn't set up for it"
+        );
+    }
+    for attempt in 1..=ATTEMPTS {
+        match configure(domain, server).await {
+            Ok(()) => return tracing::info!("systemd-resolved asks {server} for the names in {domain}"),
+            Err(error) if attempt == ATTEMPTS => {
+                tracing::warn!(
+                    "systemd-resolved can't be set up for {domain}: {error}; see `holdfast doctor`"
+                );
+            }
+            Err(_) => sleep(RETRY_FIRST * (1 << (attempt - 1))).await,
+        }
+    }
+}
+
+/// Whether a search domain of `resolv.conf` lies in `domain`, as on Amazon's hosts for a cluster that is named `ec2`.
+fn searches_in(file: &str, domain: &str) -> bool {
+    let lines = file.lines().filter(|line| line.starts_with("search") || line.starts_with("domain"));
+    let mut searched = lines.flat_map(str::split_whitespace).map(|name| name.trim_end_matches('.'));
+    searched.any(|name| format!(".{name}").to_ascii_lowercase().ends_with(&format!(".{domain}")))
+}
+
+async fn configure(domain: &str, server: SocketAddr) -> io::Result<()> {
+    link::create().map_err(|errno| io::Error::other(format!("can't create {}: {errno}", link::NAME)))?;
+    // The server comes last. Before the other settings it would get questions for all names.
+    let settings = [
+        ("default-route", "no".to_owned()),
+        ("domain", format!("~{domain}")),
+        ("dnssec", "no".to_owned()),
+        ("dnsovertls", "no".to_owned()),
+        ("llmnr", "no".to_owned()),
+        ("dns", server.to_string()),
+    ];
+    for (setting, value) in settings {
+        let mut command = Command::new("resolvectl");
+        command.args([setting, link::NAME, &value]).env_remove("NOTIFY_SOCKET");
+        let output = timeout(COMMAND_WITHIN, holdfast_process::output(command, Kill::Process)).await??;
+        if !output.status.success() {
+            let said = String::from_utf8_lossy(&output.stderr);
+            return Err(io::Error::other(format!("`resolvectl {setting}` says: {}", said.trim())));
+        }
+    }
+    Ok(())
+}
+
+/// The kernel's notices that resolved has started.
+struct Starts(AsyncFd<OwnedFd>);
+
+impl Starts {
+    fn watch() -> io::Result<Self> {
+        let notices = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?;
+        inotify::add_watch(&notices, SYSTEMD_DIRECTORY, WatchFlags::CREATE)?;
+        let _not_there_yet = inotify::add_watch(&notices, DIRECTORY, WatchFlags::CREATE);
+        // SAFETY: an `OwnedFd` keeps its descriptor open and unchanged for as long as it lives.
+        Ok(Self(unsafe { AsyncFd::register_with_interest(notices, Interest::READABLE) }?))
+    }
+
+    async fn next(&self) -> io::Result<()> {
+        while !self.0.async_io(Interest::READABLE, Self::read).await? {}
+        let _gone_again = inotify::add_watch(self.0.get_ref(), DIRECTORY, WatchFlags::CREATE);
+        Ok(())
+    }
+
+    /// Whether one of the waiting notices is about resolved.
+    fn read(notices: &OwnedFd) -> io::Result<bool> {
+        let mut buffer = [MaybeUninit::uninit(); 1_024];
+        let (mut reader, mut has_started) = (inotify::Reader::new(notices, &mut buffer), false);
+        loop {
+            let name = reader.next()?.file_name().map(|name| name.to_string_lossy().into_owned());
+            has_started |= matches!(name.as_deref(), Some("resolve" | SOCKET));
+            if reader.is_buffer_empty() {
+                return Ok(has_started);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_domain_that_the_network_uses_is_found() {
+        let file = "nameserver 127.0.0.53\nsearch eu-west-1.compute.internal workshop.internal.\n";
+        assert!(searches_in(file, "compute.internal") && searches_in(file, "workshop.internal"));
+        assert!(!searches_in(file, "shop.internal"));
+    }
+}
