@@ -8,12 +8,14 @@ use crate::{
     follow::{self, ENGINE_AWAY_MAX, End, RETRY_AFTER, STOP_MARGIN},
     health,
     image::{self, Defaults},
+    names::{self, NameService},
     output::{Output, say},
     settings::Settings,
 };
 use bollard::{
     Docker,
     errors::Error as EngineError,
+    models::ContainerCreateBody,
     query_parameters::{CreateContainerOptions, ListContainersOptions, RemoveContainerOptions},
 };
 use holdfast_guard::client_files::StatusWriter;
@@ -101,22 +103,39 @@ async fn start(docker: &Docker, settings: &Settings, image: &Defaults) -> Result
     let name = &settings.name;
     let body = container::body(settings, image, |name| env::var_os(name))?;
     remove_leftover(docker, name).await?;
-    let options = CreateContainerOptions { name: Some(name.clone()), ..CreateContainerOptions::default() };
+    let mut names = NameService::plan(docker, settings).await;
+    let mut with_names = body.clone();
+    with_names.host_config.get_or_insert_default().dns =
+        names.as_ref().map(|_| vec![names::SERVER.to_string()]);
+    let mut id = create(docker, name, with_names).await?;
+    if names.is_some() && !NameService::suits(docker, &id).await {
+        remove(docker, settings, &id).await;
+        (names, id) = (None, create(docker, name, body).await?);
+    }
+    let start = docker.start_container(&id, None);
+    let started = match names {
+        Some(names) => names.open_during(start).await,
+        None => start.await,
+    };
+    if let Err(e) = started {
+        remove(docker, settings, &id).await;
+        return Err(Error::container("start", name, &e));
+    }
+    Ok(id)
+}
+
+/// Returns the container's id.
+async fn create(docker: &Docker, name: &str, body: ContainerCreateBody) -> Result<String, Error> {
+    let options = CreateContainerOptions { name: Some(name.to_owned()), ..CreateContainerOptions::default() };
     let created = docker.create_container(Some(options), body).await;
     let created = created.map_err(|e| match reason(&e) {
-        why if why.contains("already in use") => Error::NameTaken(name.clone()),
-        why => Error::Container { action: "create", name: name.clone(), why },
+        why if why.contains("already in use") => Error::NameTaken(name.to_owned()),
+        why => Error::Container { action: "create", name: name.to_owned(), why },
     })?;
     for warning in &created.warnings {
         say(&format!("the engine warns: {}", crate::text::clean(warning)));
     }
-    match docker.start_container(&created.id, None).await {
-        Ok(()) => Ok(created.id),
-        Err(e) => {
-            remove(docker, settings, &created.id).await;
-            Err(Error::container("start", name, &e))
-        }
-    }
+    Ok(created.id)
 }
 
 /// Removes the container of an earlier run, whose process was killed.

@@ -4,7 +4,7 @@ use crate::error::Error;
 use cluster_core::ledger::{Pull, Resources};
 use holdfast_guard::client_files::{ClientFiles, StopSettings};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
 /// The environment variable with the settings as JSON.
 pub const VARIABLE: &str = "HOLDFAST_DRIVER";
@@ -48,6 +48,18 @@ pub struct Settings {
     /// The container is ready once it runs.
     pub ignore_healthcheck: bool,
     pub labels: BTreeMap<String, String>,
+    /// `None`: the agent answers no DNS.
+    pub names: Option<ClusterNames>,
+}
+
+/// Where a container's questions for the cluster's names go.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterNames {
+    /// In lower case, without a dot at its end.
+    pub domain: String,
+    /// The agent's port on the host's loopback interface.
+    pub server: SocketAddr,
+    pub is_podman: bool,
 }
 
 impl Settings {

@@ -142,6 +142,10 @@ impl Instances {
             exe: self.exe.clone(),
             guards: self.supervisor.dir().to_owned(),
             abilities: self.abilities.borrow().clone(),
+            names: self
+                .identity
+                .dns
+                .map(|at| (holdfast_node::directory::domain(&self.identity.cluster_name), at)),
         };
         drivers::complete(&mut guard, spec, ports, &host, restore.as_ref(), data.as_ref())?;
         Ok(guard)

@@ -7,6 +7,7 @@ mod checks;
 mod client;
 mod dockerd;
 mod image_settings;
+mod names;
 mod registry;
 
 use dockerd::Dockerd;
@@ -46,7 +47,13 @@ fn main() -> ExitCode {
             case(engine).map(|()| Completion::Completed)
         })
     };
-    let trials = checks::ALL.iter().chain(cases::ALL).chain(image_settings::ALL).map(trial).collect();
+    let trials = checks::ALL
+        .iter()
+        .chain(names::ALL)
+        .chain(cases::ALL)
+        .chain(image_settings::ALL)
+        .map(trial)
+        .collect();
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 

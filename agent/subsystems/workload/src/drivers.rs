@@ -14,6 +14,7 @@ use holdfast_guard::{
 use holdfast_systemd::Permission;
 use std::{
     collections::BTreeMap,
+    net::SocketAddr,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -26,6 +27,8 @@ pub struct DriverHost {
     pub exe: PathBuf,
     pub guards: PathBuf,
     pub abilities: Abilities,
+    /// The cluster's domain, and where this host asks for it. `None`: the agent answers no DNS.
+    pub names: Option<(String, SocketAddr)>,
 }
 
 /// Whether it is known by now if this host has what the workload needs.
@@ -170,6 +173,11 @@ fn docker(
         files,
         ignore_healthcheck: docker.ignore_healthcheck || !spec.is_service(),
         labels: [(holdfast_docker::INSTANCE_LABEL.to_owned(), guard.instance.to_string())].into(),
+        names: host.names.clone().map(|(domain, server)| holdfast_docker::ClusterNames {
+            domain,
+            server,
+            is_podman: engine.name == "Podman",
+        }),
         ..image_settings(spec, &host.abilities)?.expect("the driver is docker")
     };
     let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;

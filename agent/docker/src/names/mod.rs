@@ -1,0 +1,151 @@
+//! Gives a container the cluster's names.
+//!
+//! A container can't reach the host's 127.0.0.1, engines know no port for DNS, and musl asks all of its servers at once.
+//! So the container gets a single server, on its own loopback interface. This process opens that port in the container's
+//! network namespace, and passes questions on from the host's. No firewall is in between, and the process lives as long
+//! as the container, also without an agent.
+
+mod relay;
+mod upstream;
+
+use crate::{
+    cgroup::group_of,
+    output::say,
+    settings::{ClusterNames, Settings},
+};
+use bollard::Docker;
+use holdfast_guard::cgroup::Cgroup;
+use relay::Relay;
+use rustix::{
+    net::{AddressFamily, SocketFlags, SocketType, sockopt},
+    thread::{LinkNameSpaceType, move_into_link_name_space},
+};
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    os::{
+        fd::{AsFd as _, OwnedFd},
+        unix::fs::MetadataExt as _,
+    },
+    sync::Arc,
+    thread,
+    time::Duration,
+};
+use tokio::{select, time::sleep};
+use upstream::Upstream;
+
+/// The name server in the container's `resolv.conf`.
+pub const SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 74, 53);
+const PORT: u16 = 53;
+const OWN_NAMESPACE: &str = "/proc/self/ns/net";
+/// The namespace exists some tens of milliseconds before the container's program starts.
+const LOOK_EVERY: Duration = Duration::from_millis(1);
+const BACKLOG: i32 = 64;
+
+pub struct NameService {
+    relay: Arc<Relay>,
+    group: Cgroup,
+    /// The network namespaces that need no further port, by their inodes.
+    seen: BTreeSet<u64>,
+}
+
+impl NameService {
+    /// `None`: the container keeps the name servers that the engine gives it.
+    pub async fn plan(docker: &Docker, settings: &Settings) -> Option<Self> {
+        let ClusterNames { domain, server, is_podman } = settings.names.clone()?;
+        let group = settings.cgroup_parent.as_deref().and_then(group_of)?;
+        if settings.ports.values().any(|port| *port == PORT) {
+            return None;
+        }
+        if let Some(network) =
+            settings.network.as_deref().filter(|name| !matches!(*name, "bridge" | "default"))
+        {
+            let found = docker.inspect_network(network, None).await.ok()?;
+            // On networks of their own, Podman's containers ask a server of Podman, which uses the host's resolver.
+            if is_podman || found.internal == Some(true) || found.driver.as_deref() != Some("bridge") {
+                return None;
+            }
+        }
+        let upstream = Upstream::of_engine(is_podman, &domain)?;
+        let own = File::open(OWN_NAMESPACE).ok()?;
+        inside(&own, || Ok(())).ok()?;
+        let relay = Arc::new(Relay { domain, agent: server, upstream });
+        Some(Self { relay, group, seen: [own.metadata().ok()?.ino()].into() })
+    }
+
+    /// Whether the created container can use the port. A name server needs it for itself, and a sandbox such as gVisor
+    /// has a loopback interface of its own.
+    pub async fn suits(docker: &Docker, id: &str) -> bool {
+        let Ok(found) = docker.inspect_container(id, None).await else { return true };
+        let runtime = found.host_config.and_then(|config| config.runtime).unwrap_or_default();
+        let ports = found.config.and_then(|config| config.exposed_ports).unwrap_or_default();
+        matches!(runtime.as_str(), "" | "oci" | "runc" | "crun" | "nvidia" | "io.containerd.runc.v2")
+            && !ports.iter().any(|port| port.starts_with("53/"))
+    }
+
+    /// Opens the port while the engine starts the container, and serves it until this process ends.
+    pub async fn open_during<T>(mut self, start: impl Future<Output = T>) -> T {
+        let look = async {
+            loop {
+                self.open_in_new_namespaces();
+                sleep(LOOK_EVERY).await;
+            }
+        };
+        let started = select! {
+            started = start => started,
+            never = look => never,
+        };
+        self.open_in_new_namespaces();
+        started
+    }
+
+    /// The container's first process begins in the engine's namespace, which is usually also that of this process.
+    fn open_in_new_namespaces(&mut self) {
+        for pid in self.group.processes() {
+            let Ok(namespace) = File::open(format!("/proc/{pid}/ns/net")) else { continue };
+            let Ok(inode) = namespace.metadata().map(|found| found.ino()) else { continue };
+            if self.seen.contains(&inode) || is_of_runtime(pid, inode) {
+                continue;
+            }
+            self.seen.insert(inode);
+            let sockets = inside(&namespace, || Ok((bind(SocketType::DGRAM)?, bind(SocketType::STREAM)?)));
+            if let Err(error) = sockets.and_then(|(udp, tcp)| self.relay.start(udp.into(), tcp.into())) {
+                say(&format!(
+                    "cannot answer DNS in the container: {error}; listen.dns = \"off\" does without"
+                ));
+            }
+        }
+    }
+}
+
+/// Whether the process shares its namespace with the parent that started it from outside its control group.
+fn is_of_runtime(pid: u32, namespace: u64) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let Some(parent) = status.lines().find_map(|line| line.strip_prefix("PPid:")) else { return true };
+    fs::metadata(format!("/proc/{}/ns/net", parent.trim())).is_ok_and(|found| found.ino() == namespace)
+}
+
+/// Runs `work` in a network namespace. The sockets that it opens stay there.
+fn inside<T: Send>(namespace: &File, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        let entered = thread::Builder::new().spawn_scoped(scope, || {
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+            work()
+        })?;
+        entered.join().map_err(|_| io::Error::other("the thread has panicked"))?
+    })
+}
+
+fn bind(kind: SocketType) -> io::Result<OwnedFd> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = rustix::net::socket_with(AddressFamily::INET, kind, flags, None)?;
+    // The loopback interface may not be up yet.
+    sockopt::set_ip_freebind(&socket, true)?;
+    rustix::net::bind(&socket, &SocketAddr::from((SERVER, PORT)))?;
+    if kind == SocketType::STREAM {
+        rustix::net::listen(&socket, BACKLOG)?;
+    }
+    Ok(socket)
+}
