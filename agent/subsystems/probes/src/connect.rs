@@ -5,7 +5,7 @@
 
 use crate::ProbeContext;
 use cluster_core::{
-    ledger::{Ledger, Probe},
+    ledger::{Ledger, Probe, WorkloadSpec},
     time::span_of,
 };
 use holdfast_common::addresses::{authority, host_of};
@@ -123,6 +123,12 @@ pub fn ports(
         ports.extend(checks.filter(|(host, _)| is_loopback(host)).map(|(_, port)| port));
     }
     ports.into_iter().filter(|port| *port != 0)
+}
+
+/// The ports that the health checks of a workload use at this address.
+pub(crate) fn check_ports(spec: &WorkloadSpec, ip: IpAddr) -> impl Iterator<Item = u16> {
+    let checks = spec.checks.iter().filter_map(|check| target(&check.probe));
+    checks.filter(move |(host, _)| host.parse() == Ok(ip)).map(|(_, port)| port)
 }
 
 /// The host and the port that a health check connects to.

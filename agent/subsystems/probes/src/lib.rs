@@ -15,12 +15,14 @@ mod keeper;
 pub mod last_resort;
 mod lease;
 mod limits;
+mod names;
 mod next_start;
 mod process;
 mod resolution;
 mod secret_files;
 pub mod start_problems;
 mod thread;
+mod workload_addresses;
 mod workloads;
 
 pub use workloads::examine_instance;
@@ -140,10 +142,12 @@ pub const PROBES: &[NodeProbe] = &[
     last_resort::PROBE,
     lease::PROBE,
     limits::PROBE,
+    names::PROBE,
     next_start::PROBE,
     process::PROBE,
     resolution::PROBE,
     secret_files::PROBE,
+    workload_addresses::PROBE,
     workloads::PROBE,
 ];
 
