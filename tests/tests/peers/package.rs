@@ -18,6 +18,7 @@ const FUNCTIONS: &str = r#"
     await() { n=0; until "$@"; do n=$((n + 1)); [ $n -lt 200 ]; sleep 0.1; done; }
     is_healthy() { holdfast status >/run/status; }
     works() { [ -n "$(work)" ]; }
+    resolves() { getent hosts work.shop.internal | grep '^10.0.0.1 '; }
     not() { if "$@"; then false; fi; }
 "#;
 
@@ -25,7 +26,9 @@ const FUNCTIONS: &str = r#"
 const STEPS: &[(&str, &str)] = &[
     (
         "the first installation starts nothing",
-        "dpkg --install /opt/holdfast_1_*.deb | grep 'holdfast ca init'
+        "dpkg --install /opt/holdfast_1_*.deb >/run/said
+         grep 'holdfast ca init' /run/said
+         grep 'server=/CLUSTER.internal/' /run/said
          [ \"$(systemctl is-enabled holdfast)\" = disabled ]
          [ \"$(systemctl is-active holdfast)\" = inactive ]
          grep ^holdfast: /etc/group
@@ -65,9 +68,27 @@ END
          [ \"$(systemctl show --value --property MainPID cache)\" = \"$unit\" ]",
     ),
     (
-        "an upgrade restarts the agent and no workload",
+        "systemd-resolved asks the agent for the cluster's names only, also if it comes later or restarts",
+        "holdfast doctor | grep -F 'server=/shop.internal/127.0.0.1#7453'
+         mkdir /etc/systemd/resolved.conf.d
+         printf '[Resolve]\\nDNS=127.0.0.9\\n' >/etc/systemd/resolved.conf.d/own.conf
+         dpkg --force-depends --install /opt/systemd-resolved_*.deb
+         systemctl start systemd-resolved
+         await resolves
+         holdfast doctor | grep 'This host resolves the names in shop.internal'
+         resolvectl dns | grep -x 'Global: 127.0.0.9'
+         resolvectl default-route holdfast-dns | grep ': no$'
+         systemctl restart systemd-resolved
+         resolves",
+    ),
+    (
+        "an upgrade restarts the agent and no workload, and fails no lookup",
         "before=$(agent) work=$(work) unit=$(systemctl show --value --property MainPID cache)
+         (until [ -e /run/upgraded ]; do resolves || touch /run/missed; sleep 0.02; done) >/dev/null 2>&1 &
          dpkg --install /opt/holdfast_2_*.deb
+         touch /run/upgraded
+         wait
+         [ ! -e /run/missed ]
          [ \"$(agent)\" != \"$before\" ]
          await is_healthy
          [ \"$(work)\" = \"$work\" ]
@@ -143,6 +164,7 @@ END
          not ls -d /var/lib/holdfast /run/holdfast* /etc/systemd/system/cache.service.d
          [ -z \"$(find /etc/systemd -name 'holdfast*')\" ]
          not grep ^holdfast: /etc/group
+         not resolvectl status holdfast-dns
          systemctl start cache
          systemctl is-active cache",
     ),
@@ -156,6 +178,14 @@ pub fn installs_upgrades_and_purges() -> Result<Completion, Failed> {
     let program = lab::binary()?;
     for version in ["1", "2"] {
         build(&program, version, &machine.opt())?;
+    }
+    let download =
+        Command::new("apt-get").args(["download", "systemd-resolved"]).current_dir(machine.opt()).output()?;
+    if !download.status.success() {
+        return ignore_unless_ci(format!(
+            "needs systemd-resolved: {}",
+            String::from_utf8_lossy(&download.stderr)
+        ));
     }
     machine.boot();
     for (step, script) in STEPS {
