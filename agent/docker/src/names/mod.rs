@@ -17,16 +17,16 @@ use bollard::Docker;
 use holdfast_guard::cgroup::Cgroup;
 use relay::Relay;
 use rustix::{
-    net::{AddressFamily, SocketFlags, SocketType, sockopt},
+    net::{AddressFamily, SocketFlags, SocketType},
     thread::{LinkNameSpaceType, move_into_link_name_space},
 };
 use std::{
     collections::BTreeSet,
     fs::{self, File},
-    io,
+    io, mem,
     net::{Ipv4Addr, SocketAddr},
     os::{
-        fd::{AsFd as _, OwnedFd},
+        fd::{AsFd as _, AsRawFd as _, OwnedFd},
         unix::fs::MetadataExt as _,
     },
     sync::Arc,
@@ -141,11 +141,26 @@ fn inside<T: Send>(namespace: &File, work: impl FnOnce() -> io::Result<T> + Send
 fn bind(kind: SocketType) -> io::Result<OwnedFd> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = rustix::net::socket_with(AddressFamily::INET, kind, flags, None)?;
-    // The loopback interface may not be up yet.
-    sockopt::set_ip_freebind(&socket, true)?;
+    // Without the privilege for this, the engine has usually done it.
+    let _not_permitted = set_loopback_up(&socket);
     rustix::net::bind(&socket, &SocketAddr::from((SERVER, PORT)))?;
     if kind == SocketType::STREAM {
         rustix::net::listen(&socket, BACKLOG)?;
     }
     Ok(socket)
+}
+
+/// The engine would do this a moment later. A socket that is bound before that answers from the wrong address.
+#[allow(
+    clippy::cast_possible_truncation,
+    reason = "the request has 32 bits with musl, and both numbers are small"
+)]
+fn set_loopback_up(socket: &OwnedFd) -> io::Result<()> {
+    // SAFETY: all fields are numbers or pointers.
+    let mut request: libc::ifreq = unsafe { mem::zeroed() };
+    request.ifr_name[..2].copy_from_slice(&[b'l', b'o'].map(|byte| libc::c_char::from_ne_bytes([byte])));
+    request.ifr_ifru.ifru_flags = libc::IFF_UP as libc::c_short;
+    // SAFETY: the request has the structure that this call reads, and lives through it.
+    let done = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS as _, &raw const request) };
+    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
