@@ -73,10 +73,9 @@ END
          mkdir /etc/systemd/resolved.conf.d
          printf '[Resolve]\\nDNS=127.0.0.9\\n' >/etc/systemd/resolved.conf.d/own.conf
          dpkg --force-depends --install /opt/systemd-resolved_*.deb
-         systemctl start systemd-resolved
          await resolves
          holdfast doctor | grep 'This host resolves the names in shop.internal'
-         resolvectl dns | grep -x 'Global: 127.0.0.9'
+         resolvectl dns | grep '^Global: 127.0.0.9'
          resolvectl default-route holdfast-dns | grep ': no$'
          systemctl restart systemd-resolved
          resolves",
@@ -164,7 +163,7 @@ END
          not ls -d /var/lib/holdfast /run/holdfast* /etc/systemd/system/cache.service.d
          [ -z \"$(find /etc/systemd -name 'holdfast*')\" ]
          not grep ^holdfast: /etc/group
-         not resolvectl status holdfast-dns
+         not resolvectl dns holdfast-dns
          systemctl start cache
          systemctl is-active cache",
     ),

@@ -67,9 +67,7 @@ impl<'a> Lookup<'a> {
         if !self.add_records(&labels.iter().map(String::as_str).collect::<Vec<_>>()) {
             self.found.code = ResponseCode::NXDomain;
         }
-        if !self.found.answers.is_empty() {
-            self.found.code = ResponseCode::NoError;
-        } else if self.found.code != ResponseCode::ServFail {
+        if self.found.answers.is_empty() && self.found.code != ResponseCode::ServFail {
             self.found.authority = Some(Record::from_rdata(self.domain.clone(), TTL, self.soa()));
         }
         self.found
@@ -102,8 +100,7 @@ impl<'a> Lookup<'a> {
                     return self.nodes.is_parent(&labels);
                 };
                 if self.asks_for_addresses() {
-                    let ips = self.ips_for_answer(*id, &node.profile);
-                    self.add_addresses(ips);
+                    self.add_hosts(&[(*id, &node.profile)]);
                 }
                 true
             }
@@ -129,12 +126,20 @@ impl<'a> Lookup<'a> {
         if !self.asks_for_addresses() {
             return;
         }
-        let ips = if workload.spec.addresses.is_empty() {
+        if workload.spec.addresses.is_empty() {
             let endpoints = self.directory.endpoints(workload);
-            endpoints.iter().flat_map(|one| self.ips_for_answer(one.node, one.host)).collect()
+            self.add_hosts(&endpoints.iter().map(|one| (one.node, one.host)).collect::<Vec<_>>());
         } else {
-            self.directory.addresses(workload)
-        };
+            self.add_addresses(self.directory.addresses(workload));
+        }
+    }
+
+    /// If the name of none of the hosts can be looked up, an empty answer would wrongly say that nothing serves.
+    fn add_hosts(&mut self, hosts: &[(NodeId, &NodeProfile)]) {
+        let ips: Vec<IpAddr> = hosts.iter().flat_map(|(node, host)| self.ips(*node, host)).collect();
+        if ips.is_empty() && !hosts.is_empty() {
+            self.found.code = ResponseCode::ServFail;
+        }
         self.add_addresses(ips);
     }
 
@@ -179,15 +184,6 @@ impl<'a> Lookup<'a> {
         for ip in ips.into_iter().take(self.records_max) {
             self.add_answer(ip.into());
         }
-    }
-
-    /// If a host's name can't be looked up, an empty answer would wrongly say that nothing serves.
-    fn ips_for_answer(&mut self, node: NodeId, host: &NodeProfile) -> Vec<IpAddr> {
-        let ips = self.ips(node, host);
-        if ips.is_empty() {
-            self.found.code = ResponseCode::ServFail;
-        }
-        ips
     }
 
     fn ips(&mut self, node: NodeId, host: &NodeProfile) -> Vec<IpAddr> {

@@ -39,6 +39,7 @@ make_device full 1 7
 make_device random 1 8
 make_device urandom 1 9
 make_device tty 5 0
+make_device ptmx 5 2
 
 exec chroot "$root" /usr/bin/env -i container=other PATH=/usr/sbin:/usr/bin:/sbin:/bin \
   /lib/systemd/systemd --system --log-target=journal

@@ -106,6 +106,9 @@ async fn a_host_that_announces_a_name_is_looked_up() {
     stage.ledger.nodes.get_mut(&NodeId(2)).unwrap().profile.address = "localhost:7400".into();
     let bytes = server(&stage).complete_reply(&question("web.shop.internal", A, None), UDP).await.unwrap();
     assert_eq!(data(&Message::from_vec(&bytes).unwrap().answers), ["10.0.0.1", "10.0.0.3", "127.0.0.1"]);
+    // Before the lookup has ended.
+    assert_eq!(ask(&server(&stage), "n2.node.shop.internal", A).response_code, ResponseCode::ServFail);
+    assert_eq!(ask(&server(&stage), "web.shop.internal", AAAA).response_code, ResponseCode::NoError);
 }
 
 #[test]
