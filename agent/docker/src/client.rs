@@ -114,7 +114,7 @@ async fn start(docker: &Docker, settings: &Settings, image: &Defaults) -> Result
     }
     let start = docker.start_container(&id, None);
     let started = match names {
-        Some(names) => names.open_during(start).await,
+        Some(names) => names.open_during(&id, start).await,
         None => start.await,
     };
     if let Err(e) = started {

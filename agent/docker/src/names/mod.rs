@@ -5,6 +5,7 @@
 //! network namespace, and passes questions on from the host's. No firewall is in between, and the process lives as long
 //! as the container, also without an agent.
 
+mod processes;
 mod relay;
 mod upstream;
 
@@ -15,6 +16,7 @@ use crate::{
 };
 use bollard::Docker;
 use holdfast_guard::cgroup::Cgroup;
+use processes::Processes;
 use relay::Relay;
 use rustix::{
     net::{AddressFamily, SocketFlags, SocketType},
@@ -49,6 +51,9 @@ pub struct NameService {
     group: Cgroup,
     /// The network namespaces that need no further port, by their inodes.
     seen: BTreeSet<u64>,
+    processes: Processes,
+    /// The processes from before the container's start.
+    older: BTreeSet<u32>,
 }
 
 impl NameService {
@@ -68,11 +73,20 @@ impl NameService {
                 return None;
             }
         }
-        let upstream = Upstream::of_engine(is_podman, &domain)?;
+        // If the engine can't be seen from here, the container can't either.
+        let processes = Processes::open().ok()?;
+        let engine = processes.find(if is_podman { "podman" } else { "dockerd" })?;
+        let upstream = Upstream::of_engine(is_podman, &processes.read(engine, "cmdline"), &domain)?;
         let own = File::open(OWN_NAMESPACE).ok()?;
         inside(&own, || Ok(())).ok()?;
         let relay = Arc::new(Relay { domain, agent: server, upstream });
-        Some(Self { relay, group, seen: [own.metadata().ok()?.ino()].into() })
+        Some(Self {
+            relay,
+            group,
+            seen: [own.metadata().ok()?.ino()].into(),
+            older: processes.all(),
+            processes,
+        })
     }
 
     /// Whether the created container can use the port. A name server needs it for itself, and a sandbox such as gVisor
@@ -86,10 +100,10 @@ impl NameService {
     }
 
     /// Opens the port while the engine starts the container, and serves it until this process ends.
-    pub async fn open_during<T>(mut self, start: impl Future<Output = T>) -> T {
+    pub async fn open_during<T>(mut self, id: &str, start: impl Future<Output = T>) -> T {
         let look = async {
             loop {
-                self.open_in_new_namespaces();
+                self.open_in_new_namespaces(id);
                 sleep(LOOK_EVERY).await;
             }
         };
@@ -97,16 +111,22 @@ impl NameService {
             started = start => started,
             never = look => never,
         };
-        self.open_in_new_namespaces();
+        self.open_in_new_namespaces(id);
         started
     }
 
     /// The container's first process begins in the engine's namespace, which is usually also that of this process.
-    fn open_in_new_namespaces(&mut self) {
-        for pid in self.group.processes() {
-            let Ok(namespace) = File::open(format!("/proc/{pid}/ns/net")) else { continue };
+    fn open_in_new_namespaces(&mut self, id: &str) {
+        if self.group.is_empty().unwrap_or(true) {
+            return;
+        }
+        for &pid in self.processes.all().difference(&self.older) {
+            if !self.processes.read(pid, "cgroup").contains(id) {
+                continue;
+            }
+            let Ok(namespace) = File::open(self.processes.path(pid, "ns/net")) else { continue };
             let Ok(inode) = namespace.metadata().map(|found| found.ino()) else { continue };
-            if self.seen.contains(&inode) || is_of_runtime(pid, inode) {
+            if self.seen.contains(&inode) || self.is_inherited(pid, inode) {
                 continue;
             }
             self.seen.insert(inode);
@@ -118,13 +138,12 @@ impl NameService {
             }
         }
     }
-}
 
-/// Whether the process shares its namespace with the parent that started it from outside its control group.
-fn is_of_runtime(pid: u32, namespace: u64) -> bool {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let Some(parent) = status.lines().find_map(|line| line.strip_prefix("PPid:")) else { return true };
-    fs::metadata(format!("/proc/{}/ns/net", parent.trim())).is_ok_and(|found| found.ino() == namespace)
+    /// Whether the process is in the same namespace as its parent.
+    fn is_inherited(&self, pid: u32, namespace: u64) -> bool {
+        let Some(parent) = self.processes.parent(pid) else { return true };
+        fs::metadata(self.processes.path(parent, "ns/net")).is_ok_and(|found| found.ino() == namespace)
+    }
 }
 
 /// Runs `work` in a network namespace. The sockets that it opens stay there.

@@ -7,7 +7,6 @@ use std::{
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 const DOCKER_SETTINGS: &str = "/etc/docker/daemon.json";
-const DOCKER_PID: &str = "/var/run/docker.pid";
 const PODMAN_SETTINGS: &str = "/etc/containers/containers.conf";
 /// The C library asks only so many.
 const SERVERS_MAX: usize = 3;
@@ -21,7 +20,7 @@ pub enum Upstream {
 
 impl Upstream {
     /// `None` if they aren't known, or if the host's network uses the cluster's domain itself.
-    pub fn of_engine(is_podman: bool, domain: &str) -> Option<Self> {
+    pub fn of_engine(is_podman: bool, arguments: &str, domain: &str) -> Option<Self> {
         if searches_in(&read(RESOLV_CONF), domain) {
             return None;
         }
@@ -30,8 +29,7 @@ impl Upstream {
                 read(PODMAN_SETTINGS).lines().any(|line| line.trim_start().starts_with("dns_servers"));
             return (!has_own).then_some(Self::Host);
         }
-        let arguments = read(&format!("/proc/{}/cmdline", read(DOCKER_PID).trim()));
-        let servers = of_docker(&arguments, read);
+        let servers = of_docker(arguments, read);
         Some(if servers.is_empty() { Self::Host } else { Self::Fixed(servers) })
     }
 

@@ -34,12 +34,28 @@ impl Client {
         settings: &Settings,
         env: &[(&str, &str)],
     ) -> Result<Self, String> {
+        Self::start_by(&[], what, engine, settings, env)
+    }
+
+    /// In a PID namespace of its own, as under a guard.
+    pub fn start_confined(engine: &Dockerd, settings: &Settings) -> Result<Self, String> {
+        Self::start_by(&["unshare", "--pid", "--kill-child", "--mount-proc"], RUN, engine, settings, &[])
+    }
+
+    /// `starter` is a command that runs the client.
+    fn start_by(
+        starter: &[&str],
+        what: &str,
+        engine: &Dockerd,
+        settings: &Settings,
+        env: &[(&str, &str)],
+    ) -> Result<Self, String> {
         let output = engine.dir().join(format!("{}.output", settings.name));
         let settings = Settings { socket: Some(engine.socket()), ..settings.clone() };
         let file = fs::File::create(&output).map_err(|e| e.to_string())?;
         let program = env::current_exe().map_err(|e| e.to_string())?;
         let process = engine
-            .command(&program, &["--pid", "--mount", "--cgroup"])?
+            .command(&program, &[&["--pid", "--mount", "--cgroup"], starter].concat())?
             .arg(what)
             .env(VARIABLE, serde_json::to_string(&settings).map_err(|e| e.to_string())?)
             .envs(env.iter().copied())

@@ -35,7 +35,7 @@ fn names(engine: &Dockerd) -> Result {
             names: Some(ClusterNames { domain: "shop.internal".into(), server, is_podman: false }),
             ..script("names", "busybox nslookup -type=a db.shop.internal")
         };
-        let (_, output) = Client::start(engine, &settings, &[])?.finish()?;
+        let (_, output) = Client::start_confined(engine, &settings)?.finish()?;
         check(output.contains("10.9.8.7"), &output)?;
     }
     Ok(block_on(docker.remove_network("own"))?)
