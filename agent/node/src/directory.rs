@@ -52,10 +52,11 @@ impl<'a> Directory<'a> {
             .collect()
     }
 
-    /// What the name of a workload leads to: its addresses, or the hosts of its endpoints if it has none.
+    /// What the name of a workload leads to: its addresses, or the hosts of its endpoints if it has none. The
+    /// addresses stay in the answer while it is down, so that clients which wait for a connection get it soon.
     #[must_use]
     pub fn addresses(&self, workload: &'a Workload) -> Vec<IpAddr> {
-        if !workload.spec.addresses.is_empty() {
+        if !workload.spec.addresses.is_empty() && !workload.stopped {
             return workload.spec.addresses.iter().map(|address| address.ip).collect();
         }
         let mut all: Vec<IpAddr> = self.endpoints(workload).iter().flat_map(|one| ips_of(one.host)).collect();

@@ -29,7 +29,8 @@ const MISSED: u32 = 8;
 const MISSED_PER_RANK: u32 = 4;
 const LAST_RANK: u32 = 20;
 /// A new holder announces quickly while the kernel of a frozen one may still answer. Then it announces slowly, because old
-/// clients ignore a change within a second of the last packet, and at last only so that switches remember its port.
+/// clients ignore a change within a second of the last packet. Then the pauses double, for clients that were cut off, until
+/// they only make switches remember its port.
 const QUICK_ANNOUNCEMENTS: u32 = 12;
 const SLOW_ANNOUNCEMENTS: u32 = 4;
 const QUICK: Duration = ms(250);
@@ -313,13 +314,13 @@ impl Claim {
         let pause = match announced {
             0..QUICK_ANNOUNCEMENTS => QUICK,
             _ if announced < QUICK_ANNOUNCEMENTS + SLOW_ANNOUNCEMENTS => SLOW,
-            _ => REFRESH,
+            _ => REFRESH.min(SLOW * (2 << (announced - QUICK_ANNOUNCEMENTS - SLOW_ANNOUNCEMENTS).min(5))),
         };
         if role.standing != Standing::Leaving {
             effects.push(Effect::Announce(None));
         }
         // A device that has got the address since may never say so by itself.
-        if pause == REFRESH && role.is_probed {
+        if pause > SLOW && role.is_probed {
             effects.push(Effect::Probe(None));
         }
         self.state = State::Holding { announced: announced.saturating_add(1), announce_at: now + pause };

@@ -124,9 +124,18 @@ impl Switch {
 #[test]
 fn a_settled_address_costs_two_broadcasts_a_minute() {
     let mut switch = Switch::settled();
+    switch.run(120_000);
     switch.broadcasts = 0;
     assert_eq!(switch.run(120_000), [[0]]);
     assert_eq!((switch.client, switch.broadcasts), (Some(0), 4));
+}
+
+#[test]
+fn a_client_that_has_missed_the_first_announcements_soon_hears_one() {
+    let mut switch = Switch::settled();
+    switch.client = None;
+    switch.run(5_000);
+    assert_eq!(switch.client, Some(0));
 }
 
 #[test]

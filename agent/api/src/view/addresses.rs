@@ -3,11 +3,15 @@
 use super::{ApiView, status::Verdict};
 use cluster_core::{
     ids::NodeId,
-    ledger::{AddressProblem, Mark, Workload},
+    ledger::{AddressProblem, AgentState, Mark, Workload},
 };
-use holdfast_node::directory::{Directory, name_of};
+use holdfast_common::interfaces;
+use holdfast_node::{
+    directory::{Directory, name_of},
+    snapshot::LiveState,
+};
 use holdfast_proto::v1;
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 /// Maximum number of problems that are shown of one address. The hosts of many replicas may all have the same.
 const PROBLEMS_MAX: usize = 5;
@@ -16,10 +20,28 @@ impl ApiView<'_> {
     pub(super) fn addresses(&self, workload: &Workload) -> Vec<v1::WorkloadAddress> {
         let address = |ip: IpAddr| v1::WorkloadAddress {
             ip: ip.to_string(),
-            nodes: workload.address_holders(ip).into_iter().map(|node| self.name(node)).collect(),
+            nodes: self.holders(workload, ip).into_iter().map(|node| self.name(node)).collect(),
             problems: self.address_problems(workload, ip),
         };
         workload.spec.addresses.iter().map(|spec| address(spec.ip)).collect()
+    }
+
+    /// The hosts that have the address. The ledger has old reports while there is no leader, and of agents that are down.
+    fn holders(&self, workload: &Workload, ip: IpAddr) -> BTreeSet<NodeId> {
+        let (mut holders, me) = (workload.address_holders(ip), self.me.node);
+        if self.live.leader.is_none() {
+            let is_alive =
+                |node: &NodeId| self.live.members.get(node).is_some_and(|m| m.state == LiveState::Alive);
+            holders.retain(|node| *node != me && is_alive(node));
+            let own = interfaces::own_and_of_workloads().unwrap_or_default().1;
+            holders.extend(own.iter().any(|own| own.ip == ip).then_some(me));
+        }
+        let reports =
+            |node: &NodeId| self.ledger.nodes.get(node).is_some_and(|n| n.agent.state == AgentState::Up);
+        if holders.iter().any(reports) {
+            holders.retain(reports);
+        }
+        holders
     }
 
     /// The workload's name in DNS, and what this agent answers for it. Jobs have none.
@@ -157,6 +179,15 @@ mod tests {
         assert_eq!((health, reasons.len()), (Health::Degraded, 1), "{reasons:?}");
         assert!(reasons[0].starts_with("Another device") && reasons[0].ends_with('.'), "{reasons:?}");
         assert_eq!(stage.view().workloads()[1].addresses[0].problems, reasons);
+    }
+
+    #[test]
+    fn the_report_of_an_agent_that_is_down_counts_until_another_host_has_the_address() {
+        let mut stage = shop();
+        stage.ledger.nodes.get_mut(&NodeId(1)).unwrap().agent.state = super::AgentState::Gone;
+        assert_eq!(stage.view().workloads()[1].addresses[0].nodes, ["n1"]);
+        report(&mut stage, 1, true, None);
+        assert_eq!(stage.view().workloads()[1].addresses[0].nodes, ["n3"]);
     }
 
     #[test]

@@ -33,6 +33,11 @@ impl Links {
 
     /// The interface for an address. It stays `before` while the host's own address is missing, as after a lost link.
     pub fn choose(&self, address: &AddressSpec, before: Option<&str>) -> Result<&Link, AddressProblem> {
+        if !address.is_routed() && self.own.iter().any(|own| is_edge_of(own, address.ip)) {
+            return Err(AddressProblem::Refused(
+                "it is the first or the last address of the subnet".to_owned(),
+            ));
+        }
         if let Some(name) = &address.interface {
             return self.named(name).ok_or_else(|| AddressProblem::NoInterface(name.clone()));
         }
@@ -41,7 +46,14 @@ impl Links {
             128 => HostAddress { prefix: 64, ..(*own).clone() }.has_in_network(address.ip),
             _ => own.has_in_network(address.ip),
         };
-        let in_subnet = self.own.iter().filter(contains).max_by_key(|own| (own.prefix, own.has_link));
+        let in_subnet: Vec<&HostAddress> = self.own.iter().filter(contains).collect();
+        // Of several interfaces in the subnet, the one counts that has the address, or by which the host reaches it.
+        let set = self.of_workloads.iter().find(|set| set.ip == address.ip).map(|set| set.interface.as_str());
+        let source =
+            (in_subnet.len() > 1).then(|| interfaces::source_towards((address.ip, 9).into())).flatten();
+        let rank =
+            |own: &&HostAddress| (own.prefix, set == Some(own.interface.as_str()), source == Some(own.ip));
+        let in_subnet = in_subnet.into_iter().rev().max_by_key(rank);
         let name =
             in_subnet.map(|own| own.interface.as_str()).or(before).or(address.is_routed().then_some("lo"));
         name.and_then(|name| self.named(name)).ok_or(AddressProblem::NoSubnet)
@@ -70,6 +82,13 @@ impl Links {
         };
         all.filter(is_usable).map(|own| own.ip).next_back()
     }
+}
+
+/// Whether `ip` is the address of the subnet itself, or its broadcast address.
+fn is_edge_of(own: &HostAddress, ip: IpAddr) -> bool {
+    let IpAddr::V4(v4) = ip else { return false };
+    let of_host = u32::MAX.checked_shr(own.prefix).unwrap_or_default();
+    own.has_in_network(ip) && own.prefix < 31 && [0, of_host].contains(&(v4.to_bits() & of_host))
 }
 
 fn read_links() -> io::Result<Vec<Link>> {
@@ -133,8 +152,25 @@ mod tests {
         assert_eq!(chosen(at("192.0.2.9"), None), Err(AddressProblem::NoSubnet));
         assert_eq!(chosen(at("192.0.2.9"), Some("eth0")), Ok("eth0"));
         assert_eq!(chosen(AddressSpec { port: Some(7), ..at("192.0.2.9") }, None), Ok("lo"));
+        assert!(matches!(chosen(at("10.1.0.255"), None), Err(AddressProblem::Refused(_))));
+        assert_eq!(chosen(at("10.2.0.255"), None), Ok("eth0"));
         let named = AddressSpec { interface: Some("bond0".to_owned()), ..at("10.1.0.9") };
         assert_eq!(chosen(named, None), Err(AddressProblem::NoInterface("bond0".to_owned())));
+    }
+
+    #[test]
+    fn a_second_interface_in_the_subnet_doesnt_take_the_address() {
+        let (mut host, address) = (host(), AddressSpec::new([10, 1, 0, 9].into()));
+        let on = |interface: &str, last| HostAddress {
+            ip: [10, 1, 0, last].into(),
+            interface: interface.to_owned(),
+            ..host.own[1].clone()
+        };
+        let (second, set) = (on("eth0", 2), on("eth0", 9));
+        host.own.push(second);
+        assert_eq!(host.choose(&address, None).unwrap().name, "eth1");
+        host.of_workloads.push(set);
+        assert_eq!(host.choose(&address, None).unwrap().name, "eth0");
     }
 
     #[test]

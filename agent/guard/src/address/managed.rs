@@ -60,6 +60,8 @@ pub struct Managed {
     set: Option<Set>,
     /// Why this host can't have the address.
     obstacle: Option<AddressProblem>,
+    /// Another program has set the address on this host.
+    has_twin: bool,
     /// The kernel's last refusal, and when.
     refused: Option<(String, Instant)>,
     link_down_since: Option<Instant>,
@@ -79,6 +81,7 @@ impl Managed {
             life,
             link: None,
             obstacle: None,
+            has_twin: false,
             refused: None,
             link_down_since: None,
             deleted_at: None,
@@ -124,9 +127,11 @@ impl Managed {
         let (address, links) = (&self.order.address, around.links);
         let chosen = links.choose(address, self.link.as_ref().map(|link| link.name.as_str()));
         self.link = chosen.as_ref().ok().copied().cloned();
+        self.has_twin = links.is_set_by_other_program(address.ip);
         self.obstacle = match (chosen, around.neighbours) {
             (Err(problem), _) => Some(problem),
-            _ if links.is_set_by_other_program(address.ip) => Some(AddressProblem::OtherProgram),
+            // If both have set it, it stays. keepalived would take its removal for that of its own address.
+            _ if self.has_twin && !links.is_set(address.ip) => Some(AddressProblem::OtherProgram),
             (Ok(link), Err(error)) if link.hardware.is_some() => {
                 Some(AddressProblem::Refused(refusal(error)))
             }
@@ -214,6 +219,7 @@ impl Managed {
         let link_is_down = self.link_down_since.is_some_and(|since| now.since(since) >= NO_LINK_AFTER);
         let interface = self.link.as_ref().map(|link| link.name.clone());
         let problem = (self.obstacle.clone())
+            .or_else(|| self.has_twin.then_some(AddressProblem::OtherProgram))
             .or_else(|| interface.clone().filter(|_| link_is_down).map(AddressProblem::NoLink))
             .or_else(|| self.refused.as_ref().map(|(why, _)| AddressProblem::Refused(why.clone())))
             .or_else(|| self.claim.other_device(&self.role).map(AddressProblem::OtherDevice))

@@ -18,7 +18,11 @@ pub mod protocol;
 pub use netlink::read_notices;
 
 use crate::guard::harden;
-use cluster_core::{ids::BootId, time::Instant};
+use cluster_core::{
+    ids::BootId,
+    ledger::{AddressProblem, AddressSpec},
+    time::Instant,
+};
 use holdfast_common::clock;
 use life::Life;
 use links::Links;
@@ -46,6 +50,12 @@ const SLEEP_MAX: Duration = Duration::from_secs(1);
 #[must_use]
 pub fn main(guards: &Path) -> ExitCode {
     Holder::new(guards).map(Holder::run).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+/// Why this host couldn't have the address, as far as its interfaces show.
+#[must_use]
+pub fn obstacle(address: &AddressSpec) -> Option<AddressProblem> {
+    Links::read().ok()?.choose(address, None).err()
 }
 
 /// The connection to the agent. It never blocks, as the agent may be frozen.

@@ -1,7 +1,7 @@
-//! Looks for what the start of a workload needs on this host: user, group, directory, programs and secrets. Runs nothing.
+//! Looks for what the start of a workload needs on this host: user, group, directory, programs, secrets and subnets. Runs nothing.
 
 use crate::thread;
-use cluster_core::ledger::{Driver, Probe, Secret, WorkloadSpec};
+use cluster_core::ledger::{AddressProblem, Driver, Probe, Secret, WorkloadSpec};
 use holdfast_common::user::{DEFAULT_PATH, User, find_group};
 use std::{
     fs,
@@ -38,6 +38,7 @@ fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
         search.check_program("exec.command", &spec.exec.command, true);
     }
     search.check_secrets();
+    search.check_addresses();
     let hooks = &spec.hooks;
     for (name, hook) in [
         ("pre_start", &hooks.pre_start),
@@ -117,6 +118,18 @@ impl Search<'_> {
                 );
             }
             Some(gid) => self.user = self.user.take().map(|user| user.with_group(gid)),
+        }
+    }
+
+    fn check_addresses(&mut self) {
+        for address in &self.spec.addresses {
+            let what = match holdfast_guard::address::obstacle(address) {
+                None => continue,
+                Some(AddressProblem::NoInterface(name)) => format!("there is no interface \"{name}\""),
+                Some(AddressProblem::Refused(why)) => format!("{} can't be set: {why}", address.ip),
+                Some(_) => format!("no subnet of the host contains {}", address.ip),
+            };
+            self.add("address", &what, true);
         }
     }
 
