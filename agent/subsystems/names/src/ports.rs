@@ -22,14 +22,17 @@ const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
 /// The two sockets of one address.
-pub struct Port {
-    pub udp: UdpSocket,
-    pub tcp: TcpListener,
+struct Port {
+    udp: UdpSocket,
+    tcp: TcpListener,
 }
 
 impl Port {
-    fn open(address: SocketAddr) -> io::Result<Self> {
-        Ok(Self { udp: listening::udp(address)?, tcp: listening::tcp(address)? })
+    fn open(address: SocketAddr, inherited: Option<UdpSocket>) -> io::Result<Self> {
+        Ok(Self {
+            udp: inherited.map_or_else(|| listening::udp(address), Ok)?,
+            tcp: listening::tcp(address)?,
+        })
     }
 
     fn serve(&self, server: &Arc<Server>, tasks: &mut JoinSet<()>) -> io::Result<AbortHandle> {
@@ -60,7 +63,7 @@ pub async fn run(server: Arc<Server>, listen: Option<DnsListen>, grpc: IpAddr) {
         let closed: Vec<SocketAddr> =
             wanted.into_iter().filter(|address| !open.contains_key(address)).collect();
         for address in closed {
-            let port = inherited.remove(&address).map_or_else(|| Port::open(address), Ok);
+            let port = Port::open(address, inherited.remove(&address));
             match port.and_then(|port| Ok((port.serve(&server, &mut tasks)?, port))) {
                 Ok((task, port)) => {
                     tracing::debug!(%address, "the agent answers DNS");
@@ -80,7 +83,7 @@ pub async fn run(server: Arc<Server>, listen: Option<DnsListen>, grpc: IpAddr) {
         }
         let now: Vec<SocketAddr> = open.keys().copied().collect();
         if stored.as_ref() != Some(&now) {
-            let sockets = open.values().flat_map(|(port, _)| [port.udp.as_fd(), port.tcp.as_fd()]);
+            let sockets = open.values().map(|(port, _)| port.udp.as_fd());
             socket_store::replace(&sockets.collect::<Vec<_>>());
             stored = Some(now);
         }

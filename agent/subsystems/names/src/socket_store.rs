@@ -1,18 +1,18 @@
-//! Has systemd keep the sockets open while the agent restarts (`FileDescriptorStoreMax=`). Questions then wait in the
+//! Has systemd keep the UDP sockets open while the agent restarts (`FileDescriptorStoreMax=`). Questions then wait in the
 //! kernel for the next agent, instead of being refused.
+//!
+//! Those of TCP end with the agent. Their clients go on to the next server if they are refused, and tools that find services
+//! by their listening sockets would take systemd for one.
 
-use crate::ports::Port;
-use rustix::net::{
-    SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketType, sockopt::socket_type,
-};
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix};
 use std::{
     collections::BTreeMap,
     env,
     io::{self, IoSlice},
     mem::MaybeUninit,
-    net::{SocketAddr, TcpListener, UdpSocket},
+    net::{SocketAddr, UdpSocket},
     os::{
-        fd::{BorrowedFd, FromRawFd as _, OwnedFd, RawFd},
+        fd::{BorrowedFd, FromRawFd as _, RawFd},
         unix::net::UnixDatagram,
     },
     sync::atomic::{AtomicBool, Ordering},
@@ -27,29 +27,17 @@ const SEND_WITHIN: Duration = Duration::from_secs(1);
 
 static IS_TAKEN: AtomicBool = AtomicBool::new(false);
 
-/// The ports of the previous agent. Only the first call gets them.
-pub fn take() -> BTreeMap<SocketAddr, Port> {
+/// The sockets of the previous agent. Only the first call gets them.
+pub fn take() -> BTreeMap<SocketAddr, UdpSocket> {
     let is_for_this_process = env::var("LISTEN_PID").is_ok_and(|pid| pid == std::process::id().to_string());
     if !is_for_this_process || IS_TAKEN.swap(true, Ordering::Relaxed) {
         return BTreeMap::new();
     }
-    let (mut datagrams, mut listeners) = (BTreeMap::new(), Vec::new());
     let names = env::var("LISTEN_FDNAMES").unwrap_or_default();
-    for (descriptor, _) in (FIRST..).zip(names.split(':')).filter(|(_, name)| *name == NAME) {
-        // SAFETY: systemd has passed this descriptor to this process, and nothing else in it uses the descriptor.
-        let socket = unsafe { OwnedFd::from_raw_fd(descriptor) };
-        if socket_type(&socket) == Ok(SocketType::DGRAM) {
-            let udp = UdpSocket::from(socket);
-            datagrams.extend(udp.local_addr().map(|address| (address, udp)));
-        } else {
-            listeners.push(TcpListener::from(socket));
-        }
-    }
-    let pair = |tcp: TcpListener| {
-        let (address, udp) = datagrams.remove_entry(&tcp.local_addr().ok()?)?;
-        Some((address, Port { udp, tcp }))
-    };
-    listeners.into_iter().filter_map(pair).collect()
+    let own = (FIRST..).zip(names.split(':')).filter(|(_, name)| *name == NAME);
+    // SAFETY: systemd has passed these descriptors to this process, and nothing else in it uses them.
+    let sockets = own.map(|(descriptor, _)| unsafe { UdpSocket::from_raw_fd(descriptor) });
+    sockets.filter_map(|socket| Some((socket.local_addr().ok()?, socket))).collect()
 }
 
 /// Makes these the only sockets in the store. Does nothing without systemd.
