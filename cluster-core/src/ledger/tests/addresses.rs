@@ -31,6 +31,11 @@ fn report(script: &mut Script, index: u32, hardware: Option<Hardware>, problem: 
     script.ok(script.instance_report("web", index, Report::Addresses { statuses }));
 }
 
+fn refusal(script: &mut Script, body: Body) -> String {
+    let Reply::Rejected(rejection) = script.propose(body) else { panic!("it was accepted") };
+    rejection.message
+}
+
 #[test]
 fn the_host_that_has_served_longest_owns_the_address() {
     let mut script = web();
@@ -81,14 +86,15 @@ fn an_address_belongs_to_one_workload_and_to_no_node() {
     let applied = |specs: &[WorkloadSpec]| Body::WorkloadsApplied { specs: specs.to_vec(), if_version: None };
     let db = with_address(singleton("db"));
     assert!(
-        script.refused(applied(core::slice::from_ref(&db))).contains("is the address of the workload web")
+        refusal(&mut script, applied(core::slice::from_ref(&db)))
+            .contains("is the address of the workload web")
     );
     script.ok(applied(&[db, replicas("web", 3)]));
     let back = Body::WorkloadRolledBack { name: "web".to_owned(), to: None, failed: None };
-    assert!(script.refused(back).contains("is the address of the workload db"));
+    assert!(refusal(&mut script, back).contains("is the address of the workload db"));
     script.ok(Body::WorkloadDeleted { name: "db".to_owned() });
     script.ledger.nodes.get_mut(&id("n1")).unwrap().profile.address = format!("{IP}:7400");
-    assert!(script.refused(applied(&[with_address(singleton("other"))])).contains("of the node n1"));
+    assert!(refusal(&mut script, applied(&[with_address(singleton("other"))])).contains("of the node n1"));
 }
 
 #[test]

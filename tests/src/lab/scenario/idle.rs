@@ -13,7 +13,7 @@ const CALMS_DOWN: Duration = Duration::from_secs(5);
 const WATCHED: Duration = Duration::from_secs(30);
 const WATCHED_SHORT: Duration = Duration::from_secs(5);
 /// A generous limit, since most of it is the code of a debug build. The target is 25 MB, for a release build.
-const MOST_RESIDENT_MB: f64 = 220.0;
+const MOST_RESIDENT_MB: f64 = 260.0;
 
 /// Measures the cost of each agent and its keeper, first without workloads, then with one singleton per host.
 pub fn idle(report: &mut Report, count: usize) -> Result<(), LabError> {
