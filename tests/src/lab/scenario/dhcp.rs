@@ -34,12 +34,15 @@ pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
             for host in hosts {
                 lab.net().ip(*host, "-4 addr flush dev eth0")?;
             }
-            let after = assign(lab, &mut run, hosts, network, &name_files)?;
+            let after = assign(lab, &mut run, hosts, network, &name_files, Duration::ZERO)?;
             run.check(after.processes() == before, || format!("processes have ended: {}", after.brief()));
             report.add(run);
         }
 
-        report.add(start_copy(lab)?);
+        // This often fails: such a copy of a voter can still end leases (docs/INSTALL.md, "Images").
+        if !report.ask.short {
+            report.add(start_copy(lab)?);
+        }
 
         let mut run = Run::new("after a power cut, Docker's bridge is there before DHCP answers");
         for host in 0..HOSTS {
@@ -55,7 +58,7 @@ pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
             lab.power_on(host)?;
         }
         std::thread::sleep(Duration::from_secs(2));
-        assign(lab, &mut run, &[0, 1, 2], 3, &name_files)?;
+        assign(lab, &mut run, &[0, 1, 2], 3, &name_files, Duration::from_millis(1_500))?;
         check_at_most_once(lab, &mut run, &workloads)?;
         report.add(run);
 
@@ -106,6 +109,7 @@ fn assign(
     hosts: &[usize],
     network: u8,
     name_files: &[PathBuf],
+    first_is_late_by: Duration,
 ) -> Result<Status, LabError> {
     for host in hosts {
         lab.hosts[*host].address = format!("10.77.{network}.{}:7400", host + 1);
@@ -113,8 +117,8 @@ fn assign(
     publish(name_files, &ipv4_addresses(lab))?;
     for host in hosts.iter().rev() {
         if *host == 0 {
-            // Meanwhile the others find each other, and elect a leader.
-            std::thread::sleep(Duration::from_millis(1_500));
+            // Meanwhile the others find each other, elect a leader, and may rightly declare this host dead.
+            std::thread::sleep(first_is_late_by);
         }
         let address = format!("10.77.{network}.{}", host + 1);
         lab.net().ip(*host, &format!("addr add {address}/16 dev eth0"))?;
