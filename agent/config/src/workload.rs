@@ -1,7 +1,7 @@
 //! Parses workload files into the specifications that `workload apply` sends.
 //!
-//! A key that is documented but not implemented yet is an error, so that nobody relies on it. Reading goes on after a
-//! mistake. Rules that depend on a wrong value aren't checked, so that one mistake causes one error.
+//! Reading goes on after a mistake. Rules that depend on a wrong value aren't checked, so that one mistake causes one
+//! error.
 
 use super::{
     address::addresses,

@@ -54,7 +54,7 @@ pub struct Managed {
     pub order: Order,
     pub life: Life,
     claim: Claim,
-    /// The role of the last turn: as ordered, but for what this host knows better.
+    /// The role of the last turn. It is unconfirmed without an agent, and has no probes on a link without ARP.
     role: Role,
     link: Option<Link>,
     set: Option<Set>,

@@ -9,7 +9,7 @@ use std::{
 };
 use tokio::{io::Interest, net::UdpSocket};
 
-/// Who has sent a datagram, and to which address.
+/// The sender of a datagram, and the address that it was sent to.
 #[derive(Clone, Copy)]
 pub struct Origin {
     sender: libc::sockaddr_storage,
