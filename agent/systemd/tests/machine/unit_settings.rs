@@ -12,8 +12,9 @@ use std::{fs, os::unix::fs::symlink, path::Path, process::Command, thread, time:
 const UNIT_DECIDES: StopSettings = StopSettings { timeout_ms: None, signal: None, all: None };
 /// Takes 3 s to stop.
 const SAVES: &str = "trap 'sleep 3; say saved; exit' TERM; say up; while :; do sleep 0.1; done";
-/// A main process that ends at once, and a worker that takes 2 s and notes a SIGTERM.
-const HAS_WORKER: &str = "trap 'touch $0.stops; exit' TERM
+/// A main process that ends at once, and a worker that takes 2 s and notes a SIGTERM. The trap starts no process: systemd
+/// may send the signal to a new one, too.
+const HAS_WORKER: &str = "trap ': >$0.stops; exit' TERM
     (trap 'say term' TERM; say up; until [ -e $0.stops ]; do sleep 0.1; done; sleep 2; say done) & wait";
 
 /// A unit that runs a script. Returns what the script has said so far.
