@@ -14,6 +14,7 @@ pub mod findings;
 pub mod following;
 pub mod gossip;
 pub mod metadata;
+pub mod process;
 pub mod raft;
 pub mod raft_message;
 pub mod read_index;

@@ -1,6 +1,6 @@
 //! The sender of a request: its name, its role, and the node that it speaks for. `gate` adds it to each request.
 
-use crate::refused::Refused;
+use crate::{process::Process, refused::Refused};
 use cluster_core::{
     ids::NodeId,
     ledger::{AccessRole, Caller},
@@ -17,6 +17,8 @@ pub struct Sender {
     /// The IP address, or the name of the node on whose host the client runs.
     pub address: Arc<str>,
     pub node: NodeProof,
+    /// What an agent says of itself. Only [`Sender::of`] sets it.
+    pub process: Option<Process>,
     /// Name and role are those of a certificate that may be renewed.
     pub is_certified: bool,
     /// The id of the token that gives name and role.
@@ -69,15 +71,17 @@ impl Sender {
     /// What the gate found. A request that came by another way has no rights.
     #[must_use]
     pub fn of<Q>(request: &Request<Q>) -> Self {
-        request.extensions().get::<Self>().cloned().unwrap_or_else(|| Self {
+        let found = request.extensions().get::<Self>().cloned().unwrap_or_else(|| Self {
             name: "unknown".into(),
             role: None,
             address: "unknown".into(),
             node: NodeProof::None,
+            process: None,
             is_certified: false,
             token: None,
             method: "",
-        })
+        });
+        Self { process: Process::of(request), ..found }
     }
 
     /// An agent that acts by itself.
@@ -90,6 +94,7 @@ impl Sender {
             role: None,
             address: "local".into(),
             node: proof,
+            process: None,
             is_certified: false,
             token: None,
             method: "",

@@ -48,6 +48,7 @@ use holdfast_peer::{
     findings::SentReport,
     following::FollowItem,
     gossip::GossipListener,
+    process::Process,
     read_index::ReadIndexAnswer,
     recording::{Frame, Observation},
     recovery::{FollowerState, RecoveryStep, ReplacedCluster},
@@ -175,9 +176,21 @@ impl Handler {
 }
 
 impl Handler {
+    /// Refuses a second process of a node. As a voter, it would deny the leases that the first one acknowledges, and
+    /// could vote or lead against its promises.
+    fn check_process(&self, sender: &Sender) -> Result<(), Refused> {
+        let Some(Process { node, session }) = sender.process else { return Ok(()) };
+        if self.replica.read(|ledger| ledger.nodes.get(&node).is_some_and(|listed| listed.session == session))
+        {
+            return Ok(());
+        }
+        ensure_only_process(&self.live.borrow(), node, session)
+    }
+
     /// Refuses commands that an agent can't propose: those of the leader, and reports about another node. A voter that
     /// led a moment ago passes on what others sent to it.
     fn check_proposal(&self, sender: &Sender, command: &[u8]) -> Result<(), Refused> {
+        self.check_process(sender)?;
         let command = codec::decode_command(command);
         if let Ok(Command { body: Body::NodeUp { node, session, .. }, .. }) = &command {
             // It would revoke the leases of the process that runs.
@@ -207,6 +220,7 @@ impl Handler {
 
 impl PeerHandler for Handler {
     fn check_sender(&self, sender: &Sender, node: NodeId) -> Result<(), Refused> {
+        self.check_process(sender)?;
         let listed =
             self.replica.read(|ledger| ledger.nodes.get(&node).map(|node| node.profile.name.clone()));
         let name = listed.or_else(|| self.live.borrow().members.get(&node).map(|member| member.name.clone()));

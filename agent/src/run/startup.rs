@@ -34,6 +34,7 @@ use holdfast_node::{
     snapshot::ClusterSnapshot,
     threads::Runtimes,
 };
+use holdfast_peer::process::Process;
 use holdfast_peer::raft::RaftStreams;
 use holdfast_transport::{client::Peers, tls::Tls};
 use holdfast_workload::supervisor::Supervisor;
@@ -117,8 +118,10 @@ impl Startup {
             &dir.path,
             tls.as_ref().is_some_and(Tls::is_managed),
         );
+        let process = Process { node: identity.node, session: identity.session };
         // Served here even if a request of a client opens them.
-        let peers = Arc::new(Peers::new(tls.clone()).on(Handle::current()));
+        let peers =
+            Arc::new(Peers::new(tls.clone()).introduced_as(process.user_agent()).on(Handle::current()));
         let startup =
             Self { boot, exe, identity, timing, supervisor, peers, secret_files, signer, tls, secret, dir };
         Ok((startup, Listeners { grpc, http }, KeptProcesses { keeper, keeper_events, guard_events }))

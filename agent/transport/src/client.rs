@@ -28,6 +28,8 @@ pub struct Peers {
     paths: Arc<PathWatch>,
     /// Serves the connections. `None`: the runtime that opens them.
     runtime: Option<Handle>,
+    /// The header `user-agent` of all requests.
+    user_agent: Option<String>,
 }
 
 #[derive(Default)]
@@ -52,14 +54,21 @@ impl Peers {
     pub fn new(tls: Option<Tls>) -> Self {
         let reachability = Arc::<Reachability>::default();
         let paths = PathWatch::new(reachability.clone());
-        Self { tls, cache: Mutex::default(), reachability, paths, runtime: None }
+        Self { tls, cache: Mutex::default(), reachability, paths, runtime: None, user_agent: None }
+    }
+
+    /// Sends this text as `user-agent` in each request.
+    #[must_use]
+    pub fn introduced_as(self, user_agent: String) -> Self {
+        Self { user_agent: Some(user_agent), ..self }
     }
 
     /// Connections of their own to the same agents, which this runtime serves.
     #[must_use]
     pub fn on(&self, runtime: Handle) -> Self {
         let (reachability, paths) = (self.reachability.clone(), self.paths.clone());
-        Self { tls: self.tls.clone(), cache: Mutex::default(), reachability, paths, runtime: Some(runtime) }
+        let (tls, user_agent) = (self.tls.clone(), self.user_agent.clone());
+        Self { tls, cache: Mutex::default(), reachability, paths, runtime: Some(runtime), user_agent }
     }
 
     #[must_use]
@@ -101,7 +110,15 @@ impl Peers {
         let connector = connector.watched_by(self.paths.clone());
         let _served_there = self.runtime.as_ref().map(Handle::enter);
         let connect = tower::service_fn(move |_: Uri| connector.clone().connect());
-        let channel = endpoint(address, self.tls.as_ref())?.connect_with_connector_lazy(connect);
+        let mut endpoint = endpoint(address, self.tls.as_ref())?;
+        if let Some(user_agent) = &self.user_agent {
+            let bad = |error: tonic::transport::Error| BadAddress {
+                address: address.to_owned(),
+                cause: error.to_string(),
+            };
+            endpoint = endpoint.user_agent(user_agent).map_err(bad)?;
+        }
+        let channel = endpoint.connect_with_connector_lazy(connect);
         let id = ChannelId(used);
         cache.channels.insert(address.to_owned(), CachedChannel { channel: channel.clone(), id, used });
         Ok((channel, id))

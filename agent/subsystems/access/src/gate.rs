@@ -163,6 +163,7 @@ impl AccessGate {
             is_certified: renews(&origin.proof),
             token: None,
             node,
+            process: None,
             method,
         };
         if let Some(value) = headers.get(AUTHORIZATION) {

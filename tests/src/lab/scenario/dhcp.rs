@@ -27,8 +27,9 @@ pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
         let name_files = configure(lab)?;
         let token = access::found_configured(lab, HOSTS)?;
         let workloads = start_stampers(lab, HOSTS)?;
-        let before = until_healthy(lab, HOSTS)?.processes();
+        report.add(start_copy(lab)?);
 
+        let before = until_healthy(lab, HOSTS)?.processes();
         for (title, hosts, network) in [("one host", &[1][..], 1), ("all hosts", &[0, 1, 2], 2)] {
             let mut run = Run::new(format!("DHCP gives another address to {title}"));
             for host in hosts {
@@ -37,11 +38,6 @@ pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
             let after = assign(lab, &mut run, hosts, network, &name_files, Duration::ZERO)?;
             run.check(after.processes() == before, || format!("processes have ended: {}", after.brief()));
             report.add(run);
-        }
-
-        // This often fails: such a copy of a voter can still end leases (docs/INSTALL.md, "Images").
-        if !report.ask.short {
-            report.add(start_copy(lab)?);
         }
 
         let mut run = Run::new("after a power cut, Docker's bridge is there before DHCP answers");
@@ -157,7 +153,8 @@ fn start_copy(lab: &mut Lab) -> Result<Run, LabError> {
     };
     until_said("the agent runs")?;
     lab.net().ip(COPY, "addr add 10.77.9.9/16 dev eth0")?;
-    until_said("another agent runs as node")?;
+    // Its last words. Lines for debugging have a part of them.
+    until_said("\nholdfast: another agent runs as node")?;
     lab.power_off(COPY)?;
     let after = until_healthy(lab, HOSTS)?;
     run.check(after.processes() == before, || format!("processes have ended: {}", after.brief()));
