@@ -9,6 +9,8 @@ use tokio::sync::watch;
 
 /// Other hosts that get new addresses for the same reason have them after this time.
 const RECENT_FOR: Duration = Duration::from_secs(60);
+/// For so long they may get them at any moment.
+const FRESH_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announced {
@@ -39,6 +41,11 @@ impl Move {
     #[must_use]
     pub fn is_recent(&self) -> bool {
         self.at.elapsed() < RECENT_FOR
+    }
+
+    #[must_use]
+    pub fn is_fresh(&self) -> bool {
+        self.at.elapsed() < FRESH_FOR
     }
 }
 

@@ -206,7 +206,8 @@ impl ClusterJoiner {
                     return error;
                 }
             }
-            tokio::time::sleep(if self.is_heard() { ROUND_HEARD } else { ROUND_EAGER }).await;
+            let is_calm = self.is_heard() && !self.is_hurrying();
+            tokio::time::sleep(if is_calm { ROUND_HEARD } else { ROUND_EAGER }).await;
             let (mut live, mut led_at) = (self.live.clone(), tokio::time::Instant::now());
             while taken_since.is_none()
                 && !self.is_eager()
@@ -237,6 +238,10 @@ impl ClusterJoiner {
 
     fn is_searching(&self) -> bool {
         seeds::is_searching(&self.identity, &self.live.borrow())
+    }
+
+    fn is_hurrying(&self) -> bool {
+        seeds::is_hurrying(&self.identity, &self.live.borrow())
     }
 
     /// Whether this agent hears a member of its cluster.
@@ -284,7 +289,8 @@ impl ClusterJoiner {
         let addresses = first.into_iter().chain(others).filter(|a| seen.insert(*a)).take(many);
         let mut addresses = addresses.cloned().collect::<Vec<_>>().into_iter();
         let mine = Arc::new(self.meeting(waiting));
-        let mut meetings = discover_all(&self.peers, addresses.next(), &mine, MEET_TIMEOUT);
+        let at_once = if self.is_hurrying() { many } else { 1 };
+        let mut meetings = discover_all(&self.peers, addresses.by_ref().take(at_once), &mine, MEET_TIMEOUT);
         let mut met = Vec::new();
         loop {
             let answered = match tokio::time::timeout(ASK_MORE_AFTER, meetings.join_next()).await {

@@ -22,8 +22,15 @@ pub fn is_searching(identity: &Identity, live: &ClusterSnapshot) -> bool {
         live.voters.contains_key(&identity.node)
             && live.members.values().any(|member| is_missing(member.state))
     };
-    identity.address.announced().moved.as_ref().is_some_and(Move::is_recent)
-        && (live.leader.is_none() || misses_members())
+    let is_recent = identity.address.announced().moved.as_ref().is_some_and(Move::is_recent);
+    is_hurrying(identity, live) || (is_recent && (live.leader.is_none() || misses_members()))
+}
+
+/// Whether this agent is a voter whose host has just got another address. It searches before it misses a member, and as
+/// fast as it can: one that isn't found within a lease time loses its work.
+pub fn is_hurrying(identity: &Identity, live: &ClusterSnapshot) -> bool {
+    live.voters.contains_key(&identity.node)
+        && identity.address.announced().moved.as_ref().is_some_and(Move::is_fresh)
 }
 
 pub struct SeedResolver {

@@ -17,6 +17,8 @@ const PRESSURE_HIGH: u16 = 600;
 /// has, don't add up. This is longer than the interval between two readings of the pressure, so that high pressure does
 /// add up.
 const EASE_EVERY: Duration = Duration::from_millis(2_500);
+/// No peer is blamed for so long after this host has got another address.
+const GRACE_AFTER_MOVE: Duration = Duration::from_secs(5);
 
 /// Interval between ticks of the state machines that evaluate silence.
 #[must_use]
@@ -94,6 +96,12 @@ impl LocalHealth {
         slept
     }
 
+    /// Records that this host has got another address. If its peers get new ones too, they are silent until they are
+    /// found again.
+    pub fn moved(&mut self, now: Instant) {
+        self.grace_until = self.grace_until.max(now + GRACE_AFTER_MOVE);
+    }
+
     /// Announces that the next step comes by then at the latest. The next step ends the announcement, however soon it
     /// comes.
     pub fn promise(&mut self, by: Instant) {
@@ -115,7 +123,7 @@ impl LocalHealth {
         self.score >= SCORE_BAD
     }
 
-    /// Whether a stall ended so recently that messages may still be unread and streams not open again. No peer is
+    /// Whether a stall ended, or the address changed, so recently that messages may still be unread and streams not open again. No peer is
     /// blamed until then.
     #[must_use]
     pub fn in_grace(&self, now: Instant) -> bool {

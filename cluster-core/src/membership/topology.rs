@@ -92,6 +92,9 @@ impl Membership {
         if self.leaving {
             return;
         }
+        if self.me.address != address {
+            self.health.moved(now);
+        }
         self.me.address = address;
         let committed = self.table.committed_view().get(self.me.node).map(|me| me.record.incarnation);
         let highest = self.me.incarnation.max(committed.unwrap_or_default());

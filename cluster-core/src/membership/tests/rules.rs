@@ -395,3 +395,20 @@ fn a_node_that_moves_dials_its_peers_and_all_learn_its_address() {
         assert_eq!(lab.list(host), super::ALL_ALIVE);
     }
 }
+
+#[test]
+fn a_node_that_has_just_moved_blames_no_silent_peer() {
+    let mut lab = Lab::formed(5, 3);
+    lab.run_to(10_000);
+    let at = |ms| Instant::ZERO + Duration::from_millis(ms);
+    let first_probe_at = |address: &str| {
+        let (mut alone, mut effects) = (lab.hosts[3].members.clone(), Vec::new());
+        alone.step(at(10_000), Event::Moved(address.into()), &mut effects);
+        (10_000..20_000).step_by(50).find(|ms| {
+            alone.step(at(*ms), Event::Tick, &mut effects);
+            effects.iter().any(|effect| matches!(effect, Effect::ProbeBurst { .. }))
+        })
+    };
+    assert_eq!(first_probe_at("10.0.1.4:7400"), Some(15_000));
+    assert!(first_probe_at(&lab.hosts[3].members.me().address).is_some_and(|ms| ms < 12_000));
+}
