@@ -145,6 +145,7 @@ impl Authority {
         params.distinguished_name = common_name(name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        params.use_authority_key_identifier_extension = true;
         set_validity(&mut params, now, AUTHORITY_LASTS);
         Ok(params.signed_by(newer.issuer.key(), &self.issuer).map_err(signing)?.pem())
     }
@@ -253,6 +254,31 @@ mod tests {
         }
         std::fs::write(&path, "-----BEGIN").unwrap();
         assert!(matches!(Authority::load(&path, None), Err(AuthorityError::Unusable(_))));
+    }
+
+    /// Strict clients, such as Python 3.13, build a chain only if each certificate names the key of its issuer.
+    #[test]
+    fn each_certificate_of_a_chain_names_its_issuers_key() {
+        use x509_parser::extensions::ParsedExtension::{AuthorityKeyIdentifier, SubjectKeyIdentifier};
+        let key_ids = |pem: &str| {
+            let der = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+            let (mut own, mut of_issuer) = (None, None);
+            for extension in x509_parser::parse_x509_certificate(&der).unwrap().1.extensions() {
+                match extension.parsed_extension() {
+                    SubjectKeyIdentifier(id) => own = Some(id.0.to_vec()),
+                    AuthorityKeyIdentifier(id) => {
+                        of_issuer = id.key_identifier.as_ref().map(|id| id.0.to_vec())
+                    }
+                    _ => {}
+                }
+            }
+            (own, of_issuer)
+        };
+        let [old, new] = [(); 2].map(|()| Authority::generate("shop", NOW).unwrap());
+        let crossed = key_ids(&old.cross_sign(&new, NOW).unwrap());
+        let leaf = key_ids(&new.sign(&order(Subject::Node(NodeId(1)))).unwrap());
+        assert!(crossed.0.is_some() && crossed.1.is_some());
+        assert_eq!(crossed, (leaf.1, key_ids(&old.certificate).0));
     }
 
     #[test]
