@@ -19,6 +19,8 @@ mod link;
 mod mail;
 #[path = "peers/monitoring.rs"]
 mod monitoring;
+#[path = "peers/opensearch.rs"]
+mod opensearch;
 #[path = "peers/package.rs"]
 mod package;
 #[path = "peers/paging.rs"]
@@ -88,6 +90,7 @@ fn main() -> ExitCode {
             link::acknowledges,
         ),
         Trial::ignorable_test("log_systems_take_events_and_output", export::real_receivers),
+        Trial::ignorable_test("opensearch_gets_each_line_once", opensearch::gets_each_line_once),
         Trial::test("the_next_leader_continues_the_exports", export::next_leader_continues),
         Trial::test("bad_receivers_hold_up_nothing", export::bad_receivers_hold_up_nothing),
         Trial::ignorable_test(

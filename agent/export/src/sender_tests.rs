@@ -153,6 +153,21 @@ async fn a_record_that_makes_the_receiver_fail_doesnt_hold_up_the_others() {
     assert_eq!((numbers.sent, numbers.lost[&Reason::Refused], numbers.trouble), (3, 1, None));
 }
 
+#[tokio::test]
+async fn a_collector_gets_records_again_only_after_the_answers_that_otlp_names() {
+    for (status, refused) in [(500, 1), (503, 0)] {
+        let failed = Mutex::new(0);
+        let url = server(move |body| {
+            let mut failed = failed.lock().unwrap();
+            let fails = body.contains("faulty") && (status == 500 || *failed == 0);
+            *failed += i32::from(fails);
+            (if fails { status } else { 200 }, String::new())
+        });
+        let (_, numbers) = send_all(Export { type_name: "otlp", ..export(url) }, &["a", "faulty", "b"]).await;
+        assert_eq!((numbers.sent, numbers.lost.values().sum::<u64>()), (3 - refused, refused), "{status}");
+    }
+}
+
 /// As after a restart of the agent: the oldest record is one that the receiver will never take.
 #[tokio::test]
 async fn the_first_record_of_all_can_be_given_up() {

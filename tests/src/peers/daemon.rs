@@ -20,6 +20,14 @@ pub struct Daemon {
     log: PathBuf,
 }
 
+/// A command that runs as this user.
+#[must_use]
+pub fn run_as(user: &str, program: &Path) -> Command {
+    let mut command = Command::new("setpriv");
+    command.args(["--reuid", user, "--regid", user, "--clear-groups"]).arg(program);
+    command
+}
+
 impl Daemon {
     /// Starts a program that stays in the foreground. Its output goes to `NAME.out` in `directory`.
     pub fn start(mut command: Command, directory: &Path) -> Result<Self, LabError> {
@@ -77,7 +85,8 @@ impl Daemon {
         }
     }
 
-    fn output(&self) -> String {
+    #[must_use]
+    pub fn output(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 }

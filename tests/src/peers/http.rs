@@ -17,11 +17,16 @@ pub fn get(port: u16, path: &str) -> std::io::Result<String> {
 
 /// An answer other than 200 is an error.
 pub fn post_json(address: &str, path: &str, body: &str) -> std::io::Result<()> {
+    send_json("POST", address, path, body)
+}
+
+/// The same with any method.
+pub fn send_json(method: &str, address: &str, path: &str, body: &str) -> std::io::Result<()> {
     let length = body.len();
     let answer = ask(
         address,
         &format!(
-            "POST {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: application/json\r\nContent-Length: \
+            "{method} {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: application/json\r\nContent-Length: \
              {length}\r\n\r\n{body}"
         ),
     )?;

@@ -10,6 +10,7 @@ pub mod icinga;
 pub mod installed;
 pub mod mail;
 pub mod nagios;
+pub mod opensearch;
 pub mod prometheus;
 pub mod python;
 pub mod smpp;

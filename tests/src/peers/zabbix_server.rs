@@ -2,7 +2,7 @@
 //! `deploy/zabbix`.
 
 use super::{
-    daemon::Daemon,
+    daemon::{Daemon, run_as},
     installed::{self, is_root, program},
     python,
 };
@@ -59,13 +59,6 @@ fn postgres(name: &str) -> Option<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").ok()?;
     let programs = versions.filter_map(|version| Some(version.ok()?.path().join("bin").join(name)));
     programs.filter(|program| program.is_file()).max()
-}
-
-/// A command that runs as this user.
-fn run_as(user: &str, program: &Path) -> Command {
-    let mut command = Command::new("setpriv");
-    command.args(["--reuid", user, "--regid", user, "--clear-groups"]).arg(program);
-    command
 }
 
 fn succeed(command: Command, input: Option<&str>) -> Result<String, LabError> {

@@ -1,4 +1,4 @@
-//! Sends records to log systems: to real ones, and to stand-ins for Logstash and Elasticsearch.
+//! Sends records to log systems: to real ones, and to stand-ins for Logstash and for Elasticsearch with an API key.
 
 use super::{check, cluster_with};
 use holdfast_tests::{

@@ -50,7 +50,8 @@ impl Receiver for Otlp {
         async move {
             let answer = self.0.post(request(records).encode_to_vec()).await?;
             if !(200..300).contains(&answer.status) {
-                return Err(self.0.error(&answer));
+                let error = self.0.error(&answer);
+                return Err(SendError { is_refusal: error.is_refusal || is_final(answer.status), ..error });
             }
             let response = Response::decode(&answer.body[..]).unwrap_or_default();
             let PartialSuccess { rejected, message } = response.partial_success.unwrap_or_default();
@@ -59,6 +60,12 @@ impl Receiver for Otlp {
         }
         .boxed()
     }
+}
+
+/// Whether this is an error of the server after which OTLP forbids to send the same again. Answers such as 401 and 404
+/// are about the settings, so their records wait.
+const fn is_final(status: u16) -> bool {
+    status >= 500 && !matches!(status, 502..=504)
 }
 
 /// The records in their order, with one entry for each run of records of the same sender.
