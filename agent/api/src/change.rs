@@ -45,7 +45,8 @@ changes! {
         AcknowledgeFailureRequest BackupWorkloadRequest ConfirmNodeOffRequest DeleteWorkloadRequest
         DiscardDataRequest DrainNodeRequest EndSilenceRequest MigrateWorkloadRequest RemoveNodeRequest
         ReplaceAuthorityRequest RestartWorkloadRequest RestoreWorkloadRequest RollbackWorkloadRequest
-        StartWorkloadRequest StopWorkloadRequest TakeOverSnapshotsRequest UndrainNodeRequest;
+        StartWorkloadRequest StopWorkloadRequest TakeOverSnapshotsRequest UnacknowledgeFailureRequest
+        UndrainNodeRequest;
 }
 
 /// Gives the call and the message the same id, and notes what the message asks for. The message's own id is preferred.

@@ -69,6 +69,22 @@ impl FailureService for Failures {
         self.0.change(request, forward, handle).await
     }
 
+    async fn unacknowledge_failure(
+        &self,
+        request: Request<v1::UnacknowledgeFailureRequest>,
+    ) -> Result<Response<v1::UnacknowledgeFailureResponse>, Status> {
+        let handle = async |call: Call, message: v1::UnacknowledgeFailureRequest| {
+            let failure = FailureId(message.id);
+            let action = self.0.action(&call, |ledger| update_unless(!ledger.is_acknowledged(failure)));
+            self.0
+                .write(&call, || self.show(message.id).map(|_| Body::FailureUnacknowledged { failure }))
+                .await?;
+            Ok(v1::UnacknowledgeFailureResponse { failure: Some(self.show(message.id)?), action })
+        };
+        let forward = |channel, request| async move { at(channel).unacknowledge_failure(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
     async fn list_availability(
         &self,
         request: Request<v1::ListAvailabilityRequest>,

@@ -39,6 +39,7 @@ impl Client {
             role: Some(role),
             address: address.unwrap_or(&backend.identity.name).into(),
             node: NodeProof::None,
+            process: None,
             is_certified: false,
             token: None,
             method: "",
@@ -87,6 +88,12 @@ impl Client {
         let message = v1::AcknowledgeFailureRequest { id };
         let request = self.request("/holdfast.v1.FailureService/AcknowledgeFailure", message)?;
         self.changed(Failures(self.api.clone()).acknowledge_failure(request).await).await.map(drop)
+    }
+
+    pub async fn unacknowledge(&self, id: u64) -> Result<(), String> {
+        let message = v1::UnacknowledgeFailureRequest { id };
+        let request = self.request("/holdfast.v1.FailureService/UnacknowledgeFailure", message)?;
+        self.changed(Failures(self.api.clone()).unacknowledge_failure(request).await).await.map(drop)
     }
 
     pub async fn drain(&self, node: &str) -> Result<(), String> {

@@ -278,6 +278,7 @@ impl CliClient {
         take_over_snapshots(TakeOverSnapshotsRequest) -> TakeOverSnapshotsResponse by WorkloadServiceClient within REQUEST_LIMIT;
         restart_workload(RestartWorkloadRequest) -> RestartWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         acknowledge_failure(AcknowledgeFailureRequest) -> AcknowledgeFailureResponse by FailureServiceClient within REQUEST_LIMIT;
+        unacknowledge_failure(UnacknowledgeFailureRequest) -> UnacknowledgeFailureResponse by FailureServiceClient within REQUEST_LIMIT;
         apply_alerting(ApplyAlertingRequest) -> ApplyAlertingResponse by AlertServiceClient within REQUEST_LIMIT;
         add_silence(AddSilenceRequest) -> AddSilenceResponse by AlertServiceClient within REQUEST_LIMIT;
         end_silence(EndSilenceRequest) -> EndSilenceResponse by AlertServiceClient within REQUEST_LIMIT;

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use cluster_core::ledger::Cause;
 use holdfast_proto::v1::{
     AcknowledgeFailureRequest, Failure, FailureState, GetFailureRequest, GetNodeRequest, GetWorkloadRequest,
-    ListFailuresRequest,
+    ListFailuresRequest, PlanAction, UnacknowledgeFailureRequest,
 };
 
 #[derive(Clone, Debug, Subcommand, PartialEq, Eq)]
@@ -38,6 +38,11 @@ pub enum FailureCommand {
     Show { id: u64 },
     /// Acknowledge a failure: ends repeated messages and escalations of its alerts
     Ack {
+        #[arg(value_parser = parse_failure_id)]
+        id: u64,
+    },
+    /// Take an acknowledgement back: repeated messages and escalations go on
+    Unack {
         #[arg(value_parser = parse_failure_id)]
         id: u64,
     },
@@ -101,6 +106,15 @@ pub async fn run(session: &Session, command: FailureCommand) -> Result<u8, CliEr
             session.changed(&answer.failure.unwrap_or_default(), action, |f| {
                 let by = f.acknowledged_by.as_deref().unwrap_or_default();
                 format!("Failure {} is acknowledged by {}.\n", f.id, or_dash(by))
+            })?;
+        }
+        FailureCommand::Unack { id } => {
+            let request = UnacknowledgeFailureRequest { id };
+            let answer = session.connect().await?.unacknowledge_failure(request).await?;
+            let action = answer.action();
+            session.changed(&answer.failure.unwrap_or_default(), action, |_| match action {
+                PlanAction::Unchanged => format!("Failure {id} isn't acknowledged.\n"),
+                _ => format!("Failure {id} isn't acknowledged any more.\n"),
             })?;
         }
     }

@@ -139,6 +139,7 @@ impl Ledger {
 
             Body::FailureOpened { subject, caused_by } => self.failure_opened(entry, subject, *caused_by),
             Body::FailureAcknowledged { failure } => self.failure_acknowledged(entry, *failure),
+            Body::FailureUnacknowledged { failure } => self.failure_unacknowledged(entry, *failure),
             Body::FailureRecovered { failure } => self.failure_recovered(entry, *failure),
             Body::FailureDiagnosed { failure, diagnosis } => self.failure_diagnosed(*failure, diagnosis),
             Body::FailureUnrecoverable { failure, reason } => {

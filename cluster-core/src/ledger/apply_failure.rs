@@ -351,6 +351,20 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
+    pub(super) fn failure_unacknowledged(&mut self, entry: &Entry<'_>, id: FailureId) -> Outcome {
+        let failure = self.failure_mut(id)?;
+        if failure.acknowledged_at.take().is_some() {
+            failure.acknowledged_by = None;
+            let name = failure.name.clone();
+            self.operator_event(
+                entry,
+                &name,
+                format!("the acknowledgement of failure {id} of {name} was taken back"),
+            );
+        }
+        Ok(Reply::Done)
+    }
+
     pub(super) fn failure_unrecoverable(
         &mut self,
         entry: &Entry<'_>,

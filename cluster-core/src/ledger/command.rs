@@ -246,6 +246,10 @@ pub enum Body {
     FailureAcknowledged {
         failure: FailureId,
     },
+    /// Takes an acknowledgement back.
+    FailureUnacknowledged {
+        failure: FailureId,
+    },
     /// The failed instance has run for long enough. It counts as recovered since its start.
     FailureRecovered {
         failure: FailureId,

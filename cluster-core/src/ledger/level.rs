@@ -123,6 +123,7 @@ impl Body {
         match self {
             Self::Evicted { stays: true, .. }
             | Self::LossAccepted(_)
+            | Self::FailureUnacknowledged { .. }
             | Self::JobsLimited { .. }
             | Self::InstanceKept { .. }
             | Self::RunFailed { .. }

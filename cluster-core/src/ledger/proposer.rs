@@ -71,6 +71,7 @@ impl Body {
             | Self::NodeUndrained { .. }
             | Self::NodeRemoved { .. }
             | Self::FailureAcknowledged { .. }
+            | Self::FailureUnacknowledged { .. }
             | Self::AccessChanged(_)
             | Self::ActionRecorded { .. }
             | Self::WorkloadsApplied { .. }

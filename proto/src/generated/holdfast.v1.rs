@@ -4732,6 +4732,18 @@ pub struct AcknowledgeFailureResponse {
     #[prost(enumeration = "PlanAction", tag = "2")]
     pub action: i32,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnacknowledgeFailureRequest {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UnacknowledgeFailureResponse {
+    #[prost(message, optional, tag = "1")]
+    pub failure: ::core::option::Option<Failure>,
+    #[prost(enumeration = "PlanAction", tag = "2")]
+    pub action: i32,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAvailabilityRequest {
     /// Unspecified: nodes and workloads.
@@ -4949,6 +4961,33 @@ pub mod failure_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// Takes an acknowledgement back. Repeated messages and escalations go on, at once if they are overdue.
+        pub async fn unacknowledge_failure(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnacknowledgeFailureRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UnacknowledgeFailureResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.FailureService/UnacknowledgeFailure",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.v1.FailureService", "UnacknowledgeFailure"),
+                );
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
         pub async fn list_availability(
             &mut self,
             request: impl tonic::IntoRequest<super::ListAvailabilityRequest>,
@@ -5009,6 +5048,14 @@ pub mod failure_service_server {
             request: tonic::Request<super::AcknowledgeFailureRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AcknowledgeFailureResponse>,
+            tonic::Status,
+        >;
+        /// Takes an acknowledgement back. Repeated messages and escalations go on, at once if they are overdue.
+        async fn unacknowledge_failure(
+            &self,
+            request: tonic::Request<super::UnacknowledgeFailureRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UnacknowledgeFailureResponse>,
             tonic::Status,
         >;
         async fn list_availability(
@@ -5216,6 +5263,55 @@ pub mod failure_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AcknowledgeFailureSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.FailureService/UnacknowledgeFailure" => {
+                    #[allow(non_camel_case_types)]
+                    struct UnacknowledgeFailureSvc<T: FailureService>(pub Arc<T>);
+                    impl<
+                        T: FailureService,
+                    > tonic::server::UnaryService<super::UnacknowledgeFailureRequest>
+                    for UnacknowledgeFailureSvc<T> {
+                        type Response = super::UnacknowledgeFailureResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnacknowledgeFailureRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as FailureService>::unacknowledge_failure(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UnacknowledgeFailureSvc(inner);
                         let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

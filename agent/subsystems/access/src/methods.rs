@@ -79,6 +79,7 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("ListFailures", Needs::Role(Viewer)),
             ("GetFailure", Needs::Role(Viewer)),
             ("AcknowledgeFailure", Needs::Role(Operator)),
+            ("UnacknowledgeFailure", Needs::Role(Operator)),
             ("ListAvailability", Needs::Role(Viewer)),
         ],
     ),

@@ -288,12 +288,16 @@ fn an_unacknowledged_alert_is_escalated_and_so_is_its_end() {
 }
 
 #[test]
-fn an_acknowledged_alert_isnt_escalated() {
+fn an_alert_is_escalated_only_while_it_isnt_acknowledged() {
     let mut play = escalating();
     let failure = *play.ledger.failures.keys().next().expect("a failure");
     play.commit(Body::FailureAcknowledged { failure });
     play.run(HOUR);
     assert!(play.told_to("boss").is_empty());
+    play.commit(Body::FailureUnacknowledged { failure });
+    play.run(60_000);
+    assert_eq!(play.told_to("boss").len(), 1);
+    assert_eq!(play.ledger.failures[&failure].acknowledged_by, None);
 }
 
 /// A channel of this kind that allows two messages a minute. Alerts of two zones use them up, then four more zones
