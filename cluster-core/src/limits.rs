@@ -195,6 +195,13 @@ pub fn clip(text: &str, max: usize) -> String {
     text[..end].to_owned()
 }
 
+/// Whether earlier lines may have been dropped to make room for the last one.
+#[must_use]
+pub fn is_evidence_full(lines: &[String]) -> bool {
+    let longest = lines.iter().map(String::len).max().unwrap_or(0);
+    lines.len() >= EVIDENCE_LINES || lines.iter().map(String::len).sum::<usize>() + longest > EVIDENCE_BYTES
+}
+
 /// At most `EVIDENCE_LINES` lines of at most `EVIDENCE_BYTES` together.
 #[must_use]
 pub fn clip_evidence(lines: &[String]) -> Vec<String> {

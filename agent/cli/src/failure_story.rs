@@ -5,7 +5,11 @@ use super::{
     failure::{state_word, subject},
     text::{RenderContext, Tone, absolute, absolute_and_ago, ago, millis, or_dash, span, word},
 };
-use cluster_core::ledger::Cause;
+use cluster_core::{
+    ledger::Cause,
+    limits::{STEPS_MAX, is_evidence_full},
+    text::repeats::{Repeated, fold, fold_lines, likeness},
+};
 use holdfast_proto::v1::{Diagnosis, Failure, FailureState, Step, StepAction};
 use prost_types::Timestamp;
 
@@ -116,22 +120,39 @@ fn bullets(lines: &[String]) -> String {
     if lines.is_empty() {
         return "  none was recorded\n".into();
     }
-    let mut different: Vec<(&String, usize)> = Vec::new();
-    for line in lines {
-        match different.iter_mut().find(|(known, _)| *known == line) {
-            Some((_, count)) => *count += 1,
-            None => different.push((line, 1)),
-        }
-    }
-    let bullet = |(line, count): &(&String, usize)| match count {
-        1 => format!("  - {}\n", or_dash(line)),
-        _ => format!("  - {} ({count} times)\n", or_dash(line)),
+    let (different, or_more) = (fold_lines(lines), or_more(is_evidence_full(lines)));
+    let bullet = |line: &Repeated<'_, String>| match line.count {
+        1 => format!("  - {}\n", or_dash(line.last)),
+        count => format!("  - {} ({count} times{or_more})\n", or_dash(line.last)),
     };
     let mut out: String = different.iter().take(EVIDENCE_LINES).map(bullet).collect();
     if different.len() > EVIDENCE_LINES {
         out.push_str(&format!("  - and {} more: add --json\n", different.len() - EVIDENCE_LINES));
     }
     out
+}
+
+/// `is_full`: the ledger may have dropped some of what is counted.
+const fn or_more(is_full: bool) -> &'static str {
+    if is_full { " or more" } else { "" }
+}
+
+/// The steps of the recovery. Steps that went the same way are told once.
+fn steps(failure: &Failure, view: RenderContext) -> Vec<(Option<&Timestamp>, String)> {
+    let or_more = or_more(failure.steps.len() >= STEPS_MAX);
+    let folded = fold(&failure.steps, |step| {
+        (step.action, &step.from, &step.to, &step.outcome, likeness(step.detail()))
+    });
+    let mut told = Vec::new();
+    for Repeated { first, last, count } in folded {
+        let mut text = describe(first, view);
+        if count > 1 {
+            let [from, to] = [first, last].map(|step| step.started_at.as_ref().map_or(0, millis));
+            text.push_str(&format!(" ({count} times{or_more} within {})", span(to.abs_diff(from))));
+        }
+        told.push((first.started_at.as_ref(), text));
+    }
+    told
 }
 
 /// The moment from which the others are counted.
@@ -162,10 +183,9 @@ fn story(failure: &Failure, diagnosis: &Diagnosis, view: RenderContext) -> Strin
             None => joined.push((at, what.to_owned())),
         }
     }
-    let steps = failure.steps.iter().map(|step| (step.started_at.as_ref(), describe(step, view)));
     let mut moments: Vec<(i64, String)> = before
         .chain(joined)
-        .chain(steps)
+        .chain(steps(failure, view))
         .filter_map(|(at, text)| Some((millis(at?).saturating_sub(origin), text)))
         .collect();
     // Moments at the same time stay in the order above.

@@ -11,6 +11,7 @@ use crate::{
         Action, BackupStatus, CHANNEL_FAILING, Cause, DataPlace, Failure, FailureState, Kind, Ledger,
         RolledBack, Severity, Slot, Subject,
     },
+    limits::is_evidence_full,
     recovery::{Unplaceable, circuit_breaker::CircuitBreaker},
     text::{
         Template, Text,
@@ -18,6 +19,7 @@ use crate::{
             alerts,
             general::{self, CLAUSES, NAMES},
         },
+        repeats::fold_lines,
     },
     time::WallTime,
 };
@@ -376,9 +378,13 @@ fn literals(names: &[String]) -> Vec<Text> {
     names.iter().map(|name| Text::literal(name)).collect()
 }
 
-/// Lines of evidence, which have no ids.
+/// Lines of evidence, which have no ids. A line that is repeated is told once.
 pub(super) fn sentences(lines: &[String]) -> impl Iterator<Item = Text> {
-    lines.iter().map(|line| Text::from(line.as_str()))
+    let repeated = if is_evidence_full(lines) { &general::REPEATED_OR_MORE } else { &general::REPEATED };
+    fold_lines(lines).into_iter().map(move |line| match (Text::from(line.last.as_str()), line.count) {
+        (text, 1) => text,
+        (text, count) => repeated.with(&[&text, &count]),
+    })
 }
 
 /// Formats a duration. Below a minute it has hundredths of a second.

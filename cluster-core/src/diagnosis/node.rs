@@ -12,7 +12,11 @@ use super::{
 use crate::{
     ids::{FailureId, NodeId},
     ledger::{AgentState, Cause, Diagnosis, Failure, Method, Moment, NodeState, Subject},
-    text::{Text, catalogue::causes},
+    text::{
+        Text,
+        catalogue::causes,
+        repeats::{Repeated, fold},
+    },
     time::{WallTime, span},
 };
 
@@ -96,9 +100,15 @@ fn add_silence(
         }
     }
     if failure.method == Method::Lease && listed.is_none_or(|n| n.state != NodeState::Dead) {
-        if listed.is_some_and(|n| n.agent.state == AgentState::Gone) {
-            let summary = causes::LOST_AGENT_AND_LEASE.text();
-            return found.add(Cause::AgentCrashed, 90, seen, summary);
+        match listed.map(|n| n.agent.state) {
+            Some(AgentState::Gone) => {
+                return found.add(Cause::AgentCrashed, 90, seen, causes::LOST_AGENT_AND_LEASE.text());
+            }
+            // Less sure: a network that drops only some packets can look the same.
+            Some(AgentState::Stalled) => {
+                return found.add(Cause::AgentCrashed, 75, seen, causes::STALLED_AND_LOST_LEASE.text());
+            }
+            _ => {}
         }
         return match lease_end::explain(evidence, failure, Some(node)) {
             LeaseEnd::VotersRestarted { cause, confidence, names, .. } => {
@@ -195,20 +205,12 @@ fn is_instance(subject: &str) -> bool {
 
 /// What happened, without repetitions.
 fn story<'a>(signs: impl Iterator<Item = &'a Sign>) -> Vec<Moment> {
-    // The first sign with a text, the last one, and their number.
-    let mut moments: Vec<(&Sign, &Sign, usize)> = Vec::new();
-    for sign in signs {
-        match moments.iter_mut().find(|(known, ..)| known.text == sign.text) {
-            Some((_, last, count)) => (*last, *count) = (sign, *count + 1),
-            None => moments.push((sign, sign, 1)),
-        }
-    }
-    let text = |(first, last, count): (&Sign, &Sign, usize)| match count {
+    let text = |Repeated { first, last, count }: Repeated<'_, Sign>| match count {
         1 => Moment { at: first.at, text: first.text.clone() },
         _ => {
             let within = span(last.at.since_ms(first.at));
             Moment { at: first.at, text: format!("{} ({count} times within {within})", first.text) }
         }
     };
-    moments.into_iter().map(text).collect()
+    fold(signs, |sign| &sign.text).into_iter().map(text).collect()
 }

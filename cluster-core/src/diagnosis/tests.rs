@@ -215,6 +215,15 @@ fn a_node_whose_agent_was_gone_for_long_lost_its_agent() {
 }
 
 #[test]
+fn a_frozen_agent_that_loses_its_lease_is_not_partitioned() {
+    let mut play = play(5);
+    play.agent_is("n3", AgentState::Stalled);
+    play.lose_lease("n3");
+    play.run(3_000);
+    assert_eq!(cause(&play, "n3"), (Cause::AgentCrashed, 75));
+}
+
+#[test]
 fn a_link_that_came_back_is_not_why_a_host_died_later() {
     let mut play = play(5);
     let at = wall(&play);

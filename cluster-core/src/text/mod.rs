@@ -6,6 +6,7 @@
 
 pub mod catalogue;
 mod encoding;
+pub mod repeats;
 #[cfg(test)]
 mod tests;
 

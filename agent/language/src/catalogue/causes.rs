@@ -9,6 +9,7 @@ pub static WITH_PATTERN: &[Translation] = translations! {
     DRILL "正在演练失联"
     DRAINED "在排空期间离开"
     LOST_AGENT_AND_LEASE "代理停止，失去租约，但主机仍有响应"
+    STALLED_AND_LOST_LEASE "代理没有响应，失去租约，但主机仍有响应"
     REACHED_NO_MAJORITY "仍有响应，但连不上多数投票节点"
     LOST_AGENT_ONLY "代理停止，但主机一直在运行"
     CUT_OFF_ONLY "与其他节点断开连接：它的主机一直在运行"

@@ -6,6 +6,8 @@ use cluster_core::text::catalogue::general::*;
 pub static WITH_PATTERN: &[Translation] = translations! {
     AND_MORE "{0*} 等，另有 {1} 个"
     AND_MORE_NAMES "{0*} 等，另有 {1} 个"
+    REPEATED "{0*}（共 {1} 次）"
+    REPEATED_OR_MORE "{0*}（至少 {1} 次）"
 };
 
 pub static BY_ID_ONLY: &[Translation] = translations! {

@@ -51,4 +51,5 @@ templates! {
     447 DEPENDENCY_DOWN "can't reach what it needs: {0}"
     448 RUN_LATE "still ran at its deadline"
     449 RUN_STOPPED "was interrupted, and had no attempt left: {0}"
+    450 STALLED_AND_LOST_LEASE "lost its lease while its agent didn't respond, though its host answered"
 }

@@ -15,4 +15,6 @@ templates! {
     12 ON_NODE_WITH_CAUSE " on {0} ({1})"
     13 AND_MORE "{0}, and {1} more"
     14 AND_MORE_NAMES "{0} and {1} more"
+    15 REPEATED "{0} ({1} times)"
+    16 REPEATED_OR_MORE "{0} ({1} times or more)"
 }

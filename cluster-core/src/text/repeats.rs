@@ -1,0 +1,132 @@
+//! Finds what is said again and again, so that messages, stories and lists of events can say it once, with a count.
+
+use std::collections::BTreeMap;
+
+/// Fewer events than this stay apart.
+const EVENTS_LEAST: usize = 3;
+/// An event repeats another one only within this time.
+const EVENTS_WITHIN_MS: u64 = 15 * 60 * 1_000;
+/// Words before a number that only counts.
+const COUNTERS: [&str; 2] = ["generation ", "attempt "];
+const UNITS: [&str; 4] = ["ms", "s", "min", "h"];
+
+/// Items that say the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Repeated<'a, T> {
+    pub first: &'a T,
+    pub last: &'a T,
+    pub count: usize,
+}
+
+/// One entry for all items with the same key, at the place of the first one.
+pub fn fold<'a, T, K: Ord>(
+    items: impl IntoIterator<Item = &'a T>,
+    key: impl Fn(&'a T) -> K,
+) -> Vec<Repeated<'a, T>> {
+    groups(items, key, |_, _| true).iter().map(|group| repeated(group)).collect()
+}
+
+/// Lines that differ at most in their times.
+#[must_use]
+pub fn fold_lines(lines: &[String]) -> Vec<Repeated<'_, String>> {
+    fold(lines, |line| likeness(line))
+}
+
+/// As [`fold`], for events in the order of their times, or the reverse. A pause begins a new entry.
+pub fn fold_events<'a, T, K: Ord>(
+    items: impl IntoIterator<Item = &'a T>,
+    key: impl Fn(&'a T) -> K,
+    time_ms: impl Fn(&T) -> u64,
+) -> Vec<Repeated<'a, T>> {
+    let is_near = |one: &T, other: &T| time_ms(one).abs_diff(time_ms(other)) <= EVENTS_WITHIN_MS;
+    let mut entries = BTreeMap::new();
+    for group in groups(items, key, is_near) {
+        let together = if group.len() < EVENTS_LEAST { 1 } else { group.len() };
+        entries.extend(group.chunks(together).map(|part| (part[0].0, repeated(part))));
+    }
+    entries.into_values().collect()
+}
+
+/// Items with their places. No group is empty.
+fn groups<'a, T, K: Ord>(
+    items: impl IntoIterator<Item = &'a T>,
+    key: impl Fn(&'a T) -> K,
+    is_near: impl Fn(&T, &T) -> bool,
+) -> Vec<Vec<(usize, &'a T)>> {
+    let (mut groups, mut newest) = (Vec::<Vec<(usize, &T)>>::new(), BTreeMap::new());
+    for (place, item) in items.into_iter().enumerate() {
+        let group = newest.entry(key(item)).or_insert(groups.len());
+        if !groups.get(*group).and_then(|group| group.last()).is_some_and(|(_, last)| is_near(last, item)) {
+            *group = groups.len();
+            groups.push(Vec::new());
+        }
+        groups[*group].push((place, item));
+    }
+    groups
+}
+
+fn repeated<'a, T>(group: &[(usize, &'a T)]) -> Repeated<'a, T> {
+    Repeated { first: group[0].1, last: group[group.len() - 1].1, count: group.len() }
+}
+
+/// The text without what changes from one repetition to the next: times, durations, process ids and counters. Names, IP
+/// addresses and small numbers, such as exit codes, stay.
+#[must_use]
+pub fn likeness(text: &str) -> String {
+    let is_of_number = |c: char| c.is_ascii_digit() || "-:./,+TZ".contains(c);
+    let (mut like, mut rest) = (String::new(), text);
+    while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
+        let (before, from) = rest.split_at(start);
+        let (number, after) = from.split_at(from.find(|c| !is_of_number(c)).unwrap_or(from.len()));
+        let unit = after.trim_start().split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
+        let is_of_name = before.trim_end_matches(['-', '_']).ends_with(char::is_alphabetic);
+        let is_long = number.matches(|c: char| c.is_ascii_digit()).count() >= 4;
+        let is_address = number.trim_end_matches('.').matches('.').count() == 3;
+        like.push_str(before);
+        if !is_of_name && UNITS.contains(&unit) {
+            rest = &after.trim_start()[unit.len()..];
+            continue;
+        }
+        let is_counter = COUNTERS.iter().any(|word| before.ends_with(word));
+        if is_of_name || is_address || !(is_long || is_counter) {
+            like.push_str(number);
+        }
+        rest = after;
+    }
+    like + rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_and_counters_make_no_difference() {
+        for (one, other) in [
+            ("2026-12-26T19:29:05.12Z ERROR no db1", "2026-12-27T01:02:03.99Z ERROR no db1"),
+            (r#"{"ts":1798313345.1,"msg":"no"}"#, r#"{"ts":1798313346.7,"msg":"no"}"#),
+            ("nginx[1234]: bind failed", "nginx[98765]: bind failed"),
+            ("restarts in 500 ms", "restarts in 1.5 s"),
+            ("db on n1, generation 9", "db on n1, generation 10"),
+        ] {
+            assert_eq!(likeness(one), likeness(other));
+        }
+        for (one, other) in [
+            ("exited with code 3", "exited with code 137"),
+            ("no route to 10.0.0.5:5432", "no route to 10.0.0.6:5432"),
+            ("no route to db1:5432", "no route to db2:5432"),
+            ("host-1001 is dead", "host-1002 is dead"),
+            ("状态 502", "状态 404"),
+        ] {
+            assert_ne!(likeness(one), likeness(other));
+        }
+    }
+
+    #[test]
+    fn events_are_folded_if_they_are_many_and_close_together() {
+        let events = [("a", 0), ("b", 1), ("a", 2), ("c", 3), ("b", 4), ("a", 5), ("a", 60)];
+        let folded = fold_events(&events, |(what, _)| *what, |(_, minute)| minute * 60_000);
+        let told: Vec<_> = folded.iter().map(|r| (r.first.0, r.first.1, r.last.1, r.count)).collect();
+        assert_eq!(told, [("a", 0, 5, 3), ("b", 1, 1, 1), ("c", 3, 3, 1), ("b", 4, 4, 1), ("a", 60, 60, 1)]);
+    }
+}
