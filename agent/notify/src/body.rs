@@ -1,6 +1,6 @@
 //! Serializes a message as the JSON body that webhooks, programs and files get, and a notice as a line for the console.
 
-use super::{message::Message, subject, text::rfc3339};
+use super::{message::Message, subject, text::rfc3339, zone::Zone};
 use cluster_core::{alerting::Notice, ledger::Phase};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -81,10 +81,10 @@ fn body(notice: &Notice) -> Body<'_> {
 
 /// The notice as one line for the agent's standard error, without control characters.
 #[must_use]
-pub fn line(notice: &Notice) -> String {
+pub fn line(notice: &Notice, zone: &Zone) -> String {
     let text = format!(
         "{} ALERT {} {} {}",
-        rfc3339(notice.ends_at.unwrap_or(notice.starts_at)),
+        zone.rfc3339(notice.ends_at.unwrap_or(notice.starts_at)),
         status(notice.status),
         notice.severity.name(),
         subject::headline(notice, &notice.alert, LINE_BYTES),
@@ -169,6 +169,7 @@ mod tests {
     #[test]
     fn console_line_has_no_control_characters() {
         let odd = Notice { summary: "a\nb\u{1b}[31m".into(), ..notice() };
-        assert!(!line(&odd).contains(['\n', '\u{1b}']), "{}", line(&odd));
+        let line = line(&odd, &Zone::default());
+        assert!(!line.contains(['\n', '\u{1b}']), "{line}");
     }
 }

@@ -17,29 +17,47 @@ const NAMES_MAX: usize = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Brevity {
     Whole,
-    /// `[FIRING] DiskFull: web-1:9100`; `instance=web-1:9100`
+    /// `[FIRING] DiskFull: web-1.example.org:9100`; `instance=web-1.example.org:9100`
     Short,
-    /// `FIRING web-1:9100`; `web-1:9100`
+    /// `[FIRING] DiskFull: web-1.example.org`; `web-1.example.org:9100`
+    WithoutPort,
+    /// `[FIRING] DiskFull: web-1`; `web-1.example.org`
+    WithoutDomain,
+    /// `FIRING web-1.example.org`; `web-1.example.org`
     Subject,
+    /// `FIRING web-1`; `web-1`
+    Host,
     /// `FIRING`; `web-1`
     Word,
 }
 
 impl Brevity {
-    pub const ALL: [Self; 4] = [Self::Whole, Self::Short, Self::Subject, Self::Word];
+    pub const ALL: [Self; 7] = [
+        Self::Whole,
+        Self::Short,
+        Self::WithoutPort,
+        Self::WithoutDomain,
+        Self::Subject,
+        Self::Host,
+        Self::Word,
+    ];
 
     /// `whole` is the message's title in full.
     pub fn title(self, whole: &str, message: &Message, phrases: &'static Phrases) -> String {
         let alike = message.alike();
-        let (status, subjects) = (phrases.status(message.shown_status()), subject::subjects(&alike));
-        let names = names(&alike, phrases);
+        let subjects = subject::shortened_subjects(&alike, |value| match self {
+            Self::Whole | Self::Short => value,
+            Self::WithoutPort | Self::Subject => without_port(value),
+            Self::WithoutDomain | Self::Host | Self::Word => host(value),
+        });
+        let (status, names) = (phrases.status(message.shown_status()), names(&alike, phrases));
         match self {
             Self::Whole => whole.to_owned(),
-            Self::Short if subjects.is_empty() => format!("[{status}] {names}"),
-            Self::Short => format!("[{status}] {names}: {subjects}"),
-            Self::Subject if subjects.is_empty() => format!("{status} {names}"),
-            Self::Subject => format!("{status} {subjects}"),
             Self::Word => status.to_owned(),
+            Self::Subject | Self::Host if subjects.is_empty() => format!("{status} {names}"),
+            Self::Subject | Self::Host => format!("{status} {subjects}"),
+            _ if subjects.is_empty() => format!("[{status}] {names}"),
+            _ => format!("[{status}] {names}: {subjects}"),
         }
     }
 
@@ -48,27 +66,38 @@ impl Brevity {
         match (self, first) {
             (Self::Whole, _) | (_, None) => subject::subject(notice),
             (Self::Short, Some((name, value))) => format!("{name}={value}"),
-            (Self::Subject, Some((_, value))) => value.to_owned(),
-            (Self::Word, Some((_, value))) => host(value).to_owned(),
+            (Self::WithoutPort, Some((_, value))) => value.to_owned(),
+            (Self::WithoutDomain | Self::Subject, Some((_, value))) => without_port(value).to_owned(),
+            (Self::Host | Self::Word, Some((_, value))) => host(value).to_owned(),
         }
     }
 
     pub fn names(self, notices: &[&Notice], phrases: &'static Phrases) -> String {
         match self {
-            Self::Whole | Self::Short => names(notices, phrases),
-            Self::Subject => names(&notices[..notices.len().min(1)], phrases),
+            Self::Whole | Self::Short | Self::WithoutPort | Self::WithoutDomain => names(notices, phrases),
+            Self::Subject | Self::Host => names(&notices[..notices.len().min(1)], phrases),
             Self::Word => notices.first().map(|notice| phrases.short_name(&notice.alert)).unwrap_or_default(),
         }
     }
 }
 
-/// The host in `HOST:PORT` without its domain. IP addresses stay whole.
+/// The host in `HOST:PORT` or in a URL.
+fn without_port(value: &str) -> &str {
+    let address = value.split_once("://").map_or(value, |(_, rest)| rest.split('/').next().unwrap_or(rest));
+    match address.rsplit_once(':') {
+        _ if address.is_empty() => value,
+        Some((host, port)) if port.parse::<u16>().is_ok() && address.parse::<IpAddr>().is_err() => {
+            host.trim_matches(['[', ']'])
+        }
+        _ => address,
+    }
+}
+
+/// As `without_port`, and without the domain. IP addresses stay whole.
 fn host(value: &str) -> &str {
-    let host = match value.rsplit_once(':') {
-        Some((host, port)) if port.parse::<u16>().is_ok() => host,
-        _ => value,
-    };
-    if host.parse::<IpAddr>().is_ok() { host } else { host.split('.').next().unwrap_or(host) }
+    let host = without_port(value);
+    let name = host.split('.').find(|part| !part.is_empty() && *part != "www");
+    if host.parse::<IpAddr>().is_ok() { host } else { name.unwrap_or(host) }
 }
 
 /// Replaces each word in `SHORTER` by its shorter form.
@@ -123,6 +152,9 @@ mod tests {
             ("web-1:9100", "web-1"),
             ("web-1.example.org:9100", "web-1"),
             ("10.0.0.7:9100", "10.0.0.7"),
+            ("[fd00::7]:9100", "fd00::7"),
+            ("fd00::7", "fd00::7"),
+            ("https://www.shop.example/health", "shop"),
             ("n1", "n1"),
         ] {
             assert_eq!(host(value), name);

@@ -5,9 +5,11 @@
 use super::{
     SendError,
     http::{self, Answer, Request},
+    markdown::Dialect,
     message::{Message, Style},
     secret::SecretValue,
-    settings::{Field, SettingError, Settings},
+    settings::{Field, SettingError, Settings, TIMEZONE},
+    words,
 };
 use cluster_core::{
     ledger::{ChannelTraits, Rate},
@@ -40,7 +42,7 @@ pub struct ChannelType {
     /// The time limit of an attempt on a channel without a `timeout` of its own.
     pub timeout_ms: u64,
     /// The lowest feature level at which all agents know this type: 1 for the types of the first release, and
-    /// `FEATURE_LEVEL` for a new one.
+    /// today's value of `FEATURE_LEVEL` for a new one.
     pub level: u16,
     pub sender: fn(&Settings<'_>) -> Result<Box<dyn Sender>, SettingError>,
 }
@@ -77,10 +79,15 @@ impl ChannelType {
         Self { grouped: false, ..Self::for_people(name, fields, sender) }
     }
 
+    /// The settings of this type, and those that all types store beside them.
+    pub fn all_fields(&self) -> impl Iterator<Item = &'static Field> + use<> {
+        self.fields.iter().chain([&TIMEZONE])
+    }
+
     /// What the ledger stores of the type with a channel that has these settings.
     #[must_use]
     pub fn traits<'s>(&self, settings: impl Iterator<Item = &'s str>) -> ChannelTraits {
-        let level = |name: &str| self.fields.iter().find(|field| field.name == name).map(|field| field.level);
+        let level = |name: &str| self.all_fields().find(|field| field.name == name).map(|field| field.level);
         ChannelTraits {
             keyed: self.keyed,
             grouped: self.grouped,
@@ -106,6 +113,11 @@ pub trait Sender: Debug + Send + Sync {
     /// The maximum length of each text of a message, in bytes.
     fn room_bytes(&self) -> usize {
         ROOM_BYTES
+    }
+
+    /// How the receiver's Markdown takes characters literally.
+    fn dialect(&self) -> Dialect {
+        Dialect::default()
     }
 
     /// Names the receiver without its secrets.
@@ -143,6 +155,7 @@ pub trait Sender: Debug + Send + Sync {
 /// A `Sender` that sends one HTTP request for each message.
 pub trait HttpSender: Debug + Send + Sync {
     const ROOM_BYTES: usize = ROOM_BYTES;
+    const DIALECT: Dialect = Dialect::CommonMark;
 
     /// The address, of which messages show the host.
     fn url(&self) -> &str;
@@ -158,6 +171,11 @@ pub trait HttpSender: Debug + Send + Sync {
     /// A setting is invalid.
     fn check(&self) -> Result<(), String> {
         Ok(())
+    }
+
+    /// Whether the receiver accepts a request of this size. If it doesn't, the texts are rendered again with less room.
+    fn fits(&self, _message: &Message) -> bool {
+        true
     }
 
     /// The result for a message for which there is nothing to send.
@@ -189,6 +207,18 @@ pub trait HttpSender: Debug + Send + Sync {
 impl<T: HttpSender> Sender for T {
     fn room_bytes(&self) -> usize {
         T::ROOM_BYTES
+    }
+
+    fn dialect(&self) -> Dialect {
+        T::DIALECT
+    }
+
+    fn fit(&self, message: &mut Message, style: &Style) {
+        let mut room = T::ROOM_BYTES;
+        while room > 0 && !self.fits(message) {
+            room = room * 3 / 4;
+            words::write(message, style, room);
+        }
     }
 
     fn target(&self) -> String {

@@ -25,7 +25,7 @@ const AFTER_MAX: Duration = Duration::from_secs(3600);
 /// Shorter texts aren't hidden as secrets, since that would also hide parts of other words.
 const SECRET_CHARS: usize = 8;
 
-/// A request. All channels use POST, and the watchdog uses GET.
+/// A request. Channels use POST or PUT, and the watchdog uses GET.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Request {
     method: Method,
@@ -65,6 +65,11 @@ impl Request {
     #[must_use]
     pub fn json(url: impl Into<String>, body: impl ToString) -> Self {
         Self::post(url, body.to_string()).header("content-type", "application/json")
+    }
+
+    #[must_use]
+    pub fn put(self) -> Self {
+        Self { method: Method::PUT, ..self }
     }
 
     #[must_use]
@@ -153,6 +158,12 @@ impl Answer {
         })?;
         Some(Duration::from_secs(seconds).min(AFTER_MAX))
     }
+}
+
+/// The wait that a provider names in the body of its answer, at most `AFTER_MAX`.
+#[must_use]
+pub fn wait_of(seconds: f64) -> Option<Duration> {
+    Duration::try_from_secs_f64(seconds).ok().map(|wait| wait.min(AFTER_MAX))
 }
 
 /// Classifies an answer. Returns its text, or an error.

@@ -4,10 +4,12 @@
 //! of the space. Alerts that don't fit are counted, and cut texts end with "…". `words` renders users' templates.
 
 use super::{
+    markdown::{self, Dialect},
     message::Message,
     phrases::Phrases,
     subject,
-    text::{cut, one_line, plain, unmention},
+    text::{cut, is_link, one_line, printable, unmention, without_tags},
+    zone::Zone,
 };
 use cluster_core::{
     alerting::Notice,
@@ -30,7 +32,9 @@ pub enum Markup {
     Text,
     /// Text for chats that search it for mentions.
     Chat,
-    Markdown,
+    /// Text for receivers that interpret HTML in it.
+    Tagless,
+    Markdown(Dialect),
     Html,
 }
 
@@ -38,18 +42,27 @@ impl Markup {
     /// Makes sure that an alert's text has no markup.
     fn escape(self, text: &str) -> String {
         match self {
-            Self::Text => text.to_owned(),
-            Self::Chat => unmention(text),
-            Self::Markdown => plain(text),
-            Self::Html => HtmlEscape(text).to_string(),
+            Self::Text => printable(text),
+            Self::Chat => unmention(&printable(text)),
+            Self::Tagless => without_tags(text),
+            Self::Markdown(dialect) => dialect.escape(&one_line(text)),
+            Self::Html => HtmlEscape(&printable(text)).to_string(),
+        }
+    }
+
+    /// As `escape`, for a value that a user's template inserts.
+    pub fn escape_value(self, value: &str) -> String {
+        match self {
+            Self::Markdown(dialect) => dialect.escape_value(value),
+            _ => self.escape(value),
         }
     }
 
     fn head(self, title: &str, message: &Message, phrases: &Phrases) -> String {
         let title = self.escape(title);
         match self {
-            Self::Text | Self::Chat => format!("{title}\n"),
-            Self::Markdown => format!("**{title}**\n\n"),
+            Self::Text | Self::Chat | Self::Tagless => format!("{title}\n"),
+            Self::Markdown(_) => format!("**{title}**\n\n"),
             Self::Html => format!(
                 "<!doctype html>\n<html lang=\"{}\">\n<body style=\"font-family: sans-serif\">\n\
                  <h2 style=\"color: {}\">{title}</h2>\n",
@@ -63,19 +76,23 @@ impl Markup {
     fn line(self, state: &str, headline: &str) -> String {
         let headline = self.escape(headline);
         match self {
-            Self::Text | Self::Chat => format!("{state} {headline}"),
-            Self::Markdown => format!("**{state}** {headline}"),
+            Self::Text | Self::Chat | Self::Tagless => format!("{state} {headline}"),
+            Self::Markdown(_) => format!("**{state}** {headline}"),
             Self::Html => format!("<b>{state}</b> {headline}"),
         }
     }
 
     /// A line below an alert's line.
     fn item(self, text: &str) -> String {
-        let text = self.escape(text);
+        let text = match self {
+            // Each line gets a bullet here.
+            Self::Markdown(_) => self.escape(markdown::without_bullet(&one_line(text))),
+            _ => self.escape(text),
+        };
         match self {
-            Self::Markdown if text.is_empty() => String::new(),
-            Self::Text | Self::Chat => format!("{text}\n"),
-            Self::Markdown => format!("- {text}\n"),
+            Self::Markdown(_) if text.is_empty() => String::new(),
+            Self::Text | Self::Chat | Self::Tagless => format!("{text}\n"),
+            Self::Markdown(_) => format!("- {text}\n"),
             Self::Html => format!("{text}<br>\n"),
         }
     }
@@ -83,14 +100,18 @@ impl Markup {
     /// A link to a URL that Holdfast has built, so that Markdown needs no escaping.
     fn link(self, what: &str, url: &str) -> String {
         match self {
-            Self::Text | Self::Chat => self.item(&format!("{what}: {url}")),
-            Self::Markdown => format!("- [{what}]({url})\n"),
+            Self::Text | Self::Chat | Self::Tagless => self.item(&format!("{what}: {url}")),
+            Self::Markdown(_) => format!("- [{what}]({url})\n"),
             Self::Html => format!("<a href=\"{}\">{what}</a><br>\n", self.escape(url)),
         }
     }
 
     fn runbook(self, what: &str, url: &str) -> String {
-        if self == Self::Html { self.link(what, url) } else { self.item(&format!("{what}: {url}")) }
+        if self == Self::Html && is_link(url) {
+            self.link(what, url)
+        } else {
+            self.item(&format!("{what}: {url}"))
+        }
     }
 
     /// An alert's line with its details below. `follows_details` is whether the alert before it has details.
@@ -101,17 +122,17 @@ impl Markup {
         match self {
             Self::Html => format!("<p>{line}{omitted}<br>\n{below}</p>\n"),
             _ if line.is_empty() => below,
-            Self::Text | Self::Chat => format!("{gap}{line}{omitted}\n{below}"),
-            Self::Markdown if below.is_empty() => format!("{line}{omitted}\n\n"),
-            Self::Markdown => format!("{line}{omitted}\n\n{below}\n"),
+            Self::Text | Self::Chat | Self::Tagless => format!("{gap}{line}{omitted}\n{below}"),
+            Self::Markdown(_) if below.is_empty() => format!("{line}{omitted}\n\n"),
+            Self::Markdown(_) => format!("{line}{omitted}\n\n{below}\n"),
         }
     }
 
     /// The maximum length of `line` together with what `alert` adds to it.
     fn line_bytes(self, line: &str) -> usize {
         let frame = match self {
-            Self::Text | Self::Chat => "\n\n",
-            Self::Markdown => "\n\n\n",
+            Self::Text | Self::Chat | Self::Tagless => "\n\n",
+            Self::Markdown(_) => "\n\n\n",
             Self::Html => "<p><br>\n</p>\n",
         };
         line.len() + OMITTED.len() + frame.len()
@@ -119,7 +140,7 @@ impl Markup {
 
     fn paragraph(self, text: &str) -> String {
         match self {
-            Self::Text | Self::Chat | Self::Markdown => format!("\n{text}\n"),
+            Self::Text | Self::Chat | Self::Tagless | Self::Markdown(_) => format!("\n{text}\n"),
             Self::Html => format!("<p>{text}</p>\n"),
         }
     }
@@ -143,7 +164,7 @@ struct Alert {
 
 impl Alert {
     /// `title` is the message's title if this is its only alert. What the title says isn't repeated.
-    fn new(markup: Markup, notice: &Notice, phrases: &Phrases, title: Option<&str>) -> Self {
+    fn new(markup: Markup, notice: &Notice, phrases: &Phrases, zone: &Zone, title: Option<&str>) -> Self {
         let (text, links) = description(notice);
         let mut lines: Vec<String> = Vec::new();
         let summary = one_line(&notice.summary);
@@ -159,7 +180,7 @@ impl Alert {
             }
         }
         lines.extend(text);
-        let mut when = phrases.when(notice);
+        let mut when = phrases.when(notice, zone);
         if markup == Markup::Html {
             // Among several alerts, the line already has the most important labels.
             let mentioned = match title {
@@ -220,24 +241,25 @@ impl Alert {
 fn cut_item(markup: Markup, line: &str, room: usize) -> String {
     // A truncated link is useless.
     let marked = if is_link(line) { OMITTED.trim().to_owned() } else { format!("{line}{OMITTED}") };
-    let mut bytes = room;
+    let mut bytes = room.min(marked.len());
     while bytes > 0 {
         let item = markup.item(&cut(&marked, bytes));
         if item.len() <= room {
             return if item == markup.item("") { String::new() } else { item };
         }
         // Markup and escapes add to the length.
-        bytes = bytes.saturating_sub(item.len() - room);
+        bytes = bytes * room / item.len();
     }
     String::new()
 }
 
 /// Splits an alert's description into its text and the links at its end. A resolved alert keeps only its links: where
 /// to look is still of use, what to do isn't.
-fn description(notice: &Notice) -> (Vec<String>, Vec<&str>) {
-    let lines = notice.description.trim().lines();
+fn description(notice: &Notice) -> (Vec<String>, Vec<String>) {
+    let description = printable(&notice.description);
+    let lines = description.trim().lines();
     if notice.status == Phase::Resolved {
-        return (Vec::new(), lines.filter(|line| is_link(line)).take(LINKS_MAX).collect());
+        return (Vec::new(), lines.filter(|line| is_link(line)).take(LINKS_MAX).map(str::to_owned).collect());
     }
     let summary = one_line(&notice.summary);
     // A posted alert without a summary has its description as summary.
@@ -246,14 +268,9 @@ fn description(notice: &Notice) -> (Vec<String>, Vec<&str>) {
     while links.len() < LINKS_MAX
         && let Some(link) = text.pop_if(|line| is_link(line))
     {
-        links.insert(0, link);
+        links.insert(0, link.to_owned());
     }
     (text.into_iter().map(str::to_owned).collect(), links)
-}
-
-fn is_link(line: &str) -> bool {
-    let line = line.trim();
-    (line.starts_with("https://") || line.starts_with("http://")) && !line.contains(char::is_whitespace)
 }
 
 /// Renders a message in at most `room` bytes.
@@ -283,8 +300,10 @@ pub fn text(markup: Markup, message: &Message, phrases: &Phrases, title: &str, r
     left = left.saturating_sub(taken(&lines));
 
     let title = alone.then_some(title);
-    let mut alerts: Vec<Alert> =
-        notices[..lines.len()].iter().map(|notice| Alert::new(markup, notice, phrases, title)).collect();
+    let mut alerts: Vec<Alert> = notices[..lines.len()]
+        .iter()
+        .map(|notice| Alert::new(markup, notice, phrases, &message.zone, title))
+        .collect();
     fill(markup, &mut alerts, left);
 
     let mut text = head;

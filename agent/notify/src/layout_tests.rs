@@ -120,13 +120,33 @@ fn length_limit_is_never_exceeded() {
     let group = vec![odd, notice(2), resolved(3), posted("Late", Severity::Info, "节点已失联\n节点")];
     let phrases = phrases::of(Language::Zh);
     for room in (0..4_000).step_by(53) {
-        for markup in [Markup::Text, Markup::Chat, Markup::Markdown, Markup::Html] {
+        for markup in
+            [Markup::Text, Markup::Chat, Markup::Tagless, Markup::Markdown(Dialect::Feishu), Markup::Html]
+        {
             for notices in [group.clone(), group[..1].to_vec()] {
                 let text = text(markup, &message(notices), phrases, "a title", room);
                 assert!(text.len() <= room, "{markup:?}: {} bytes in {room}", text.len());
             }
         }
     }
+}
+
+#[test]
+fn a_description_with_bullets_gets_no_second_ones() {
+    let words =
+        of(vec![posted("One", Severity::Warning, "Check:\n- disks\n  * logs\n• memory\n-5 is cold")], 2_000);
+    assert!(
+        words.markdown.contains("- Check:\n- disks\n- logs\n- memory\n- -5 is cold\n"),
+        "{}",
+        words.markdown
+    );
+    assert!(words.text.contains("\n- disks\n  * logs\n"), "{}", words.text);
+}
+
+#[test]
+fn a_description_full_of_escapes_is_cut_and_not_dropped() {
+    let words = of(vec![posted("One", Severity::Warning, &"<a".repeat(4_000))], 2_000);
+    assert!(words.markdown.matches("&lt;a").count() > 300, "{}", words.markdown);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod host_name;
 pub mod http;
 mod layout;
 pub mod link;
+pub mod markdown;
 pub mod message;
 pub mod phrases;
 pub mod preview;
@@ -19,6 +20,7 @@ pub mod secret;
 pub mod sender;
 pub mod settings;
 pub mod sign;
+mod sms_variable;
 pub mod subject;
 pub mod tcp;
 #[cfg(test)]
@@ -29,6 +31,7 @@ mod translation;
 pub mod variables;
 pub mod watchdog;
 pub mod words;
+pub mod zone;
 
 pub use tester::{ChannelTester, Tester};
 
@@ -38,7 +41,7 @@ use cluster_core::{
     ledger::{Channel, SendOutcome},
 };
 use holdfast_common::clock;
-use message::Message;
+use message::{Message, Style};
 use recipients::SettledRecipients;
 use secret::SecretValue;
 use std::time::{Duration, Instant};
@@ -144,14 +147,20 @@ pub async fn send(channel: &Channel, telling: MessageContent, within: Duration) 
             ));
         }
     };
-    let style = sender::style(channel);
-    let MessageContent { id, key, mut notices, open, maybe_repeated, answers, settled } = telling;
-    translation::translate(&mut notices, style.language);
+    let MessageContent { id, key, notices, open, maybe_repeated, answers, settled } = telling;
     let mut message = Message::new(id, key, notices, open, maybe_repeated);
-    words::write(&mut message, &style, sender.room_bytes());
-    sender.fit(&mut message, &style);
+    compose(&mut message, channel, &*sender);
     (message.answers, message.settled) = (answers, settled);
     deliver(&*sender, proxy.as_ref(), &message, limit.saturating_sub(began.elapsed())).await
+}
+
+/// Writes the texts of a message in the channel's language, time zone and markup, and within its limits.
+fn compose(message: &mut Message, channel: &Channel, sender: &dyn Sender) {
+    let style = Style { dialect: sender.dialect(), ..sender::style(channel) };
+    translation::translate(&mut message.notices, style.language);
+    message.zone = sender::zone(channel);
+    words::write(message, &style, sender.room_bytes());
+    sender.fit(message, &style);
 }
 
 /// Sends `message` once. Returns the receiver's answer. `proxy` is the channel's own.

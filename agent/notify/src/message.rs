@@ -2,7 +2,7 @@
 //!
 //! cluster-core decides which notices are sent together, and when. `words` writes the texts.
 
-use super::{recipients::SettledRecipients, sign};
+use super::{markdown::Dialect, recipients::SettledRecipients, sign, zone::Zone};
 use cluster_core::{
     alerting::{NOTICE_VERSION, Notice, NoticeTexts},
     ids::{ClusterId, FailureId},
@@ -19,12 +19,13 @@ pub enum Language {
     Zh,
 }
 
-/// The language and template of a channel's texts.
+/// The language, template and Markdown of a channel's texts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Style {
     pub language: Language,
     /// A user's template, which replaces the default text and Markdown.
     pub template: Option<String>,
+    pub dialect: Dialect,
 }
 
 /// The texts of a message for people.
@@ -35,6 +36,8 @@ pub struct Words {
     pub text: String,
     /// The text for chats that search it for mentions. Nothing in an alert can mention people here.
     pub chat: String,
+    /// The text for receivers that interpret HTML in it. Nothing in an alert is a tag here.
+    pub tagless: String,
     pub markdown: String,
     pub html: String,
 }
@@ -51,6 +54,8 @@ pub struct Message {
     /// Never empty.
     pub notices: Vec<Notice>,
     pub words: Words,
+    /// The zone of the times in the texts.
+    pub zone: Zone,
     /// An earlier attempt may have delivered the message.
     pub maybe_repeated: bool,
     /// The ids of earlier messages about these alerts.
@@ -76,6 +81,7 @@ impl Message {
             cluster: first.cluster.clone(),
             notices,
             words: Words::default(),
+            zone: Zone::default(),
             maybe_repeated,
             answers: Vec::new(),
             settled: SettledRecipients::new(),
@@ -180,6 +186,7 @@ pub fn sample(status: Phase) -> Message {
         cluster: notice.cluster.clone(),
         notices: vec![notice],
         words: Words::default(),
+        zone: Zone::default(),
         maybe_repeated: false,
         answers: Vec::new(),
         settled: BTreeMap::new(),

@@ -2,7 +2,7 @@
 //!
 //! Not here: the summaries and descriptions of alerts (`translation`).
 
-use super::{message::Language, text};
+use super::{message::Language, zone::Zone};
 use cluster_core::{
     alerting::Notice,
     ledger::{Phase, Severity},
@@ -138,11 +138,11 @@ impl Phrases {
     }
 
     /// One line with the start, the end and the failure's number.
-    pub(super) fn when(&self, notice: &Notice) -> String {
-        let mut when = format!("{} {}", self.since, text::rfc3339(notice.starts_at));
+    pub(super) fn when(&self, notice: &Notice, zone: &Zone) -> String {
+        let mut when = format!("{} {}", self.since, zone.words(notice.starts_at));
         if let Some(end) = notice.ends_at {
             let lasted = span(end.since_ms(notice.starts_at));
-            when.push_str(&format!(", {} {} ({lasted})", self.until, text::rfc3339(end)));
+            when.push_str(&format!(", {} {} ({lasted})", self.until, zone.words(end)));
         }
         if let Some(id) = notice.failure_id {
             when.push_str(&format!(", {} {}", self.failure, id.0));

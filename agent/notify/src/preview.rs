@@ -3,7 +3,7 @@
 
 use super::{
     message::{self, Message},
-    sender, translation, words,
+    sender,
 };
 use cluster_core::{
     alerting::Notice,
@@ -25,10 +25,8 @@ pub struct Preview {
 ///
 /// # Errors
 /// The channel's settings or one of its templates are invalid.
-pub fn of(channel: &Channel, mut notices: Vec<Notice>, now: WallTime) -> Result<Vec<Preview>, String> {
+pub fn of(channel: &Channel, notices: Vec<Notice>, now: WallTime) -> Result<Vec<Preview>, String> {
     let sender = sender::without_secrets(channel).map_err(|wrong| wrong.to_string())?;
-    let style = sender::style(channel);
-    translation::translate(&mut notices, style.language);
     let (firing, resolved): (Vec<_>, Vec<_>) =
         notices.into_iter().partition(|notice| notice.status == Phase::Firing);
     let mut previews = Vec::new();
@@ -41,8 +39,7 @@ pub fn of(channel: &Channel, mut notices: Vec<Notice>, now: WallTime) -> Result<
         for notices in groups {
             let key = notices[0].dedup_key.clone();
             let mut message = Message::new("preview".to_owned(), key, notices, false, false);
-            words::write(&mut message, &style, sender.room_bytes());
-            sender.fit(&mut message, &style);
+            super::compose(&mut message, channel, &*sender);
             let text = sender.preview_text(&message).map_err(|refused| refused.reason)?;
             let body = sender.preview_body(&message, now).map_err(|refused| refused.reason)?;
             previews.push(Preview { status: message.status, title: message.words.title, text, body });
@@ -58,7 +55,7 @@ pub fn sample() -> Vec<Notice> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::{
         channel::TYPES,
@@ -73,7 +70,7 @@ mod tests {
     const SECRET_URL: &str = "https://example.org/hook?access_token=whsec_aHVudGVyMmh1bnRlcjI=";
 
     /// A channel with every setting of its type.
-    fn channel(kind: &str) -> Channel {
+    pub fn channel(kind: &str) -> Channel {
         let spec = TYPES.iter().find(|spec| spec.name == kind).unwrap();
         let mut channel = Channel::new(kind, 1_000);
         for field in spec.fields {
@@ -82,7 +79,8 @@ mod tests {
                 "host" => "mail.example.org",
                 "from" if kind == "smtp" => "a@example.org",
                 "tls" => "none",
-                "template_id" => "7",
+                "template_id" | "chat_id" => "7",
+                "room_id" => "!room:example.org",
                 _ => "/plain",
             };
             let setting = match field.shape {
@@ -192,6 +190,26 @@ mod tests {
                 let all = format!("{preview:?}");
                 assert!(!all.contains("is dead") && !all.contains("last seen"), "{}: {all}", spec.name);
             }
+        }
+    }
+
+    #[test]
+    fn people_get_times_in_the_channel_s_zone_and_programs_in_utc() {
+        for spec in TYPES {
+            let mut channel = channel(spec.name);
+            channel.settings.insert("timezone".to_owned(), Setting::Text("Asia/Shanghai".to_owned()));
+            if let Some(params) = channel.settings.get_mut("template_params") {
+                *params = Setting::Pairs([("1".to_owned(), "{{ alerts[0].starts_at }}".to_owned())].into());
+            }
+            assert_eq!(sender::check(&channel), Ok(()), "{}", spec.name);
+            let preview = of(&channel, vec![notice(1)], NOW).unwrap().remove(0);
+            let sent = preview.body.unwrap_or(preview.text);
+            let expected = match spec.name {
+                "webhook" | "file" | "exec" | "alertmanager" => "2023-11-14T22:13:20.123Z",
+                "console" | "aliyun_sms" | "tencent_sms" => "2023-11-15T06:13:20+08:00",
+                _ => "since 2023-11-15 06:13:20 +08:00",
+            };
+            assert!(sent.contains(expected), "{}: {sent}", spec.name);
         }
     }
 

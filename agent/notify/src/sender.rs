@@ -8,8 +8,9 @@ use super::{
     channel_type::{ChannelType, Sender},
     message::Style,
     secret::SecretValue,
-    settings::{EMPTY, FILE_PATH, SettingError, Settings, language, written},
+    settings::{EMPTY, FILE_PATH, SettingError, Settings, TIMEZONE, language, written},
     words,
+    zone::Zone,
 };
 use crate::{
     settings::{Field, Shape},
@@ -68,7 +69,18 @@ pub fn without_secrets(channel: &Channel) -> Result<Box<dyn Sender>, SettingErro
 /// default.
 #[must_use]
 pub fn style(channel: &Channel) -> Style {
-    Style { language: language(channel).unwrap_or_default(), template: channel.template.clone() }
+    Style {
+        language: language(channel).unwrap_or_default(),
+        template: channel.template.clone(),
+        ..Style::default()
+    }
+}
+
+/// The channel's time zone. One that this version doesn't know becomes UTC.
+#[must_use]
+pub fn zone(channel: &Channel) -> Zone {
+    let name = channel.settings.get(TIMEZONE.name).and_then(written);
+    name.and_then(|name| Zone::named(name).ok()).unwrap_or_default()
 }
 
 /// Stores with the channel what the ledger must know of its type. Does nothing if this version doesn't know the type.
@@ -84,7 +96,7 @@ pub fn add_traits(channel: &mut Channel) {
 /// The first invalid setting.
 pub fn check(channel: &Channel) -> Result<(), SettingError> {
     let channel_type = check_shapes(channel)?;
-    for field in channel_type.fields {
+    for field in channel_type.all_fields() {
         let Some(setting) = channel.settings.get(field.name) else { continue };
         (field.check)(setting).map_err(|what| SettingError::of(field.name, what))?;
         if written(setting).is_some_and(|text| text.trim().is_empty()) {
@@ -118,7 +130,7 @@ fn check_shapes(channel: &Channel) -> Result<&'static ChannelType, SettingError>
         return Err(SettingError::whole(what));
     };
     for (key, setting) in &channel.settings {
-        let Some(field) = found.fields.iter().find(|field| field.name == key) else {
+        let Some(field) = found.all_fields().find(|field| field.name == key) else {
             let what = format!("has a setting \"{}\", which {} doesn't have", text::cut(key, 40), found.name);
             return Err(SettingError::whole(what));
         };

@@ -16,6 +16,8 @@ fn least(spec: &ChannelType, key: &str, shape: Shape) -> Setting {
         (_, "url", Shape::Text) => Setting::Text("https://example.org/".into()),
         ("smtp", "from", _) => Setting::Text("a@example.org".into()),
         ("smtp", "to", _) => Setting::Texts(vec!["b@example.org".into()]),
+        (_, "chat_id", _) => Setting::Text("-100".into()),
+        (_, "room_id", _) => Setting::Text("!room:example.org".into()),
         (_, "path", _) => Setting::Text("/tmp/alerts".into()),
         (_, _, Shape::Texts) => Setting::Texts(vec!["+8613800000000".into()]),
         (_, _, Shape::Secret) => Setting::Secret(SecretRef::Inline("https://example.org/key".into())),
@@ -159,4 +161,6 @@ fn a_channel_needs_the_level_of_its_newest_setting() {
     assert_eq!(level(&mut slack), Some(1));
     slack.settings.insert("proxy".into(), Setting::Secret(SecretRef::Env("PROXY".into())));
     assert_eq!(level(&mut slack), Some(2));
+    slack.settings.insert("timezone".into(), Setting::Text("UTC".into()));
+    assert_eq!(level(&mut slack), Some(3));
 }

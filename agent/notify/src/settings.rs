@@ -1,6 +1,6 @@
 //! The settings of a channel, as its type reads them, and the fields and checks that several types share.
 
-use super::{message::Language, proxy::is_proxy, secret::SecretValue, words::VARIABLE_CHARS};
+use super::{message::Language, proxy::is_proxy, secret::SecretValue, words::VARIABLE_CHARS, zone::Zone};
 use crate::text;
 use cluster_core::ledger::{Channel, SecretRef, Setting};
 use std::collections::BTreeMap;
@@ -16,6 +16,8 @@ const PARAM_CHARS_RANGE: std::ops::RangeInclusive<u64> = 1..=500;
 pub const SECRET_LIKE: &str = "{ file = \"/…\" }";
 /// A setting of every type that uses HTTP.
 pub const PROXY: Field = Field::optional("proxy", Shape::Secret).checked(check_proxy).since_level(2);
+/// A setting of every type: the zone in which messages tell times.
+pub const TIMEZONE: Field = Field::optional("timezone", Shape::Text).checked(check_timezone).since_level(3);
 pub const URL: Field = Field::required("url", Shape::Text, "\"https://…\"").checked(check_url);
 /// An address that replaces the provider's own.
 pub const OTHER_URL: Field = Field::optional("url", Shape::Text).checked(check_url);
@@ -240,6 +242,10 @@ fn check_proxy(setting: &Setting) -> Result<(), String> {
         Some(proxy) if !is_proxy(proxy) => Err(NO_PROXY.to_owned()),
         _ => Ok(()),
     }
+}
+
+fn check_timezone(setting: &Setting) -> Result<(), String> {
+    written(setting).map_or(Ok(()), |name| Zone::named(name).map(drop))
 }
 
 fn check_ca(setting: &Setting) -> Result<(), String> {

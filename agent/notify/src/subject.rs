@@ -148,12 +148,18 @@ pub fn headline(notice: &Notice, name: &str, bytes: usize) -> String {
 /// The values of the most important label that all notices have, like `web-1, web-2, web-3, …`.
 #[must_use]
 pub fn subjects(notices: &[&Notice]) -> String {
+    shortened_subjects(notices, |value| value)
+}
+
+/// As `subjects`, with the part of each value that `shorten` returns.
+#[must_use]
+pub fn shortened_subjects(notices: &[&Notice], shorten: impl Fn(&str) -> &str) -> String {
     let common =
         SUBJECT_LABELS.iter().find(|name| notices.iter().all(|notice| notice.labels.contains_key(**name)));
     let Some(common) = common else { return String::new() };
     let mut values: Vec<String> = Vec::new();
     for notice in notices {
-        let value = cut(&one_line(&notice.labels[*common]), LABELS_BYTES / SUBJECTS_MAX);
+        let value = cut(&one_line(shorten(&notice.labels[*common])), LABELS_BYTES / SUBJECTS_MAX);
         if values.contains(&value) {
             continue;
         }

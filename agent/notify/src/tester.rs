@@ -7,7 +7,10 @@ use super::{MessageContent, SendError, channel::TYPES, send};
 use cluster_core::{
     alerting::{NOTICE_VERSION, Notice, NoticeTexts},
     ledger::{Channel, Ledger, Phase, Severity},
-    text::catalogue::{alerts, ends},
+    text::{
+        Text,
+        catalogue::{alerts, ends, general},
+    },
 };
 use futures::future::BoxFuture;
 use holdfast_common::clock;
@@ -30,6 +33,12 @@ const END_WITHIN: Duration = Duration::from_secs(5);
 /// The waits between the attempts to send the resolution.
 const END_AGAIN_AFTER: [Duration; 4] =
     [Duration::from_secs(1), Duration::from_secs(5), Duration::from_secs(15), Duration::from_secs(60)];
+
+/// What real alerts contain, and what receivers may refuse or change: a domain name, an address, a path with asterisks,
+/// and a link. The name and the address are reserved for examples.
+const INSTANCE: &str = "test.example.com:9100";
+const SAMPLES: &str = "host=test.example.com address=192.0.2.5 path=/srv/*/cache/* user=<db_read_only>\n\
+                       https://example.com/graph?from=now-1h&to=now";
 
 /// Sends a test alert and its end through one channel, and returns what came back. The leader's `alert test` uses it.
 pub trait ChannelTester: Send + Sync {
@@ -59,7 +68,8 @@ impl Tester {
         let cluster = self.ledger.read().expect("no reader or writer of the ledger panics").cluster.clone();
         // Two tests in the same millisecond are different alerts, too.
         let test = format!("{}-{:04x}", now.0, rand::random::<u16>());
-        let (summary, description) = (alerts::TEST.with(&[&channel]), alerts::TEST_DETAILS.text());
+        let summary = alerts::TEST.with(&[&channel]);
+        let description = general::LINES.join(&[alerts::TEST_DETAILS.text(), Text::literal(SAMPLES)]);
         Notice {
             id: format!("test-{test}"),
             version: NOTICE_VERSION,
@@ -72,7 +82,11 @@ impl Tester {
             leader: self.name.clone(),
             term: (self.term)(),
             // Alertmanager identifies an alert by its labels alone.
-            labels: BTreeMap::from([("channel".to_owned(), channel.to_owned()), ("test".to_owned(), test)]),
+            labels: BTreeMap::from([
+                ("channel".to_owned(), channel.to_owned()),
+                ("instance".to_owned(), INSTANCE.to_owned()),
+                ("test".to_owned(), test),
+            ]),
             summary: summary.to_string(),
             description: description.to_string(),
             texts: Some(NoticeTexts { summary, description }),

@@ -93,3 +93,16 @@ async fn a_channel_that_reaches_some_recipients_delivers_and_names_the_others() 
     let cluster_core::ledger::SendOutcome::SentToSome { reason } = outcome else { panic!("{outcome:?}") };
     assert!(reason.contains("not +15005550001"), "{reason}");
 }
+
+#[tokio::test]
+async fn a_test_contains_what_real_alerts_contain() {
+    let provider = test_server::start(|_| reply(200, "ok")).await;
+    let tester = tester("slack", &[("url", Setting::Secret(SecretRef::Inline(provider.url.clone())))]);
+    tester.ledger.write().unwrap().alerting.channels.get_mut("it").unwrap().language = Some("zh".to_owned());
+    tester.test("it".to_owned()).await.unwrap();
+    let body = provider.received().remove(0).body;
+    for part in ["没有发生故障", "test.example.com", "192.0.2.5", "/srv/*/cache/*", "https://example.com/"]
+    {
+        assert!(body.contains(part), "{part}: {body}");
+    }
+}

@@ -1,7 +1,14 @@
-//! Cuts texts, and takes from them what receivers would interpret: mentions, tags and links.
+//! Cuts texts, and takes from them what receivers would interpret: control characters, mentions and tags.
 
 use cluster_core::time::WallTime;
+use holdfast_common::terminal;
 use std::collections::BTreeMap;
+
+/// Entities that browsers accept without a semicolon, and with which the parameters of URLs may begin: `&region=eu`.
+const OPEN_ENTITIES: [&str; 14] = [
+    "amp", "cent", "copy", "curren", "deg", "gt", "lt", "micro", "not", "para", "quot", "reg", "sect",
+    "times",
+];
 
 /// Cuts `text` to at most `bytes` bytes, between characters. A cut text ends with "…".
 #[must_use]
@@ -45,21 +52,61 @@ pub fn cut_chars(text: &str, chars: usize) -> String {
     text[..end].to_owned()
 }
 
+/// The text without what controls a terminal or the direction of writing. A carriage return ends a line.
+#[must_use]
+pub fn printable(text: &str) -> String {
+    let sets_direction = |c: char| ('\u{202a}'..='\u{202e}').contains(&c);
+    if !text.contains(|c: char| (c.is_control() && c != '\n') || sets_direction(c)) {
+        return text.to_owned();
+    }
+    let text = text.replace("\r\n", "\n").replace(sets_direction, "");
+    // An escape sequence without an end takes only the rest of its line.
+    text.split(['\n', '\r', '\u{b}', '\u{c}', '\u{85}']).map(terminal::plain).collect::<Vec<_>>().join("\n")
+}
+
 #[must_use]
 pub fn one_line(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ").replace(char::is_control, "")
+    printable(text).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// The text as one line that can't mention people, open tags or create links in any provider's Markdown.
+/// The text as one line that can't mention people, for the titles of chats. These have no Markdown.
 #[must_use]
 pub fn plain(text: &str) -> String {
-    without_markup(&one_line(text))
+    unmention(&one_line(text)).replace("<at", "‹at")
 }
 
-/// The text without anything that opens a tag or creates a link in any provider's Markdown, or mentions people.
+/// Escapes what HTML would take for a tag or an entity. The rest stays readable where it is shown as plain text.
 #[must_use]
-pub fn without_markup(text: &str) -> String {
-    unmention(text).replace('<', "‹").replace('>', "›").replace("](", "] (")
+pub fn without_tags(text: &str) -> String {
+    let text = printable(text);
+    let mut escaped = String::with_capacity(text.len());
+    for (at, character) in text.char_indices() {
+        let after = &text[at + character.len_utf8()..];
+        match character {
+            '<' if after.starts_with(|c: char| c.is_ascii_alphabetic() || "/!?".contains(c)) => {
+                escaped.push_str("&lt;")
+            }
+            '&' if begins_entity(after) || OPEN_ENTITIES.iter().any(|name| after.starts_with(name)) => {
+                escaped.push_str("&amp;");
+            }
+            _ => escaped.push(character),
+        }
+    }
+    escaped
+}
+
+/// Whether a `&` before this text begins an entity, such as `&lt;` or `&#42;`.
+#[must_use]
+pub fn begins_entity(after: &str) -> bool {
+    let rest = after.trim_start_matches(|c: char| c.is_ascii_alphanumeric());
+    after.starts_with('#') || (rest.len() < after.len() && rest.starts_with(';'))
+}
+
+/// Whether the text is one URL that a browser opens.
+#[must_use]
+pub fn is_link(text: &str) -> bool {
+    let text = text.trim();
+    (text.starts_with("https://") || text.starts_with("http://")) && !text.contains(char::is_whitespace)
 }
 
 /// Replaces each `@` that would mention people. After a letter or digit, as in a mail address, it doesn't.

@@ -10,13 +10,14 @@ use super::{
     layout::{self, Markup, color},
     message::{self, Language, Message, Style, Words},
     phrases::{self, Phrases},
-    subject,
-    text::{self, cut, one_line, plain, unmention, without_markup},
+    sms_variable, subject,
+    text::{cut, one_line, plain},
     variables,
+    zone::Zone,
 };
 use cluster_core::{alerting::Notice, ledger::Phase, limits::TEMPLATE_BYTES};
 use minijinja::{
-    Environment, ErrorKind, UndefinedBehavior, Value, context, escape_formatter,
+    AutoEscape, Environment, ErrorKind, UndefinedBehavior, Value, context,
     syntax::SyntaxConfig,
     value::{Enumerator, Object},
 };
@@ -51,19 +52,21 @@ pub fn render(message: &Message, style: &Style, room_bytes: usize) -> Words {
     let mut words = Words {
         text: default_text(Markup::Text),
         chat: default_text(Markup::Chat),
-        markdown: default_text(Markup::Markdown),
+        tagless: default_text(Markup::Tagless),
+        markdown: default_text(Markup::Markdown(style.dialect)),
         html: default_text(Markup::Html),
         title: title.clone(),
     };
     if let Some(template) = &style.template {
         // The text of the user's template may contain mentions and markup. The values of alerts in it may not.
-        let dialects = [
-            (environment(), &mut words.text),
-            (environment_for(unmention), &mut words.chat),
-            (environment_for(without_markup), &mut words.markdown),
+        let texts = [
+            (Markup::Text, &mut words.text),
+            (Markup::Chat, &mut words.chat),
+            (Markup::Tagless, &mut words.tagless),
+            (Markup::Markdown(style.dialect), &mut words.markdown),
         ];
-        for (environment, text) in dialects {
-            match fill(&environment, template, message, phrases, &title, Brevity::Whole) {
+        for (markup, text) in texts {
+            match fill(&environment_for(markup), template, message, phrases, &title, Brevity::Whole) {
                 Ok(own) if is_blank(&own) => {}
                 Ok(own) => *text = cut(own.trim(), room_bytes),
                 Err(why) => {
@@ -87,7 +90,8 @@ pub struct Variable {
 
 /// Fills a user's template for one variable of a text message. Clouds refuse longer texts, so `title`, `names` and
 /// `subject` get shorter until the text fits, and a text that still doesn't fit is cut. Clouds refuse empty texts, too:
-/// the title replaces them, and also the text of a template that fails only on this message.
+/// the title replaces them, and also the text of a template that fails only on this message. `sms_variable` rewrites
+/// what else they refuse.
 ///
 /// # Errors
 /// The template is invalid for any message. The error names the line and the reason.
@@ -99,7 +103,7 @@ pub fn variable(
 ) -> Result<Variable, SendError> {
     let (environment, phrases) = (environment(), phrases::of(language));
     let whole = title(message, phrases);
-    let fits = |text: &str| text.chars().count() <= chars;
+    let fitting = |text: &str| Some(sms_variable::clean(text)).filter(|text| text.chars().count() <= chars);
     let mut shortest = String::new();
     for brevity in Brevity::ALL {
         let title = brevity.title(&whole, message, phrases);
@@ -108,15 +112,15 @@ pub fn variable(
             filled => filled.unwrap_or_default(),
         };
         shortest = one_line(if is_blank(&filled) { &title } else { &filled });
-        if fits(&shortest) {
-            return Ok(Variable { text: shortest, cut_from: None });
+        if let Some(text) = fitting(&shortest).filter(|text| !is_blank(text)) {
+            return Ok(Variable { text, cut_from: None });
         }
     }
     let shorter = brevity::shorten(&shortest);
-    if fits(&shorter) {
-        return Ok(Variable { text: shorter, cut_from: None });
+    if let Some(text) = fitting(&shorter) {
+        return Ok(Variable { text, cut_from: None });
     }
-    Ok(Variable { text: brevity::cut(&shorter, chars), cut_from: Some(shortest) })
+    Ok(Variable { text: sms_variable::cut(&shorter, chars), cut_from: Some(shortest) })
 }
 
 /// Whether the text has no visible characters.
@@ -193,22 +197,27 @@ fn environment() -> Environment<'static> {
     environment
 }
 
-/// Passes every value that a template inserts through `clean`, but not the template's own text.
-fn environment_for(clean: fn(&str) -> String) -> Environment<'static> {
+/// Escapes every value that a template inserts, but not the template's own text.
+fn environment_for(markup: Markup) -> Environment<'static> {
     let mut environment = environment();
-    environment.set_formatter(move |out, state, value| match value.is_safe() {
-        true => escape_formatter(out, state, value),
-        false => escape_formatter(out, state, &Value::from(clean(&value.to_string()))),
+    // This marks the results of macros and of blocks of `set` as safe, so that they aren't escaped twice.
+    environment.set_auto_escape_callback(|_| AutoEscape::Custom("message".into()));
+    environment.set_formatter(move |out, _, value| {
+        let text = value.to_string();
+        Ok(out.write_str(&if value.is_safe() { text } else { markup.escape_value(&text) })?)
     });
     environment
 }
 
-/// The variables of templates. docs/ALERTING.md describes the supported ones. The others are kept for templates that
+/// The variables of templates. docs/CHANNELS.md describes the supported ones. The others are kept for templates that
 /// are older than this list.
 fn context(message: &Message, phrases: &'static Phrases, title: &str, brevity: Brevity) -> Value {
     let (count, alike) = (message.notices.len(), message.alike());
-    let alerts: Vec<Value> =
-        message.worst_first().into_iter().map(|notice| alert(notice, phrases, brevity)).collect();
+    let alerts: Vec<Value> = message
+        .worst_first()
+        .into_iter()
+        .map(|notice| alert(notice, phrases, &message.zone, brevity))
+        .collect();
     context! {
         title,
         status => body::status(message.shown_status()),
@@ -226,7 +235,7 @@ fn context(message: &Message, phrases: &'static Phrases, title: &str, brevity: B
     }
 }
 
-fn alert(notice: &Notice, phrases: &'static Phrases, brevity: Brevity) -> Value {
+fn alert(notice: &Notice, phrases: &'static Phrases, zone: &Zone, brevity: Brevity) -> Value {
     context! {
         alert => &notice.alert,
         status => body::status(notice.status),
@@ -234,8 +243,8 @@ fn alert(notice: &Notice, phrases: &'static Phrases, brevity: Brevity) -> Value 
         summary => &notice.summary,
         description => &notice.description,
         labels => Value::from_object(Labels(notice.labels.clone())),
-        starts_at => text::rfc3339(notice.starts_at),
-        ends_at => notice.ends_at.map(text::rfc3339),
+        starts_at => zone.rfc3339(notice.starts_at),
+        ends_at => notice.ends_at.map(|end| zone.rfc3339(end)),
         failure_id => notice.failure_id.map(|id| id.0),
         runbook => notice.runbook.as_deref(),
         ack_url => notice.ack_url.as_deref(),
@@ -243,7 +252,7 @@ fn alert(notice: &Notice, phrases: &'static Phrases, brevity: Brevity) -> Value 
         name => phrases.name(&notice.alert),
         level => phrases.level(notice.severity),
         lines => notice.description.lines().map(Value::from).collect::<Value>(),
-        when => phrases.when(notice),
+        when => phrases.when(notice, zone),
     }
 }
 

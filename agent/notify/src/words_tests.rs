@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     message::tests::{message, notice, resolved},
-    text::{cut_chars, cut_title, fit, fit_pairs},
+    text::{cut_chars, cut_title, fit, fit_pairs, unmention},
 };
 use cluster_core::{ledger::Severity, time::WallTime};
 
@@ -12,7 +12,7 @@ fn words(notices: Vec<Notice>, style: &Style, room: usize) -> Words {
 }
 
 fn of(template: &str) -> Style {
-    Style { language: Language::En, template: Some(template.to_owned()) }
+    Style { template: Some(template.to_owned()), ..Style::default() }
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn english() {
         "[FIRING] NodeDead: n1 is dead: checkout moved to n2 (shop)\n",
         "n was last seen 1.13 s before it was declared.\n",
         "by n1 <n2> & n3\n",
-        "since 2023-11-14T22:13:20.123Z, failure 12",
+        "since 2023-11-14 22:13:20 UTC, failure 12",
     );
     assert_eq!(firing.text, expected);
     let ended = words(vec![resolved(1)], &Style::default(), 5_000);
@@ -31,16 +31,16 @@ fn english() {
     assert!(
         ended
             .text
-            .ends_with("since 2023-11-14T22:13:20.123Z, until 2023-11-14T22:13:29.000Z (8.87 s), failure 12")
+            .ends_with("since 2023-11-14 22:13:20 UTC, until 2023-11-14 22:13:29 UTC (8.87 s), failure 12")
     );
 }
 
 #[test]
 fn chinese() {
-    let style = Style { language: Language::Zh, template: None };
+    let style = Style { language: Language::Zh, ..Style::default() };
     let firing = words(vec![notice(1)], &style, 5_000);
     assert_eq!(firing.title, "[告警] 主机失联 NodeDead: n1 is dead: checkout moved to n2 (shop)");
-    assert!(firing.text.contains("开始于 2023-11-14T22:13:20.123Z"), "{}", firing.text);
+    assert!(firing.text.contains("开始于 2023-11-14 22:13:20 UTC"), "{}", firing.text);
     let group = words((1..=200).map(notice).collect(), &style, 4_096);
     assert_eq!(group.title, "[告警:200] 主机失联 NodeDead: n1, n2, n3, … (shop)");
     let named = group.text.matches("严重 主机失联 NodeDead: n").count();
@@ -177,8 +177,9 @@ fn possible_repetition_is_mentioned() {
 fn acknowledge_link_comes_first_and_is_never_cut() {
     let url = "https://holdfast.example.com/ack/AQ_-";
     let linked = |node| Notice { ack_url: Some(url.to_owned()), ..notice(node) };
-    let words =
-        |notices, language, room| super::render(&message(notices), &Style { language, template: None }, room);
+    let words = |notices, language, room| {
+        super::render(&message(notices), &Style { language, ..Style::default() }, room)
+    };
     let firing = words(vec![linked(1)], Language::En, 5_000);
     let expected = concat!(
         "[FIRING] NodeDead: n1 is dead: checkout moved to n2 (shop)\n",
@@ -227,7 +228,10 @@ fn alert_values_have_no_markup_in_templates() {
     let odd = Notice { summary: "<at id=all></at> @all [x](http://evil) a@b.org".into(), ..notice(1) };
     let words =
         words(vec![odd], &of("<at id=all></at> **{{ alerts[0].summary }}** {{ alerts[0].ends_at }}"), 5_000);
-    assert_eq!(words.markdown, "<at id=all></at> **‹at id=all›‹/at› ＠all [x] (http://evil) a@b.org** None");
+    assert_eq!(
+        words.markdown,
+        r"<at id=all></at> **&lt;at id=all>&lt;/at> ＠all \[x\]\(http://evil) a@b.org** None"
+    );
     assert_eq!(words.chat, "<at id=all></at> **<at id=all></at> ＠all [x](http://evil) a@b.org** None");
     assert_eq!(words.text, "<at id=all></at> **<at id=all></at> @all [x](http://evil) a@b.org** None");
 }
@@ -274,7 +278,7 @@ fn text_of_a_single_alert_has_subject_start_and_links() {
     let title = "[FIRING] DiskFull: the disk is nearly full; instance=web-1:9100, mountpoint=/srv, job=node, team=shop (shop)";
     assert_eq!(
         firing.text,
-        format!("{title}\n3 % are left\nhttp://prometheus:9090/graph\nsince 2023-11-14T22:13:20.123Z")
+        format!("{title}\n3 % are left\nhttp://prometheus:9090/graph\nsince 2023-11-14 22:13:20 UTC")
     );
     let over = words(vec![posted("web-1:9100", Phase::Resolved)], &Style::default(), 5_000);
     let title = "[RESOLVED] DiskFull: the disk is nearly full: over; instance=web-1:9100, mountpoint=/srv, job=node, team=shop (shop)";
@@ -282,7 +286,7 @@ fn text_of_a_single_alert_has_subject_start_and_links() {
         over.text,
         format!(
             "{title}\nhttp://prometheus:9090/graph\n\
-             since 2023-11-14T22:13:20.123Z, until 2023-11-14T22:15:35.123Z (2 min 15 s)"
+             since 2023-11-14 22:13:20 UTC, until 2023-11-14 22:15:35 UTC (2 min 15 s)"
         )
     );
     for text in [&over.chat, &over.markdown, &over.html] {
@@ -317,6 +321,34 @@ fn a_title_in_a_short_variable_names_the_subject() {
     assert_eq!(filled("{{ title }}", VARIABLE_CHARS), "[FIRING] DiskFull: web-1:9100");
     assert_eq!(filled("{{ alerts[0].subject }}", 19), "instance=web-1:9100");
     assert!(filled("{{ title }}", 200).contains("nearly full"));
+}
+
+#[test]
+fn a_variable_names_the_host_without_a_link() {
+    for (instance, chars, title) in [
+        ("db1.example.com:9100", 35, "[FIRING] DiskFull: db1-example-com"),
+        ("10.0.0.5:9100", 35, "[FIRING] DiskFull: 10-0-0-5:9100"),
+        ("db1.eu-central.internal.example.com:9100", 35, "[FIRING] DiskFull: db1"),
+        ("https://shop.example.com/health", 35, "[FIRING] DiskFull: shop-example-com"),
+        ("db1.example.com:9100", 12, "FIRING db1"),
+    ] {
+        let message = message(vec![posted(instance, Phase::Firing)]);
+        assert_eq!(variable("{{ title }}", &message, Language::En, chars).unwrap().text, title);
+    }
+    let message = message(vec![posted("192.168.10.25:9100", Phase::Firing)]);
+    assert_eq!(variable("{{ alerts[0].subject }}", &message, Language::En, 6).unwrap().text, "10-25");
+}
+
+#[test]
+fn a_template_escapes_each_value_once() {
+    let odd = Notice { summary: "a*b".into(), ack_url: Some("https://x/ack/_A_".into()), ..notice(1) };
+    let template = "{% set s %}*{{ alerts[0].summary }}*{% endset %}{{ s }} {{ [s, 'c*'] | join(' ') }} \
+                    {{ alerts | map(attribute='summary') | join('+') | replace('b', 'd') }} [ok]({{ alerts[0].ack_url }})";
+    let words = words(vec![odd], &of(template), 5_000);
+    assert_eq!(words.markdown, r"*a\*b* *a\*b* c\* a\*d [ok](https://x/ack/_A_)");
+    assert_eq!(words.text, "*a*b* *a*b* c* a*d [ok](https://x/ack/_A_)");
+    let filtered = render(&message(vec![notice(1)]), &of("{{ '*' | safe }} {{ cluster | escape }}"), 5_000);
+    assert_eq!(filtered.markdown, "* shop");
 }
 
 #[test]
@@ -367,7 +399,7 @@ fn error_of_an_unknown_variable_lists_the_known_ones() {
     let all = variables::OF_MESSAGE.map(|name| format!("{{{{ {name} }}}}")).concat()
         + &variables::OF_ALERT.map(|name| format!("{{{{ alerts[0].{name} }}}}")).concat();
     check(&all).unwrap();
-    let manual = include_str!("../../../docs/ALERTING.md");
+    let manual = include_str!("../../../docs/CHANNELS.md");
     for name in variables::OF_MESSAGE.iter().chain(&variables::OF_ALERT) {
         assert!(manual.contains(&format!("`{name}`")), "{name} isn't documented");
     }

@@ -4,7 +4,7 @@ use crate::{
     SendError,
     brevity::Brevity,
     message::{Language, Message},
-    text,
+    sms_variable,
     words::{self, Variable},
 };
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub fn preview(
         shown_text.push_str(&text);
     }
     let subject = Brevity::Word.subject(message.worst_first()[0]);
-    if !shown_text.contains(&text::cut_chars(&subject, chars)) {
+    if !shown_text.contains(&sms_variable::cut(&subject, chars)) {
         lines.push(
             "No variable has room for the alert's subject; add one with {{ alerts[0].subject }}".to_owned(),
         );

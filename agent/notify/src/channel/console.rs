@@ -34,7 +34,7 @@ impl Sender for Console {
 }
 
 fn lines(message: &Message) -> String {
-    message.notices.iter().map(body::line).collect::<Vec<_>>().join("\n")
+    message.notices.iter().map(|notice| body::line(notice, &message.zone)).collect::<Vec<_>>().join("\n")
 }
 
 async fn write(lines: String) -> Result<String, SendError> {

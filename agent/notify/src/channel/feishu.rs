@@ -6,6 +6,7 @@ use crate::{
     SendError,
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
+    markdown::Dialect,
     message::Message,
     secret::SecretValue,
     settings::{Field, PROXY, SECRET_URL, Shape},
@@ -52,6 +53,7 @@ pub struct Config {
 
 impl HttpSender for Config {
     const ROOM_BYTES: usize = ROOM_BYTES;
+    const DIALECT: Dialect = Dialect::Feishu;
 
     fn url(&self) -> &str {
         self.url.expose()
@@ -80,7 +82,7 @@ pub fn request(config: &Config, message: &Message, now: WallTime) -> Request {
         (Phase::Firing, Severity::Warning) => "orange",
         (Phase::Firing, Severity::Info) => "blue",
     };
-    let body = text::fit(&message.words.markdown, BODY_BYTES, |text| {
+    let body = text::fit(Dialect::Feishu.below_title(&message.words), BODY_BYTES, |text| {
         let mut body = json!({
             "msg_type": "interactive",
             "card": {

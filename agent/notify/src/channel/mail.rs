@@ -19,6 +19,8 @@ use std::{
 
 /// The maximum number of earlier mails in `References`.
 const REFERENCES_MAX: usize = 10;
+/// How much text an encoded word holds, so that its line has at most 76 characters.
+const ENCODED_WORD_BYTES: usize = 39;
 
 /// `Auto-Submitted` (RFC 3834), which prevents automatic replies.
 #[derive(Clone)]
@@ -46,7 +48,7 @@ pub fn build(from: &str, to: &[String], message: &Message, now: WallTime) -> Res
     let domain = address(from)?.domain().to_owned();
     let mut mail = lettre::Message::builder()
         .from(mailbox(from)?)
-        .subject(message.words.title.as_str())
+        .raw_header(subject(&message.words.title))
         .date(UNIX_EPOCH + Duration::from_millis(now.0))
         .message_id(Some(message_id(&message.id, &domain)))
         .header(AutoSubmitted);
@@ -60,6 +62,21 @@ pub fn build(from: &str, to: &[String], message: &Message, now: WallTime) -> Res
     let bodies = MultiPart::alternative_plain_html(message.words.text.clone(), message.words.html.clone());
     let mail = mail.multipart(bodies).map_err(|cause| format!("the mail can't be written: {cause}"))?;
     Ok(mail.formatted())
+}
+
+/// Mail programs decode what looks like an encoded word of RFC 2047. So a title that contains one is encoded as a whole.
+fn subject(title: &str) -> HeaderValue {
+    let name = HeaderName::new_from_ascii_str("Subject");
+    if !title.contains("=?") {
+        return HeaderValue::new(name, title.to_owned());
+    }
+    let (mut words, mut rest) = (Vec::new(), title);
+    while !rest.is_empty() {
+        let (word, after) = rest.split_at(rest.floor_char_boundary(ENCODED_WORD_BYTES));
+        words.push(format!("=?utf-8?b?{}?=", sign::base64(word)));
+        rest = after;
+    }
+    HeaderValue::dangerous_new_pre_encoded(name, title.to_owned(), words.join("\r\n "))
 }
 
 /// The `Message-ID`. It is the same for each attempt, so that mail servers can drop duplicates.

@@ -7,12 +7,19 @@
 pub mod alertmanager;
 pub mod aliyun_sms;
 mod approved_template;
+#[cfg(test)]
+mod chat_tests;
 pub mod console;
 pub mod dingtalk;
+pub mod discord;
 pub mod exec;
 pub mod feishu;
 pub mod file;
+pub mod jsm;
+#[cfg(test)]
+mod literal_tests;
 pub mod mail;
+pub mod matrix;
 pub mod numbers;
 pub mod opsgenie;
 pub mod pagerduty;
@@ -23,6 +30,8 @@ pub mod slack;
 pub mod smpp;
 pub mod smpp_session;
 pub mod smtp;
+pub mod teams;
+pub mod telegram;
 pub mod tencent_sms;
 pub mod twilio;
 pub mod victorops;
@@ -40,12 +49,17 @@ pub const TYPES: &[ChannelType] = &[
     feishu::TYPE,
     wecom::TYPE,
     slack::TYPE,
+    teams::TYPE,
+    telegram::TYPE,
+    matrix::TYPE,
+    discord::TYPE,
     aliyun_sms::TYPE,
     tencent_sms::TYPE,
     twilio::TYPE,
     smpp::TYPE,
     alertmanager::TYPE,
     opsgenie::TYPE,
+    jsm::TYPE,
     victorops::TYPE,
     pagerduty::TYPE,
     zabbix::TYPE,

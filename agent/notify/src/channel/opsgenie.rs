@@ -1,5 +1,4 @@
-//! Sends alerts to Opsgenie's alert API, or to its successor in Jira Service Management, which takes the same bodies at
-//! another `url`.
+//! Sends alerts to Opsgenie's alert API, which ends in April 2027. `jsm` sends the same requests to its successor.
 //!
 //! An alert is created and closed under one alias. Creating it again only raises its count. The API accepts a request
 //! before it processes it, and the final result isn't queried.
@@ -10,7 +9,7 @@ use crate::{
     http::{self, Answer, Request},
     message::Message,
     secret::SecretValue,
-    settings::{Field, OTHER_URL, PROXY, SECRET_LIKE, Shape},
+    settings::{Field, OTHER_URL, PROXY, SECRET_LIKE, Settings, Shape},
     text,
 };
 use cluster_core::{
@@ -46,26 +45,29 @@ pub const TYPE: ChannelType = ChannelType {
             Field::optional("tags", Shape::Texts),
             PROXY,
         ],
-        |settings| {
-            Ok(Box::new(Config {
-                api_key: settings.required_secret("api_key"),
-                url: settings.text("url"),
-                responders: settings.texts("responders"),
-                tags: settings.texts("tags"),
-            }))
-        },
+        |settings| Ok(Box::new(Config::read(settings))),
     )
 };
 
 #[derive(Clone, Debug)]
 pub struct Config {
     pub api_key: SecretValue,
-    /// `URL` unless given. Others are `https://api.eu.opsgenie.com` and
-    /// `https://api.atlassian.com/jsm/ops/integration`.
+    /// `URL` unless given. That of the EU is `https://api.eu.opsgenie.com`.
     pub url: Option<String>,
     /// Each `NAME` of a team, or `team:NAME`, `user:MAIL`, `escalation:NAME`, `schedule:NAME`.
     pub responders: Vec<String>,
     pub tags: Vec<String>,
+}
+
+impl Config {
+    pub(super) fn read(settings: &Settings<'_>) -> Self {
+        Self {
+            api_key: settings.required_secret("api_key"),
+            url: settings.text("url"),
+            responders: settings.texts("responders"),
+            tags: settings.texts("tags"),
+        }
+    }
 }
 
 impl HttpSender for Config {
@@ -88,7 +90,7 @@ impl HttpSender for Config {
 pub fn request(config: &Config, message: &Message) -> Request {
     let base = config.url.as_deref().unwrap_or(URL).trim_end_matches('/');
     let alias = message.identity();
-    let note = || json!({"source": SOURCE, "note": text::cut(&message.words.text, ROOM_BYTES)});
+    let note = || json!({"source": SOURCE, "note": text::cut(&message.words.tagless, ROOM_BYTES)});
     let (url, body) = match message.status {
         // This adds a note. Creating the alert again would page people if it was closed by hand.
         _ if message.is_partial_resolution() => {
@@ -144,7 +146,7 @@ fn create(config: &Config, message: &Message, alias: &str) -> Value {
     json!({
         "alias": alias,
         "message": text::cut_title(&message.words.title, MESSAGE_CHARS),
-        "description": text::cut(&message.words.text, ROOM_BYTES),
+        "description": text::cut(&message.words.tagless, ROOM_BYTES),
         "details": details,
         "source": SOURCE,
         "entity": text::cut_chars(&message.cluster, ENTITY_CHARS),

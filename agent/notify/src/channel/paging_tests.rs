@@ -178,7 +178,7 @@ async fn opsgenie_and_its_successor_create_and_close_one_alert() {
         let expected = json!({
             "alias": message(vec![notice(1)]).identity(), "message": TITLE, "priority": "P1", "source": "holdfast",
             "entity": "shop", "tags": ["prod"],
-            "description": message(vec![notice(1)]).words.text,
+            "description": message(vec![notice(1)]).words.tagless,
             "details": {"cluster": "shop", "node": "n1", "zone": "rack-a", "severity": "critical"},
             "responders": [
                 {"type": "team", "name": "ops"}, {"type": "user", "username": "a@example.org"},
@@ -215,7 +215,7 @@ async fn victorops_opens_and_recovers_one_incident() {
     let first = provider.received()[0].json();
     let expected = json!({
         "entity_id": message(vec![notice(1)]).identity(), "entity_display_name": TITLE, "message_type": "CRITICAL",
-        "monitoring_tool": "Holdfast", "state_message": message(vec![notice(1)]).words.text,
+        "monitoring_tool": "Holdfast", "state_message": message(vec![notice(1)]).words.tagless,
         "state_start_time": 1_700_000_000, "cluster": "shop", "severity": "critical",
         "labels": {"node": "n1", "zone": "rack-a"},
     });

@@ -111,10 +111,12 @@ impl ShortText {
     }
 }
 
-/// Replaces brackets, backquotes and the ellipsis, which the default texts use, by characters of the GSM alphabet. A message in
-/// UCS-2 holds less than half as many characters.
+/// Replaces the brackets around the status, backquotes and the ellipsis, which the default texts use, by characters of
+/// the GSM alphabet. A message in UCS-2 holds less than half as many characters. Other brackets may belong to an address
+/// or a pattern.
 fn plain(text: &str) -> String {
-    tidy(text).replace('`', "'").replace('[', "(").replace(']', ")").replace(MARK, "...")
+    let text = tidy(text).replace('`', "'").replace(MARK, "...");
+    if text.starts_with('[') { text.replacen('[', "(", 1).replacen(']', ")", 1) } else { text }
 }
 
 fn tidy(text: &str) -> String {

@@ -6,6 +6,7 @@ use crate::{
     SendError,
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
+    markdown::Dialect,
     message::Message,
     secret::SecretValue,
     settings::{PROXY, SECRET_URL},
@@ -18,6 +19,8 @@ use cluster_core::{
 use serde_json::{Value, json};
 
 pub const ROOM_BYTES: usize = 3_000;
+/// The length of the id in `/hooks/ID`, the path of Mattermost's webhooks.
+const MATTERMOST_ID_BYTES: usize = 26;
 
 pub const TYPE: ChannelType = ChannelType::for_people("slack", &[SECRET_URL, PROXY], |settings| {
     Ok(Box::new(Config { url: settings.required_secret("url") }))
@@ -57,7 +60,11 @@ pub fn request(config: &Config, message: &Message) -> Request {
     // Slack shows the title above the text, which needn't begin with it.
     let chat = &message.words.chat;
     let below = chat.strip_prefix(&*text::unmention(&message.words.title)).map_or("", str::trim_start);
-    let text = escape(&text::cut(if below.is_empty() { chat } else { below }, ROOM_BYTES));
+    let text = if is_mattermost(config.url.expose()) {
+        text::cut(Dialect::CommonMark.below_title(&message.words), ROOM_BYTES)
+    } else {
+        escape(&text::cut(if below.is_empty() { chat } else { below }, ROOM_BYTES))
+    };
     let attachment =
         json!({"color": color, "title": title, "text": text, "fallback": title, "mrkdwn_in": []});
     Request::json(config.url.expose(), json!({"attachments": [attachment]}))
@@ -76,6 +83,12 @@ pub fn classify(answer: &Answer) -> Result<String, SendError> {
         Ok(Value::Bool(false)) => Err(SendError::permanent(format!("answered {words}"))),
         _ => Ok(words),
     }
+}
+
+/// Mattermost reads the text as Markdown, whatever `mrkdwn_in` says.
+fn is_mattermost(url: &str) -> bool {
+    let is_id = |id: &str| id.len() == MATTERMOST_ID_BYTES && id.bytes().all(|b| b.is_ascii_alphanumeric());
+    url.rsplit_once("/hooks/").is_some_and(|(_, id)| is_id(id))
 }
 
 /// Escapes the three characters that have a meaning in Slack. Mattermost also searches the text for mentions like

@@ -146,7 +146,7 @@ fn ok(_: usize, _: &SubmitSm) -> Option<CommandStatus> {
 async fn session_bytes_match_the_specification() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = config(listener.local_addr().unwrap(), &["+8613800000000"]);
-    let sending = tokio::spawn(async move { send(&config, "n1 [down]", WITHIN).await });
+    let sending = tokio::spawn(async move { send(&config, "[down] n1", WITHIN).await });
     let (mut stream, _) = listener.accept().await.unwrap();
     let mut read = async |expected: &[u8]| {
         use tokio::io::AsyncReadExt as _;
@@ -162,7 +162,7 @@ async fn session_bytes_match_the_specification() {
     let bind = b"\0\0\0\x2c\0\0\0\x02\0\0\0\0\0\0\0\x01holdfast\0secret08\0ALERT\0\x34\0\0\0";
     read(bind).await;
     let header = b"\0\0\0\x3f\0\0\0\x04\0\0\0\0\0\0\0\x02";
-    let body = b"\0\x05\0Holdfast\0\x01\x018613800000000\0\0\0\0\0\0\0\0\0\0\x09n1 (down)";
+    let body = b"\0\x05\0Holdfast\0\x01\x018613800000000\0\0\0\0\0\0\0\0\0\0\x09(down) n1";
     read(&[&header[..], body].concat()).await;
     // unbind
     read(b"\0\0\0\x10\0\0\0\x06\0\0\0\0\0\0\0\x03").await;

@@ -84,7 +84,7 @@ pub fn request(config: &Config, message: &Message) -> Request {
         "message_type": kind,
         "entity_id": message.identity(),
         "entity_display_name": message.words.title,
-        "state_message": text::cut(&message.words.text, ROOM_BYTES),
+        "state_message": text::cut(&message.words.tagless, ROOM_BYTES),
         "state_start_time": message.starts_at().0 / 1000,
         "monitoring_tool": "Holdfast",
         "cluster": message.cluster,

@@ -6,6 +6,7 @@ use crate::{
     SendError,
     channel_type::{ChannelType, HttpSender},
     http::{self, Answer, Request},
+    markdown::Dialect,
     message::Message,
     secret::SecretValue,
     settings::{PROXY, SECRET_URL},
@@ -39,6 +40,7 @@ pub struct Config {
 
 impl HttpSender for Config {
     const ROOM_BYTES: usize = ROOM_BYTES;
+    const DIALECT: Dialect = Dialect::WeCom;
 
     fn url(&self) -> &str {
         self.url.expose()
