@@ -15,19 +15,22 @@ use cluster_core::{
     limits::{ALERTING_WAIT_MAX_MS, RATE_MESSAGES_MAX},
 };
 use holdfast_notify::{
-    channel::TYPES,
+    channel::{TYPES, telegram::CHAT_ID},
     channel_type::ChannelType,
     sender,
-    settings::{Field, SettingError, Shape},
+    settings::{Field, SettingError, Shape, TIMEZONE},
+    zone::Zone,
 };
 use std::collections::BTreeMap;
 
 /// The range of `timeout`, the time limit of an attempt.
 pub const TIMEOUT_MS: std::ops::RangeInclusive<u64> = 100..=60_000;
 /// The keys of every channel type.
-pub(super) const COMMON: [&str; 6] = ["type", "timeout", "language", "template", "rate_limit", "failover"];
+pub(super) const COMMON: [&str; 7] =
+    ["type", "timeout", "language", "timezone", "template", "rate_limit", "failover"];
 
-pub(super) fn read(section: &Section<'_>, mistakes: &mut Mistakes) -> Channel {
+/// `default_zone` is the `timezone` at the top of the file. The ledger stores it with each channel that has none.
+pub(super) fn read(section: &Section<'_>, default_zone: Option<&str>, mistakes: &mut Mistakes) -> Channel {
     let types: Vec<(&str, &ChannelType)> = TYPES.iter().map(|spec| (spec.name, spec)).collect();
     let Some(found) = mistakes.value(one_of(section, "type", &types, &[])) else { return unusable() };
     let Some(spec) = found else {
@@ -51,6 +54,9 @@ pub(super) fn read(section: &Section<'_>, mistakes: &mut Mistakes) -> Channel {
             channel.settings.insert(field.name.to_owned(), setting);
         }
     }
+    if let Some(zone) = mistakes.or_default(timezone(section)).or_else(|| default_zone.map(str::to_owned)) {
+        channel.settings.insert(TIMEZONE.name.to_owned(), Setting::Text(zone));
+    }
     match sender::check(&channel) {
         Ok(()) => {}
         Err(SettingError { key: Some(key), what }) if section.has(key) || mistakes.count() == before => {
@@ -61,6 +67,15 @@ pub(super) fn read(section: &Section<'_>, mistakes: &mut Mistakes) -> Channel {
         Err(_) => {}
     }
     channel
+}
+
+/// The `timezone` of a channel, or of the whole file.
+pub(super) fn timezone(section: &Section<'_>) -> Result<Option<String>, FileError> {
+    let name = section.text(TIMEZONE.name)?;
+    if let Some(name) = &name {
+        Zone::named(name).map_err(|why| section.bad(TIMEZONE.name, why))?;
+    }
+    Ok(name)
 }
 
 /// A placeholder for a channel that can't be read, so that routes can name it.
@@ -115,7 +130,10 @@ fn rate(section: &Section<'_>) -> Result<Option<Rate>, FileError> {
 pub(crate) fn setting(section: &Section<'_>, field: &Field) -> Result<Option<Setting>, FileError> {
     let key = field.name;
     Ok(match field.shape {
-        Shape::Text => section.text(key)?.map(Setting::Text),
+        Shape::Text => match section.number(key) {
+            Ok(Some(id)) if key == CHAT_ID.name => Some(Setting::Text(id.to_string())),
+            _ => section.text(key)?.map(Setting::Text),
+        },
         Shape::Texts => section.texts(key)?.map(Setting::Texts),
         Shape::Pairs => section.pairs(key)?.map(Setting::Pairs),
         Shape::Secret => secret(section, key)?.map(Setting::Secret),

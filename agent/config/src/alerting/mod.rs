@@ -35,7 +35,7 @@ use holdfast_common::nearest::nearest;
 use holdfast_notify::link::check_base;
 use holdfast_proto::v1::ApplyAlertingRequest;
 
-const KEYS: [&str; 10] = [
+const KEYS: [&str; 11] = [
     "channel",
     "route",
     "inhibit",
@@ -45,6 +45,7 @@ const KEYS: [&str; 10] = [
     "runbooks",
     "watchdog",
     "ack_url",
+    "timezone",
     "false_alarms_per_week",
 ];
 
@@ -79,9 +80,10 @@ fn parts(root: &Section<'_>, mistakes: &mut Mistakes) -> AlertingConfig {
         false_alarms_per_week: mistakes.or_default(root.number_in("false_alarms_per_week", 0..=10_000)),
         ..AlertingConfig::default()
     };
+    let timezone = mistakes.or_default(channel::timezone(root));
     let channels = named(root, "channel", CHANNELS_MAX, mistakes);
     for (name, section) in &channels {
-        config.channels.insert((*name).to_owned(), channel::read(section, mistakes));
+        config.channels.insert((*name).to_owned(), channel::read(section, timezone.as_deref(), mistakes));
     }
     channel::failovers(&channels, &config.channels, mistakes);
     let schedules = named(root, "schedule", ALERTING_PARTS_MAX, mistakes);

@@ -72,11 +72,46 @@ fn the_example_has_every_type_and_every_setting() {
         let mut keys: Vec<&String> = of_type.flat_map(|channel| channel.settings.keys()).collect();
         keys.sort_unstable();
         keys.dedup();
-        let mut fields: Vec<&str> = spec.fields.iter().map(|field| field.name).collect();
+        let mut fields: Vec<&str> = spec.all_fields().map(|field| field.name).collect();
         fields.sort_unstable();
         assert_eq!(keys, fields, "{}", spec.name);
         assert!(applied.channels.iter().any(|channel| channel.r#type == spec.name), "{}", spec.name);
     }
+}
+
+#[test]
+fn a_channel_has_its_own_time_zone_or_that_of_the_file() {
+    let channels =
+        "[channel.a]\ntype = \"console\"\n[channel.b]\ntype = \"console\"\ntimezone = \"Europe/Berlin\"\n";
+    let zones = |file: &str| -> Result<Vec<Option<Setting>>, String> {
+        let request = parse("a.toml", file).map_err(|error| error.to_string())?;
+        let channels = from_wire(request).unwrap().channels;
+        Ok(channels.values().map(|channel| channel.settings.get("timezone").cloned()).collect())
+    };
+    let zone = |name: &str| Some(Setting::Text(name.to_owned()));
+    assert_eq!(zones(channels), Ok(vec![None, zone("Europe/Berlin")]));
+    let both = format!("timezone = \"Asia/Shanghai\"\n{channels}");
+    assert_eq!(zones(&both), Ok(vec![zone("Asia/Shanghai"), zone("Europe/Berlin")]));
+    for (right, place) in [("Asia/Shanghai", "a.toml:1"), ("Europe/Berlin", "a.toml:6")] {
+        let why = zones(&both.replace(right, "Asia/Beijing")).unwrap_err();
+        assert!(why.contains(place) && why.contains("there is no time zone \"Asia/Beijing\""), "{why}");
+    }
+}
+
+#[test]
+fn the_file_in_the_guide_is_valid() {
+    let guide = include_str!("../../../../docs/ALERTING-GUIDE.md");
+    let file = guide.split("```").find_map(|block| block.strip_prefix("toml")).unwrap();
+    assert_eq!(parse("alerts.toml", file).unwrap().channels.len(), 3);
+}
+
+#[test]
+fn a_telegram_chat_may_be_written_as_a_number() {
+    let file = |id: &str| {
+        parse("a.toml", &format!("[channel.a]\ntype = \"telegram\"\nbot_token = \"t\"\nchat_id = {id}"))
+    };
+    assert_eq!(file("-1001234567890").unwrap(), file("\"-1001234567890\"").unwrap());
+    assert!(file("\"ops\"").unwrap_err().to_string().contains("the chat's number"));
 }
 
 #[test]
@@ -158,7 +193,7 @@ fn invalid_settings_of_channels_are_refused() {
         ),
         (
             "[channel.a]\ntype = \"wecom\"\nurl = \"https://x\"\nsecret = \"x\"".to_owned(),
-            "a.toml:4: unknown key channel.a.secret; known here: type, timeout, language, template, rate_limit, failover, url, proxy",
+            "a.toml:4: unknown key channel.a.secret; known here: type, timeout, language, timezone, template, rate_limit, failover, url, proxy",
         ),
         (
             "[channel.a]\ntype = \"slack\"".to_owned(),

@@ -13,6 +13,7 @@ receivers:
   victorops_configs: [{routing_key: k}, {routing_key: k, api_key: k}]
   opsgenie_configs: [{}, {api_key: k}]
   pagerduty_configs: [{routing_key: k}]
+  telegram_configs: [{chat_id: 1}, {chat_id: 2, bot_token: t}]
   webhook_configs: [{url: 'http://hook.test/'}]";
 const ROUTE: &str = "route: {receiver: r, routes: [{matchers: [a=b], FIELD}]}
 receivers: [{name: r}, {name: s, opsgenie_configs: [{api_key: k}]}]
@@ -27,7 +28,8 @@ const GLOBAL_FIELDS: &str = "resolve_timeout: 10m|smtp_hello: h|smtp_auth_userna
     smtp_tls_config: {insecure_skip_verify: true}|jira_api_url: x|slack_api_url: 'https://a.test/'|\
     slack_api_url_file: f|victorops_api_key: k|victorops_api_key_file: f|victorops_api_url: 'https://a.test/'|\
     pagerduty_url: 'https://a.test/'|opsgenie_api_key: k|opsgenie_api_key_file: f|rocketchat_token: t|\
-    wechat_api_url: x|wechat_api_secret: s|wechat_api_corp_id: c|telegram_api_url: x|webex_api_url: x|\
+    wechat_api_url: x|wechat_api_secret: s|wechat_api_corp_id: c|telegram_api_url: 'https://a.test/'|\
+    telegram_bot_token: t|telegram_bot_token_file: f|webex_api_url: x|\
     http_config: {proxy_url: 'http://p.test:1'}|http_config: {tls_config: {insecure_skip_verify: true}}";
 const ROUTE_FIELDS: &str = "receiver: s|group_by: [a]|continue: true|match: {x: y}|match_re: {x: y.*}|\
     group_wait: 7s|group_interval: 7m|repeat_interval: 7h|mute_time_intervals: [t]|active_time_intervals: [t]|\
@@ -46,7 +48,19 @@ const TLS_FIELDS: &str = "ca_file: f|ca: x|cert_file: f|key_file: f|server_name:
     min_version: TLS13|max_version: TLS12";
 
 /// Integrations with their required fields, and their other fields.
-const INTEGRATIONS: [(&str, &str, &str); 6] = [
+const INTEGRATIONS: [(&str, &str, &str); 9] = [
+    ("msteamsv2_configs", "webhook_url: 'https://a.test/x'", "send_resolved: false|title: x|text: x"),
+    (
+        "discord_configs",
+        "webhook_url: 'https://a.test/x'",
+        "send_resolved: false|title: x|message: x|content: x|username: x",
+    ),
+    (
+        "telegram_configs",
+        "bot_token: t, chat_id: -1001234567890",
+        "send_resolved: false|api_url: 'https://a.test/'|message_thread_id: 70000|message: x|parse_mode: HTML|\
+         disable_notifications: true",
+    ),
     (
         "email_configs",
         "to: a@a.test, from: b@a.test, smarthost: 'mail.test:587'",

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, path::Path};
 pub enum Setting {
     Text(String),
     Texts(Vec<String>),
-    Number(u16),
+    Number(u32),
     Pairs(BTreeMap<String, String>),
     Secret(ImportedSecret),
     /// A URL that isn't a secret setting of the channel, but may contain a token.
@@ -49,7 +49,7 @@ pub struct Kind {
 
 const WORDS: &str = "Holdfast has its own texts; `template` of the channel changes them";
 
-pub const KINDS: [Kind; 6] = [
+pub const KINDS: [Kind; 9] = [
     Kind {
         key: "email_configs",
         channel: "smtp",
@@ -83,6 +83,36 @@ pub const KINDS: [Kind; 6] = [
         others: "a Slack webhook has its own channel and name, and Holdfast its own texts (`template` changes them)",
         connection: Connection::Plain,
         sends_resolved: false,
+    },
+    Kind {
+        key: "msteamsv2_configs",
+        channel: "teams",
+        suffix: "teams",
+        known: &["webhook_url", "webhook_url_file"],
+        read: chat_webhook,
+        others: WORDS,
+        connection: Connection::Plain,
+        sends_resolved: true,
+    },
+    Kind {
+        key: "telegram_configs",
+        channel: "telegram",
+        suffix: "telegram",
+        known: &["bot_token", "bot_token_file", "chat_id", "message_thread_id", "api_url"],
+        read: telegram,
+        others: WORDS,
+        connection: Connection::Plain,
+        sends_resolved: true,
+    },
+    Kind {
+        key: "discord_configs",
+        channel: "discord",
+        suffix: "discord",
+        known: &["webhook_url", "webhook_url_file"],
+        read: chat_webhook,
+        others: WORDS,
+        connection: Connection::Plain,
+        sends_resolved: true,
     },
     Kind {
         key: "pagerduty_configs",
@@ -127,14 +157,11 @@ pub const KINDS: [Kind; 6] = [
 ];
 
 /// Integrations without a counterpart, and what to use instead.
-pub const WITHOUT: [(&str, &str); 12] = [
-    ("discord_configs", "use a slack channel with the webhook's URL and /slack after it"),
+pub const WITHOUT: [(&str, &str); 9] = [
     ("mattermost_configs", "use a slack channel with the URL of an incoming webhook"),
     ("rocketchat_configs", "use a slack channel with the URL of an incoming webhook"),
     ("wechat_configs", "use a wecom channel with the URL of a group's robot"),
-    ("msteams_configs", "use a webhook or exec channel with a program that posts to Teams"),
-    ("msteamsv2_configs", "use a webhook or exec channel with a program that posts to Teams"),
-    ("telegram_configs", "use an exec channel with a program that calls Telegram's API"),
+    ("msteams_configs", "Microsoft retires these connectors; use a teams channel with the URL of a workflow"),
     ("pushover_configs", "use an exec channel with a program that calls Pushover's API"),
     ("sns_configs", "use an exec channel with `aws sns publish`"),
     ("webex_configs", "use an exec channel with a program that calls Webex's API"),
@@ -200,7 +227,7 @@ fn email(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, String> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let mut settings = vec![
         ("host", Setting::Text(host.to_owned())),
-        ("port", Setting::Number(port)),
+        ("port", Setting::Number(port.into())),
         ("tls", Setting::Text(tls.to_owned())),
         ("from", Setting::Text(from)),
         ("to", Setting::Texts(split(&to))),
@@ -248,6 +275,24 @@ fn slack(config: &Config<'_>, _: &mut Notes) -> Result<Settings, String> {
         return Err("it posts with a bot's token, and Holdfast with an incoming webhook".to_owned());
     }
     Ok(vec![("url", url)])
+}
+
+fn chat_webhook(config: &Config<'_>, _: &mut Notes) -> Result<Settings, String> {
+    Ok(vec![("url", config.secret("webhook_url", "").ok_or("it has no webhook_url")?)])
+}
+
+fn telegram(config: &Config<'_>, _: &mut Notes) -> Result<Settings, String> {
+    let mut settings = vec![
+        ("bot_token", needed(config.secret("bot_token", "telegram_bot_token"), "bot_token")?),
+        ("chat_id", Setting::Text(config.text("chat_id", "").ok_or("it has no chat_id")?)),
+    ];
+    // 0 means no topic.
+    if let Some(topic) = config.text("message_thread_id", "").filter(|topic| topic != "0") {
+        let topic = topic.parse().map_err(|_| "its message_thread_id isn't a number")?;
+        settings.push(("message_thread_id", Setting::Number(topic)));
+    }
+    settings.extend(config.text("api_url", "telegram_api_url").map(|url| ("url", Setting::Address(url))));
+    Ok(settings)
 }
 
 fn pagerduty(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, String> {

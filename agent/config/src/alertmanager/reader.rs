@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 /// Alertmanager's default of `repeat_interval`. Holdfast repeats no messages to programs by default.
 const REPEAT_MS: u64 = 4 * 60 * 60 * 1_000;
 /// The keys of `global` that become settings of channels, and `resolve_timeout`.
-const GLOBAL_KEYS: [&str; 23] = [
+const GLOBAL_KEYS: [&str; 26] = [
     "resolve_timeout",
     "http_config",
     "smtp_from",
@@ -36,6 +36,9 @@ const GLOBAL_KEYS: [&str; 23] = [
     "smtp_tls_config",
     "slack_api_url",
     "slack_api_url_file",
+    "telegram_api_url",
+    "telegram_bot_token",
+    "telegram_bot_token_file",
     "victorops_api_key",
     "victorops_api_key_file",
     "victorops_api_url",

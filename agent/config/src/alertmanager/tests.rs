@@ -230,18 +230,24 @@ receivers:
   opsgenie_configs: [{responders: [{name: sre, type: team}, {username: a@example.org, type: user}], tags: 'a, b'}]
   victorops_configs: [{routing_key: sre}]
   webhook_configs: [{url: 'http://hook.test/x', http_config: {basic_auth: {username: u, password: p}}}]
-  telegram_configs: [{chat_id: 1}]
+  pushover_configs: [{user_key: k}]
+  telegram_configs: [{chat_id: -100, bot_token_file: /run/tg}]
+  discord_configs: [{webhook_url: 'https://discord.test/x'}]
+  msteamsv2_configs: [{webhook_url_file: /run/teams}]
 "#;
     let (config, translation) = translated(yaml);
     let names: Vec<&str> = config.channels.keys().map(String::as_str).collect();
     assert_eq!(
         names,
         [
+            "all-discord",
             "all-mail",
             "all-mail-2",
             "all-opsgenie",
             "all-pager",
+            "all-pushover",
             "all-slack",
+            "all-teams",
             "all-telegram",
             "all-victorops",
             "all-webhook"
@@ -259,7 +265,10 @@ receivers:
     assert_eq!(setting("all-opsgenie", "responders"), texts(&["sre", "user:a@example.org"]));
     let login = [("Authorization".to_owned(), "Basic dTpw".to_owned())].into();
     assert_eq!(setting("all-webhook", "headers"), Some(Setting::Pairs(login)));
-    assert_eq!(config.channels["all-telegram"].kind, "console");
+    assert_eq!(setting("all-telegram", "chat_id"), text("-100"));
+    assert_eq!(setting("all-teams", "url"), secret(SecretRef::File("/run/teams".into())));
+    assert_eq!(config.channels["all-discord"].kind, "discord");
+    assert_eq!(config.channels["all-pushover"].kind, "console");
     let route = &config.routes[0];
     assert_eq!(route.group_by.as_deref(), Some(&["...".to_owned()][..]));
     assert_eq!((route.group_wait_ms, route.repeat_ms), (Some(90_000), Some(604_800_000)));
@@ -269,7 +278,7 @@ receivers:
          all-mail-2, all-slack;",
         "14: slack_configs: channel isn't imported",
         "18: webhooks get Holdfast's own JSON, not Alertmanager's: all-webhook;",
-        "19: telegram_configs has no counterpart",
+        "19: pushover_configs has no counterpart",
     ]
     .into_iter()
     .enumerate()
