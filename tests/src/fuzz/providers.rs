@@ -3,8 +3,8 @@
 use super::{Target, texts};
 use holdfast_notify::{
     channel::{
-        alertmanager, aliyun_sms, dingtalk, feishu, opsgenie, pagerduty, slack, smpp_session::Session,
-        tencent_sms, twilio, victorops, wecom, zabbix,
+        alertmanager, aliyun_sms, dingtalk, discord, feishu, matrix, opsgenie, pagerduty, slack,
+        smpp_session::Session, teams, telegram, tencent_sms, twilio, victorops, wecom, zabbix,
     },
     http::{self, Answer, Classifier},
 };
@@ -14,17 +14,21 @@ use std::{io::Cursor, pin::pin, task::Context, task::Waker};
 pub const ANSWER: Target = Target { name: "provider_answer", run: provider_answer, examples: answers };
 pub const SMSC: Target = Target { name: "smsc", run: smsc, examples: sessions };
 
-const CLASSIFIERS: [Classifier; 13] = [
+const CLASSIFIERS: [Classifier; 17] = [
     http::classify,
     |answer| http::classify_api(answer, "an answer"),
     alertmanager::classify,
     aliyun_sms::classify,
     dingtalk::classify,
+    discord::classify,
     feishu::classify,
+    matrix::classify,
     opsgenie::classify,
     opsgenie::classify_note,
     pagerduty::classify,
     slack::classify,
+    teams::classify,
+    telegram::classify,
     twilio::classify,
     victorops::classify,
     wecom::classify,
