@@ -11,19 +11,19 @@ const SHOWN_MAX: usize = 20;
 
 /// Warns if an agent of an older release has stored these workloads: it drops the settings that it doesn't know.
 pub async fn warn_of_dropped_settings(client: &CliClient, specs: &[WorkloadSpec]) {
-    for spec in specs.iter().filter(|spec| has_new_settings(spec)) {
-        // The change was made, so an error isn't worth failing for.
-        let stored = client.get_workload(GetWorkloadRequest { name: spec.name.clone() }).await;
-        if stored
-            .ok()
-            .and_then(|answer| answer.workload?.spec)
-            .is_some_and(|stored| !has_new_settings(&stored))
-        {
-            eprintln!(
-                "holdfast: an older agent has ignored settings of {}; apply the file again once all hosts are upgraded",
-                or_dash(&spec.name)
-            );
-        }
+    let new: Vec<&WorkloadSpec> = specs.iter().filter(|spec| has_new_settings(spec)).collect();
+    // One agent has stored them all, so one of them tells.
+    let Some(first) = new.first() else { return };
+    // The change was made, so an error isn't worth failing for.
+    let stored = client.get_workload(GetWorkloadRequest { name: first.name.clone() }).await;
+    if stored.ok().and_then(|answer| answer.workload?.spec).is_none_or(|stored| has_new_settings(&stored)) {
+        return;
+    }
+    for spec in new {
+        eprintln!(
+            "holdfast: an older agent has ignored settings of {}; apply the file again once all hosts are upgraded",
+            or_dash(&spec.name)
+        );
     }
 }
 
