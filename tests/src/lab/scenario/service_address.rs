@@ -96,6 +96,12 @@ fn check_gap(run: &mut Run, clients: &[Client], since: Instant, most: Duration) 
     run.check(gap <= most, || format!("no host answered for {gap:?}"));
 }
 
+fn check_overlap(run: &mut Run, clients: &[Client], since: Instant, old: &str) {
+    let overlap = clients.iter().map(|client| client.overlap(since, old)).max().unwrap_or_default();
+    run.took("overlap", Some(overlap));
+    run.check(overlap <= OVERLAP, || format!("two hosts answered for {overlap:?}"));
+}
+
 fn processes(lab: &mut Lab, host: usize, command: &str) -> Vec<i32> {
     process::running(&lab.net().namespace(host), command)
 }
@@ -139,6 +145,12 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             report.add(hanging_holder(lab, &db)?);
             report.add(drain(lab, &web)?);
             report.add(freeze(lab, &db)?);
+            if !report.ask.short {
+                for commands in [&["agent"][..], &["guard"], &["agent", "keeper", "guard"]] {
+                    report.add(kill_beside_singleton(lab, &db, commands)?);
+                }
+                report.add(cut_singleton(lab, &db)?);
+            }
             report.add(cut(lab, &web)?);
             report.add(two_off(lab, &web)?);
             Ok(())
@@ -214,9 +226,39 @@ fn freeze(lab: &mut Lab, db: &[Client; 2]) -> Result<Run, LabError> {
     let thawed = Instant::now();
     lab.until_healthy(SETTLES)?;
     check_gap(&mut run, db, thawed, HANDOVER);
-    let overlap =
-        db.iter().map(|client| client.overlap(began, &lab.hosts[old].name)).max().unwrap_or_default();
-    run.check(overlap <= OVERLAP, || format!("two hosts answered for {overlap:?}"));
+    check_overlap(&mut run, db, began, &lab.hosts[old].name);
+    Ok(run)
+}
+
+/// `commands`: those of the processes of Holdfast that are killed.
+fn kill_beside_singleton(lab: &mut Lab, db: &[Client; 2], commands: &[&str]) -> Result<Run, LabError> {
+    let mut run = Run::new(format!("on the singleton's host, these are killed: {}", commands.join(", ")));
+    lab.until_healthy(SETTLES)?;
+    let (old, began) = (host_of(lab, db, None)?, Instant::now());
+    let killed: Vec<i32> = commands.iter().flat_map(|command| processes(lab, old, command)).collect();
+    run.check(!killed.is_empty(), || "none was found".to_owned());
+    killed.iter().for_each(|pid| process::signal(*pid, libc::SIGKILL));
+    // Longer than a lease and a takeover.
+    std::thread::sleep(Duration::from_secs(8));
+    if commands.contains(&"agent") {
+        lab.hosts[old].kill();
+        lab.start(old)?;
+    }
+    lab.until_healthy(SETTLES)?;
+    host_of(lab, db, None)?;
+    check_overlap(&mut run, db, began, &lab.hosts[old].name);
+    Ok(run)
+}
+
+fn cut_singleton(lab: &mut Lab, db: &[Client; 2]) -> Result<Run, LabError> {
+    let mut run = Run::new("the cable of the singleton's host is out until another host answers");
+    lab.until_healthy(SETTLES)?;
+    let (old, began) = (host_of(lab, db, None)?, Instant::now());
+    lab.net().plug(old, false)?;
+    host_of(lab, db, Some(old))?;
+    lab.net().plug(old, true)?;
+    lab.until_healthy(SETTLES)?;
+    check_overlap(&mut run, db, began, &lab.hosts[old].name);
     Ok(run)
 }
 
