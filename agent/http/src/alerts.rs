@@ -4,7 +4,7 @@
 //! HTTP has no authentication. So only processes on this host may post, unless the agent's file allows other hosts.
 //! `posted` parses the alerts, and finds the changes in them.
 
-use crate::{Agent, posted, text};
+use crate::{Agent, posted, site::is_forwarded, text};
 use axum::{
     body::Bytes,
     extract::{ConnectInfo, State, rejection::BytesRejection},
@@ -25,7 +25,7 @@ use holdfast_common::{
 use holdfast_node::raft::ProposeError;
 use holdfast_notify::text::rfc3339;
 use serde_json::json;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 const JSON: &str = "application/json";
 /// The maximum number of invalid alerts that an answer lists.
@@ -52,7 +52,7 @@ async fn accept_post(
     headers: &HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<(), Refused> {
-    if !agent.rules.alerts_from_anywhere && !peer.ip().to_canonical().is_loopback() {
+    if !agent.rules.alerts_from_anywhere && !is_from_this_host(peer, headers) {
         let sentence = "alerts are accepted only from this host, as posts have no login; to accept them from other \
                         hosts, set alerts = true in [listen] of this agent's file";
         return Err((StatusCode::FORBIDDEN, sentence.to_owned()));
@@ -82,6 +82,24 @@ async fn accept_post(
         sentence += &format!("; and {more} more");
     }
     Err((StatusCode::BAD_REQUEST, sentence + ". The other alerts are taken."))
+}
+
+/// A host also reaches itself at its other addresses. A proxy that does so forwards the posts of other hosts.
+fn is_from_this_host(mut peer: SocketAddr, headers: &HeaderMap) -> bool {
+    peer.set_ip(peer.ip().to_canonical());
+    peer.ip().is_loopback() || (!is_forwarded(headers) && is_own_address(peer))
+}
+
+/// Whether the kernel would send to this address from the same one. Nothing is sent. Binding to the address would prove
+/// nothing, as hosts with `ip_nonlocal_bind` permit every address.
+fn is_own_address(peer: SocketAddr) -> bool {
+    let any: IpAddr =
+        if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let source = UdpSocket::bind((any, 0)).and_then(|socket| {
+        socket.connect(peer)?;
+        socket.local_addr()
+    });
+    source.is_ok_and(|source| source.ip() == peer.ip())
 }
 
 /// Posts alerts of this agent.

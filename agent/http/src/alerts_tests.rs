@@ -73,7 +73,7 @@ async fn other_hosts_may_post_only_if_configured() {
     let agents = agents();
     let leader = leader(&agents);
     let closed = app(&leader, false);
-    for peer in ["10.0.0.9:5000", "[2001:db8::1]:5000", "[::ffff:10.0.0.9]:5000"] {
+    for peer in ["203.0.113.9:5000", "[2001:db8::1]:5000", "[::ffff:203.0.113.9]:5000"] {
         let (status, sentence) = post_from(&closed, peer, JSON, DISK_FULL).await;
         assert!(
             status == 403 && sentence.contains("alerts = true in [listen]"),
@@ -85,6 +85,22 @@ async fn other_hosts_may_post_only_if_configured() {
         assert_eq!(post_from(&closed, peer, JSON, DISK_FULL).await.0, 200, "{peer}");
     }
     assert_eq!(post_from(&app(&leader, true), "10.0.0.9:5000", JSON, DISK_FULL).await.0, 200);
+}
+
+#[test]
+fn the_own_address_is_this_host_unless_a_proxy_uses_it() {
+    assert!(is_own_address(HERE.parse().unwrap()));
+    // A host may have no other address.
+    let addresses = holdfast_common::interfaces::addresses().unwrap();
+    let Some(IpAddr::V4(own)) = addresses.iter().map(|address| address.ip).find(IpAddr::is_ipv4) else {
+        return;
+    };
+    let forwarded =
+        HeaderMap::from_iter([("x-forwarded-for".parse().unwrap(), "203.0.113.9".parse().unwrap())]);
+    for ip in [IpAddr::V4(own), IpAddr::V6(own.to_ipv6_mapped())] {
+        let peer = SocketAddr::new(ip, 50_000);
+        assert!(is_from_this_host(peer, &HeaderMap::new()) && !is_from_this_host(peer, &forwarded), "{ip}");
+    }
 }
 
 #[tokio::test]
