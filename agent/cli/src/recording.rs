@@ -39,7 +39,7 @@ fn render(recording: &GetNodeRecordingResponse, view: RenderContext) -> String {
     };
     let time = |sample: &Sample| sample.at.as_ref().map_or_else(String::new, absolute);
     let mut out = format!(
-        "{node}, from {} to {}, as {} had it\n\n",
+        "{node}, from {} to {}, recorded by {}\n\n",
         time(first),
         time(last),
         recording.kept_by.join(", ")

@@ -20,8 +20,8 @@ pub fn table() -> Table {
 }
 
 pub fn workload_row(table: &mut Table, workload: &Workload, view: RenderContext) {
-    let running = format!("{}/{}", workload.running, workload.desired);
-    let tone = match workload.running {
+    let running = format!("{}/{}", steadily_running(workload), workload.desired);
+    let tone = match steadily_running(workload) {
         _ if workload.stopped || workload.desired == 0 => Tone::Plain,
         n if n >= workload.desired => Tone::Good,
         0 => Tone::Bad,
@@ -58,7 +58,7 @@ fn instance(instance: &Instance, single: bool, view: RenderContext) -> String {
         Some(node) => out.push_str(&format!("on {}", or_dash(node))),
         None => out.push_str("nowhere"),
     }
-    if instance.state() != InstanceState::Running {
+    if instance.state() != InstanceState::Running || instance.keeps_failing {
         out.push_str(&format!(" ({})", state(instance)));
         if let Some(detail) = instance.detail.as_deref().filter(|d| !d.is_empty()) {
             out.push_str(&format!(": {detail}"));
@@ -73,7 +73,21 @@ fn instance(instance: &Instance, single: bool, view: RenderContext) -> String {
     out
 }
 
+/// Whether the instance runs only for the moment, between its restarts.
+fn is_between_restarts(instance: &Instance) -> bool {
+    instance.keeps_failing && instance.state() == InstanceState::Running
+}
+
+/// The number of running instances, as `status` counts them.
+fn steadily_running(workload: &Workload) -> u32 {
+    let failing = workload.instances.iter().filter(|instance| is_between_restarts(instance)).count();
+    workload.running.saturating_sub(u32::try_from(failing).unwrap_or(u32::MAX))
+}
+
 fn state(instance: &Instance) -> String {
+    if is_between_restarts(instance) {
+        return "keeps failing".to_owned();
+    }
     word(instance.state().as_str_name(), "INSTANCE_STATE")
 }
 
@@ -87,7 +101,8 @@ fn stopped(workload: &Workload) -> &'static str {
 }
 
 pub fn show(workload: &Workload, view: RenderContext) -> String {
-    let running = format!("{} of {}, {} healthy", workload.running, workload.desired, workload.healthy);
+    let running =
+        format!("{} of {}, {} healthy", steadily_running(workload), workload.desired, workload.healthy);
     let mut lines = vec![
         ("Name", or_dash(&workload.name)),
         ("Kind", word(workload.kind().as_str_name(), "WORKLOAD_KIND")),
@@ -139,7 +154,10 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         table.row([
             instance.index.to_string().into(),
             or_dash(instance.node.as_deref().unwrap_or_default()).into(),
-            Cell::toned(state(instance), if running { Tone::Good } else { Tone::Warn }),
+            Cell::toned(
+                state(instance),
+                if running && !instance.keeps_failing { Tone::Good } else { Tone::Warn },
+            ),
             number(instance.pid.map(u64::from)).into(),
             number(instance.generation).into(),
             ago(instance.started_at.as_ref(), view).into(),
@@ -284,6 +302,18 @@ fn checks(workload: &Workload, view: RenderContext) -> String {
 mod tests {
     use super::*;
     use holdfast_proto::v1::{NewestData, ScheduleSpec, WorkloadSpec};
+
+    #[test]
+    fn an_instance_between_its_restarts_does_not_count_as_running() {
+        let view = RenderContext { now_ms: 0, color: false };
+        let instance =
+            Instance { state: InstanceState::Running.into(), keeps_failing: true, ..Instance::default() };
+        let workload = Workload { desired: 1, running: 1, instances: vec![instance], ..Workload::default() };
+        let mut list = table();
+        workload_row(&mut list, &workload, view);
+        let both = list.render(0, false) + &show(&workload, view);
+        assert!(["0/1", "(keeps failing)", "0 of 1"].iter().all(|text| both.contains(text)), "{both}");
+    }
 
     #[test]
     fn says_what_an_instance_waits_for_and_what_it_went_on_without() {
