@@ -21,6 +21,8 @@ pub struct Condition {
 }
 
 const COMPLETED: &str = "completed";
+/// An instance that runs for the moment, between its restarts.
+pub const KEEPS_FAILING: Condition = word("keeps failing", Tone::Bad);
 const UNKNOWN: Condition = word("unknown", Tone::Warn);
 
 const fn word(text: &'static str, tone: Tone) -> Condition {
@@ -64,11 +66,7 @@ impl Condition {
     }
 
     pub fn of_workload(workload: &Workload) -> Self {
-        // Otherwise the word would change with each restart.
-        let failing = workload.instances.iter().filter(|i| i.keeps_failing);
-        let failing = failing.filter(|i| i.state() == InstanceState::Running).count();
-        let running = workload.running.saturating_sub(u32::try_from(failing).unwrap_or(u32::MAX));
-        match (workload.desired, running) {
+        match (workload.desired, steadily_running(workload)) {
             _ if workload.stopped => word("stopped", Tone::Off),
             (0, _) if has_completed(workload) => word(COMPLETED, Tone::Good),
             (0, _) => word("idle", Tone::Off),
@@ -116,6 +114,13 @@ impl Condition {
             FailureState::Closed => word("closed", Tone::Off),
         }
     }
+}
+
+/// The number of running instances, without those that keep failing. Otherwise it would change with each restart.
+pub fn steadily_running(workload: &Workload) -> u32 {
+    let failing =
+        workload.instances.iter().filter(|i| i.keeps_failing && i.state() == InstanceState::Running);
+    workload.running.saturating_sub(u32::try_from(failing.count()).unwrap_or(u32::MAX))
 }
 
 /// Whether all its instances have done their work.

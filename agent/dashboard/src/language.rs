@@ -4,6 +4,7 @@
 //! `holdfast-language`, and so have the names of states.
 
 use crate::format;
+use cluster_core::text::Text;
 use holdfast_language::{patterns, translate_word};
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::LazyLock};
@@ -78,8 +79,18 @@ impl Language {
         }
     }
 
+    /// A stored text in this language.
+    #[must_use]
+    pub fn text(self, text: &Text) -> String {
+        match self {
+            Self::English => text.to_string(),
+            Self::Chinese => holdfast_language::translate(text),
+        }
+    }
+
     /// The name of a state or kind, as people write it.
-    pub(crate) fn word(self, word: &str) -> String {
+    #[must_use]
+    pub fn word(self, word: &str) -> String {
         let word = word.replace('_', " ");
         match self {
             Self::English => word,

@@ -15,7 +15,7 @@ macro_rules! templates {
 const TEMPLATES: &[(&str, &str)] = templates! {
     "base.html" "parts.html"
     "overview.html" "nodes.html" "node.html" "workloads.html" "workload.html" "failures.html" "failure.html"
-    "alerts.html" "silences.html" "availability.html" "events.html" "login.html" "message.html"
+    "alerts.html" "silences.html" "availability.html" "events.html" "login.html" "message.html" "link.html"
 };
 
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
@@ -49,6 +49,8 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
         let section = section.as_ref().and_then(|section| section.as_str());
         text.as_str().map(|text| sentence(state, section, text)).unwrap_or_default()
     });
+    environment
+        .add_filter("link", |url: &str| if is_web_address(url) { address(url) } else { Value::from(()) });
     environment.add_filter("bytes", |bytes: Value| format::bytes(&bytes));
     for (name, text) in TEMPLATES {
         environment.add_template(name, text).unwrap_or_else(|error| panic!("{name}: {error:#}"));
@@ -88,6 +90,18 @@ fn command(text: &str) -> Option<(&str, &str, &str)> {
     let (before, rest) = text.split_once('`')?;
     let (command, after) = rest.split_once('`')?;
     Some((before, command, after))
+}
+
+/// A URL for an attribute. Unlike the usual escaping, this keeps its slashes.
+pub fn address(url: &str) -> Value {
+    let parts: Vec<String> = url.split('/').map(|part| HtmlEscape(part).to_string()).collect();
+    Value::from_safe_string(parts.join("/"))
+}
+
+/// Only these become links: other schemes run scripts or programs.
+fn is_web_address(url: &str) -> bool {
+    let scheme = url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
+    matches!(scheme.as_deref(), Some("http" | "https")) && !url.contains(char::is_control)
 }
 
 fn language(state: &State<'_, '_>) -> Language {

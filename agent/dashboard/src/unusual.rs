@@ -16,8 +16,6 @@ const BEFORE_MS: u64 = 60_000;
 const AFTER_MS: u64 = 30_000;
 /// The least number of normal values that tell the normal range.
 const NORMAL_VALUES: usize = 5;
-/// The most charts on a page.
-const CHARTS: usize = 6;
 /// How far a value is out of the normal range, in widths of this range, at least.
 const LEAVES_BY: f64 = 1.0;
 
@@ -52,8 +50,8 @@ pub fn charts(language: Language, samples: &[Sample], failed_at_ms: u64) -> Vec<
         .collect();
     unusual.sort_by(|((a, _), ..), ((b, _), ..)| b.total_cmp(a));
     let until = samples.last().and_then(|sample| sample.at.as_ref()).map_or(0, milliseconds);
-    let shown = unusual.into_iter().take(CHARTS);
-    shown
+    unusual
+        .into_iter()
         .filter_map(|((_, normal), key, points)| {
             chart(language, key, points, until, Some(normal), Some(failed_at_ms))
         })
@@ -65,7 +63,7 @@ pub fn overview(language: Language, samples: &[Sample], metrics: &[&str]) -> Vec
     let series = series(samples);
     let until = samples.last().and_then(|sample| sample.at.as_ref()).map_or(0, milliseconds);
     let found = metrics.iter().flat_map(|metric| series.iter().filter(move |((name, _), _)| name == metric));
-    found.filter_map(|(key, points)| chart(language, *key, points, until, None, None)).take(CHARTS).collect()
+    found.filter_map(|(key, points)| chart(language, *key, points, until, None, None)).collect()
 }
 
 /// How far the series left its normal range, and this range. `None` if it didn't.

@@ -4,8 +4,8 @@ use super::*;
 use crate::{HttpRules, router};
 use axum::{Router, body::Body as Sent, http::Request};
 use cluster_core::{
-    ids::NodeId,
-    ledger::{AlertingConfig, Channel, LinkKey, Severity},
+    ids::{FailureId, NodeId},
+    ledger::{AlertingConfig, Channel, LinkKey, Severity, Subject},
     time::WallTime,
 };
 use holdfast_api::testing::{Agents as _, TestAgent};
@@ -109,7 +109,7 @@ async fn get_shows_the_failure_and_changes_nothing() {
         let words = [
             title.as_str(),
             "n2 is dead: &lt;b&gt;&quot;counter&quot;&lt;&#x2f;b&gt; &amp; more",
-            "The node n2 of cluster shop, since 2023-11-14T22:13:",
+            "The node n2 of cluster shop, since 2023-11-14 22:13:",
             ": open.",
             "Nobody has acknowledged it.",
             "<form method=\"post\"><button>Acknowledge</button></form>",
@@ -119,6 +119,20 @@ async fn get_shows_the_failure_and_changes_nothing() {
         }
     }
     assert_eq!((scene.applied(), scene.by()), (before, None));
+}
+
+#[tokio::test]
+async fn the_page_has_the_language_of_the_message() {
+    let scene = Scene::new();
+    scene.agents.ledger.write().unwrap().alerting.channels.get_mut("chat").unwrap().language =
+        Some("zh".into());
+    for (method, ago_ms, text) in
+        [("GET", 0, "<button>确认</button>"), ("GET", 8 * DAY_MS, "此链接已过期"), ("POST", 0, "已由")]
+    {
+        let (_, page) = ask(&scene.app(), method, &scene.link(ago_ms)).await;
+        assert!(page.contains(text) && page.contains("lang=\"zh-CN\""), "{page}");
+        assert!(page.contains(&format!("<style>{LINK_STYLE}</style>")), "the policy has its hash: {page}");
+    }
 }
 
 #[tokio::test]

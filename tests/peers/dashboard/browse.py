@@ -36,6 +36,10 @@ def examine(page, path):
     page.goto(base + path)
     for finding in Axe().run(page).response["violations"]:
         wrong.append(f"{path}: {finding['id']}: {[node['html'][:200] for node in finding['nodes']][:3]}")
+    measure(page, path)
+
+
+def measure(page, path):
     wide, screen = page.evaluate("[document.documentElement.scrollWidth, innerWidth]")
     check(wide <= screen, f"{path} is {wide} pixels wide on a screen of {screen}")
 
@@ -101,6 +105,23 @@ with sync_playwright() as playwright:
     watch(page)
     for path in ["/", f"/failures/{number}", "/workloads", "/alerts", "/availability"]:
         examine(page, path)
+
+    # Users bring long words: as names, labels, paths and descriptions.
+    word = "W" * 63
+    alerts = [{"labels": {"alertname": word, "severity": "critical", "instance": f"{word}{n}", word: word * 3},
+               "annotations": {"summary": word * 3, "description": f"- /{word * 3}", "runbook_url": word * 3}}
+              for n in range(2)]
+    answer = context.request.post(base + "/api/v2/alerts", data=alerts)
+    check(answer.ok, f"the alerts are refused: {answer.text()}")
+    page.goto(f"{base}/silences?matchers=a%3D{word * 3}&comment={word * 3}")
+    page.click("form.fields button")
+    page.wait_for_selector("#notice")
+    page.goto(base + "/alerts")
+    page.get_by_text(f"instance={word}1").first.wait_for()
+    for path in paths:
+        page.goto(base + path)
+        page.evaluate("document.querySelectorAll('details').forEach((details) => { details.open = true; })")
+        measure(page, path)
     browser.close()
 
 print(json.dumps({"failure": number, "appeared_at": appeared_at, "wrong": wrong}))

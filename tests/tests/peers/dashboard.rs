@@ -26,11 +26,10 @@ pub fn follows_a_failure() -> Result<Completion, Failed> {
     }
     let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: true })?;
     lab.found()?;
-    lab.apply(
-        0,
-        "work.toml",
-        "[workload.web]\nkind = \"daemon\"\n[workload.web.exec]\ncommand = [\"/bin/sleep\", \"600\"]\n",
-    )?;
+    // A long name must not make pages wider than a telephone.
+    let name = "w".repeat(60);
+    let work = format!("[workload.{name}]\nkind = \"daemon\"\nexec.command = [\"/bin/sleep\", \"600\"]\n");
+    lab.apply(0, "work.toml", &work)?;
     lab.route_alerts(0)?;
     lab.until_healthy(Duration::from_secs(30))?;
     let victim = (lab.leader(0)? + 1) % 3;

@@ -1,8 +1,8 @@
 //! Alerts with their notifications, and silences.
 
-use super::{value, values};
+use super::{FEW_ROWS, Page, Search, value};
 use crate::Frame;
-use holdfast_proto::v1::{Alert, AlertStatus, Severity, Silence, SilenceState};
+use holdfast_proto::v1::{Alert, AlertStatus, MatchOp, Severity, Silence, SilenceState};
 use minijinja::{Value, context};
 use std::collections::BTreeMap;
 
@@ -17,6 +17,10 @@ pub struct AttendedAlert {
     pub acknowledged_by: Option<String>,
     /// The silence because of which it isn't sent now.
     pub silence: Option<Silence>,
+    /// The labels that say where it fires, and that distinguish it from alerts with the same words.
+    pub subject: String,
+    /// Where people read what to do. Other systems may post any text as that.
+    pub runbook: Option<String>,
 }
 
 impl AttendedAlert {
@@ -28,19 +32,50 @@ impl AttendedAlert {
 
     pub(super) fn row(&self) -> Value {
         let silence = self.silence.as_ref().map(value);
-        context! { acknowledged_by => self.acknowledged_by.as_deref(), silence, ..value(&self.alert) }
+        context! {
+            acknowledged_by => self.acknowledged_by.as_deref(),
+            silence,
+            subject => &self.subject,
+            runbook => self.runbook.as_deref(),
+            fires => self.alert.status() == AlertStatus::Firing,
+            ..value(&self.alert)
+        }
     }
 }
 
-/// `alerts` has the newest first.
+/// Which alerts the visitor asks for.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AlertFilter<'a> {
+    pub search: &'a str,
+    /// Only those that have ended.
+    pub only_ended: bool,
+    /// Only this one.
+    pub id: Option<u64>,
+}
+
+/// `page` has those that fire before those that have ended.
 #[must_use]
-pub fn alerts(frame: &Frame<'_>, alerts: &[AttendedAlert]) -> String {
-    let (firing, ended): (Vec<&AttendedAlert>, Vec<&AttendedAlert>) =
-        alerts.iter().partition(|shown| shown.alert.status() == AlertStatus::Firing);
-    let row = |shown: &AttendedAlert| context! { matchers => matchers(&shown.alert), ..shown.row() };
-    let rows =
-        |alerts: Vec<&AttendedAlert>| alerts.into_iter().take(super::ROWS).map(row).collect::<Vec<Value>>();
-    frame.render("alerts.html", context! { firing => rows(firing), ended => rows(ended) })
+pub fn alerts(frame: &Frame<'_>, page: &Page<AttendedAlert>, filter: AlertFilter<'_>) -> String {
+    let row = |shown: &AttendedAlert| {
+        let has_bullets = shown.alert.description.lines().any(is_list_item);
+        context! { matchers => matchers(&shown.alert), has_bullets, ..shown.row() }
+    };
+    let content = context! {
+        page => page.value(row),
+        search => filter.search,
+        only_ended => filter.only_ended,
+        only_one => filter.id.is_some(),
+    };
+    frame.render("alerts.html", content)
+}
+
+/// Whether the line begins with a bullet or a number of its own.
+fn is_list_item(line: &str) -> bool {
+    let line = line.trim_start();
+    let after_number = line.trim_start_matches(|c: char| c.is_ascii_digit());
+    let is_numbered =
+        after_number.len() < line.len() && [". ", ") ", "、"].iter().any(|end| after_number.starts_with(end));
+    is_numbered || ["- ", "* ", "+ ", "– ", "•", "·"].iter().any(|bullet| line.starts_with(bullet))
 }
 
 /// The conditions of a silence for this alert only, one on each line.
@@ -73,19 +108,53 @@ pub struct SilenceForm<'a> {
     pub error: Option<&'a str>,
 }
 
+/// `silences` has the newest first. `search` finds parts of conditions, states, authors and comments.
 #[must_use]
-pub fn silences(frame: &Frame<'_>, silences: &[Silence], form: &SilenceForm<'_>) -> String {
-    let (ended, current): (Vec<Silence>, Vec<Silence>) =
-        silences.iter().cloned().partition(|silence| silence.state() == SilenceState::Ended);
+pub fn silences(frame: &Frame<'_>, silences: &[Silence], search: &str, form: &SilenceForm<'_>) -> String {
+    let wanted = Search::new(search);
+    let state = |silence: &Silence| match silence.state() {
+        SilenceState::Active | SilenceState::Unspecified => (0, "active"),
+        SilenceState::Pending => (1, "pending"),
+        SilenceState::Ended => (2, "ended"),
+    };
+    let is_wanted = |silence: &&Silence| {
+        let conditions = conditions(silence).join(" ");
+        let (_, word) = state(silence);
+        wanted.finds(&[
+            &silence.id,
+            &conditions,
+            &silence.author,
+            &silence.comment,
+            word,
+            &frame.language.word(word),
+        ])
+    };
+    let mut found: Vec<&Silence> = silences.iter().filter(is_wanted).collect();
+    found.sort_by_key(|silence| state(silence));
+    let row = |silence: &&Silence| context! { conditions => conditions(silence), ..value(*silence) };
     let content = context! {
-        current => values(&current),
-        ended => values(&ended),
+        page => Page::new(frame, found, FEW_ROWS).value(row),
+        search,
         matchers => form.matchers,
         lasts => form.lasts,
         comment => form.comment,
         error => form.error,
     };
     frame.render("silences.html", content)
+}
+
+/// The conditions of a silence, as people write them.
+fn conditions(silence: &Silence) -> Vec<String> {
+    let written = silence.matchers.iter().map(|matcher| {
+        let op = match matcher.op() {
+            MatchOp::Equal | MatchOp::Unspecified => "=",
+            MatchOp::NotEqual => "!=",
+            MatchOp::Matches => "=~",
+            MatchOp::MatchesNot => "!~",
+        };
+        format!("{}{op}{}", matcher.label, matcher.value)
+    });
+    written.collect()
 }
 
 #[cfg(test)]

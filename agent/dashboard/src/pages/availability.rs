@@ -1,14 +1,15 @@
 //! Availability over time, and what is left of the error budget.
 
+use super::{Page, ROWS, Search};
 use crate::{
     Frame,
     condition::{Condition, Tone},
 };
 use holdfast_proto::v1::Availability;
 use minijinja::{Value, context};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The most subjects on the page, the worst first.
-const SUBJECTS: usize = 200;
+const DAY_MS: f64 = 86_400_000.0;
 /// The promised availability in percent, unless the visitor chooses another.
 const TARGET: f64 = 99.9;
 /// A smaller part of the budget that is left is a warning.
@@ -22,34 +23,49 @@ pub struct Period<'a> {
     pub days: u32,
     /// The availability that was promised, in percent, as the visitor typed it. May be empty.
     pub target: &'a str,
+    /// Finds parts of names.
+    pub search: &'a str,
 }
 
-/// One subject, over the whole period and on each day of it.
-#[derive(Clone, Debug)]
-pub struct Record {
-    pub whole: Availability,
-    /// Each day, the oldest first, with the share of the observed time in which the subject was up. `None`: it wasn't
-    /// observed.
-    pub days: Vec<(String, Option<f64>)>,
-}
+/// Each day, the oldest first, with the share of the observed time in which a subject was up. `None`: it wasn't observed.
+pub type Days = Vec<(String, Option<f64>)>;
 
+/// `subjects` are over the whole period. `days_of` is asked for those that are shown, by their names.
 #[must_use]
-pub fn availability(frame: &Frame<'_>, period: Period<'_>, mut records: Vec<Record>) -> String {
-    records.sort_by(|a, b| a.whole.uptime_ratio.total_cmp(&b.whole.uptime_ratio));
+pub fn availability(
+    frame: &Frame<'_>,
+    period: Period<'_>,
+    subjects: &[Availability],
+    days_of: impl FnOnce(&BTreeSet<String>) -> BTreeMap<String, Days>,
+) -> String {
     let chosen = percentage(period.target);
     let target = chosen.unwrap_or(TARGET);
-    let is_spent = |record: &&Record| left(&record.whole, target).is_some_and(|left| left < 0.0);
+    let left = |whole: &Availability| Budget::new(whole, target, period.days).share_left();
+    let wanted = Search::new(period.search);
+    let mut found: Vec<&Availability> =
+        subjects.iter().filter(|whole| wanted.finds(&[name(whole)])).collect();
+    found.sort_by(|a, b| left(a).total_cmp(&left(b)));
+    let page = Page::new(frame, found, ROWS);
+    let days = days_of(&page.rows.iter().map(|whole| name(whole).to_owned()).collect());
+    let shown = |whole: &&Availability| {
+        let days = days.get(name(whole)).map(Vec::as_slice).unwrap_or_default();
+        row(whole, days, target, Budget::new(whole, target, period.days))
+    };
     let content = context! {
         by => period.by,
         days => period.days,
+        search => period.search,
         target,
         typed => period.target,
         is_wrong => chosen.is_none() && !period.target.is_empty(),
-        count => records.len(),
-        spent => records.iter().filter(is_spent).count(),
-        rows => records.iter().take(SUBJECTS).map(|record| row(record, target)).collect::<Value>(),
+        spent => subjects.iter().filter(|whole| left(whole) < 0.0).count(),
+        page => page.value(shown),
     };
     frame.render("availability.html", content)
+}
+
+fn name(whole: &Availability) -> &str {
+    whole.subject.as_ref().map_or("", |subject| &subject.name)
 }
 
 /// A target below 100 %. People also type a comma or the sign.
@@ -58,22 +74,33 @@ fn percentage(typed: &str) -> Option<f64> {
     number.filter(|target| (0.0..100.0).contains(target))
 }
 
-/// The share of the allowed down-time that is left. Negative if more was used. `None` if nothing was observed.
-fn left(whole: &Availability, target: f64) -> Option<f64> {
-    let allowed = 1.0 - target / 100.0;
-    (whole.observed_ms > 0 && allowed > 0.0).then(|| 1.0 - (1.0 - whole.uptime_ratio) / allowed)
+/// The down-time that the target allows in the whole period, also if only a part of it was observed.
+#[derive(Clone, Copy)]
+struct Budget {
+    allowed_ms: f64,
+    down_ms: f64,
 }
 
-fn row(record: &Record, target: f64) -> Value {
-    let whole = &record.whole;
-    let down_ms = ((1.0 - whole.uptime_ratio) * whole.observed_ms as f64).round();
-    let allowed_ms = (1.0 - target / 100.0) * whole.observed_ms as f64;
-    let left = left(whole, target);
-    let tone = match left {
-        Some(left) if left < 0.0 => Tone::Bad,
-        Some(left) if left < LITTLE => Tone::Warn,
-        Some(_) => Tone::Good,
-        None => Tone::Off,
+impl Budget {
+    fn new(whole: &Availability, target: f64, days: u32) -> Self {
+        // The times of a zone's nodes, and of a workload's instances, are added up.
+        let observed_ms = whole.observed_ms as f64;
+        let allowed_ms = (1.0 - target / 100.0) * observed_ms.max(f64::from(days) * DAY_MS);
+        Self { allowed_ms, down_ms: (1.0 - whole.uptime_ratio) * observed_ms }
+    }
+
+    /// Negative if more was used than is allowed.
+    fn share_left(self) -> f64 {
+        1.0 - self.down_ms / self.allowed_ms
+    }
+}
+
+fn row(whole: &Availability, days: &[(String, Option<f64>)], target: f64, budget: Budget) -> Value {
+    let tone = match budget.share_left() {
+        _ if whole.observed_ms == 0 => Tone::Off,
+        left if left < 0.0 => Tone::Bad,
+        left if left < LITTLE => Tone::Warn,
+        _ => Tone::Good,
     };
     let day = |(date, up): &(String, Option<f64>)| {
         let tone = match up {
@@ -85,17 +112,17 @@ fn row(record: &Record, target: f64) -> Value {
         context! { date, up, condition => Condition { tone, word: "" }.value() }
     };
     context! {
-        name => whole.subject.as_ref().map(|subject| subject.name.as_str()),
+        name => name(whole),
         failures => whole.failures,
         mtbf_ms => whole.mtbf_ms,
         mttr_ms => whole.mttr_ms,
         availability => whole.availability,
         uptime => whole.uptime_ratio,
-        down_ms,
-        left_ms => (allowed_ms - down_ms).abs().round(),
-        is_spent => left.is_some_and(|left| left < 0.0),
+        down_ms => budget.down_ms.round(),
+        left_ms => (budget.allowed_ms - budget.down_ms).abs().round(),
+        is_spent => tone == Tone::Bad,
         condition => Condition { tone, word: "" }.value(),
-        days => record.days.iter().map(day).collect::<Value>(),
+        days => days.iter().map(day).collect::<Value>(),
     }
 }
 
@@ -105,13 +132,13 @@ mod tests {
 
     #[test]
     fn the_budget_is_the_allowed_down_time() {
-        let whole =
-            |uptime_ratio| Availability { uptime_ratio, observed_ms: 1_000, ..Availability::default() };
-        let part = |up, target| left(&whole(up), target).map(|left| (left * 100.0).round());
-        assert_eq!(part(1.0, 99.0), Some(100.0));
-        assert_eq!(part(0.995, 99.0), Some(50.0));
-        assert_eq!(part(0.98, 99.0), Some(-100.0));
-        assert_eq!(left(&Availability::default(), 99.0), None);
+        let left = |uptime_ratio, observed_ms| {
+            let whole = Availability { uptime_ratio, observed_ms, ..Availability::default() };
+            format!("{:.2}", Budget::new(&whole, 99.0, 1).share_left())
+        };
+        assert_eq!([1.0, 0.995, 0.98].map(|up| left(up, 86_400_000)), ["1.00", "0.50", "-1.00"]);
+        assert_eq!(left(0.5, 120_000), "0.93", "one of the first two minutes");
+        assert_eq!(left(0.0, 0), "1.00");
     }
 
     #[test]

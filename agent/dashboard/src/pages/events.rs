@@ -6,13 +6,29 @@ use holdfast_proto::v1::{Event, EventType};
 use minijinja::{Value, context};
 use prost_types::Timestamp;
 
+/// Fields that the caller adds to the event of an alert: all its labels for the search, those that are shown, and its
+/// runbook.
+pub const ALERT_LABELS: &str = "alert_labels";
+pub const ALERT_SUBJECT: &str = "alert_subject";
+pub const ALERT_RUNBOOK: &str = "alert_runbook";
+
 /// `events` has the newest first. `more`: there are older ones.
 #[must_use]
 pub fn events(frame: &Frame<'_>, events: &[Event], is_audit: bool, search: &str, more: bool) -> String {
     let oldest = events.last().map(|event| event.index);
-    let rows: Vec<Value> =
-        events.iter().map(|event| context! { kind => kind(event), ..value(event) }).collect();
-    frame.render("events.html", context! { events => rows, is_audit, search, oldest, more })
+    let row = |event: &Event| {
+        let runbook = event.fields.get(ALERT_RUNBOOK);
+        context! { kind => kind(event), about => about(event), runbook, ..value(event) }
+    };
+    let rows: Vec<Value> = events.iter().map(row).collect();
+    let is_older = frame.path.split(['?', '&']).any(|pair| pair.starts_with("before="));
+    frame.render("events.html", context! { events => rows, is_audit, search, oldest, more, is_older })
+}
+
+/// What the event is about, unless its text says so.
+fn about(event: &Event) -> Option<&str> {
+    let subject = Some(&event.subject).filter(|subject| !event.summary.contains(*subject));
+    event.fields.get(ALERT_SUBJECT).or(subject).map(String::as_str)
 }
 
 /// What kind of event it is, as the page shows it.
@@ -31,7 +47,8 @@ pub fn finds_event(search: &Search, language: Language, event: &Event) -> bool {
     let kind = kind(event);
     let shown_kind = language.word(&kind);
     let shown = language.sentence_of("events", &event.summary).unwrap_or_default();
-    search.finds(&[&kind, &event.subject, &event.summary, &shown_kind, &shown])
+    let labels = event.fields.get(ALERT_LABELS).map_or("", String::as_str);
+    search.finds(&[&kind, &event.subject, &event.summary, labels, &shown_kind, &shown])
 }
 
 /// A time as the JSON of the API has it.

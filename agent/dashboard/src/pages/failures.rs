@@ -1,30 +1,31 @@
 //! The list of failures, and the story of one.
 
-use super::{events::time, failure_row, has_ended, value, values};
+use super::{AttendedAlert, Page, events::time, failure_row, has_ended, value};
 use crate::{Frame, Language, condition::Condition, format::duration, unusual};
 use holdfast_proto::{
     milliseconds,
-    v1::{Alert, Failure, GetNodeRecordingResponse, Step, StepAction},
+    v1::{Failure, GetNodeRecordingResponse, Step, StepAction},
 };
 use minijinja::{Value, context};
 use prost_types::Timestamp;
 
-/// The most lines of evidence. The death of a node in a large cluster has one for each observer.
-const EVIDENCE: usize = 20;
 /// The least width of a phase in its chart, of 1000.
 const LEAST_WIDTH: u64 = 4;
 
-/// `failures` has those of page `number`, the newest first. `more`: there is another page.
+/// Which failures the visitor asks for.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FailureFilter<'a> {
+    pub search: &'a str,
+    pub only_open: bool,
+    /// Only those of this subject: `node` or `workload`, and its name.
+    pub subject: Option<(&'a str, &'a str)>,
+}
+
 #[must_use]
-pub fn failures(
-    frame: &Frame<'_>,
-    failures: &[Failure],
-    only_open: bool,
-    number: usize,
-    more: bool,
-) -> String {
-    let rows: Vec<Value> = failures.iter().map(failure_row).collect();
-    frame.render("failures.html", context! { failures => rows, only_open, number, more })
+pub fn failures(frame: &Frame<'_>, page: &Page<Failure>, filter: FailureFilter<'_>) -> String {
+    let FailureFilter { search, only_open, subject } = filter;
+    let subject = subject.map(|(kind, name)| context! { kind, name });
+    frame.render("failures.html", context! { page => page.value(failure_row), search, only_open, subject })
 }
 
 /// `recording` is that of the host on which it happened, as far as it is kept. `alerts` are those about the failure.
@@ -32,7 +33,7 @@ pub fn failures(
 pub fn failure(
     frame: &Frame<'_>,
     failure: &Failure,
-    alerts: &[Alert],
+    alerts: &[AttendedAlert],
     recording: Option<&GetNodeRecordingResponse>,
 ) -> String {
     let language = frame.language;
@@ -53,7 +54,7 @@ pub fn failure(
         is_recorded => charts.is_some(),
         charts => charts.unwrap_or_default(),
         recorded_node => recording.map(|recording| recording.node.as_str()),
-        alerts => values(alerts),
+        alerts => alerts.iter().map(AttendedAlert::row).collect::<Value>(),
         has_ended => has_ended(failure),
         it => value(failure),
     };
@@ -74,7 +75,7 @@ fn different(lines: &[String]) -> Vec<Value> {
             None => different.push((line, 1)),
         }
     }
-    different.into_iter().take(EVIDENCE).map(|(text, count)| context! { text, count }).collect()
+    different.into_iter().map(|(text, count)| context! { text, count }).collect()
 }
 
 /// The phases from the loss to the recovery. Their places in the chart are in thousandths of the whole time.

@@ -6,17 +6,21 @@ mod availability;
 mod done;
 mod events;
 mod failures;
+mod link;
+mod list;
 mod next_step;
 mod nodes;
 mod overview;
 mod workloads;
 
 pub use access::{Message, form_page, login, message};
-pub use alerts::{AttendedAlert, SilenceForm, alerts, silences};
-pub use availability::{Period, Record, availability};
+pub use alerts::{AlertFilter, AttendedAlert, SilenceForm, alerts, silences};
+pub use availability::{Days, Period, availability};
 pub use done::{Done, Notice, done};
-pub use events::{events, finds_event};
-pub use failures::{failure, failures};
+pub use events::{ALERT_LABELS, ALERT_RUNBOOK, ALERT_SUBJECT, events, finds_event};
+pub use failures::{FailureFilter, failure, failures};
+pub use link::{LINK_STYLE, LinkPage, link};
+pub use list::{FEW_ROWS, Page, ROWS, Search};
 pub use nodes::{NodePage, node, nodes};
 pub use overview::overview;
 pub use workloads::{WorkloadPage, workload, workloads};
@@ -26,25 +30,6 @@ use holdfast_json::Public;
 use holdfast_proto::v1::Failure;
 use minijinja::{Value, context};
 use serde_json::Value as Json;
-
-/// The most rows of a table. Further ones are on the next page.
-pub const ROWS: usize = 200;
-
-/// Words that must all be in the texts of an item, in any order.
-pub struct Search(Vec<String>);
-
-impl Search {
-    #[must_use]
-    pub fn new(text: &str) -> Self {
-        Self(text.to_lowercase().split_whitespace().map(str::to_owned).collect())
-    }
-
-    #[must_use]
-    pub fn finds(&self, texts: &[&str]) -> bool {
-        let texts = texts.join("\n").to_lowercase();
-        self.0.iter().all(|word| texts.contains(word))
-    }
-}
 
 /// A message with the names and values of its JSON.
 fn value<M: Public>(message: &M) -> Value {
@@ -67,10 +52,6 @@ fn of_json(json: &Json) -> Value {
     }
 }
 
-fn values<M: Public>(messages: &[M]) -> Vec<Value> {
-    messages.iter().map(value).collect()
-}
-
 fn failure_row(failure: &Failure) -> Value {
     let condition = Condition::of_failure(failure).value();
     context! { condition, has_ended => has_ended(failure), ..value(failure) }
@@ -85,12 +66,7 @@ fn paragraph(language: Language, sentences: &[String]) -> String {
     sentences.join(if language == Language::English { " " } else { "" })
 }
 
-/// The rows of one page of a list, and whether there is another page.
-fn page<T>(items: Vec<T>, number: usize) -> (Vec<T>, bool) {
-    let first = number.saturating_sub(1).saturating_mul(ROWS);
-    let more = items.len() > first.saturating_add(ROWS);
-    (items.into_iter().skip(first).take(ROWS).collect(), more)
-}
-
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tests_of_lists;

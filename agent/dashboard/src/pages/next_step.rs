@@ -90,5 +90,5 @@ fn of_failure(failure: &Failure) -> Value {
 }
 
 fn of_alert(shown: &AttendedAlert) -> Value {
-    context! { text => &shown.alert.summary, alert => &shown.alert.id, name => &shown.alert.alert }
+    context! { text => &shown.alert.summary, alert => shown.row() }
 }

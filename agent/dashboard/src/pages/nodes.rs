@@ -1,6 +1,6 @@
 //! The list of nodes, and the page of one.
 
-use super::{Search, done::drain_warning, events::time, failure_row, page, value};
+use super::{Page, ROWS, Search, done::drain_warning, events::time, failure_row, value};
 use crate::{Frame, condition::Condition, unusual};
 use holdfast_proto::v1::{Failure, GetNodeRecordingResponse, Node, Role};
 use minijinja::{Value, context};
@@ -14,13 +14,11 @@ const METRICS: [&str; 6] = [
     "io_pressure_percent",
     "load_percent",
 ];
-/// The most signs of trouble on a node's page, the newest first.
-const SIGNS: usize = 10;
 
 /// `search` finds parts of names, zones, states, roles, addresses and versions, in English and as the page shows them.
 /// `zone`: only nodes of this one.
 #[must_use]
-pub fn nodes(frame: &Frame<'_>, nodes: &[Node], search: &str, zone: Option<&str>, number: usize) -> String {
+pub fn nodes(frame: &Frame<'_>, nodes: &[Node], search: &str, zone: Option<&str>) -> String {
     let wanted = Search::new(search);
     let is_wanted = |(node, condition): &(&Node, Condition)| {
         let role = match node.role() {
@@ -38,19 +36,18 @@ pub fn nodes(frame: &Frame<'_>, nodes: &[Node], search: &str, zone: Option<&str>
     let mut found: Vec<(&Node, Condition)> =
         nodes.iter().map(|node| (node, Condition::of_node(node))).filter(is_wanted).collect();
     found.sort_by_key(|(_, condition)| condition.tone);
-    let count = found.len();
-    let (found, more) = page(found, number);
     let row =
         |(node, condition): &(&Node, Condition)| context! { condition => condition.value(), ..value(*node) };
-    let rows: Vec<Value> = found.iter().map(row).collect();
+    let page = Page::new(frame, found, ROWS).value(row);
     let all = nodes.len();
-    frame.render("nodes.html", context! { nodes => rows, search, zone, count, all, number, more })
+    frame.render("nodes.html", context! { page, search, zone, all })
 }
 
 pub struct NodePage<'a> {
     pub node: &'a Node,
-    /// Those of the node, the newest first.
+    /// The first failures of the node, and the number of all.
     pub failures: &'a [Failure],
+    pub failure_count: usize,
     pub recording: &'a GetNodeRecordingResponse,
     /// Its workloads that no other node can run.
     pub stopping: &'a [String],
@@ -59,7 +56,7 @@ pub struct NodePage<'a> {
 #[must_use]
 pub fn node(frame: &Frame<'_>, shown: &NodePage<'_>) -> String {
     let condition = Condition::of_node(shown.node);
-    let signs = shown.recording.signs.iter().rev().take(SIGNS);
+    let signs = shown.recording.signs.iter().rev();
     let signs: Vec<Value> = signs
         .map(|sign| context! { at => sign.at.as_ref().map(time), text => &sign.text, lasts => sign.until.is_none() })
         .collect();
@@ -69,6 +66,7 @@ pub fn node(frame: &Frame<'_>, shown: &NodePage<'_>) -> String {
         warning,
         is_gone => matches!(condition.word, "dead" | "left"),
         failures => shown.failures.iter().map(failure_row).collect::<Value>(),
+        failure_count => shown.failure_count,
         charts => unusual::overview(frame.language, &shown.recording.samples, &METRICS),
         kept_by => shown.recording.kept_by.join(", "),
         signs,

@@ -3,7 +3,7 @@
 use super::{alerts::AttendedAlert, failure_row, next_step::next_step, paragraph, workloads::kind};
 use crate::{
     Frame, Language,
-    condition::{Condition, Tone},
+    condition::{Condition, Tone, steadily_running},
 };
 use holdfast_proto::v1::{Failure, GetStatusResponse, Health, Node, Workload};
 use minijinja::{Value, context};
@@ -16,13 +16,15 @@ const ROWS: usize = 30;
 /// The most hosts of a workload that are named.
 const PLACES: usize = 4;
 
-/// `failures` and `alerts` are the most important ones of those that are open or fire.
+/// `failures` and `alerts` are the most important ones of those that are open or fire. `left_out`: how many more alerts
+/// of each name fire.
 #[must_use]
 pub fn overview(
     frame: &Frame<'_>,
     status: &GetStatusResponse,
     failures: &[Failure],
     alerts: &[AttendedAlert],
+    left_out: &BTreeMap<String, usize>,
 ) -> String {
     let nodes: Vec<(&Node, Condition)> = status.nodes.iter().map(|n| (n, Condition::of_node(n))).collect();
     let mut workloads: Vec<(&Workload, Condition)> = status
@@ -34,6 +36,11 @@ pub fn overview(
     let rows: Vec<Value> =
         workloads.iter().take(ROWS).map(|(w, condition)| workload_row(w, *condition)).collect();
     let warnings = alerts.iter().filter(|alert| alert.needs_attention()).count() as u64;
+    let alert_row = |(at, shown): (usize, &AttendedAlert)| {
+        let name = &shown.alert.alert;
+        let is_last = alerts[at + 1..].iter().all(|later| later.alert.alert != *name);
+        context! { more => left_out.get(name).copied().filter(|_| is_last), ..shown.row() }
+    };
     let content = context! {
         health => health(status.health(), warnings),
         headline => headline(frame.language, status, &nodes, &workloads, warnings),
@@ -49,7 +56,7 @@ pub fn overview(
         workloads_all => workloads.len(),
         failures => failures.iter().map(failure_row).collect::<Value>(),
         failures_all => status.open_failures,
-        alerts => alerts.iter().map(AttendedAlert::row).collect::<Value>(),
+        alerts => alerts.iter().enumerate().map(alert_row).collect::<Value>(),
         alerts_all => status.alerts_firing,
     };
     frame.render("overview.html", content)
@@ -124,7 +131,8 @@ fn zones(nodes: &[(&Node, Condition)]) -> Vec<Value> {
     for node in nodes.iter().filter(|(_, condition)| condition.word != "left") {
         zones.entry(&node.0.zone).or_default().push(node);
     }
-    let zone = |(name, nodes): (&str, Vec<&(&Node, Condition)>)| {
+    let zone = |(name, mut nodes): (&str, Vec<&(&Node, Condition)>)| {
+        nodes.sort_by_key(|(_, condition)| condition.tone);
         let is_fine = |condition: &Condition| matches!(condition.tone, Tone::Good | Tone::Off);
         let alive = nodes.iter().filter(|(_, condition)| is_fine(condition)).count();
         let is_small = nodes.len() <= NODES;
@@ -143,7 +151,7 @@ fn zones(nodes: &[(&Node, Condition)]) -> Vec<Value> {
 
 /// The number of running instances, as far as it is known.
 pub(super) fn running(workload: &Workload, condition: Condition) -> Value {
-    if condition.is_unknown() { Value::from("?") } else { Value::from(workload.running) }
+    if condition.is_unknown() { Value::from("?") } else { Value::from(steadily_running(workload)) }
 }
 
 pub(super) fn workload_row(workload: &Workload, condition: Condition) -> Value {
@@ -154,6 +162,7 @@ pub(super) fn workload_row(workload: &Workload, condition: Condition) -> Value {
         name => &workload.name,
         kind => kind(workload),
         desired => workload.desired,
+        keeps_failing => workload.instances.iter().any(|instance| instance.keeps_failing),
         running => running(workload, condition),
         condition => condition.value(),
         more => places.len().saturating_sub(PLACES),

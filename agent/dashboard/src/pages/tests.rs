@@ -11,7 +11,7 @@ const MARKUP: &str = "<script>alert('1')</script>\"&";
 
 static NOTICE: LazyLock<Notice> = LazyLock::new(|| Notice { text: MARKUP.into(), is_warning: true });
 
-fn frame(language: Language, path: &str) -> Frame<'_> {
+pub(super) fn frame(language: Language, path: &str) -> Frame<'_> {
     let visitor = Visitor { name: MARKUP, role: "operator", may_act: true, secret: "s" };
     Frame {
         language,
@@ -27,7 +27,7 @@ fn frame(language: Language, path: &str) -> Frame<'_> {
     }
 }
 
-fn failure_of(id: u64, kind: &str, name: &str) -> v1::Failure {
+pub(super) fn failure_of(id: u64, kind: &str, name: &str) -> v1::Failure {
     let diagnosis = v1::Diagnosis {
         cause: "out_of_memory".into(),
         confidence: 0.9,
@@ -60,7 +60,7 @@ fn failure_of(id: u64, kind: &str, name: &str) -> v1::Failure {
     }
 }
 
-fn alert_of(id: &str) -> v1::Alert {
+pub(super) fn alert_of(id: &str) -> v1::Alert {
     v1::Alert {
         id: id.into(),
         alert: "NodeDead".into(),
@@ -82,10 +82,16 @@ fn alert_of(id: &str) -> v1::Alert {
 
 fn attended(id: &str) -> AttendedAlert {
     let silence = v1::Silence { id: "4".into(), author: MARKUP.into(), ..v1::Silence::default() };
-    AttendedAlert { alert: alert_of(id), acknowledged_by: Some(MARKUP.into()), silence: Some(silence) }
+    AttendedAlert {
+        alert: alert_of(id),
+        acknowledged_by: Some(MARKUP.into()),
+        silence: Some(silence),
+        subject: MARKUP.into(),
+        runbook: Some(format!("https://wiki/{MARKUP}")),
+    }
 }
 
-fn node_of(name: &str, state: v1::NodeState) -> v1::Node {
+pub(super) fn node_of(name: &str, state: v1::NodeState) -> v1::Node {
     v1::Node {
         name: name.into(),
         zone: "a".into(),
@@ -100,7 +106,7 @@ fn node_of(name: &str, state: v1::NodeState) -> v1::Node {
     }
 }
 
-fn workload_of(name: &str, running: u32) -> v1::Workload {
+pub(super) fn workload_of(name: &str, running: u32) -> v1::Workload {
     let instance = |index: u32| v1::Instance {
         index,
         node: Some("n1".into()),
@@ -134,7 +140,7 @@ fn workload_of(name: &str, running: u32) -> v1::Workload {
     }
 }
 
-fn status_of(nodes: Vec<v1::Node>, workloads: Vec<v1::Workload>) -> v1::GetStatusResponse {
+pub(super) fn status_of(nodes: Vec<v1::Node>, workloads: Vec<v1::Workload>) -> v1::GetStatusResponse {
     v1::GetStatusResponse {
         health: v1::Health::Critical.into(),
         leader: Some("n1".into()),
@@ -145,6 +151,19 @@ fn status_of(nodes: Vec<v1::Node>, workloads: Vec<v1::Workload>) -> v1::GetStatu
         workloads,
         ..v1::GetStatusResponse::default()
     }
+}
+
+pub(super) fn alerts_of(frame: &Frame<'_>, shown: &[AttendedAlert]) -> String {
+    alerts(frame, &Page::new(frame, shown.to_vec(), FEW_ROWS), AlertFilter::default())
+}
+
+pub(super) fn overview_of(
+    frame: &Frame<'_>,
+    status: &v1::GetStatusResponse,
+    failures: &[v1::Failure],
+    alerts: &[AttendedAlert],
+) -> String {
+    overview(frame, status, failures, alerts, &[].into())
 }
 
 fn every_page(language: Language) -> Vec<(&'static str, String)> {
@@ -187,12 +206,15 @@ fn every_page(language: Language) -> Vec<(&'static str, String)> {
         uptime_ratio: 0.9,
         ..v1::Availability::default()
     };
-    let record = Record { whole, days: vec![("2026-11-24".into(), Some(0.5)), ("2026-11-25".into(), None)] };
-    let period = Period { by: "zone", days: 7, target: MARKUP };
+    let days = vec![("2026-11-24".into(), Some(0.5)), ("2026-11-25".into(), None)];
+    let filter = FailureFilter { search: MARKUP, only_open: true, subject: Some(("node", MARKUP)) };
+    let period = Period { by: "zone", days: 7, target: MARKUP, search: "" };
     let lines = [MARKUP.to_owned()];
     let web = WorkloadPage {
         workload: &workloads_[0],
         failures: &failures_[1..],
+        failure_count: 1,
+        search: MARKUP,
         nodes: &["n3".to_owned()],
         index: 0,
         output: Ok(MARKUP),
@@ -200,23 +222,27 @@ fn every_page(language: Language) -> Vec<(&'static str, String)> {
     let dead = NodePage {
         node: &nodes[1],
         failures: &failures_[..1],
+        failure_count: 1,
         recording: &recording,
         stopping: &[MARKUP.to_owned()],
     };
     vec![
         (
             "overview",
-            overview(&f("/"), &status_of(nodes.clone(), workloads_.clone()), &failures_, &[attended("3")]),
+            overview_of(&f("/"), &status_of(nodes.clone(), workloads_.clone()), &failures_, &[attended("3")]),
         ),
-        ("nodes", super::nodes(&f("/nodes"), &nodes, "", None, 1)),
+        ("nodes", super::nodes(&f("/nodes"), &nodes, "", None)),
         ("node", node(&f("/nodes/n2"), &dead)),
-        ("workloads", super::workloads(&f("/workloads"), &workloads_, "", 1)),
+        ("workloads", super::workloads(&f("/workloads"), &workloads_, "")),
         ("workload", workload(&f("/workloads/web"), &web)),
-        ("failures", super::failures(&f("/failures"), &failures_, true, 1, false)),
-        ("failure", failure(&f("/failures/1"), &failures_[0], &[alert_of("3")], Some(&recording))),
-        ("alerts", alerts(&f("/alerts"), &[attended("3")])),
-        ("silences", silences(&f("/silences"), &[silence], &form)),
-        ("availability", availability(&f("/availability"), period, vec![record])),
+        ("failures", super::failures(&f("/failures"), &Page::new(&f("/"), failures_.to_vec(), ROWS), filter)),
+        ("failure", failure(&f("/failures/1"), &failures_[0], &[attended("3")], Some(&recording))),
+        ("alerts", alerts_of(&f("/alerts"), &[attended("3")])),
+        ("silences", silences(&f("/silences"), &[silence], "", &form)),
+        (
+            "availability",
+            availability(&f("/availability"), period, &[whole], |_| [(MARKUP.into(), days)].into()),
+        ),
         ("events", events(&f("/events"), &[event], true, MARKUP, true)),
         ("login", login(&f("/login/x"), MARKUP, "admin")),
         ("message", message(&f("/x"), Message::Failed, &lines, Some(MARKUP))),
@@ -245,7 +271,15 @@ fn a_workload_shows_where_its_name_and_its_addresses_lead() {
         problems: vec![problem.into()],
     };
     db.addresses.push(held);
-    let shown = WorkloadPage { workload: &db, failures: &[], nodes: &[], index: 0, output: Ok("") };
+    let shown = WorkloadPage {
+        workload: &db,
+        failures: &[],
+        failure_count: 0,
+        search: "",
+        nodes: &[],
+        index: 0,
+        output: Ok(""),
+    };
     let page = workload(&frame(Language::English, "/workloads/db"), &shown);
     for text in [
         "db.shop.internal leads to: 10.0.0.100, fd00::9<",
@@ -275,7 +309,15 @@ fn a_workload_shows_what_it_waits_for_and_what_is_missing() {
         until: Some(timestamp(NOW)),
         ..v1::LeftData::default()
     }];
-    let shown = WorkloadPage { workload: &db, failures: &[], nodes: &[], index: 0, output: Ok("") };
+    let shown = WorkloadPage {
+        workload: &db,
+        failures: &[],
+        failure_count: 0,
+        search: "",
+        nodes: &[],
+        index: 0,
+        output: Ok(""),
+    };
     let page = workload(&frame(Language::English, "/workloads/db"), &shown);
     for text in [
         "n2 &#x2f;srv&#x2f;db",
@@ -319,7 +361,7 @@ fn searches_find_the_words_that_the_page_shows() {
         ("instance started", "", "", true),
         ("上启动 n2", "", "", true),
     ] {
-        let page = nodes(&frame, &nodes_, word, None, 1) + &workloads(&frame, &workloads_, word, 1);
+        let page = nodes(&frame, &nodes_, word, None) + &workloads(&frame, &workloads_, word);
         for name in ["n1", "n2"] {
             assert_eq!(page.contains(&format!("id=\"node-{name}\"")), name == of_node, "{word}: {name}");
         }
@@ -347,17 +389,19 @@ fn ids_are_unique() {
 fn the_overview_says_what_is_wrong_and_what_to_do() {
     let nodes = vec![node_of("n1", v1::NodeState::Alive), node_of("n2", v1::NodeState::Dead)];
     let status = status_of(nodes, vec![workload_of("web", 1), workload_of("db", 0)]);
-    let page = overview(&frame(Language::English, "/"), &status, &[failure_of(2, "node", "n2")], &[]);
+    let page = overview_of(&frame(Language::English, "/"), &status, &[failure_of(2, "node", "n2")], &[]);
     assert!(page.contains("1 workload is down. 1 host is lost. 1 workload lacks instances."), "{page}");
     assert!(page.contains("give it more memory"), "{page}");
     assert!(page.find("workload-db") < page.find("workload-web"), "the worst first");
     let mut healthy = status_of(vec![node_of("n1", v1::NodeState::Alive)], Vec::new());
     healthy.health = v1::Health::Healthy.into();
-    assert!(overview(&frame(Language::English, "/"), &healthy, &[], &[]).contains("All is well."));
+    assert!(overview_of(&frame(Language::English, "/"), &healthy, &[], &[]).contains("All is well."));
     healthy.leader = None;
-    assert!(overview(&frame(Language::English, "/"), &healthy, &[], &[]).contains("There is no leader"));
+    assert!(overview_of(&frame(Language::English, "/"), &healthy, &[], &[]).contains("There is no leader"));
     healthy.health = v1::Health::Degraded.into();
-    assert!(overview(&frame(Language::English, "/"), &healthy, &[], &[]).contains("No leader is known yet."));
+    assert!(
+        overview_of(&frame(Language::English, "/"), &healthy, &[], &[]).contains("No leader is known yet.")
+    );
 }
 
 #[test]
@@ -371,10 +415,10 @@ fn stored_texts_are_translated_by_their_ids_and_those_of_users_stay() {
     let alert =
         v1::Alert { summary: texts[0].to_string(), description: texts[1].to_string(), ..alert_of("7") };
     let shown = [AttendedAlert { alert, ..AttendedAlert::default() }];
-    let page = alerts(&Frame { texts: &texts, ..frame(Language::Chinese, "/alerts") }, &shown);
+    let page = alerts_of(&Frame { texts: &texts, ..frame(Language::Chinese, "/alerts") }, &shown);
     assert!(page.contains("<span lang=\"en\">n2 is back</span>"), "{page}");
     assert!(page.contains("<li>渠道 &lt;b&gt; 的测试</li>"), "{page}");
-    let page = alerts(&Frame { texts: &texts, ..frame(Language::English, "/alerts") }, &shown);
+    let page = alerts_of(&Frame { texts: &texts, ..frame(Language::English, "/alerts") }, &shown);
     assert!(page.contains("<li>Test of channel &lt;b&gt;</li>"), "{page}");
 }
 
@@ -386,7 +430,7 @@ fn the_next_step_is_about_what_is_worst_now() {
     lost.diagnosis.as_mut().unwrap().recommended = "run `holdfast node remove <n2>`".into();
     // It runs again for the moment.
     let failures = [lost, failure_of(3, "workload", "web")];
-    let page = overview(&frame(Language::English, "/"), &status, &failures, &[]);
+    let page = overview_of(&frame(Language::English, "/"), &status, &failures, &[]);
     let command = "run <code>holdfast node remove &lt;n2&gt;</code> <a href=\"/failures/2\">";
     assert!(page.contains(command), "{page}");
 }
@@ -406,7 +450,7 @@ fn the_next_step_is_the_most_urgent_one_that_nobody_does() {
     let alert = v1::Alert { summary: "the disk is slow".into(), ..alert_of("7") };
     let mut alerts = [AttendedAlert { alert, ..AttendedAlert::default() }];
     let next = |status: &v1::GetStatusResponse, failures: &[v1::Failure], alerts: &[AttendedAlert]| {
-        let page = overview(&frame(Language::English, "/"), status, failures, alerts);
+        let page = overview_of(&frame(Language::English, "/"), status, failures, alerts);
         let next = page.split("<b>Next:</b> ").nth(1).and_then(|rest| rest.split("</p>").next());
         next.unwrap_or_default().to_owned()
     };
@@ -416,7 +460,7 @@ fn the_next_step_is_the_most_urgent_one_that_nobody_does() {
     assert_eq!(next(&status, &failures, &alerts), reasons[1]);
     status.reasons.remove(1);
     let critical = next(&status, &failures, &alerts);
-    assert_eq!(critical, "the disk is slow <a href=\"/alerts#alert-7\">NodeDead</a>");
+    assert_eq!(critical, "the disk is slow <a href=\"/alerts?id=7\">NodeDead</a>");
     alerts[0].acknowledged_by = Some("anna".into());
     assert_eq!(next(&status, &failures, &alerts), reasons[2]);
     status.reasons.remove(1);
@@ -427,7 +471,7 @@ fn the_next_step_is_the_most_urgent_one_that_nobody_does() {
 fn nothing_is_well_while_an_alert_fires() {
     let mut status = status_of(vec![node_of("n1", v1::NodeState::Alive)], Vec::new());
     (status.health, status.reasons) = (v1::Health::Healthy.into(), Vec::new());
-    let headline = |alert: AttendedAlert| overview(&frame(Language::English, "/"), &status, &[], &[alert]);
+    let headline = |alert: AttendedAlert| overview_of(&frame(Language::English, "/"), &status, &[], &[alert]);
     let alert = alert_of("7");
     let page = headline(AttendedAlert { alert: alert.clone(), ..AttendedAlert::default() });
     assert!(page.contains("An alert is firing.") && page.contains("class=\"health degraded\""), "{page}");
@@ -437,7 +481,15 @@ fn nothing_is_well_while_an_alert_fires() {
 }
 
 fn page_of(workload: &v1::Workload, has_leader: bool) -> String {
-    let page = WorkloadPage { workload, failures: &[], nodes: &[], index: 0, output: Ok("") };
+    let page = WorkloadPage {
+        workload,
+        failures: &[],
+        failure_count: 0,
+        search: "",
+        nodes: &[],
+        index: 0,
+        output: Ok(""),
+    };
     super::workload(&Frame { has_leader, ..frame(Language::English, "/workloads/web") }, &page)
 }
 
@@ -474,7 +526,7 @@ fn daemons_are_not_moved() {
 
 #[test]
 fn times_are_in_utc_for_browsers_to_convert() {
-    let page = alerts(&frame(Language::English, "/alerts"), &[attended("7")]);
+    let page = alerts_of(&frame(Language::English, "/alerts"), &[attended("7")]);
     let time = "<time datetime=\"2026-11-24T23:38:01.042Z\">2026-11-24 23:38:01 UTC</time>";
     assert!(page.contains(&format!("Since {time}, 4 s ago")), "{page}");
 }
@@ -498,7 +550,7 @@ fn large_clusters_have_a_short_overview() {
     });
     let workloads = (0..5_000).map(|n| workload_of(&format!("w{n}"), 2));
     let status = status_of(nodes.collect(), workloads.collect());
-    let page = overview(&frame(Language::English, "/"), &status, &[], &[]);
+    let page = overview_of(&frame(Language::English, "/"), &status, &[], &[]);
     assert!(page.len() < 40_000, "{}", page.len());
     assert!(page.contains("node-n400") && page.contains("All 5000"), "{page}");
 }
@@ -512,7 +564,15 @@ fn the_next_run_is_shown_in_the_zone_of_the_schedule() {
             next_run_at: Some(timestamp(86_400_000)),
             ..workload_of("report", 0)
         };
-        let shown = WorkloadPage { workload: &job, failures: &[], nodes: &[], index: 0, output: Ok("") };
+        let shown = WorkloadPage {
+            workload: &job,
+            failures: &[],
+            failure_count: 0,
+            search: "",
+            nodes: &[],
+            index: 0,
+            output: Ok(""),
+        };
         workload(&frame(Language::English, "/workloads/report"), &shown)
     };
     assert!(page("Asia/Shanghai").contains("next run 1970-01-02 08:00 Asia"));

@@ -1,16 +1,24 @@
 //! The list of workloads, and the page of one.
 
 use super::{
-    Search, failure_row,
+    FEW_ROWS, Page, ROWS, Search, failure_row,
     overview::{running, workload_row},
-    page, value,
+    value,
 };
-use crate::{Frame, condition::Condition};
-use holdfast_proto::v1::{Check, Failure, Instance, VersionState, Workload, WorkloadKind, WorkloadVersion};
+use crate::{
+    Frame,
+    condition::{Condition, KEEPS_FAILING},
+};
+use holdfast_proto::v1::{
+    Failure, Instance, InstanceState, Unplaced, VersionState, Workload, WorkloadKind, WorkloadVersion,
+};
 use minijinja::{Value, context};
+use std::collections::BTreeSet;
 
 /// The most answers of a name that are shown.
 const ANSWERS: usize = 20;
+/// A workload with more instances has a search for them.
+const SEARCH_FROM: usize = 10;
 
 pub(super) fn kind(workload: &Workload) -> Option<String> {
     let kind = workload.kind();
@@ -20,7 +28,7 @@ pub(super) fn kind(workload: &Workload) -> Option<String> {
 
 /// `search` finds parts of names, kinds, states and hosts, in English and as the page shows them.
 #[must_use]
-pub fn workloads(frame: &Frame<'_>, workloads: &[Workload], search: &str, number: usize) -> String {
+pub fn workloads(frame: &Frame<'_>, workloads: &[Workload], search: &str) -> String {
     let wanted = Search::new(search);
     let is_wanted = |(workload, condition): &(&Workload, Condition)| {
         let kind = kind(workload).unwrap_or_default();
@@ -36,18 +44,19 @@ pub fn workloads(frame: &Frame<'_>, workloads: &[Workload], search: &str, number
         .filter(is_wanted)
         .collect();
     found.sort_by_key(|(_, condition)| condition.tone);
-    let count = found.len();
-    let (found, more) = page(found, number);
-    let rows: Vec<Value> =
-        found.iter().map(|(workload, condition)| workload_row(workload, *condition)).collect();
-    let content = context! { workloads => rows, search, count, all => workloads.len(), number, more };
+    let page =
+        Page::new(frame, found, ROWS).value(|(workload, condition)| workload_row(workload, *condition));
+    let content = context! { page, search, all => workloads.len() };
     frame.render("workloads.html", content)
 }
 
 pub struct WorkloadPage<'a> {
     pub workload: &'a Workload,
-    /// Those of its instances, the newest first.
+    /// The first failures of its instances, and the number of all.
     pub failures: &'a [Failure],
+    pub failure_count: usize,
+    /// Finds instances and their checks, by index, state, host and details.
+    pub search: &'a str,
     /// The nodes to which it may be moved.
     pub nodes: &'a [String],
     /// The instance whose output is shown.
@@ -56,21 +65,52 @@ pub struct WorkloadPage<'a> {
     pub output: Result<&'a str, &'a str>,
 }
 
+/// The instances that the search finds, the worst first.
+fn find_instances<'w>(
+    frame: &Frame<'_>,
+    workload: &'w Workload,
+    search: &str,
+) -> Vec<(&'w Instance, Condition)> {
+    let wanted = Search::new(search);
+    let condition = |instance: &Instance| {
+        let is_failing = instance.keeps_failing && instance.state() == InstanceState::Running;
+        let condition = if is_failing { KEEPS_FAILING } else { Condition::of_instance(instance.state()) };
+        condition.if_led(frame.has_leader)
+    };
+    let is_wanted = |(instance, condition): &(&Instance, Condition)| {
+        let (index, state) = (instance.index.to_string(), frame.language.word(condition.word));
+        wanted.finds(&[&index, instance.node(), instance.detail(), condition.word, &state])
+    };
+    let mut found: Vec<_> =
+        workload.instances.iter().map(|one| (one, condition(one))).filter(is_wanted).collect();
+    found.sort_by_key(|(_, condition)| condition.tone);
+    found
+}
+
 #[must_use]
 pub fn workload(frame: &Frame<'_>, shown: &WorkloadPage<'_>) -> String {
     let workload = shown.workload;
-    let instance = |instance: &Instance| {
-        let condition = Condition::of_instance(instance.state());
-        let condition = condition.if_led(frame.has_leader).value();
+    let instances = find_instances(frame, workload, shown.search);
+    let indexes: BTreeSet<u32> = instances.iter().map(|(instance, _)| instance.index).collect();
+    let instance = |(instance, condition): &(&Instance, Condition)| {
         // Usually this is the detail, too.
         let waits = instance.newest_data.as_ref().and_then(|newest| newest.waits.as_ref());
         let waits = waits.filter(|waits| instance.detail.as_ref() != Some(waits));
-        context! { condition, waits, ..value(instance) }
+        context! { condition => condition.value(), waits, ..value(*instance) }
     };
-    let left = workload.instances.iter().flat_map(|instance| {
-        instance.left.iter().map(|left| context! { index => instance.index, ..value(left) })
-    });
-    let check = |check: &Check| Condition::of_check(check.state()).if_led(frame.has_leader).value();
+    let left = workload.instances.iter().flat_map(|one| one.left.iter().map(|left| (one.index, left)));
+    let left = Page::named(frame, "left_page", left.collect(), FEW_ROWS);
+    let checks = workload.checks.iter().enumerate();
+    let mut checks: Vec<(usize, Condition)> = checks
+        .filter(|(_, check)| shown.search.is_empty() || indexes.contains(&check.index))
+        .map(|(at, check)| (at, Condition::of_check(check.state()).if_led(frame.has_leader)))
+        .collect();
+    checks.sort_by_key(|(_, condition)| condition.tone);
+    let check = |(at, condition): &(usize, Condition)| context! { at => *at, condition => condition.value() };
+    // The reasons for the first instance that waits. Those for the others are usually the same.
+    let waiting = workload.placement.first().map(|first| first.index);
+    let unplaced: Vec<&Unplaced> =
+        workload.placement.iter().filter(|one| Some(one.index) == waiting).collect();
     // The newest first, but those that have failed last: people look for one that works.
     let (failed, others): (Vec<&WorkloadVersion>, Vec<&WorkloadVersion>) =
         workload.versions.iter().rev().partition(|version| version.state() == VersionState::RolledBack);
@@ -83,11 +123,16 @@ pub fn workload(frame: &Frame<'_>, shown: &WorkloadPage<'_>) -> String {
         condition => condition.value(),
         running => running(workload, condition),
         kind => kind(workload),
-        instances => workload.instances.iter().take(super::ROWS).map(instance).collect::<Value>(),
+        instances => Page::new(frame, instances, FEW_ROWS).value(instance),
+        search => shown.search,
+        has_search => workload.instances.len() > SEARCH_FROM || !shown.search.is_empty(),
+        unplaced => Page::named(frame, "nodes_page", unplaced, FEW_ROWS).value(|one| context! { node => &one.node, reason => &one.reason }),
+        keeps_failing => workload.instances.iter().any(|instance| instance.keeps_failing),
+        failure_count => shown.failure_count,
         answers => workload.dns_answers.iter().take(ANSWERS).collect::<Value>(),
         more_answers => workload.dns_answers.len().saturating_sub(ANSWERS),
-        left => left.take(super::ROWS).collect::<Value>(),
-        check_conditions => workload.checks.iter().take(super::ROWS).map(check).collect::<Value>(),
+        left => left.value(|(index, left)| context! { index => *index, ..value(*left) }),
+        checks => Page::named(frame, "checks_page", checks, FEW_ROWS).value(check),
         versions => versions.collect::<Value>(),
         failures => shown.failures.iter().map(failure_row).collect::<Value>(),
         nodes => shown.nodes.iter().collect::<Value>(),

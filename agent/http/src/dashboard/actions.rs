@@ -164,7 +164,7 @@ pub async fn add_silence(State(agent): State<Agent>, request: Request) -> Respon
             let form = SilenceForm { matchers: conditions, lasts, comment, error: Some(&why) };
             let silences = data::silences(&agent.backend);
             let frame = order.visitor.answer_frame();
-            page(StatusCode::BAD_REQUEST, pages::silences(&frame, &silences, &form))
+            page(StatusCode::BAD_REQUEST, pages::silences(&frame, &silences, "", &form))
         }
     }
 }

@@ -1,10 +1,10 @@
 //! What pages show, read from this agent's copy of the ledger. Nothing here waits.
 
+use super::{alert_list, failure_list::worst_first};
 use cluster_core::{
-    alerting::Matching,
     availability::{By, uptime_by_day},
     ids::{FailureId, NodeId},
-    ledger::{Alert, Failure, Ledger, Matcher, NodeState, Scheduling, Subject},
+    ledger::{Alert, Ledger, NodeState, Scheduling, Subject},
     recovery::placement::is_candidate,
     text::{Text, catalogue::general},
     time::WallTime,
@@ -17,12 +17,11 @@ use holdfast_api::{
 use holdfast_common::{clock, limits::LEDGER_BEHIND};
 use holdfast_dashboard::{
     Language,
-    pages::{AttendedAlert, ROWS, Record, Search, finds_event},
+    pages::{ALERT_LABELS, ALERT_RUNBOOK, ALERT_SUBJECT, AttendedAlert, Days, ROWS, Search, finds_event},
 };
 use holdfast_proto::v1;
 use std::{
-    cmp::Reverse,
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -30,10 +29,6 @@ use std::{
 const SUMMARY_ROWS: usize = 30;
 /// Failures on the page of a node or a workload.
 const RELATED: usize = 20;
-/// The most nodes that a form offers.
-const TARGETS: usize = 500;
-/// The most subjects whose availability is shown day by day.
-const RECORDS: usize = 200;
 const DAY_MS: u64 = 86_400_000;
 
 pub fn read<R>(backend: &Backend, f: impl FnOnce(&ApiView<'_>) -> R) -> R {
@@ -83,58 +78,24 @@ pub struct Overview {
     pub status: v1::GetStatusResponse,
     pub failures: Vec<v1::Failure>,
     pub alerts: Vec<AttendedAlert>,
+    /// How many more alerts of each name fire.
+    pub left_out: BTreeMap<String, usize>,
 }
 
 pub fn overview(backend: &Backend) -> Overview {
     let raft = backend.raft.view();
     let is_current = raft.committed.saturating_sub(raft.applied) <= LEDGER_BEHIND;
-    let silences = silences_in_force(backend);
+    let silences = alert_list::silences_in_force(backend);
     read(backend, |view| {
-        let mut open: Vec<(FailureId, &Failure)> = view.ledger.unended_failures().collect();
-        // What isn't acknowledged comes first, and then what isn't a consequence of another failure.
-        open.sort_by_key(|(id, f)| (f.acknowledged_at.is_some(), f.caused_by.is_some(), Reverse(*id)));
-        let mut firing: Vec<(&u64, &Alert)> =
-            view.ledger.alerts.iter().filter(|(_, alert)| alert.ends_at.is_none()).collect();
-        firing.sort_by_key(|(id, alert)| Reverse((alert.severity, **id)));
+        let open = worst_first(view.ledger.unended_failures());
+        let (alerts, left_out) = alert_list::summary(view, &silences, SUMMARY_ROWS);
         Overview {
             status: view.summary(is_current && view.live.leader.is_some()),
             failures: open.iter().take(SUMMARY_ROWS).map(|(id, f)| view.failure(*id, f)).collect(),
-            alerts: firing
-                .iter()
-                .take(SUMMARY_ROWS)
-                .map(|(id, a)| attended(view, **id, a, &silences))
-                .collect(),
+            alerts,
+            left_out,
         }
     })
-}
-
-/// The silences in force. Their conditions are compiled while the ledger isn't locked, as that takes a while.
-fn silences_in_force(backend: &Backend) -> Vec<(v1::Silence, Matching)> {
-    let in_force: Vec<(v1::Silence, Vec<Matcher>)> = read(backend, |view| {
-        let silences = view.ledger.silences.iter();
-        let silences = silences.filter(|(_, s)| s.starts_at <= view.now && view.now < s.ends_at);
-        silences.map(|(id, s)| (silence::to_wire(view, *id, s), s.matchers.clone())).collect()
-    });
-    let compiled =
-        |(silence, matchers): (v1::Silence, Vec<Matcher>)| Some((silence, Matching::of(&matchers).ok()?));
-    in_force.into_iter().filter_map(compiled).collect()
-}
-
-/// An alert with its acknowledgement and its silence.
-fn attended(
-    view: &ApiView<'_>,
-    id: u64,
-    alert: &Alert,
-    silences: &[(v1::Silence, Matching)],
-) -> AttendedAlert {
-    let failure = alert.failure.and_then(|id| view.ledger.failures.get(&id));
-    let fires = alert.ends_at.is_none();
-    let silence = silences.iter().find(|(_, matching)| fires && matching.takes(alert));
-    AttendedAlert {
-        alert: view.alert(id, alert),
-        acknowledged_by: failure.and_then(|failure| failure.acknowledged_by.clone()),
-        silence: silence.map(|(silence, _)| silence.clone()),
-    }
 }
 
 /// The stored form of the sentences in these failures and alerts, if the page translates them.
@@ -162,26 +123,16 @@ pub fn texts(
     texts
 }
 
-/// The failures of a page, the newest first, and whether there are more.
-pub fn failures(backend: &Backend, only_open: bool, page: usize) -> (Vec<v1::Failure>, bool) {
-    let skipped = page.saturating_sub(1).saturating_mul(ROWS);
-    read(backend, |view| {
-        let wanted = |(_, failure): &(&FailureId, &Failure)| !only_open || !failure.has_ended();
-        let mut rest = view.ledger.failures.iter().rev().filter(wanted).skip(skipped);
-        let shown = rest.by_ref().take(ROWS).map(|(id, failure)| view.failure(*id, failure)).collect();
-        (shown, rest.next().is_some())
-    })
-}
-
-/// The newest failures that are about this subject.
-fn related(view: &ApiView<'_>, is_about: impl Fn(&Subject) -> bool) -> Vec<v1::Failure> {
-    let failures = view.ledger.failures.iter().rev().filter(|(_, failure)| is_about(&failure.subject));
-    failures.take(RELATED).map(|(id, failure)| view.failure(*id, failure)).collect()
+/// The first failures that are about this subject, and the number of all.
+fn related(view: &ApiView<'_>, is_about: impl Fn(&Subject) -> bool) -> (Vec<v1::Failure>, usize) {
+    let failures = view.ledger.failures.iter().map(|(id, failure)| (*id, failure));
+    let failures = worst_first(failures.filter(|(_, failure)| is_about(&failure.subject)));
+    (failures.iter().take(RELATED).map(|(id, failure)| view.failure(*id, failure)).collect(), failures.len())
 }
 
 pub struct FailurePage {
     pub failure: v1::Failure,
-    pub alerts: Vec<v1::Alert>,
+    pub alerts: Vec<AttendedAlert>,
     /// The host on which it happened.
     pub node: Option<NodeId>,
 }
@@ -197,10 +148,9 @@ pub fn failure(backend: &Backend, id: u64) -> Option<FailurePage> {
                 failure.steps.iter().find_map(|step| step.from).or_else(placed)
             }
         };
-        let alerts = failure.alerts.iter().filter_map(|id| Some((*id, view.ledger.alerts.get(id)?)));
         Some(FailurePage {
             failure: view.failure(FailureId(id), failure),
-            alerts: alerts.map(|(id, alert)| view.alert(id, alert)).collect(),
+            alerts: failure.alerts.iter().filter_map(|id| alert_list::attended(view, *id, &[])).collect(),
             node,
         })
     })
@@ -210,6 +160,7 @@ pub struct NodePage {
     pub id: NodeId,
     pub node: v1::Node,
     pub failures: Vec<v1::Failure>,
+    pub failure_count: usize,
     /// Its workloads that stop if it is drained.
     pub stopping: Vec<String>,
 }
@@ -217,8 +168,8 @@ pub struct NodePage {
 pub fn node(backend: &Backend, name: &str) -> Option<NodePage> {
     read(backend, |view| {
         let id = view.find_node(name)?;
-        let failures = related(view, |subject| *subject == Subject::Node(id));
-        Some(NodePage { id, node: view.node(id), failures, stopping: stopping(view, id) })
+        let (failures, failure_count) = related(view, |subject| *subject == Subject::Node(id));
+        Some(NodePage { id, node: view.node(id), failures, failure_count, stopping: stopping(view, id) })
     })
 }
 
@@ -237,6 +188,7 @@ fn stopping(view: &ApiView<'_>, id: NodeId) -> Vec<String> {
 pub struct WorkloadPage {
     pub workload: v1::Workload,
     pub failures: Vec<v1::Failure>,
+    pub failure_count: usize,
     /// The nodes that get work.
     pub targets: Vec<String>,
 }
@@ -250,42 +202,51 @@ pub fn workload(backend: &Backend, name: &str) -> Option<WorkloadPage> {
             node.state == NodeState::Alive && node.scheduling == Scheduling::Eligible
         };
         let targets = view.ledger.nodes.values().filter(gets_work).map(|node| node.profile.name.clone());
-        let mut targets: Vec<String> = targets.take(TARGETS).collect();
+        let mut targets: Vec<String> = targets.collect();
         targets.sort_unstable();
+        let (failures, failure_count) =
+            related(view, |subject| matches!(subject, Subject::Workload(of, _) if of == name));
         Some(WorkloadPage {
             workload: v1::Workload { placement, ..workload },
-            failures: related(view, |subject| matches!(subject, Subject::Workload(of, _) if of == name)),
+            failures,
+            failure_count,
             targets,
         })
     })
 }
 
-/// The newest alerts of each state, the newest first.
-pub fn alerts(backend: &Backend) -> Vec<AttendedAlert> {
-    let silences = silences_in_force(backend);
-    read(backend, |view| {
-        let of_state = |fires: bool| {
-            view.ledger
-                .alerts
-                .iter()
-                .rev()
-                .filter(move |(_, alert)| alert.ends_at.is_none() == fires)
-                .take(ROWS)
-        };
-        let shown = of_state(true).chain(of_state(false));
-        shown.map(|(id, alert)| attended(view, *id, alert, &silences)).collect()
-    })
-}
-
 pub fn silences(backend: &Backend) -> Vec<v1::Silence> {
     read(backend, |view| {
-        let silences = view.ledger.silences.iter().rev().take(ROWS);
+        let silences = view.ledger.silences.iter().rev();
         silences.map(|(id, silence)| silence::to_wire(view, *id, silence)).collect()
     })
 }
 
 /// The newest events before the entry `before` that contain the text, and whether there are more.
 pub fn events(
+    backend: &Backend,
+    is_audit: bool,
+    search: &str,
+    before: u64,
+    language: Language,
+) -> (Vec<v1::Event>, bool) {
+    let (mut events, more) = find_events(backend, is_audit, search, before, language);
+    backend.read(|ledger| {
+        for event in &mut events {
+            let Some((id, alert)) = alert_of(ledger, event) else { continue };
+            event.fields.insert(ALERT_SUBJECT.to_owned(), alert_list::subject(ledger, alert));
+            event.fields.extend(alert_list::runbook(ledger, id).map(|url| (ALERT_RUNBOOK.to_owned(), url)));
+        }
+    });
+    (events, more)
+}
+
+fn alert_of<'l>(ledger: &'l Ledger, event: &v1::Event) -> Option<(u64, &'l Alert)> {
+    let id = event.fields.get("alert")?.parse().ok()?;
+    Some((id, ledger.alerts.get(&id)?))
+}
+
+fn find_events(
     backend: &Backend,
     is_audit: bool,
     search: &str,
@@ -308,7 +269,7 @@ pub fn events(
 /// words would be translated where they resemble a sentence of Holdfast.
 pub fn event_texts(backend: &Backend, language: Language, events: &[v1::Event]) -> Vec<Text> {
     let text_of = |ledger: &Ledger, event: &v1::Event| {
-        let alert = ledger.alerts.get(&event.fields.get("alert")?.parse().ok()?)?;
+        let (_, alert) = alert_of(ledger, event)?;
         let stored = [&alert.summary, &alert.resolution].map(|text| alert.translatable(text));
         let named = stored.clone().map(|text| general::DETAIL.with(&[&alert.name, &text]));
         stored.into_iter().chain(named).find(|text| text.as_str() == event.summary)
@@ -319,9 +280,14 @@ pub fn event_texts(backend: &Backend, language: Language, events: &[v1::Event]) 
 
 /// The events or the audit trail, the newest first.
 fn newest(ledger: &Ledger, is_audit: bool) -> Box<dyn Iterator<Item = v1::Event> + '_> {
+    let with_labels = |mut event: v1::Event| {
+        let labels = alert_of(ledger, &event).map(|(_, alert)| alert_list::labels(alert));
+        event.fields.extend(labels.map(|labels| (ALERT_LABELS.to_owned(), labels)));
+        event
+    };
     match is_audit {
         true => Box::new(ledger.access.audit.iter().rev().map(|record| view::audit(record))),
-        false => Box::new(ledger.events.iter().rev().map(|event| view::event(event))),
+        false => Box::new(ledger.events.iter().rev().map(|event| view::event(event)).map(with_labels)),
     }
 }
 
@@ -337,32 +303,37 @@ fn whole_entries(events: impl Iterator<Item = v1::Event>) -> (Vec<v1::Event>, bo
     (found, false)
 }
 
-/// The availability since the first of these days, of the worst subjects also day by day.
-pub fn availability(backend: &Backend, by: v1::AvailabilityBy, days: u32) -> Vec<Record> {
+/// The start of the first of these days. They are whole days in UTC, of which today is the last one.
+fn first_day(now: WallTime, days: u32) -> u64 {
+    now.0 - now.0 % DAY_MS - u64::from(days.saturating_sub(1)) * DAY_MS
+}
+
+/// The availability since the first of these days.
+pub fn availability(backend: &Backend, by: v1::AvailabilityBy, days: u32) -> Vec<v1::Availability> {
+    read(backend, |view| view.availability(by, Some(WallTime(first_day(view.now, days)))))
+}
+
+/// The up-time of these subjects on each day.
+pub fn days(
+    backend: &Backend,
+    by: v1::AvailabilityBy,
+    days: u32,
+    names: &BTreeSet<String>,
+) -> BTreeMap<String, Days> {
     let kind = match by {
         v1::AvailabilityBy::Node => By::Node,
         v1::AvailabilityBy::Zone => By::Zone,
         v1::AvailabilityBy::Workload | v1::AvailabilityBy::Unspecified => By::Workload,
     };
     read(backend, |view| {
-        let now = view.now.0;
-        // Whole days in UTC, of which today is the last one.
-        let first = now - now % DAY_MS - u64::from(days.saturating_sub(1)) * DAY_MS;
+        let (now, first) = (view.now.0, first_day(view.now, days));
         let bounds: Vec<(WallTime, WallTime)> = (0..u64::from(days))
             .map(|day| first + day * DAY_MS)
             .map(|start| (WallTime(start), WallTime((start + DAY_MS).min(now))))
             .collect();
-        let mut whole = view.availability(by, Some(WallTime(first)));
-        whole.sort_by(|a, b| a.uptime_ratio.total_cmp(&b.uptime_ratio));
-        let name = |one: &v1::Availability| one.subject.as_ref().map(|s| s.name.clone()).unwrap_or_default();
-        let names: BTreeSet<String> = whole.iter().take(RECORDS).map(name).collect();
-        let by_day = uptime_by_day(view.ledger, kind, &names, &bounds);
+        let by_day = uptime_by_day(view.ledger, kind, names, &bounds);
         let date = |at: &WallTime| holdfast_notify::text::rfc3339(*at).chars().take(10).collect::<String>();
         let dates: Vec<String> = bounds.iter().map(|(from, _)| date(from)).collect();
-        let record = |whole: v1::Availability| {
-            let up = by_day.get(&name(&whole)).cloned().unwrap_or_default();
-            Record { whole, days: dates.iter().cloned().zip(up).collect() }
-        };
-        whole.into_iter().map(record).collect()
+        by_day.into_iter().map(|(name, up)| (name, dates.iter().cloned().zip(up).collect())).collect()
     })
 }

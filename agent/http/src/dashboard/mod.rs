@@ -4,13 +4,18 @@
 //! serves them, also without a leader. `actions` sends requests to the API, as the command line does.
 
 mod actions;
+mod alert_list;
 pub mod certificate;
-mod data;
+pub(super) mod data;
+mod failure_list;
 mod live;
 mod login;
 mod reading;
+mod search;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tests_of_lists;
 mod visitor;
 
 pub(super) use data::OverviewCache;

@@ -1,6 +1,6 @@
 //! The pages that show something.
 
-use super::{data, page, visitor::Visitor};
+use super::{alert_list, data, failure_list, page, visitor::Visitor};
 use crate::{Agent, POINTER, text};
 use axum::{
     extract::{FromRequestParts as _, Path, Query, Request, State},
@@ -10,7 +10,7 @@ use axum::{
 use holdfast_api::{backend::Backend, in_process::Client};
 use holdfast_dashboard::{
     Frame,
-    pages::{self, Message, NodePage, Period, SilenceForm, WorkloadPage},
+    pages::{self, AlertFilter, FailureFilter, Message, NodePage, Period, SilenceForm, WorkloadPage},
 };
 use holdfast_proto::v1::{AvailabilityBy, GetNodeRecordingResponse};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -53,8 +53,9 @@ fn number(query: &BTreeMap<String, String>, name: &str) -> Option<u64> {
     query.get(name)?.trim().parse().ok()
 }
 
-fn page_number(query: &BTreeMap<String, String>) -> usize {
-    number(query, "page").and_then(|page| usize::try_from(page).ok()).unwrap_or(1).max(1)
+/// The words that the visitor searches for.
+fn search(query: &BTreeMap<String, String>) -> &str {
+    query.get("q").map_or("", String::as_str)
 }
 
 /// Programs that don't ask for HTML get a line of text, as from 0.1.0.
@@ -78,17 +79,20 @@ pub async fn overview(State(agent): State<Agent>, request: Request) -> Response 
             &found.status,
             &found.failures,
             &found.alerts,
+            &found.left_out,
         ))
     })
     .await
 }
 
 pub async fn failures(State(agent): State<Agent>, visitor: Visitor, Query(query): Parameters) -> Response {
-    let (only_open, number) = (query.contains_key("open"), page_number(&query));
     show(&agent, visitor, move |backend, frame| {
-        let (failures, more) = data::failures(backend, only_open, number);
-        let texts = data::texts(backend, frame.language, &failures, &[]);
-        Some(pages::failures(&Frame { texts: &texts, ..*frame }, &failures, only_open, number, more))
+        let subject =
+            ["node", "workload"].into_iter().find_map(|kind| Some((kind, query.get(kind)?.as_str())));
+        let filter = FailureFilter { search: search(&query), only_open: query.contains_key("open"), subject };
+        let page = failure_list::page(backend, frame, filter);
+        let texts = data::texts(backend, frame.language, &page.rows, &[]);
+        Some(pages::failures(&Frame { texts: &texts, ..*frame }, &page, filter))
     })
     .await
 }
@@ -101,7 +105,7 @@ pub async fn failure(State(agent): State<Agent>, visitor: Visitor, Path(id): Pat
     };
     show(&agent, visitor, move |backend, frame| {
         let found = found?;
-        let alerts: Vec<_> = found.alerts.iter().collect();
+        let alerts: Vec<_> = found.alerts.iter().map(|shown| &shown.alert).collect();
         let texts = data::texts(backend, frame.language, std::slice::from_ref(&found.failure), &alerts);
         Some(pages::failure(
             &Frame { texts: &texts, ..*frame },
@@ -123,9 +127,7 @@ async fn recording(backend: &Backend, node: cluster_core::ids::NodeId) -> GetNod
 pub async fn nodes(State(agent): State<Agent>, visitor: Visitor, Query(query): Parameters) -> Response {
     show(&agent, visitor, move |backend, frame| {
         let nodes = data::read(backend, |view| view.nodes());
-        let (search, zone) =
-            (query.get("q").map_or("", String::as_str), query.get("zone").map(String::as_str));
-        Some(pages::nodes(frame, &nodes, search, zone, page_number(&query)))
+        Some(pages::nodes(frame, &nodes, search(&query), query.get("zone").map(String::as_str)))
     })
     .await
 }
@@ -144,6 +146,7 @@ pub async fn node(State(agent): State<Agent>, visitor: Visitor, Path(name): Path
             &NodePage {
                 node: &found.node,
                 failures: &found.failures,
+                failure_count: found.failure_count,
                 recording: &recording,
                 stopping: &found.stopping,
             },
@@ -155,8 +158,7 @@ pub async fn node(State(agent): State<Agent>, visitor: Visitor, Path(name): Path
 pub async fn workloads(State(agent): State<Agent>, visitor: Visitor, Query(query): Parameters) -> Response {
     show(&agent, visitor, move |backend, frame| {
         let workloads = data::read(backend, |view| view.workload_states());
-        let search = query.get("q").map_or("", String::as_str);
-        Some(pages::workloads(frame, &workloads, search, page_number(&query)))
+        Some(pages::workloads(frame, &workloads, search(&query)))
     })
     .await
 }
@@ -184,6 +186,8 @@ pub async fn workload(
         let page = WorkloadPage {
             workload: &found.workload,
             failures: &found.failures,
+            failure_count: found.failure_count,
+            search: search(&query),
             nodes: &found.targets,
             index,
             output: output.as_deref().map_err(String::as_str),
@@ -193,12 +197,17 @@ pub async fn workload(
     .await
 }
 
-pub async fn alerts(State(agent): State<Agent>, visitor: Visitor) -> Response {
-    show(&agent, visitor, |backend, frame| {
-        let found = data::alerts(backend);
-        let alerts: Vec<_> = found.iter().map(|shown| &shown.alert).collect();
+pub async fn alerts(State(agent): State<Agent>, visitor: Visitor, Query(query): Parameters) -> Response {
+    show(&agent, visitor, move |backend, frame| {
+        let filter = AlertFilter {
+            search: search(&query),
+            only_ended: query.contains_key("ended"),
+            id: number(&query, "id"),
+        };
+        let page = alert_list::page(backend, frame, filter);
+        let alerts: Vec<_> = page.rows.iter().map(|shown| &shown.alert).collect();
         let texts = data::texts(backend, frame.language, &[], &alerts);
-        Some(pages::alerts(&Frame { texts: &texts, ..*frame }, &found))
+        Some(pages::alerts(&Frame { texts: &texts, ..*frame }, &page, filter))
     })
     .await
 }
@@ -209,7 +218,7 @@ pub async fn silences(State(agent): State<Agent>, visitor: Visitor, Query(query)
         let [matchers, lasts, comment] =
             ["matchers", "lasts", "comment"].map(|name| query.get(name).map_or("", String::as_str));
         let form = SilenceForm { matchers, lasts, comment, error: None };
-        Some(pages::silences(frame, &data::silences(backend), &form))
+        Some(pages::silences(frame, &data::silences(backend), search(&query), &form))
     })
     .await
 }
@@ -228,15 +237,21 @@ pub async fn availability(
         let days =
             number(&query, "days").and_then(|days| DAYS.into_iter().find(|known| u64::from(*known) == days));
         let days = days.unwrap_or(30);
-        let period = Period { by, days, target: query.get("target").map_or("", |target| target.trim()) };
-        Some(pages::availability(frame, period, data::availability(backend, of, days)))
+        let period = Period {
+            by,
+            days,
+            target: query.get("target").map_or("", |target| target.trim()),
+            search: search(&query),
+        };
+        let subjects = data::availability(backend, of, days);
+        Some(pages::availability(frame, period, &subjects, |names| data::days(backend, of, days, names)))
     })
     .await
 }
 
 pub async fn events(State(agent): State<Agent>, visitor: Visitor, Query(query): Parameters) -> Response {
     show(&agent, visitor, move |backend, frame| {
-        let (is_audit, search) = (query.contains_key("audit"), query.get("q").map_or("", String::as_str));
+        let (is_audit, search) = (query.contains_key("audit"), search(&query));
         let before = number(&query, "before").unwrap_or(u64::MAX);
         let (events, more) = data::events(backend, is_audit, search, before, frame.language);
         let texts = data::event_texts(backend, frame.language, &events);

@@ -19,7 +19,7 @@ use rustix::time::{ClockId, clock_gettime};
 use std::{sync::Arc, time::Duration};
 use tokio::net::TcpListener;
 
-struct Site {
+pub(super) struct Site {
     agent: TestAgent,
     agents: SharedLedger,
     client: Client,
@@ -35,7 +35,7 @@ impl Site {
         Self::of(&stage).await
     }
 
-    async fn of(stage: &TestCluster) -> Self {
+    pub(super) async fn of(stage: &TestCluster) -> Self {
         let agents = SharedLedger::of(stage);
         let agent = agents.agent(1, stage.live.clone());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -49,7 +49,7 @@ impl Site {
         Self { agent, agents, client, base }
     }
 
-    async fn get(&self, path: &str, headers: &[(&str, &str)]) -> (u16, String) {
+    pub(super) async fn get(&self, path: &str, headers: &[(&str, &str)]) -> (u16, String) {
         let mut request = self.client.get(format!("{}{path}", self.base)).header("accept", "text/html");
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -362,7 +362,7 @@ async fn the_overview_of_a_large_cluster_is_quick() {
         is_live: true,
         texts: &[],
     };
-    let page = pages::overview(&frame, &found.status, &found.failures, &found.alerts);
+    let page = pages::overview(&frame, &found.status, &found.failures, &found.alerts, &found.left_out);
     let whole = cpu_time() - before;
     println!("read in {read:?}, shown after {whole:?}, {} bytes", page.len());
     let limit = if cfg!(debug_assertions) { Duration::from_secs(5) } else { Duration::from_millis(200) };
