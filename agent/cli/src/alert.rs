@@ -16,7 +16,10 @@ use holdfast_proto::v1::{
     Alert, AlertStatus, ApplyAlertingResponse, ListAlertsRequest, Notification, NotificationState,
     PlanAction, PlanAlertingRequest, TestChannelRequest,
 };
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 #[derive(Clone, Debug, Subcommand, PartialEq, Eq)]
 pub enum AlertCommand {
@@ -197,6 +200,30 @@ fn summary(alert: &Alert) -> String {
     subject::summary_with_labels(&alert.dedup_key, &labels, &alert.summary)
 }
 
+/// The summary of each alert. Where two would be equal, the labels that differ follow.
+fn distinct_summaries(alerts: &[Alert]) -> Vec<String> {
+    let mut summaries: Vec<String> = alerts.iter().map(summary).collect();
+    let mut alike: BTreeMap<(&str, String), Vec<usize>> = BTreeMap::new();
+    for (at, alert) in alerts.iter().enumerate() {
+        alike.entry((&alert.alert, summaries[at].clone())).or_default().push(at);
+    }
+    for group in alike.values() {
+        for at in group {
+            let labels = alerts[*at].labels.iter();
+            let differing = labels.filter(|(name, value)| {
+                group.iter().any(|other| alerts[*other].labels.get(*name) != Some(*value))
+            });
+            let mut differing: Vec<String> =
+                differing.map(|(name, value)| format!("{name}={value}")).collect();
+            differing.sort_unstable();
+            if !differing.is_empty() {
+                summaries[*at] = format!("{}; {}", summaries[*at], differing.join(", "));
+            }
+        }
+    }
+    summaries
+}
+
 fn list(alerts: &[Alert], view: RenderContext) -> String {
     if alerts.is_empty() {
         return "No alert so far.\n".into();
@@ -210,7 +237,7 @@ fn list(alerts: &[Alert], view: RenderContext) -> String {
 
 pub fn table(alerts: &[Alert], view: RenderContext) -> Table {
     let mut table = Table::new(&["ALERT", "STATUS", "SEVERITY", "BEGAN", "ENDED", "SENT", "SUMMARY"]);
-    for alert in alerts {
+    for (alert, summary) in alerts.iter().zip(distinct_summaries(alerts)) {
         let firing = alert.status() == AlertStatus::Firing;
         table.row([
             or_dash(&alert.alert).into(),
@@ -222,7 +249,7 @@ pub fn table(alerts: &[Alert], view: RenderContext) -> Table {
             ago(alert.starts_at.as_ref(), view).into(),
             ago(alert.ends_at.as_ref(), view).into(),
             delivery_summary(alert).into(),
-            or_dash(&summary(alert)).into(),
+            or_dash(&summary).into(),
         ]);
     }
     table
@@ -285,6 +312,17 @@ mod tests {
     use prost_types::Timestamp;
 
     const VIEW: RenderContext = RenderContext { now_ms: 60_000, color: false };
+
+    #[test]
+    fn equal_summaries_get_the_labels_that_differ() {
+        let alert = |node: &str| Alert {
+            summary: "too hot".into(),
+            labels: [("node".to_owned(), node.to_owned()), ("zone".to_owned(), "a".to_owned())].into(),
+            ..Alert::default()
+        };
+        assert_eq!(distinct_summaries(&[alert("n1"), alert("n2")]), ["too hot; node=n1", "too hot; node=n2"]);
+        assert_eq!(distinct_summaries(&[alert("n1")]), ["too hot"]);
+    }
 
     #[test]
     fn failed_notifications_are_listed_with_their_reason() {
