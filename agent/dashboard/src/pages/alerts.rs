@@ -58,7 +58,10 @@ pub struct AlertFilter<'a> {
 pub fn alerts(frame: &Frame<'_>, page: &Page<AttendedAlert>, filter: AlertFilter<'_>) -> String {
     let row = |shown: &AttendedAlert| {
         let has_bullets = shown.alert.description.lines().any(is_list_item);
-        context! { matchers => matchers(&shown.alert), has_bullets, ..shown.row() }
+        let is_beside =
+            |(name, value): (&String, &String)| shown.subject.contains(&format!("{name}={value}"));
+        let has_other_labels = !shown.alert.labels.iter().all(is_beside);
+        context! { matchers => matchers(&shown.alert), has_bullets, has_other_labels, ..shown.row() }
     };
     let content = context! {
         page => page.value(row),

@@ -25,9 +25,11 @@ pub fn events(frame: &Frame<'_>, events: &[Event], is_audit: bool, search: &str,
     frame.render("events.html", context! { events => rows, is_audit, search, oldest, more, is_older })
 }
 
-/// What the event is about, unless its text says so.
+/// The labels of an alert, or the subject of a call whose record says only that it was done or rejected.
 fn about(event: &Event) -> Option<&str> {
-    let subject = Some(&event.subject).filter(|subject| !event.summary.contains(*subject));
+    let is_bare = event.r#type() == EventType::Audit
+        && [": done", ": rejected"].iter().any(|end| event.summary.contains(end));
+    let subject = Some(&event.subject).filter(|subject| is_bare && !event.summary.contains(*subject));
     event.fields.get(ALERT_SUBJECT).or(subject).map(String::as_str)
 }
 
