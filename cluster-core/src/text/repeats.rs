@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// Fewer events than this stay apart.
-const EVENTS_LEAST: usize = 3;
+pub const EVENTS_LEAST: usize = 3;
 /// An event repeats another one only within this time.
 const EVENTS_WITHIN_MS: u64 = 15 * 60 * 1_000;
 /// Words before a number that only counts.

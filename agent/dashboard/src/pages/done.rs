@@ -9,6 +9,7 @@ const NAMED: usize = 5;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Done {
     Acknowledged,
+    Unacknowledged,
     /// With the workloads of the node that no other node can run.
     Drained(Vec<String>),
     Undrained,
@@ -36,6 +37,7 @@ pub fn done(language: Language, done: &Done, subject: &str) -> Notice {
     let of = [subject.to_owned()];
     let text = match done {
         Done::Acknowledged => language.say("Failure {0} is acknowledged.", &of),
+        Done::Unacknowledged => language.say("Failure {0} isn't acknowledged any more.", &of),
         Done::Drained(_) => language.say("{0} is being drained.", &of),
         Done::Undrained => language.say("{0} gets work again.", &of),
         Done::Started => language.say("{0} is being started.", &of),

@@ -2,7 +2,11 @@
 
 use super::{Search, value};
 use crate::{Frame, Language};
-use holdfast_proto::v1::{Event, EventType};
+use cluster_core::text::repeats::{Repeated, fold_events, likeness};
+use holdfast_proto::{
+    milliseconds,
+    v1::{Event, EventType},
+};
 use minijinja::{Value, context};
 use prost_types::Timestamp;
 
@@ -16,13 +20,26 @@ pub const ALERT_RUNBOOK: &str = "alert_runbook";
 #[must_use]
 pub fn events(frame: &Frame<'_>, events: &[Event], is_audit: bool, search: &str, more: bool) -> String {
     let oldest = events.last().map(|event| event.index);
-    let row = |event: &Event| {
-        let runbook = event.fields.get(ALERT_RUNBOOK);
-        context! { kind => kind(event), about => about(event), runbook, ..value(event) }
+    let row = |Repeated { first: event, last: earliest, count }: Repeated<'_, Event>| {
+        let (runbook, since) = (event.fields.get(ALERT_RUNBOOK), earliest.time.as_ref().and_then(time));
+        context! { kind => kind(event), about => about(event), runbook, count, since, ..value(event) }
     };
-    let rows: Vec<Value> = events.iter().map(row).collect();
+    let rows: Vec<Value> = match is_audit {
+        true => events.iter().map(|event| row(Repeated { first: event, last: event, count: 1 })).collect(),
+        false => {
+            let time_ms = |event: &Event| event.time.as_ref().map_or(0, milliseconds);
+            fold_events(events, repeat_key, time_ms).into_iter().map(row).collect()
+        }
+    };
     let is_older = frame.path.split(['?', '&']).any(|pair| pair.starts_with("before="));
     frame.render("events.html", context! { events => rows, is_audit, search, oldest, more, is_older })
+}
+
+/// The same for events that repeat each other.
+#[must_use]
+pub fn repeat_key(event: &Event) -> String {
+    let labels = event.fields.get(ALERT_LABELS).map_or("", String::as_str);
+    format!("{}\n{}\n{labels}\n{}", event.r#type, event.subject, likeness(&event.summary))
 }
 
 /// The labels of an alert, or the subject of a call whose record says only that it was done or rejected.

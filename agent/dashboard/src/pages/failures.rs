@@ -2,6 +2,10 @@
 
 use super::{AttendedAlert, Page, events::time, failure_row, has_ended, value};
 use crate::{Frame, Language, condition::Condition, format::duration, unusual};
+use cluster_core::{
+    limits::{STEPS_MAX, is_evidence_full},
+    text::repeats::{Repeated, fold, fold_lines, likeness},
+};
 use holdfast_proto::{
     milliseconds,
     v1::{Failure, GetNodeRecordingResponse, Step, StepAction},
@@ -68,14 +72,11 @@ fn begin(failure: &Failure) -> Option<u64> {
 
 /// Different lines with the number of their repetitions.
 fn different(lines: &[String]) -> Vec<Value> {
-    let mut different: Vec<(&String, usize)> = Vec::new();
-    for line in lines {
-        match different.iter_mut().find(|(known, _)| *known == line) {
-            Some((_, count)) => *count += 1,
-            None => different.push((line, 1)),
-        }
-    }
-    different.into_iter().map(|(text, count)| context! { text, count }).collect()
+    let or_more = is_evidence_full(lines);
+    fold_lines(lines)
+        .iter()
+        .map(|line| context! { text => line.last, count => line.count, or_more })
+        .collect()
 }
 
 /// The phases from the loss to the recovery. Their places in the chart are in thousandths of the whole time.
@@ -132,8 +133,8 @@ fn story(language: Language, failure: &Failure) -> Vec<Value> {
         (failure.acknowledged_at, language.say("Acknowledged by {0}", &by)),
     ];
     let times = times.into_iter().filter_map(|(at, text)| Some((at?, text)));
-    let steps = failure.steps.iter().filter_map(|step| Some((step.started_at?, describe(language, step))));
-    let mut moments: Vec<(Timestamp, String)> = before.chain(times).chain(steps).collect();
+    let mut moments: Vec<(Timestamp, String)> =
+        before.chain(times).chain(steps(language, &failure.steps)).collect();
     // Moments at the same time stay in the order above.
     moments.sort_by_key(|(at, _)| milliseconds(at));
     let moment = |(at, text): (Timestamp, String)| {
@@ -142,6 +143,24 @@ fn story(language: Language, failure: &Failure) -> Vec<Value> {
         context! { at => time(&at), offset => format!("{sign}{}", duration(language, ms.abs_diff(begin))), text }
     };
     moments.into_iter().map(moment).collect()
+}
+
+/// Steps that went the same way are told once.
+fn steps(language: Language, steps: &[Step]) -> Vec<(Timestamp, String)> {
+    let tell = |Repeated { first, last, count }: Repeated<'_, Step>| {
+        let (began, text) = (first.started_at?, describe(language, first));
+        let within = duration(language, milliseconds(&last.started_at?).abs_diff(milliseconds(&began)));
+        let values = [text.clone(), count.to_string(), within];
+        let text = match count {
+            1 => text,
+            // The ledger has dropped earlier ones.
+            _ if steps.len() >= STEPS_MAX => language.say("{0}, {1} times or more within {2}", &values),
+            _ => language.say("{0}, {1} times within {2}", &values),
+        };
+        Some((began, text))
+    };
+    let folded = fold(steps, |step| (step.action, &step.to, &step.outcome, likeness(step.detail())));
+    folded.into_iter().filter_map(tell).collect()
 }
 
 fn describe(language: Language, step: &Step) -> String {

@@ -17,7 +17,7 @@ pub use access::{Message, form_page, login, message};
 pub use alerts::{AlertFilter, AttendedAlert, SilenceForm, alerts, silences};
 pub use availability::{Days, Period, availability};
 pub use done::{Done, Notice, done};
-pub use events::{ALERT_LABELS, ALERT_RUNBOOK, ALERT_SUBJECT, events, finds_event};
+pub use events::{ALERT_LABELS, ALERT_RUNBOOK, ALERT_SUBJECT, events, finds_event, repeat_key};
 pub use failures::{FailureFilter, failure, failures};
 pub use link::{LINK_STYLE, LinkPage, link};
 pub use list::{FEW_ROWS, Page, ROWS, Search};

@@ -120,3 +120,28 @@ fn descriptions_with_bullets_get_no_second_ones() {
         assert_eq!(page.split("<article").nth(1).unwrap().matches("<li>").count(), bullets, "{page}");
     }
 }
+
+#[test]
+fn a_crash_loop_takes_one_row_of_its_story_and_of_the_events() {
+    let at = |seconds: i64| Some(prost_types::Timestamp { seconds, nanos: 0 });
+    let step = |second| v1::Step {
+        action: v1::StepAction::Restart.into(),
+        to: Some("n1".into()),
+        outcome: Some("superseded".into()),
+        started_at: at(second),
+        ..v1::Step::default()
+    };
+    let looping = v1::Failure { steps: (0..14).map(step).collect(), ..failure_of(1, "workload", "db") };
+    let page = failure(&english("/failures/1"), &looping, &[], None);
+    assert!(page.matches("Restart on n1").count() == 1 && page.contains("14 times within 13 s"), "{page}");
+
+    let event = |second| v1::Event {
+        time: at(second),
+        summary: format!("db on n1: 00:00:{second:02} no licence"),
+        ..v1::Event::default()
+    };
+    let all: Vec<v1::Event> = (0..14).rev().map(event).collect();
+    let page = |is_audit| events(&english("/events"), &all, is_audit, "", false);
+    assert_eq!([false, true].map(|is_audit| page(is_audit).matches("no licence").count()), [1, 14]);
+    assert!(page(false).contains("14 times since <time"), "{}", page(false));
+}

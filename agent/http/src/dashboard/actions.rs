@@ -97,6 +97,15 @@ pub async fn acknowledge(State(agent): State<Agent>, Path(id): Path<u64>, reques
     order.done(&agent, result, &Done::Acknowledged, &id.to_string(), &format!("/failures/{id}"))
 }
 
+pub async fn unacknowledge(State(agent): State<Agent>, Path(id): Path<u64>, request: Request) -> Response {
+    let order = match Order::read(&agent, request).await {
+        Ok(order) => order,
+        Err(refused) => return refused,
+    };
+    let result = in_time(order.client.unacknowledge(id)).await;
+    order.done(&agent, result, &Done::Unacknowledged, &id.to_string(), &format!("/failures/{id}"))
+}
+
 pub async fn node(
     State(agent): State<Agent>,
     Path((name, action)): Path<(String, String)>,

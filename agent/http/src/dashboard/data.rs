@@ -6,7 +6,7 @@ use cluster_core::{
     ids::{FailureId, NodeId},
     ledger::{Alert, Ledger, NodeState, Scheduling, Subject},
     recovery::placement::is_candidate,
-    text::{Text, catalogue::general},
+    text::{Text, catalogue::general, repeats::EVENTS_LEAST},
     time::WallTime,
 };
 use holdfast_api::{
@@ -17,7 +17,10 @@ use holdfast_api::{
 use holdfast_common::{clock, limits::LEDGER_BEHIND};
 use holdfast_dashboard::{
     Language,
-    pages::{ALERT_LABELS, ALERT_RUNBOOK, ALERT_SUBJECT, AttendedAlert, Days, ROWS, Search, finds_event},
+    pages::{
+        ALERT_LABELS, ALERT_RUNBOOK, ALERT_SUBJECT, AttendedAlert, Days, ROWS, Search, finds_event,
+        repeat_key,
+    },
 };
 use holdfast_proto::v1;
 use std::{
@@ -29,6 +32,8 @@ use std::{
 const SUMMARY_ROWS: usize = 30;
 /// Failures on the page of a node or a workload.
 const RELATED: usize = 20;
+/// The most events on a page, with those that are folded.
+const EVENTS_MAX: usize = 5_000;
 const DAY_MS: u64 = 86_400_000;
 
 pub fn read<R>(backend: &Backend, f: impl FnOnce(&ApiView<'_>) -> R) -> R {
@@ -293,11 +298,16 @@ fn newest(ledger: &Ledger, is_audit: bool) -> Box<dyn Iterator<Item = v1::Event>
 
 /// The first events, and whether there are more. A page ends with an entry of the ledger, as the next one begins with one.
 fn whole_entries(events: impl Iterator<Item = v1::Event>) -> (Vec<v1::Event>, bool) {
-    let mut found: Vec<v1::Event> = Vec::new();
+    let (mut found, mut counts, mut rows) = (Vec::<v1::Event>::new(), BTreeMap::<String, usize>::new(), 0);
     for event in events {
-        if found.len() >= ROWS && found.last().is_some_and(|last| last.index != event.index) {
+        let is_full = rows >= ROWS || found.len() >= EVENTS_MAX;
+        if is_full && found.last().is_some_and(|last| last.index != event.index) {
             return (found, true);
         }
+        let count = counts.entry(repeat_key(&event)).or_default();
+        *count += 1;
+        // The page folds the others.
+        rows += usize::from(*count < EVENTS_LEAST || event.r#type() == v1::EventType::Audit);
         found.push(event);
     }
     (found, false)

@@ -58,6 +58,7 @@ pub(super) fn routes() -> Vec<Route> {
         ("/logout", RouteNeeds::Login, get(actions::back).post(login::end)),
         ("/language/{tag}", RouteNeeds::Nothing, get(login::language)),
         ("/failures/{id}/acknowledge", RouteNeeds::Login, get(actions::back).post(actions::acknowledge)),
+        ("/failures/{id}/unacknowledge", RouteNeeds::Login, get(actions::back).post(actions::unacknowledge)),
         ("/nodes/{name}/{action}", RouteNeeds::Login, get(actions::back).post(actions::node)),
         ("/workloads/{name}/{action}", RouteNeeds::Login, get(actions::back).post(actions::workload)),
         ("/silences/{id}/end", RouteNeeds::Login, get(actions::back).post(actions::end_silence)),

@@ -156,6 +156,7 @@ async fn the_address_of_a_form_leads_back_to_its_page() {
     for (form, page) in [
         ("/nodes/n3/drain", "/nodes/n3"),
         ("/failures/1/acknowledge", "/failures/1"),
+        ("/failures/1/unacknowledge", "/failures/1"),
         ("/silences/1/end", "/silences"),
         ("/logout", "/"),
     ] {
@@ -193,6 +194,10 @@ async fn an_operator_acts_and_a_viewer_does_not() {
     let by = site.agents.ledger.read().unwrap().failures[&id].acknowledged_by.clone();
     assert_eq!(by.as_deref(), Some("anna"));
     assert_ne!(site.agents.ledger.read().unwrap().failures[&id].state, FailureState::Closed);
+    let back = format!("/failures/{id}/unacknowledge");
+    assert!(site.get(&format!("/failures/{id}"), &[("cookie", &cookie)]).await.1.contains(&back));
+    assert_eq!(site.post(&back, &cookie, &good).await.status().as_u16(), 303);
+    assert!(!site.agents.ledger.read().unwrap().is_acknowledged(id));
 
     let (viewer, secret) = site.log_in(AccessRole::Viewer).await;
     let answer = site.post("/nodes/n3/undrain", &viewer, &format!("secret={secret}")).await;
