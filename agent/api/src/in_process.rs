@@ -10,7 +10,7 @@ use holdfast_access::{
     credential::Credential,
     methods::{self, Needs},
 };
-use holdfast_common::terminal;
+use holdfast_common::{encoding, terminal};
 use holdfast_peer::sender::{NodeProof, Sender};
 use holdfast_proto::{
     ErrorReason,
@@ -176,6 +176,6 @@ impl Client {
             // The last line is sent whole, however long it is.
             bytes.drain(..bytes.len().saturating_sub(usize::try_from(tail_bytes).unwrap_or(usize::MAX)));
         }
-        Ok(terminal::plain(&String::from_utf8_lossy(&bytes)))
+        Ok(terminal::plain(&encoding::decode_tail(&bytes)))
     }
 }

@@ -9,13 +9,13 @@ use holdfast_logs::{
 };
 use std::{
     fs::File,
-    io::{BufRead, BufReader, Read, stdin},
+    io::{Read, stdin},
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
-/// What is kept of a line. The analyzer looks at less.
-const LINE_BYTES_MAX: usize = 1 << 18;
+/// What is read of a log at a time.
+const PIECE_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, Subcommand, PartialEq, Eq)]
 pub enum AnalyzeCommand {
@@ -46,9 +46,7 @@ pub async fn run(session: &Session, command: AnalyzeCommand) -> Result<u8, CliEr
             let rules = read_rules(rules.as_deref())?;
             let written_at = Some(written_at(&file));
             let mut analyzer = Analyzer::new(Options { lines, written_at }, rules);
-            let mut reader = BufReader::with_capacity(1 << 20, open(&file)?);
-            refuse_compressed(reader.fill_buf().map_err(|error| unreadable(&file, &error))?, &file)?;
-            feed(&mut reader, &mut analyzer).map_err(|error| unreadable(&file, &error))?;
+            feed(&file, &mut analyzer)?;
             let report = analyzer.finish();
             session.report(&report, ToString::to_string)?;
         }
@@ -66,28 +64,22 @@ pub async fn run(session: &Session, command: AnalyzeCommand) -> Result<u8, CliEr
     Ok(0)
 }
 
-/// Passes each line to the analyzer. A line that is longer than it looks at is cut, so that a file without line ends
-/// needs no memory.
-fn feed(reader: &mut impl BufRead, analyzer: &mut Analyzer) -> std::io::Result<()> {
-    let mut line = Vec::new();
-    loop {
-        let piece = reader.fill_buf()?;
-        if piece.is_empty() {
-            if !line.is_empty() {
-                analyzer.add(&line);
-            }
-            return Ok(());
+fn feed(file: &Path, analyzer: &mut Analyzer) -> Result<(), CliError> {
+    let (mut source, mut piece, mut is_first) = (open(file)?, Vec::new(), true);
+    while source
+        .by_ref()
+        .take(PIECE_BYTES)
+        .read_to_end(&mut piece)
+        .map_err(|error| unreadable(file, &error))?
+        > 0
+    {
+        if std::mem::take(&mut is_first) {
+            refuse_compressed(&piece, file)?;
         }
-        let end = piece.iter().position(|byte| *byte == b'\n');
-        let part = &piece[..end.unwrap_or(piece.len())];
-        line.extend_from_slice(&part[..part.len().min(LINE_BYTES_MAX.saturating_sub(line.len()))]);
-        let used = end.map_or(piece.len(), |end| end + 1);
-        if end.is_some() {
-            analyzer.add(&line);
-            line.clear();
-        }
-        reader.consume(used);
+        analyzer.read(&piece);
+        piece.clear();
     }
+    Ok(())
 }
 
 fn open(file: &Path) -> Result<Box<dyn Read>, CliError> {

@@ -10,6 +10,7 @@ use super::{
 use clap::Args;
 use futures::StreamExt as _;
 use holdfast_common::{limits::LOG_TAIL_BYTES, size::size};
+use holdfast_logs::Reader;
 use holdfast_proto::v1::{LogEnd, LogSelection, LogStart, StreamLogsRequest, StreamLogsResponse};
 
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +34,9 @@ pub struct LogsArgs {
     /// Print what the instance wrote on this node, such as before it moved
     #[arg(long)]
     pub node: Option<String>,
+    /// Print lines of UTF-8 without colours, and only the last step of progress bars
+    #[arg(long, conflicts_with = "json")]
+    pub plain: bool,
 }
 
 pub async fn print(session: &Session, client: &CliClient, args: LogsArgs) -> Result<(), CliError> {
@@ -52,6 +56,7 @@ pub async fn print(session: &Session, client: &CliClient, args: LogsArgs) -> Res
         selection: Some(selection),
     };
     let mut stream = client.stream_logs(request).await?;
+    let mut plain = args.plain.then(Reader::default);
     let mut progress = Progress::new(args);
     let mut is_in_line = false;
     while let Some(message) = stream.next().await {
@@ -61,6 +66,14 @@ pub async fn print(session: &Session, client: &CliClient, args: LogsArgs) -> Res
         if is_in_line && !notes.is_empty() && message.end() == LogEnd::Unspecified {
             print_bytes(b"\n")?;
             is_in_line = false;
+        }
+        if let Some(reader) = &mut plain {
+            if !notes.is_empty() {
+                print_rest(reader)?;
+            }
+            let mut lines = Vec::new();
+            reader.read(&message.chunk, &mut lines);
+            message.chunk = with_ends(lines).into();
         }
         for note in notes {
             eprintln!("{note}");
@@ -74,10 +87,22 @@ pub async fn print(session: &Session, client: &CliClient, args: LogsArgs) -> Res
             }
         }
     }
+    plain.as_mut().map_or(Ok(()), print_rest)?;
     for note in progress.finish()? {
         eprintln!("{note}");
     }
     Ok(())
+}
+
+/// Prints the line that has no end yet.
+fn print_rest(reader: &mut Reader) -> Result<(), CliError> {
+    let mut lines = Vec::new();
+    reader.finish(&mut lines);
+    print_bytes(with_ends(lines).as_bytes())
+}
+
+fn with_ends(lines: Vec<String>) -> String {
+    lines.into_iter().map(|line| line + "\n").collect()
 }
 
 /// What the stream has had so far.

@@ -5,6 +5,7 @@
 pub mod addresses;
 pub mod children;
 pub mod clock;
+pub mod encoding;
 mod error;
 pub mod files;
 pub mod inherited;

@@ -6,11 +6,11 @@
 
 use std::borrow::Cow;
 
+use holdfast_common::terminal;
 use serde::Deserialize;
 
 use crate::line::Time;
 use crate::line::timestamp;
-use crate::without_colors;
 
 /// Bytes of a line that is put together. The rest is left out.
 const MAX_BYTES: usize = 64 * 1024;
@@ -77,7 +77,7 @@ fn from_docker(line: &str) -> Option<String> {
     let DockerLine { log, stream, time } = serde_json::from_str(line).ok()?;
     let text = log.trim_end_matches(['\n', '\r']);
     let tag = if text.len() == log.len() && log.len() >= DOCKER_PART { "P" } else { "F" };
-    let line = format!("{time} {stream} {tag} {}", without_colors(text));
+    let line = format!("{time} {stream} {tag} {}", terminal::lines(text).pop().unwrap_or_default());
     Stored::parse(&line).is_some().then_some(line)
 }
 

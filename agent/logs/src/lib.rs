@@ -3,6 +3,7 @@
 //!
 //! | module | what it does |
 //! | --- | --- |
+//! | [`Reader`] | divides bytes of any encoding into lines |
 //! | [`line`] | splits a line into its header and message |
 //! | [`join`] | joins a message and the stack trace after it |
 //! | [`miner`] | finds the templates of messages |
@@ -31,6 +32,7 @@
 
 mod container;
 mod level;
+mod reader;
 mod shape;
 mod text;
 
@@ -46,4 +48,5 @@ pub use known::Rules;
 pub use level::Level;
 pub use line::{Line, Time};
 pub use miner::{Miner, TemplateId};
+pub use reader::Reader;
 pub use text::{escape, without_colors};

@@ -45,7 +45,7 @@ pub fn log(data: &[u8]) {
         let _ = secrets::mask(&line.message);
         let _ = watcher.add(second * 1_000, &event.text);
     }
-    data.split(|byte| *byte == b'\n').for_each(|line| analyzer.add(line));
+    data.chunks(100).for_each(|piece| analyzer.read(piece));
     let _ = analyzer.finish().to_string();
 }
 

@@ -1,6 +1,7 @@
 //! Keeps the end of a process's output, from which messages quote the last lines.
 
-use holdfast_common::terminal;
+use holdfast_common::{encoding, terminal};
+
 /// How much output is kept. Longer lines are quoted from their middle.
 const KEPT_BYTES: usize = 4 << 10;
 /// Between two lines of a quotation.
@@ -36,30 +37,27 @@ impl Tail {
     /// The last lines that aren't empty, oldest first, without control characters. At most `max_lines` lines of at most
     /// `max_bytes` bytes each.
     pub fn lines(&self, max_lines: usize, max_bytes: usize) -> Vec<String> {
-        let text = self.text();
-        let lines = text.rsplit(['\n', '\r']).map(printable).filter(|line| !line.is_empty());
-        let mut lines: Vec<String> = lines.take(max_lines).collect();
+        let mut lines: Vec<String> = self.newest_lines().take(max_lines).collect();
         lines.iter_mut().for_each(|line| line.truncate(line.floor_char_boundary(max_bytes)));
         lines.reverse();
         lines
     }
 
-    fn text(&self) -> String {
-        let mut text = String::from_utf8_lossy(&self.bytes).into_owned();
+    /// The lines that aren't empty, newest first, without white space at their ends.
+    fn newest_lines(&self) -> impl Iterator<Item = String> {
+        let mut text = encoding::decode_tail(&self.bytes).into_owned();
         for hidden in &self.hidden {
             text = text.replace(hidden, HIDDEN);
         }
-        text
+        let lines = terminal::lines(&text).into_iter().rev();
+        lines.map(|line| line.replace('\t', " ").trim().to_owned()).filter(|line| !line.is_empty())
     }
 
     /// The last lines that aren't empty, in one line without control characters. At most `max_lines` lines and
     /// `max_bytes` bytes. A last line that is longer than that is cut at its end.
     pub fn quote(&self, max_lines: usize, max_bytes: usize) -> Option<String> {
-        let text = self.text();
-        // A carriage return begins a line again, as in the output of progress bars.
-        let lines = text.rsplit(['\n', '\r']).map(printable).filter(|line| !line.is_empty());
         let mut quoted: Option<String> = None;
-        for mut line in lines.take(max_lines) {
+        for mut line in self.newest_lines().take(max_lines) {
             quoted = Some(match quoted {
                 None => {
                     line.truncate(line.floor_char_boundary(max_bytes));
@@ -73,11 +71,6 @@ impl Tail {
         }
         quoted
     }
-}
-
-/// Removes control characters, the escape sequences of terminals, and white space at both ends.
-fn printable(line: &str) -> String {
-    terminal::plain(line).replace('\t', " ").trim().to_owned()
 }
 
 #[cfg(test)]
@@ -98,6 +91,12 @@ mod tests {
         assert_eq!(output.quote(9, 23).as_deref(), Some("second / Error: no room"));
         assert_eq!(output.quote(9, 22).as_deref(), Some("Error: no room"));
         assert_eq!(tail(" \n\n").quote(1, 200), None);
+    }
+
+    #[test]
+    fn steps_of_a_progress_bar_dont_displace_the_error() {
+        let bar = (0..=100).map(|step| format!("\rcleaning {step} %")).collect::<Vec<_>>().concat();
+        assert_eq!(tail(&format!("no space left\n{bar}")).lines(5, 200), ["no space left", "cleaning 100 %"]);
     }
 
     #[test]

@@ -4,12 +4,12 @@
 //! asked for, take four bytes a line.
 
 mod causes;
-mod decode;
 mod report;
 
 use std::collections::HashMap;
 
-pub use decode::MAX_LINE;
+use holdfast_common::terminal::LineEnd;
+
 pub use report::{KnownCause, Report, TemplateSummary};
 
 use crate::container::{Assembler, Stored, Stream, Whole};
@@ -17,7 +17,7 @@ use crate::join::Follower;
 use crate::known::Severity;
 use crate::line::trouble;
 use crate::miner::{Limits, Miner, TemplateId};
-use crate::{Level, Line, Rules, Time, join, without_colors};
+use crate::{Level, Line, Reader, Rules, Time, join};
 
 /// Templates that an analysis tells apart.
 const MAX_TEMPLATES: usize = 10_000;
@@ -34,7 +34,9 @@ pub struct Options {
 
 /// Reads a log line by line.
 pub struct Analyzer {
-    decoder: decode::Decoder,
+    reader: Reader,
+    /// Whether carriage returns count as the ends of lines, because the file has no others. `None` before it is read.
+    counts_returns: Option<bool>,
     state: State,
 }
 
@@ -88,16 +90,25 @@ impl Analyzer {
             causes: causes::Causes::default(),
             lines: Vec::new(),
         };
-        Analyzer { decoder: decode::Decoder::default(), state }
+        Analyzer { reader: Reader::default(), counts_returns: None, state }
     }
 
-    /// Adds what stands between two bytes `\n` of the file, in any encoding.
+    /// Adds the next piece of the file, in any encoding. The first one should be large.
+    pub fn read(&mut self, bytes: &[u8]) {
+        let counts_returns = *self.counts_returns.get_or_insert_with(|| !bytes.contains(&b'\n'));
+        self.reader
+            .read_each(bytes, &mut |line, end| self.state.add(line, counts_returns || end == LineEnd::Break));
+    }
+
+    /// Adds a line without its end.
     pub fn add(&mut self, line: &[u8]) {
-        self.decoder.add(line, |line| self.state.add(line));
+        self.read(&[line, b"\n"].concat());
     }
 
     pub fn finish(mut self) -> Report {
-        self.decoder.finish(|line| self.state.add(line));
+        let counts_returns = self.counts_returns == Some(true);
+        self.reader
+            .finish_each(&mut |line, end| self.state.add(line, counts_returns || end == LineEnd::Break));
         self.state.finish()
     }
 }
@@ -111,16 +122,17 @@ fn unknown(stream: Stream) -> u32 {
 const UNNAMED: u32 = u32::MAX - 2;
 
 impl State {
-    fn add(&mut self, text: &str) {
-        let text = &*without_colors(text);
+    /// `ends_line`: false for text that is overwritten. It is analysed, too, but lines keep the numbers that editors show.
+    fn add(&mut self, text: &str, ends_line: bool) {
         self.line_count += 1;
         let added = self.assembler.add(text);
-        if self.options.lines {
+        if self.options.lines && ends_line {
             self.lines.push(unknown(added.as_ref().map_or_else(|stream| *stream, |whole| whole.stream)));
         }
         if let Ok(whole) = added {
             self.add_whole(&whole);
         }
+        self.line_count -= u64::from(!ends_line);
     }
 
     fn add_whole(&mut self, whole: &Whole<'_>) {

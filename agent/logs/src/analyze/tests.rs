@@ -12,7 +12,7 @@ summary = "Disk {device} is full."
 
 fn analyze(file: &[u8]) -> Report {
     let mut analyzer = Analyzer::new(Options { lines: true, written_at: None }, Rules::parse(RULES).unwrap());
-    file.strip_suffix(b"\n").unwrap_or(file).split(|&c| c == b'\n').for_each(|line| analyzer.add(line));
+    analyzer.read(file);
     analyzer.finish()
 }
 
@@ -55,9 +55,16 @@ fn reads_any_encoding() {
     let big: Vec<u8> =
         "\u{feff}".encode_utf16().chain(TEXT.encode_utf16()).flat_map(u16::to_be_bytes).collect();
     let windows = TEXT.replace('\n', "\r\n").into_bytes();
-    for (name, file) in
-        [("mark", with_mark), ("Latin-1", latin1), ("little", little), ("big", big), ("Windows", windows)]
-    {
+    let (unmarked, returns) = (little[2..].to_vec(), TEXT.replace('\n', "\r").into_bytes());
+    for (name, file) in [
+        ("no mark", unmarked),
+        ("returns", returns),
+        ("mark", with_mark),
+        ("Latin-1", latin1),
+        ("little", little),
+        ("big", big),
+        ("Windows", windows),
+    ] {
         let report = analyze(&file);
         assert_eq!(templates(&report), templates(&expected), "{name}");
         assert_eq!(report.lines, expected.lines, "{name}");
@@ -71,6 +78,14 @@ fn a_utf_16_character_may_contain_the_byte_of_a_line_break() {
         let file: Vec<u8> = "\u{feff}a\u{a0a}b\u{10a}c\nd".encode_utf16().flat_map(bytes).collect();
         assert_eq!(analyze(&file).lines, Some(vec![1, 2]));
     }
+}
+
+#[test]
+fn an_error_after_a_progress_bar_is_found_in_its_line() {
+    let bar = "\rfetching 17 %".repeat(10_000);
+    let report = analyze(format!("start\n{bar}\rERROR no space left on sda\nend\n").as_bytes());
+    assert_eq!((report.line_count, report.lines.as_ref().map(Vec::len)), (3, Some(3)));
+    assert!(report.to_string().contains("disk full: once, first in line 2"), "{report}");
 }
 
 #[test]

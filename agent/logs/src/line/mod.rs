@@ -43,14 +43,50 @@ impl<'a> Line<'a> {
 
     /// Reads a line as the program wrote it, without what a container runtime adds.
     fn parse_written(text: &'a str) -> Line<'a> {
-        if let Some(line) = structured::parse(text) {
+        if let Some(line) = structured::parse(text).or_else(|| Line::parse_prefixed_json(text)) {
             return line;
         }
         let mut line = header::parse(text);
+        if let (Some(_), None, &Cow::Borrowed(message)) = (line.time, line.level, &line.message)
+            && let Some(logfmt) = structured::parse(message)
+        {
+            return logfmt.within(line);
+        }
         if !line.has_header() && join::begins_trace(&line.message) {
             (line.level, line.begins_trace) = (Some(Level::Error), true);
         }
         line
+    }
+
+    /// Reads JSON after what `docker logs -t`, `docker compose logs` or syslog put before it.
+    fn parse_prefixed_json(text: &'a str) -> Option<Line<'a>> {
+        if !text.ends_with('}') {
+            return None;
+        }
+        let (prefix, json) = text.split_at(text.find('{')?);
+        let outer = header::parse(prefix);
+        let rest = outer.message.trim();
+        // After other words, the object is a part of the message.
+        // `program:`, or `host program:` as rsyslog writes it.
+        let words = if matches!(outer.time, Some(Time::Utc(_))) { 2 } else { 1 };
+        let is_tag = rest.split(' ').count() <= words
+            && rest.ends_with(':')
+            && (outer.level.is_none() || rest == "@cee:");
+        let is_service = rest.strip_suffix('|').is_some_and(|name| !name.trim_end().contains(' '));
+        let is_prefix = is_service || outer.time.is_some() && (rest.is_empty() || is_tag);
+        Some(structured::parse(Some(json).filter(|_| is_prefix)?)?.within(outer))
+    }
+
+    /// Adds what the header of another program says. Its time is more reliable if it has a time zone.
+    fn within(self, outer: Line<'a>) -> Line<'a> {
+        Line {
+            time: outer.time.filter(|time| matches!(time, Time::Utc(_))).or(self.time).or(outer.time),
+            level: self.level.or(outer.level),
+            host: self.host.or(outer.host),
+            process: self.process.or(outer.process),
+            pid: self.pid.or(outer.pid),
+            ..self
+        }
     }
 
     /// Whether the line has a header, and so begins an event. Others can begin one, too.

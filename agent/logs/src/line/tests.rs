@@ -273,3 +273,30 @@ fn reads_structured_lines() {
         assert_eq!(Line::parse(text).message, text);
     }
 }
+
+#[test]
+fn reads_json_and_logfmt_after_a_prefix() {
+    for prefix in [
+        "2024-01-02T03:04:05.000000000Z ",
+        "2024-01-02T03:04:05Z stderr F ",
+        "2024-01-02 03:04:05\t",
+        "[2024-01-02 03:04:05] ",
+        "2024-01-02T03:04:05Z shop: ",
+        "Jan  2 03:04:05 web1 shop[7]: ",
+        "2024-01-02T03:04:05+00:00 web1 shop: ",
+        "<14>1 2024-01-02T03:04:05Z web1 shop 7 - - ",
+        "shop-1  | ",
+        "shop-1  | 2024-01-02T03:04:05Z ",
+    ] {
+        let text = format!(r#"{prefix}{{"level":"error","msg":"no space","order":17}}"#);
+        let line = Line::parse(&text);
+        assert_eq!((line.level, &*line.message), (Some(Level::Error), "no space"), "{text}");
+    }
+    let line = Line::parse(r#"2024-01-02T03:04:05Z level=error msg="no space""#);
+    assert_eq!(
+        (line.time, line.level, &*line.message),
+        (Some(Time::Utc(AT)), Some(Level::Error), "no space")
+    );
+    let quoted = Line::parse(r#"2024-01-02T03:04:05Z INFO received: {"level":"error","msg":"no space"}"#);
+    assert_eq!(quoted.level, Some(Level::Info));
+}

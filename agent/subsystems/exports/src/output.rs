@@ -5,7 +5,7 @@ use crate::{
     streams::{Slot, Stream, Streams},
 };
 use cluster_core::time::WallTime;
-use holdfast_common::clock;
+use holdfast_common::{clock, encoding::Encoding, terminal};
 use holdfast_export::{
     Batch, Counters, Export, Record, Records, Source,
     receiver::journald,
@@ -13,7 +13,7 @@ use holdfast_export::{
     sender::BATCH_BYTES,
 };
 use holdfast_guard::logs::{self, Chunk, From};
-use holdfast_logs::{Level, Line, Time, secrets, without_colors};
+use holdfast_logs::{Level, Line, Time, secrets};
 use std::{
     io,
     path::{Path, PathBuf},
@@ -147,12 +147,12 @@ impl Source for OutputSource {
 }
 
 impl Reader {
-    /// Reads `most` lines at most. Blocks on the disk.
+    /// Reads `most` lines, or a few more if they overwrite each other. Blocks on the disk.
     fn read(&self, waiting: Vec<(Slot, Stream, u64)>, most: usize) -> Batch<Mark> {
         let mut batch = Batch { records: Vec::new(), mark: Vec::new() };
         let mut bytes = 0;
         for (slot, stream, next) in waiting {
-            let left = most - batch.records.len();
+            let left = most.saturating_sub(batch.records.len());
             if left == 0 || bytes >= BATCH_BYTES {
                 break;
             }
@@ -196,13 +196,12 @@ impl Reader {
 
     fn record(&self, (workload, index): &Slot, stream: &Stream, (offset, text): &(u64, String)) -> Record {
         let found_at = stream.time(offset + text.len() as u64);
-        let text = without_colors(text);
-        let (time, level) = header(&text, found_at);
+        let (time, level) = header(text, found_at);
         let mut fields = self.fields.clone();
         fields.insert("service.name", workload.clone().into());
         fields.insert("service.node.name", format!("{workload}/{index}").into());
         let id = format!("{}-{:016x}-{offset}", self.node, stream.id);
-        Record { id, time, level, message: secrets::mask(&text).into_owned(), fields }
+        Record { id, time, level, message: secrets::mask(text).into_owned(), fields }
     }
 }
 
@@ -224,20 +223,22 @@ fn split(chunk: &Chunk, most: usize, is_idle: bool) -> (Vec<(u64, String)>, u64)
         let rest = &chunk.bytes[at..];
         let rest = &rest[..rest.len().min(MESSAGE_BYTES)];
         let is_all = chunk.offset + chunk.bytes.len() as u64 >= chunk.end;
-        let (length, taken) = match rest.iter().position(|byte| *byte == b'\n') {
-            Some(end) => (end, end + 1),
+        // The second byte of a line feed may follow.
+        let first =
+            rest.iter().position(|byte| *byte == b'\n').map_or(rest.len(), |end| (end + 2).min(rest.len()));
+        let encoding = Encoding::detect(&rest[..first]);
+        let taken = match encoding.ends_of(b'\n', rest).next() {
+            Some(end) => end,
             None if rest.len() == MESSAGE_BYTES => {
-                let end = division(rest);
-                (end, end)
+                let step = encoding.ends_of(b'\r', rest).last();
+                step.unwrap_or_else(|| if encoding == Encoding::Utf8 { division(rest) } else { rest.len() })
             }
-            None if is_idle && is_all => (rest.len(), rest.len()),
+            None if is_idle && is_all => rest.len(),
             None => break,
         };
-        let line = String::from_utf8_lossy(&rest[..length]);
-        let line = line.trim_end_matches('\r');
-        if !line.trim().is_empty() {
-            lines.push((chunk.offset + at as u64, line.to_owned()));
-        }
+        // Lines that overwrite each other get the following offsets, so that their ids differ.
+        let written = terminal::lines(&encoding.decode(&rest[..taken]));
+        lines.extend((chunk.offset + at as u64..).zip(written).filter(|(_, line)| !line.trim().is_empty()));
         at += taken;
     }
     (lines, chunk.offset + at as u64)
@@ -327,6 +328,27 @@ mod tests {
         assert_eq!(lines("a\nbc\n", 1, false), (vec![line(100, "a")], 102));
         assert_eq!(lines("login: ", 9, false), (vec![], 100));
         assert_eq!(lines("login: ", 9, true), (vec![line(100, "login: ")], 107));
+    }
+
+    #[test]
+    fn a_progress_bar_neither_floods_nor_hides_the_error() {
+        let bar = "\rfetching 17 %".repeat(MESSAGE_BYTES / 4);
+        let (found, _) = lines(&format!("{bar}\rchecksum differs\n"), 99, false);
+        assert!(found.len() <= 5 && found.windows(2).all(|pair| pair[0].0 < pair[1].0), "{found:?}");
+        assert_eq!(found.last().unwrap().1, "checksum differs");
+    }
+
+    #[test]
+    fn utf_16_is_decoded() {
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let utf16 = "\u{feff}one\r\n\r\nerror: 磁盘上\r\n".encode_utf16().flat_map(unit);
+            let bytes: Vec<u8> = b"start\n".iter().copied().chain(utf16).collect();
+            let (found, _) = split(&Chunk { offset: 0, end: bytes.len() as u64, bytes }, 9, false);
+            assert_eq!(
+                found.iter().map(|(_, line)| line).collect::<Vec<_>>(),
+                ["start", "one", "error: 磁盘上"]
+            );
+        }
     }
 
     #[test]

@@ -2,7 +2,8 @@
 
 use crate::stream::{Output, Stream};
 use cluster_core::time::WallTime;
-use holdfast_logs::Rules;
+use holdfast_common::encoding::{Encoding, SAMPLE_BYTES};
+use holdfast_logs::{Reader, Rules};
 use std::{
     fs::File,
     io::{Read as _, Seek as _, SeekFrom},
@@ -13,8 +14,6 @@ use std::{
 
 /// The most that is read of a file each second. What exceeds it is skipped.
 const READ_MAX: u64 = 256 * 1024;
-/// A file that no longer begins with the same bytes was emptied and written anew.
-const HEAD_BYTES: usize = 64;
 /// How long a file is followed after it was renamed.
 const OLD_FOR: Duration = Duration::from_secs(60);
 
@@ -36,8 +35,10 @@ struct Open {
     inode: u64,
     /// How far it was read.
     offset: u64,
-    /// Its first bytes.
+    /// Its first bytes. A file that no longer begins with them was emptied and written anew.
     head: Vec<u8>,
+    /// `None` before the first read, and after a gap.
+    reader: Option<Reader>,
 }
 
 impl LogFiles {
@@ -51,20 +52,20 @@ impl LogFiles {
 
     pub fn observe(&mut self, at: WallTime, rules: &Rules, output: &mut Output) {
         for file in &mut self.0 {
-            let mut bytes = Vec::new();
-            if let Err(error) = file.read_new(&mut bytes) {
+            let mut lines = Vec::new();
+            if let Err(error) = file.read_new(&mut lines) {
                 tracing::trace!(file = file.name, %error, "a log can't be read now");
             }
-            file.stream.read(at, &file.name, &bytes, rules, output);
+            file.stream.read(at, &file.name, &lines, rules, output);
         }
     }
 }
 
 impl Followed {
-    fn read_new(&mut self, bytes: &mut Vec<u8>) -> std::io::Result<()> {
+    fn read_new(&mut self, lines: &mut Vec<String>) -> std::io::Result<()> {
         self.old.take_if(|(_, since)| since.elapsed() >= OLD_FOR);
         for open in self.old.iter_mut().map(|(open, _)| open).chain(&mut self.open) {
-            open.read(bytes)?;
+            open.read(lines)?;
         }
         let was_known = core::mem::replace(&mut self.known, true);
         let present = std::fs::metadata(&self.path)?;
@@ -77,8 +78,14 @@ impl Followed {
             return Ok(());
         }
         let offset = if was_known { 0 } else { present.len() };
-        let mut open = Open { file: File::open(&self.path)?, inode: present.ino(), offset, head: Vec::new() };
-        open.read(bytes)?;
+        let mut open = Open {
+            file: File::open(&self.path)?,
+            inode: present.ino(),
+            offset,
+            head: Vec::new(),
+            reader: None,
+        };
+        open.read(lines)?;
         let before = self.open.replace(open);
         // A file that was emptied is the same one.
         self.old =
@@ -88,19 +95,30 @@ impl Followed {
 }
 
 impl Open {
-    fn read(&mut self, bytes: &mut Vec<u8>) -> std::io::Result<()> {
+    fn read(&mut self, lines: &mut Vec<String>) -> std::io::Result<()> {
         let length = self.file.metadata()?.len();
-        let mut head = vec![0; HEAD_BYTES];
+        let mut head = vec![0; SAMPLE_BYTES];
         let read = self.file.read_at(&mut head, 0)?;
         head.truncate(read);
         if !head.starts_with(&self.head) {
-            self.offset = 0;
+            (self.offset, self.reader) = (0, None);
         }
         self.head = head;
         // Only the newest part of a flood is read.
-        self.offset = self.offset.max(length.saturating_sub(READ_MAX));
+        if length.saturating_sub(READ_MAX) > self.offset {
+            (self.offset, self.reader) = (length - READ_MAX, None);
+        }
+        let reader = self.reader.get_or_insert_with(|| match Encoding::detect(&self.head) {
+            Encoding::Utf8 => Reader::default(),
+            utf16 => {
+                self.offset -= self.offset % 2;
+                Reader::of(utf16)
+            }
+        });
+        let mut bytes = Vec::new();
         self.file.seek(SeekFrom::Start(self.offset))?;
-        self.offset += (&self.file).take(READ_MAX).read_to_end(bytes)? as u64;
+        self.offset += (&self.file).take(READ_MAX).read_to_end(&mut bytes)? as u64;
+        reader.read(&bytes, lines);
         Ok(())
     }
 }
@@ -117,9 +135,9 @@ mod tests {
         fs::write(&path, "old\n").unwrap();
         let mut files = LogFiles::new(vec![path.clone()]);
         let mut new = || {
-            let mut bytes = Vec::new();
-            files.0[0].read_new(&mut bytes).unwrap();
-            String::from_utf8(bytes).unwrap()
+            let mut lines = Vec::new();
+            files.0[0].read_new(&mut lines).unwrap();
+            lines.into_iter().map(|line| line + "\n").collect::<String>()
         };
         assert_eq!(new(), "", "what was there before says nothing about now");
         let append =
@@ -144,10 +162,34 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("app.log");
         let mut files = LogFiles::new(vec![path.clone()]);
-        let mut bytes = Vec::new();
-        assert!(files.0[0].read_new(&mut bytes).is_err());
+        let mut lines = Vec::new();
+        assert!(files.0[0].read_new(&mut lines).is_err());
         fs::write(&path, "first\n").unwrap();
-        files.0[0].read_new(&mut bytes).unwrap();
-        assert_eq!(bytes, b"first\n");
+        files.0[0].read_new(&mut lines).unwrap();
+        assert_eq!(lines, ["first"]);
+    }
+
+    #[test]
+    fn utf_16_is_read_from_the_middle_and_after_a_rotation() {
+        for (unit, mark) in
+            [u16::to_le_bytes, u16::to_be_bytes].into_iter().flat_map(|u| [(u, ""), (u, "\u{feff}")])
+        {
+            let encode = |text: &str| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("errorlog");
+            let written = encode(&format!("{mark}03:04:05 Server starts\r\n磁盘已满\r\n"));
+            // The agent starts while half a character is written.
+            let (old, new) = written.split_at(written.len() - 11);
+            fs::write(&path, old).unwrap();
+            let (mut files, mut lines) = (LogFiles::new(vec![path.clone()]), Vec::new());
+            files.0[0].read_new(&mut lines).unwrap();
+            fs::OpenOptions::new().append(true).open(&path).unwrap().write_all(new).unwrap();
+            fs::rename(&path, directory.path().join("errorlog.1")).unwrap();
+            fs::write(&path, encode(&format!("{mark}03:04:06 new file\r\n"))).unwrap();
+            files.0[0].read_new(&mut lines).unwrap();
+            fs::write(&path, "in UTF-8\n").unwrap();
+            files.0[0].read_new(&mut lines).unwrap();
+            assert_eq!(lines, ["磁盘已满", "03:04:06 new file", "in UTF-8"]);
+        }
     }
 }

@@ -1,0 +1,227 @@
+//! The encodings of logs: UTF-8, and UTF-16 with or without a byte order mark.
+
+use std::{borrow::Cow, mem};
+
+/// The bytes by which an encoding is recognised.
+pub const SAMPLE_BYTES: usize = 512;
+/// Fewer bytes without a line feed don't show their encoding.
+const LEAST_BYTES: usize = 64;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Encoding {
+    #[default]
+    Utf8,
+    Utf16Le,
+    Utf16Be,
+}
+
+impl Encoding {
+    /// The encoding of bytes that begin with a character. Without a byte order mark, UTF-16 is recognised by its ASCII
+    /// characters, such as those of times and line ends: each has a zero byte, always on the same side.
+    #[must_use]
+    pub fn detect(bytes: &[u8]) -> Self {
+        if let Some(marked) = Self::of_mark(bytes) {
+            return marked;
+        }
+        let sample = &bytes[..bytes.len().min(SAMPLE_BYTES)];
+        if !sample.contains(&0) {
+            return Self::Utf8;
+        }
+        let units: &[[u8; 2]] = sample.as_chunks().0;
+        let is_ascii = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+        let little = units.iter().filter(|[low, high]| *high == 0 && is_ascii(*low)).count();
+        let big = units.iter().filter(|[high, low]| *high == 0 && is_ascii(*low)).count();
+        let (encoding, ascii, others) =
+            if little > big { (Self::Utf16Le, little, big) } else { (Self::Utf16Be, big, little) };
+        let is_frequent = ascii == units.len()
+            || ascii >= 3 && ascii * 2 >= units.len()
+            || ascii >= 12 && ascii * 4 >= units.len();
+        let is_not_utf8 = || str::from_utf8(sample).is_err_and(|error| error.error_len().is_some());
+        let is_line_in_other_script = || units.contains(&encoding.line_feed()) && is_not_utf8();
+        if ascii > 2 * others && (is_frequent || is_line_in_other_script()) { encoding } else { Self::Utf8 }
+    }
+
+    const fn of_mark(bytes: &[u8]) -> Option<Self> {
+        match bytes {
+            [0xff, 0xfe, ..] => Some(Self::Utf16Le),
+            [0xfe, 0xff, ..] => Some(Self::Utf16Be),
+            [0xef, 0xbb, 0xbf, ..] => Some(Self::Utf8),
+            _ => None,
+        }
+    }
+
+    const fn line_feed(self) -> [u8; 2] {
+        if matches!(self, Self::Utf16Be) { [0, b'\n'] } else { [b'\n', 0] }
+    }
+
+    /// The offsets after each occurrence of an ASCII character.
+    pub fn ends_of(self, character: u8, bytes: &[u8]) -> impl Iterator<Item = usize> {
+        let (width, unit) = match self {
+            Self::Utf8 => (1, [character, 0]),
+            Self::Utf16Le => (2, [character, 0]),
+            Self::Utf16Be => (2, [0, character]),
+        };
+        let found = bytes.chunks(width).enumerate().filter(move |(_, found)| **found == unit[..width]);
+        found.map(move |(index, _)| (index + 1) * width)
+    }
+
+    /// The text without its byte order mark. Invalid bytes become U+FFFD.
+    #[must_use]
+    pub fn decode(self, bytes: &[u8]) -> Cow<'_, str> {
+        let read = match self {
+            Self::Utf8 => {
+                return String::from_utf8_lossy(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes));
+            }
+            Self::Utf16Le => u16::from_le_bytes,
+            Self::Utf16Be => u16::from_be_bytes,
+        };
+        let units = bytes.as_chunks().0.iter().map(|&pair| read(pair)).filter(|unit| *unit != 0xfeff);
+        char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
+    }
+
+    /// The length without a last character that isn't complete.
+    fn complete_length(self, bytes: &[u8]) -> usize {
+        if self == Self::Utf8 {
+            let mut last = bytes.len().saturating_sub(3)..bytes.len();
+            let is_cut = |at: &usize| {
+                str::from_utf8(&bytes[*at..]).is_err_and(|e| e.valid_up_to() == 0 && e.error_len().is_none())
+            };
+            return last.find(is_cut).unwrap_or(bytes.len());
+        }
+        let even = bytes.len() - bytes.len() % 2;
+        let high = even.checked_sub(if self == Self::Utf16Le { 1 } else { 2 });
+        if high.is_some_and(|high| (0xd8..0xdc).contains(&bytes[high])) { even - 2 } else { even }
+    }
+}
+
+/// Decodes the end of some output, which may begin within a character.
+#[must_use]
+pub fn decode_tail(bytes: &[u8]) -> Cow<'_, str> {
+    let aligned = &bytes[bytes.len() % 2..];
+    match Encoding::detect(aligned) {
+        Encoding::Utf8 => Encoding::Utf8.decode(bytes),
+        // A program may have written UTF-16 before, but the newest text counts.
+        _ if !aligned[aligned.len().saturating_sub(LEAST_BYTES)..].contains(&0) => {
+            Encoding::Utf8.decode(bytes)
+        }
+        utf16 => utf16.decode(aligned),
+    }
+}
+
+/// Decodes a log in pieces of any size. Bytes that are neither UTF-16 nor UTF-8 are read as Latin-1.
+#[derive(Debug, Default)]
+pub struct Decoder {
+    encoding: Option<Encoding>,
+    /// The beginning of a character, or of the log while its encoding isn't known.
+    pending: Vec<u8>,
+}
+
+impl Decoder {
+    /// For the middle of a log with a known encoding.
+    #[must_use]
+    pub const fn of(encoding: Encoding) -> Self {
+        Self { encoding: Some(encoding), pending: Vec::new() }
+    }
+
+    /// The text that these bytes complete.
+    pub fn push<'b>(&mut self, bytes: &'b [u8]) -> Cow<'b, str> {
+        if self.pending.is_empty() {
+            return self.decode(bytes, false);
+        }
+        let mut all = mem::take(&mut self.pending);
+        all.extend_from_slice(bytes);
+        self.decode(&all, false).into_owned().into()
+    }
+
+    /// The rest, at the end of the log.
+    pub fn finish(&mut self) -> String {
+        let rest = mem::take(&mut self.pending);
+        self.decode(&rest, true).into_owned()
+    }
+
+    fn decode<'b>(&mut self, bytes: &'b [u8], is_last: bool) -> Cow<'b, str> {
+        let has_line = bytes.len() >= LEAST_BYTES || bytes.contains(&b'\n');
+        if self.encoding.is_none() && !has_line && !is_last {
+            self.pending = bytes.to_vec();
+            return "".into();
+        }
+        // The output of a workload may change its encoding, if several programs write it.
+        let encoding = match self.encoding {
+            None => Encoding::detect(bytes),
+            Some(Encoding::Utf8) if has_line => Encoding::detect(bytes),
+            Some(_)
+                if bytes.ends_with(b"\n")
+                    && bytes.len() > 4
+                    && !bytes.contains(&0)
+                    && str::from_utf8(bytes).is_ok() =>
+            {
+                Encoding::Utf8
+            }
+            Some(known) => known,
+        };
+        self.encoding = Some(encoding);
+        let (complete, rest) =
+            bytes.split_at(if is_last { bytes.len() } else { encoding.complete_length(bytes) });
+        self.pending = rest.to_vec();
+        match encoding {
+            Encoding::Utf8 => utf8_or_latin1(complete.strip_prefix(b"\xef\xbb\xbf").unwrap_or(complete)),
+            utf16 => utf16.decode(complete),
+        }
+    }
+}
+
+fn utf8_or_latin1(bytes: &[u8]) -> Cow<'_, str> {
+    if let Ok(text) = str::from_utf8(bytes) {
+        return text.into();
+    }
+    let mut text = String::with_capacity(bytes.len() + 16);
+    for chunk in bytes.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().map(|&c| char::from(c)));
+    }
+    text.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str =
+        "2026-01-02 03:04:05.67 spid9s 磁盘上没有空间 \u{a0a} 😀\r\n2026-01-02 03:04:06.00 größe\r\n";
+
+    fn encodings(text: &str) -> [Vec<u8>; 3] {
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+        [text.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+    }
+
+    #[test]
+    fn pieces_of_any_size_give_the_same_text() {
+        for bytes in encodings(TEXT).into_iter().chain(encodings(&format!("\u{feff}{TEXT}"))) {
+            for size in 1..=bytes.len() {
+                let mut decoder = Decoder::default();
+                let text: String = bytes.chunks(size).map(|piece| decoder.push(piece)).collect();
+                assert_eq!(text + &decoder.finish(), TEXT, "{size} {bytes:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_tail_may_begin_anywhere() {
+        for bytes in encodings(TEXT) {
+            for start in 0..20 {
+                assert!(decode_tail(&bytes[start..]).ends_with(&TEXT[20..]), "{start} {bytes:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn zero_bytes_alone_are_no_utf_16() {
+        for bytes in
+            [&b"\0\0\0\0\0\0\0ready\n"[..], b"./one\0./other\0./third\0\n", b"gr\xf6\xdfe\n", b"\0\0", b""]
+        {
+            assert_eq!(Encoding::detect(bytes), Encoding::Utf8, "{bytes:?}");
+        }
+        let found = encodings("磁盘上没有空间，无法写入日志文件\r\n").map(|bytes| Encoding::detect(&bytes));
+        assert_eq!(found, [Encoding::Utf8, Encoding::Utf16Le, Encoding::Utf16Be]);
+    }
+}
