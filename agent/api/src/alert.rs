@@ -8,9 +8,13 @@ use crate::{
     leader::{Api, alert_service},
     page, plan, preview,
     read::Reading,
-    silence,
+    rule_check, silence,
 };
-use cluster_core::ledger::{Body, LinkKey};
+use cluster_core::{
+    alerting::selector,
+    ledger::{Body, LinkKey},
+    limits::ALERTING_PARTS_MAX,
+};
 use holdfast_proto::v1::{self, alert_service_server::AlertService};
 use tonic::{Request, Response, Status};
 
@@ -68,6 +72,9 @@ impl AlertService for Alerts {
             alerting::needed_level(request.get_ref()),
             "some settings of this file's schedules or watchdog",
         )?;
+        if request.get_ref().rules.iter().any(|rule| selector::has_labels(&rule.condition)) {
+            alerting::check_leader_level(&self.0, 3, "labels in metric(…)")?;
+        }
         self.0.change(request, forward, handle).await
     }
 
@@ -84,6 +91,17 @@ impl AlertService for Alerts {
         };
         let forward = |channel, request| async move { alert_service(channel).plan_alerting(request).await };
         self.0.read(request, forward, answer).await
+    }
+
+    async fn examine_rules(
+        &self,
+        request: Request<v1::ExamineRulesRequest>,
+    ) -> Result<Response<v1::ExamineRulesResponse>, Status> {
+        Call::check_origin(&request, &self.0.backend)?;
+        let call = Call::of(&request, &self.0.backend);
+        let mut message = request.into_inner();
+        message.rules.truncate(ALERTING_PARTS_MAX);
+        Ok(Response::new(rule_check::examine(&self.0, &call, message).await))
     }
 
     async fn test_channel(

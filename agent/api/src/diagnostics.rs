@@ -4,7 +4,7 @@ use crate::{
     call::{Call, MAX_HOPS},
     errors, faults,
     leader::{Api, client},
-    plan,
+    plan, rule_check,
     view::forecasts,
 };
 use cluster_core::{
@@ -50,7 +50,7 @@ impl DiagnosticsService for Diagnostics {
             }
         };
         if node == me {
-            return Ok(Response::new(self.examine().await));
+            return Ok(Response::new(self.examine(&call).await));
         }
         let name = self.0.with_view(|view| view.name(node));
         let unreachable = |cause: &str| {
@@ -158,9 +158,12 @@ fn refusal(error: StartError) -> Status {
 }
 
 impl Diagnostics {
-    async fn examine(&self) -> v1::ExamineNodeResponse {
+    async fn examine(&self, call: &Call) -> v1::ExamineNodeResponse {
         let backend = &self.0.backend;
-        let found = holdfast_probes::run_all(&backend.probes).await;
+        let (mut found, of_rules) =
+            tokio::join!(holdfast_probes::run_all(&backend.probes), rule_check::findings(&self.0, call));
+        found.extend(of_rules);
+        found.sort_by_key(|finding| finding.outcome);
         let node = backend.identity.name.clone();
         let summary = holdfast_probes::summary(&node, &found);
         let probe = |finding: holdfast_probes::Finding| v1::NodeProbe {

@@ -34,6 +34,7 @@ mod plan_hosts;
 mod preview;
 mod raft;
 mod read;
+mod rule_check;
 pub mod sessions;
 pub mod silence;
 mod specs;

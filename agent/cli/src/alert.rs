@@ -34,7 +34,8 @@ pub enum AlertCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Check an alerting file for mistakes, without an agent: exits 1 if there are any
+    /// Check an alerting file for mistakes: exits 1 if there are any. If an agent answers, also warn of rules that
+    /// can't fire
     Check {
         /// The file, or - for standard input
         #[arg(value_name = "FILE")]
@@ -103,7 +104,7 @@ pub async fn run(session: &Session, command: AlertCommand) -> Result<u8, CliErro
             session.answer_list("alerts", &alerts, |alerts| list(alerts, session.view))?;
         }
         AlertCommand::Apply { file, dry_run } => apply(session, &file, dry_run).await?,
-        AlertCommand::Check { file } => return check::run(session, &file),
+        AlertCommand::Check { file } => return check::run(session, &file).await,
         AlertCommand::Preview { channel, failure } => preview::run(session, channel, failure).await?,
         AlertCommand::Import { file, out } => return import::run(session, &file, out.as_deref()),
         AlertCommand::Silence { matchers, length, from, until, comment } => {

@@ -242,6 +242,7 @@ impl CliClient {
         list_availability(ListAvailabilityRequest) -> ListAvailabilityResponse by FailureServiceClient within REQUEST_LIMIT;
         list_alerts(ListAlertsRequest) -> ListAlertsResponse by AlertServiceClient within REQUEST_LIMIT;
         plan_alerting(PlanAlertingRequest) -> PlanAlertingResponse by AlertServiceClient within REQUEST_LIMIT;
+        examine_rules(ExamineRulesRequest) -> ExamineRulesResponse by AlertServiceClient within REQUEST_LIMIT;
         test_channel(TestChannelRequest) -> TestChannelResponse by AlertServiceClient within REQUEST_LIMIT;
         preview_channel(PreviewChannelRequest) -> PreviewChannelResponse by AlertServiceClient within REQUEST_LIMIT;
         list_silences(ListSilencesRequest) -> ListSilencesResponse by AlertServiceClient within REQUEST_LIMIT;

@@ -3,8 +3,10 @@
 //! `parse` takes time linear in the size of the page, and refuses pages beyond `BYTES_MAX` and `SAMPLES_MAX`.
 
 mod histogram;
+mod select;
 
 pub use histogram::Histogram;
+pub use select::{History, Page, Selected};
 
 use std::borrow::Cow;
 

@@ -4,6 +4,7 @@
 
 use crate::convert::Unknown;
 use cluster_core::{
+    alerting::rule_check::{Absence, Absences},
     diagnosis::{Sign, SignKind},
     ids::{ClusterId, NodeId},
     ledger::Cause,
@@ -27,13 +28,15 @@ pub struct Observation {
     pub signs: Vec<Sign>,
     /// What users' rules need.
     pub facts: Facts,
+    /// What they need and workloads don't export.
+    pub absences: Absences,
 }
 
 impl Observation {
     /// Whether there is nothing to tell.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.signs.is_empty() && self.facts.is_empty()
+        self.signs.is_empty() && self.facts.is_empty() && self.absences.is_empty()
     }
 }
 
@@ -70,6 +73,8 @@ pub struct Frame {
 
 /// The longest text of a sign or log line; the rest is cut off.
 const TEXT_BYTES: usize = SENTENCE_BYTES / 4;
+/// The longest reason why a metric is absent.
+const REASON_BYTES: usize = SENTENCE_BYTES / 2;
 
 pub fn frame_to_wire(frame: &Frame) -> pb::Frame {
     let reading = |value: &Value| pb::Reading {
@@ -157,12 +162,19 @@ pub fn observation_to_wire(
         name: name.clone(),
         value: *value,
     };
+    let absence = |((workload, variable), absence): (&(String, String), &Absence)| pb::Absence {
+        workload: workload.clone(),
+        variable: variable.clone(),
+        reason: clip(&absence.reason, REASON_BYTES),
+        near: absence.is_near,
+    };
     pb::ObserveRequest {
         cluster_id: cluster.0,
         from: from.0,
         to: to.0,
         signs: observation.signs.iter().map(sign_to_wire).collect(),
         facts: observation.facts.iter().map(fact).collect(),
+        absences: observation.absences.iter().take(FACTS_MAX).map(absence).collect(),
     }
 }
 
@@ -171,9 +183,14 @@ pub fn observation_from_wire(request: pb::ObserveRequest) -> Observation {
         let key = (clip(&fact.workload, TEXT_BYTES), clip(&fact.name, TEXT_BYTES));
         fact.value.is_finite().then_some((key, fact.value))
     };
+    let absence = |absence: pb::Absence| {
+        let key = (clip(&absence.workload, TEXT_BYTES), clip(&absence.variable, TEXT_BYTES));
+        (key, Absence { reason: clip(&absence.reason, REASON_BYTES), is_near: absence.near })
+    };
     Observation {
         signs: request.signs.iter().take(SIGNS_MAX).filter_map(|sign| sign_from_wire(sign).ok()).collect(),
         facts: request.facts.into_iter().take(FACTS_MAX).filter_map(fact).collect(),
+        absences: request.absences.into_iter().take(FACTS_MAX).map(absence).collect(),
     }
 }
 

@@ -5,6 +5,7 @@ use super::{
     gossip::Gossip,
     observations::Observations,
     reporter::{NewestReports, Reporter},
+    rule_notes::RuleNotes,
     signals::{Signal, Signals},
     voters::Voters,
 };
@@ -35,6 +36,7 @@ pub struct Leadership {
     reports: NewestReports,
     acknowledgements_at: Instant,
     observations: Observations,
+    rule_notes: RuleNotes,
 }
 
 impl Leadership {
@@ -52,11 +54,17 @@ impl Leadership {
             reports: NewestReports::default(),
             acknowledgements_at: now,
             observations: Observations::default(),
+            rule_notes: RuleNotes::default(),
         }
     }
 
     pub const fn leader(&self) -> Option<&Leader> {
         self.core.leader()
+    }
+
+    /// Sentences about rules that can't fire. They are current only while this agent leads.
+    pub fn rule_notes(&self) -> Vec<String> {
+        self.rule_notes.notes()
     }
 
     /// Whether a decision is under way that needs every tick.
@@ -128,6 +136,7 @@ impl Leadership {
             return;
         }
         signals.urgent = true;
+        self.rule_notes = RuleNotes::default();
         let Some(cluster) = cluster else {
             self.tasks = None;
             return self.step(now, Event::Deposed, signals);
@@ -205,8 +214,11 @@ impl Leadership {
         self.acknowledgements_at = now;
         if self.leader().is_some() {
             self.update_vitals(now, gossip.members());
-            let Self { observations, live, context, .. } = self;
-            context.replica.read(|ledger| observations.compare_replicas(ledger, live));
+            let Self { observations, rule_notes, live, context, .. } = self;
+            context.replica.read(|ledger| {
+                observations.compare_replicas(ledger, live);
+                rule_notes.update(now, ledger, &observations.absences);
+            });
             let account = context.replica.acknowledgements().account(now);
             return self.step(now, Event::Account { at: now, voter: me, account }, signals);
         }

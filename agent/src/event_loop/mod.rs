@@ -31,6 +31,7 @@ mod peer_streams;
 mod questions;
 mod registration;
 mod reporter;
+mod rule_notes;
 mod signals;
 mod snapshot;
 mod view;
@@ -387,6 +388,7 @@ impl EventLoop {
             notes.extend(context.web_trouble.as_ref().and_then(|trouble| trouble.borrow().clone()));
             if leadership.leader().is_some() {
                 notes.extend(context.proposer.rejoin.notes());
+                notes.extend(leadership.rule_notes());
             }
             let name = &context.identity.name;
             context.replica.read(|ledger| {

@@ -1,7 +1,10 @@
 //! What the leader knows of the nodes' own observations, and what the comparison of replicas adds to them.
 
 use super::odd_replicas::OddReplicas;
-use cluster_core::{diagnosis::Sign, ids::NodeId, ledger::Ledger, recovery::LiveView, time::Instant};
+use cluster_core::{
+    alerting::rule_check::Absences, diagnosis::Sign, ids::NodeId, ledger::Ledger, recovery::LiveView,
+    time::Instant,
+};
 use holdfast_common::clock;
 use holdfast_peer::recording::Observation;
 use std::{collections::BTreeMap, time::Duration};
@@ -14,6 +17,8 @@ const KEPT_FOR: Duration = Duration::from_secs(45);
 pub struct Observations {
     /// The signs that each node reports of itself, and when it last did.
     reported: BTreeMap<NodeId, (Instant, Vec<Sign>)>,
+    /// The metrics that rules need and the instances on each node lack.
+    pub absences: BTreeMap<NodeId, Absences>,
     odd_replicas: OddReplicas,
     /// The signs found by comparing the replicas of workloads.
     odd: BTreeMap<NodeId, Vec<Sign>>,
@@ -22,7 +27,8 @@ pub struct Observations {
 impl Observations {
     /// Takes what a node finds out about itself.
     pub fn receive(&mut self, now: Instant, node: NodeId, observation: Observation, live: &mut LiveView) {
-        let Observation { signs, facts } = observation;
+        let Observation { signs, facts, absences } = observation;
+        self.absences.insert(node, absences);
         self.reported.insert(node, (now, signs));
         // Only nodes with something to tell are listed.
         match facts.is_empty() {
@@ -36,6 +42,7 @@ impl Observations {
         let known = self.reported.len();
         self.reported.retain(|_, (at, _)| now.since(*at) < KEPT_FOR);
         if self.reported.len() < known {
+            self.absences.retain(|node, _| self.reported.contains_key(node));
             live.facts.retain(|node, _| self.reported.contains_key(node));
             self.join_signs(live);
         }
@@ -84,7 +91,7 @@ mod tests {
             live.signs.values().flatten().map(|sign| sign.text.clone()).collect()
         };
         let facts = Facts::from([((String::new(), "load".to_owned()), 1.0)]);
-        let observation = Observation { signs: vec![sign("full")], facts };
+        let observation = Observation { signs: vec![sign("full")], facts, ..Observation::default() };
         observations.receive(Instant::from_millis(1_000), node, observation, &mut live);
         observations.forget_old(Instant::from_millis(45_999), &mut live);
         assert_eq!((texts(&live), live.facts.len()), (vec!["full".to_owned(), "odd".to_owned()], 1));

@@ -109,11 +109,13 @@ impl Instances {
         checks.set(&active.filter_map(checks_of).collect());
         let data = self.running.keys().filter_map(|id| Some((*id, self.data_of(*id)?))).collect();
         self.backups.set(data);
-        let url = |id: &InstanceId| {
-            Some(self.wanted.get(self.of_instance.get(id)?)?.spec.metrics.as_ref()?.url.clone())
+        let source = |id: &InstanceId| {
+            let spec = &self.wanted.get(self.of_instance.get(id)?)?.spec;
+            let url = spec.metrics.as_ref()?.url.clone();
+            Some(holdfast_workload::exported::Source { workload: spec.name.clone(), url })
         };
-        let urls = self.running.keys().filter_map(|id| Some((*id, url(id)?))).collect();
-        self.scrapes.set(urls);
+        let sources = self.running.keys().filter_map(|id| Some((*id, source(id)?))).collect();
+        self.scrapes.set(sources);
         self.update_followed();
         self.update_readiness();
         self.update_serving();

@@ -9,7 +9,7 @@ use super::{
     expression::{self, Comparisons, Constant},
     facts,
     matching::{check_expression, value},
-    measured,
+    measured, selector,
 };
 use crate::{
     ledger::{Alert, Over, Severity},
@@ -18,7 +18,7 @@ use crate::{
 };
 use cel::{Context, ExecutionError, IdedExpr, Program, Value};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
@@ -76,6 +76,7 @@ impl Condition {
         // Exported and predicted values are numbers, too.
         let mut sample = facts::sample(over);
         for variable in condition.variables() {
+            measured::check_labels(&variable)?;
             if measured::is_derived(&variable) {
                 sample.context.add_variable_from_value(variable, Value::Float(0.0));
             }
@@ -105,6 +106,8 @@ impl Condition {
         if text.trim().is_empty() || text.len() > CONDITION_BYTES {
             return Err(format!("a condition has 1 to {CONDITION_BYTES} bytes"));
         }
+        let rewritten = selector::to_cel(text);
+        let text = rewritten.as_deref().unwrap_or(text);
         // The parser is generated code that is known to panic on some texts.
         let program = match catch_unwind(AssertUnwindSafe(|| Program::compile(text))) {
             Ok(Ok(program)) => program,
@@ -138,6 +141,11 @@ impl Condition {
     #[must_use]
     pub fn variables(&self) -> Vec<String> {
         self.expression.references().variables().into_iter().map(str::to_owned).collect()
+    }
+
+    /// Whether it can't hold while all of these variables are unknown.
+    pub(super) fn needs_any(&self, unknown: &BTreeSet<&str>) -> bool {
+        expression::needs_any(&self.expression, true, unknown)
     }
 
     /// Whether it reads a value that nodes measure.
@@ -232,10 +240,18 @@ impl Condition {
             Ok(Err(ExecutionError::UndeclaredReference(name))) => {
                 measured::check_variable(&name, facts.variables).map(|()| None)
             }
+            // A ratio of two counters that don't grow is NaN.
+            Ok(Err(ExecutionError::NoSuchOverload(error))) if compares_nan(&error) => Ok(None),
             Ok(Err(why)) => Err(why.to_string().lines().next().unwrap_or_default().to_owned()),
             Err(_) => Err("it can't be evaluated".to_owned()),
         }
     }
+}
+
+/// Whether the error is that of a comparison of numbers, which fails only for NaN.
+fn compares_nan(error: &cel::OverloadError) -> bool {
+    let is_number = |kind: &String| ["double", "int", "uint"].contains(&kind.as_str());
+    ["_<_", "_<=_", "_>_", "_>=_"].contains(&error.function()) && error.argument_types().iter().all(is_number)
 }
 
 impl Facts {

@@ -248,6 +248,23 @@ pub(super) fn never_equal(expression: &mut IdedExpr, is_number: &dyn Fn(&str) ->
     found
 }
 
+/// Whether the expression can't have this result while all of these variables are unknown.
+pub(super) fn needs_any(expression: &IdedExpr, result: bool, unknown: &BTreeSet<&str>) -> bool {
+    let call = match &expression.expr {
+        Expr::Ident(name) => return unknown.contains(name.as_str()),
+        Expr::Call(call) => call,
+        _ => return false,
+    };
+    let needs = |argument: &IdedExpr| needs_any(argument, result, unknown);
+    match (call.func_name.as_str(), result) {
+        (operators::LOGICAL_NOT, _) => call.args.iter().any(|argument| needs_any(argument, !result, unknown)),
+        // One side is enough for the result.
+        (operators::LOGICAL_OR, true) | (operators::LOGICAL_AND, false) => call.args.iter().all(needs),
+        (operators::CONDITIONAL, _) => call.args.iter().skip(1).all(needs),
+        _ => call.args.iter().any(needs),
+    }
+}
+
 /// The comparisons in a tree that wasn't rewritten.
 pub(super) fn comparisons(expression: &IdedExpr) -> Comparisons {
     let mut found = Comparisons { only_equalities: true, only_constants: true, ..Comparisons::default() };

@@ -77,13 +77,31 @@ pub fn of_place(node: &Node) -> Facts {
     Facts { context, variables: &PLACE_VARIABLES }
 }
 
+/// The variables of a node that don't depend on its state.
+pub(super) fn fixed_of_node(node: &Node) -> Facts {
+    let mut context = of_place(node).context;
+    context.add_variable_from_value("role", role(node.profile.role).to_owned());
+    Facts { context, variables: measured::NODE.as_slice() }
+}
+
+/// The variables of a workload that don't depend on its state.
+pub(super) fn fixed_of_workload(name: &str, workload: &Workload) -> Facts {
+    let mut context = Context::default();
+    context.add_variable_from_value("name", name.to_owned());
+    context.add_variable_from_value("kind", workload.spec.kind.word().to_owned());
+    Facts { context, variables: measured::WORKLOAD.as_slice() }
+}
+
+const fn role(role: Role) -> &'static str {
+    match role {
+        Role::Member => "member",
+        Role::Witness => "witness",
+    }
+}
+
 fn node_facts(node: &Node, heard: Option<Heard>, vitals: Option<&Vitals>, instances: i64) -> Facts {
     let profile = &node.profile;
     let mut context = Context::default();
-    let role = match profile.role {
-        Role::Member => "member",
-        Role::Witness => "witness",
-    };
     let scheduling = match node.scheduling {
         Scheduling::Eligible => "eligible",
         Scheduling::Draining => "draining",
@@ -99,7 +117,7 @@ fn node_facts(node: &Node, heard: Option<Heard>, vitals: Option<&Vitals>, instan
     let texts = [
         ("name", profile.name.as_str()),
         ("zone", &profile.zone),
-        ("role", role),
+        ("role", role(profile.role)),
         ("state", state),
         ("scheduling", scheduling),
         ("agent", agent),

@@ -66,7 +66,7 @@ fn expression(matcher: &Matcher) -> Result<Option<Regex>, BadExpression> {
 }
 
 /// Compiles an expression in RE2's syntax that must match the whole value.
-fn whole(value: &str) -> Result<Regex, BadExpression> {
+pub(super) fn whole(value: &str) -> Result<Regex, BadExpression> {
     let bad = |why: String| BadExpression { value: value.to_owned(), why };
     let text = re2::translate(value).map_err(bad)?;
     let build = |text: &str| RegexBuilder::new(text).size_limit(REGEX_BYTES).build();

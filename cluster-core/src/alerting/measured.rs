@@ -6,9 +6,10 @@
 //!
 //! Not here: how the values are found (the agent), and all other variables (`facts`).
 
-use super::{condition::Condition, facts};
+use super::{condition::Condition, facts, selector::Selector};
 use crate::{
     ledger::{Over, Rule},
+    limits::SENTENCE_BYTES,
     metrics::{Metric, Scope},
     nearest::nearest,
 };
@@ -23,6 +24,8 @@ use std::{collections::BTreeSet, sync::LazyLock};
 const PREDICTED: char = '@';
 /// Begins the variable of an exported metric.
 const EXPORTED: &str = "metric:";
+/// The longest name of a variable that nodes can send.
+const VARIABLE_BYTES: usize = SENTENCE_BYTES / 4;
 /// The longest prediction.
 const AHEAD_MAX: Duration = Duration::from_secs(31 * 86_400);
 
@@ -46,7 +49,7 @@ pub enum Wanted {
     /// After this many milliseconds.
     Predicted(Metric, u64),
     /// A metric that workloads export.
-    Exported(String),
+    Exported(Selector),
 }
 
 impl Wanted {
@@ -56,13 +59,13 @@ impl Wanted {
         match self {
             Self::Now(metric) => metric.name().to_owned(),
             Self::Predicted(metric, ms) => format!("{}{PREDICTED}{ms}", metric.name()),
-            Self::Exported(name) => format!("{EXPORTED}{name}"),
+            Self::Exported(selector) => variable(selector),
         }
     }
 
     fn of_variable(scope: Scope, variable: &str) -> Option<Self> {
-        if let Some(name) = variable.strip_prefix(EXPORTED) {
-            return (scope == Scope::Instance).then(|| Self::Exported(name.to_owned()));
+        if let Some(selector) = selector(variable) {
+            return (scope == Scope::Instance).then_some(Self::Exported(selector));
         }
         match variable.split_once(PREDICTED) {
             Some((name, ms)) => Some(Self::Predicted(Metric::find(scope, name)?, ms.parse().ok()?)),
@@ -89,6 +92,39 @@ pub fn wanted(rules: &[Rule], over: Over) -> BTreeSet<Wanted> {
         .collect()
 }
 
+/// What the rules need of the metrics that workloads export.
+#[must_use]
+pub fn selectors(rules: &[Rule]) -> Vec<Selector> {
+    let exported = |wanted| if let Wanted::Exported(selector) = wanted { Some(selector) } else { None };
+    wanted(rules, Over::Workloads).into_iter().filter_map(exported).collect()
+}
+
+/// The name of the variable for a call of `metric`.
+#[must_use]
+pub fn variable(selector: &Selector) -> String {
+    format!("{EXPORTED}{}", selector.encode())
+}
+
+/// The arguments of the call of `metric` that a variable stands for.
+pub(super) fn selector(variable: &str) -> Option<Selector> {
+    variable.strip_prefix(EXPORTED).map(Selector::decode)
+}
+
+/// Checks the labels that a variable selects.
+///
+/// # Errors
+/// A sentence about a label that can't be used.
+pub(super) fn check_labels(variable: &str) -> Result<(), String> {
+    let Some(selector) = selector(variable).filter(|selector| !selector.labels.is_empty()) else {
+        return Ok(());
+    };
+    if variable.len() > VARIABLE_BYTES {
+        let surplus = variable.len() - VARIABLE_BYTES;
+        return Err(format!("shorten the labels of metric('{}') by {surplus} bytes", selector.name));
+    }
+    selector.matchers().map(drop).map_err(|why| why.to_string())
+}
+
 /// Whether a variable stands for a call of `predict` or `metric`.
 pub(super) fn is_derived(variable: &str) -> bool {
     variable.starts_with(EXPORTED) || variable.contains(PREDICTED)
@@ -101,8 +137,8 @@ pub(super) fn is_number(over: Over, variable: &str) -> bool {
 
 /// A variable as the rule has it.
 pub(super) fn as_written(variable: &str) -> String {
-    match (variable.strip_prefix(EXPORTED), variable.split_once(PREDICTED)) {
-        (Some(name), _) => format!("metric('{name}')"),
+    match (selector(variable), variable.split_once(PREDICTED)) {
+        (Some(selector), _) => selector.to_string(),
         (_, Some((name, _))) => format!("predict({name}, …)"),
         _ => variable.to_owned(),
     }
@@ -158,7 +194,7 @@ pub(super) fn variable_of(call: &CallExpr) -> Option<String> {
             let ahead = duration(&text(ahead)?).filter(|ahead| *ahead <= AHEAD_MAX)?;
             Some(format!("{metric}{PREDICTED}{}", ahead.as_millis()))
         }
-        ("metric", [name]) => Some(format!("{EXPORTED}{}", text(name)?)),
+        ("metric", arguments) => Selector::of_arguments(arguments).as_ref().map(variable),
         _ => None,
     }
 }
@@ -170,7 +206,10 @@ pub(super) fn mistake(function: &str) -> Option<&'static str> {
             "predict needs a measured variable and a time of at most 31 days, such as predict(disk_percent, '4h'); \
                  metric(…) has no trend",
         ),
-        "metric" => Some("metric needs a name in quotes, such as metric('queue_length')"),
+        "metric" => Some(
+            "metric needs a name in quotes, such as metric('queue_length'); labels may follow, such as \
+                 metric('http_requests', status='5..')",
+        ),
         _ => None,
     }
 }

@@ -27,7 +27,9 @@ pub mod possible;
 mod rate_limit;
 mod re2;
 mod recurrence;
+pub mod rule_check;
 pub mod rules;
+pub mod selector;
 mod suppression;
 #[cfg(test)]
 mod tests;

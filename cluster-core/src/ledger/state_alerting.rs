@@ -50,7 +50,9 @@ impl AlertingConfig {
         let newer = self.watchdog.as_ref().is_some_and(|watchdog| watchdog.proxy.is_some())
             || self.schedules.values().any(|schedule| !schedule.has_only_hours())
             || self.false_alarms_per_week.is_some();
-        channels.map(|traits| traits.level.max(2)).fold(if newer { 2 } else { 1 }, u16::max)
+        let selects = self.rules.iter().any(|rule| crate::alerting::selector::has_labels(&rule.condition));
+        let least = if selects { 3 } else { 1 + u16::from(newer) };
+        channels.map(|traits| traits.level.max(2)).fold(least, u16::max)
     }
 }
 

@@ -388,6 +388,19 @@ pub struct Fact {
     #[prost(double, tag = "3")]
     pub value: f64,
 }
+/// A variable of rules for which the instances of a workload on this node export no series.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Absence {
+    #[prost(string, tag = "1")]
+    pub workload: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub variable: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    /// Whether they export something similar.
+    #[prost(bool, tag = "4")]
+    pub near: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ObserveRequest {
     #[prost(uint64, tag = "1")]
@@ -402,6 +415,8 @@ pub struct ObserveRequest {
     pub signs: ::prost::alloc::vec::Vec<Sign>,
     #[prost(message, repeated, tag = "5")]
     pub facts: ::prost::alloc::vec::Vec<Fact>,
+    #[prost(message, repeated, tag = "6")]
+    pub absences: ::prost::alloc::vec::Vec<Absence>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ObserveResponse {}

@@ -5722,6 +5722,44 @@ pub struct PlanAlertingResponse {
     #[prost(message, optional, tag = "1")]
     pub result: ::core::option::Option<ApplyAlertingResponse>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExamineRulesRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub rules: ::prost::alloc::vec::Vec<Rule>,
+    /// Only read the metrics of the instances on the agent that is asked, and answer with `absent_metrics`.
+    #[prost(bool, tag = "2")]
+    pub only_here: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExamineRulesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub problems: ::prost::alloc::vec::Vec<RuleProblem>,
+    #[prost(message, repeated, tag = "2")]
+    pub absent_metrics: ::prost::alloc::vec::Vec<AbsentMetric>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RuleProblem {
+    #[prost(string, tag = "1")]
+    pub rule: ::prost::alloc::string::String,
+    /// A sentence with the rule's name and the reason.
+    #[prost(string, tag = "2")]
+    pub summary: ::prost::alloc::string::String,
+}
+/// A call of `metric` for which an instance has no series.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AbsentMetric {
+    #[prost(string, tag = "1")]
+    pub workload: ::prost::alloc::string::String,
+    /// Identifies the call among agents.
+    #[prost(string, tag = "2")]
+    pub variable: ::prost::alloc::string::String,
+    /// A clause.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    /// Whether the instance exports something similar.
+    #[prost(bool, tag = "4")]
+    pub near: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TestChannelRequest {
     #[prost(string, tag = "1")]
@@ -6163,6 +6201,31 @@ pub mod alert_service_client {
                 .insert(GrpcMethod::new("holdfast.v1.AlertService", "PlanAlerting"));
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// Reports which of these rules couldn't fire in the cluster as it is. Changes nothing, and needs no leader.
+        pub async fn examine_rules(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExamineRulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExamineRulesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.AlertService/ExamineRules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.AlertService", "ExamineRules"));
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
         /// Sends an alert named Test through one channel from the leader, and returns the answer of the provider.
         pub async fn test_channel(
             &mut self,
@@ -6323,6 +6386,14 @@ pub mod alert_service_server {
             request: tonic::Request<super::PlanAlertingRequest>,
         ) -> std::result::Result<
             tonic::Response<super::PlanAlertingResponse>,
+            tonic::Status,
+        >;
+        /// Reports which of these rules couldn't fire in the cluster as it is. Changes nothing, and needs no leader.
+        async fn examine_rules(
+            &self,
+            request: tonic::Request<super::ExamineRulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExamineRulesResponse>,
             tonic::Status,
         >;
         /// Sends an alert named Test through one channel from the leader, and returns the answer of the provider.
@@ -6561,6 +6632,51 @@ pub mod alert_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PlanAlertingSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.AlertService/ExamineRules" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExamineRulesSvc<T: AlertService>(pub Arc<T>);
+                    impl<
+                        T: AlertService,
+                    > tonic::server::UnaryService<super::ExamineRulesRequest>
+                    for ExamineRulesSvc<T> {
+                        type Response = super::ExamineRulesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExamineRulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AlertService>::examine_rules(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExamineRulesSvc(inner);
                         let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

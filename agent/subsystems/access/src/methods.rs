@@ -41,6 +41,7 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             // A channel of the type `exec` runs a program as the agent's user.
             ("ApplyAlerting", Needs::Role(Admin)),
             ("PlanAlerting", Needs::Role(Admin)),
+            ("ExamineRules", Needs::Role(Operator)),
             ("TestChannel", Needs::Role(Operator)),
             ("PreviewChannel", Needs::Role(Operator)),
             ("AddSilence", Needs::Role(Operator)),

@@ -13,7 +13,10 @@ use crate::{
     workloads::{Followed, WorkloadObserver},
 };
 use cluster_core::{
-    alerting::measured::{self, Wanted},
+    alerting::{
+        measured::{self, Wanted},
+        rule_check::Absences,
+    },
     diagnosis::{Measured, Sign, Troubles},
     ledger::{Ledger, Over, Rule},
     metrics::{Metric, Scope},
@@ -176,7 +179,7 @@ impl State {
         }
         let values = worst.into_iter().map(|(metric, (of, value))| Value { metric, of, value: value as f32 });
         self.parts.recorder.record(at, values.collect(), signs.clone(), output.logs);
-        self.tell(at, signs);
+        self.tell(at, signs, output.absences);
     }
 
     fn judge<'r>(&mut self, at: WallTime, readings: impl Iterator<Item = &'r Reading>) -> Vec<Sign> {
@@ -207,6 +210,7 @@ impl State {
             self.wanted_for.clone_from(&ledger.alerting.rules);
             drop(ledger);
             self.wanted = [Over::Nodes, Over::Workloads].map(|over| measured::wanted(&self.wanted_for, over));
+            self.parts.exported.set_wanted(measured::selectors(&self.wanted_for));
         }
     }
 
@@ -222,7 +226,7 @@ impl State {
     }
 
     /// Publishes what the leader and the instances on this node should know, if it has changed.
-    fn tell(&mut self, at: WallTime, news: Vec<Sign>) {
+    fn tell(&mut self, at: WallTime, news: Vec<Sign>, absences: Absences) {
         for sign in news.into_iter().filter(|sign| sign.until.is_some()) {
             let is_same = |told: &Sign| {
                 (told.cause, &told.subject, told.kind) == (sign.cause, &sign.subject, sign.kind)
@@ -236,7 +240,7 @@ impl State {
         let lasting = self.troubles.lasting().chain(self.unusual.lasting()).cloned();
         let mut signs: Vec<Sign> = lasting.chain(self.ended.iter().cloned()).collect();
         signs.truncate(SIGNS_MAX);
-        let observation = Observation { signs, facts: self.facts.clone() };
+        let observation = Observation { signs, facts: self.facts.clone(), absences };
         self.parts.told.send_if_modified(|told| {
             let changed = **told != observation;
             if changed {

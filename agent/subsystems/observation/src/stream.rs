@@ -2,13 +2,14 @@
 //! lines that are new or come unusually often.
 
 use cluster_core::{
+    alerting::rule_check::Absences,
     diagnosis::{Sign, SignKind},
     ledger::Cause,
     limits::clip,
     recovery::Facts,
     time::WallTime,
 };
-use holdfast_logs::{Level, Line, Rules, join::Joiner, known::Severity, secrets, watch, without_colors};
+use holdfast_logs::{Level, Line, Rules, join::Joiner, known::Severity, secrets, watch};
 use holdfast_peer::recording::LogCount;
 use holdfast_workload::known_messages::{cause, clause};
 
@@ -16,8 +17,6 @@ use holdfast_workload::known_messages::{cause, clause};
 const SIGNS_MAX: usize = 4;
 /// The longest text of one line in the recording.
 const LINE_BYTES: usize = 160;
-/// The longest line; the rest is skipped.
-const LONGEST_LINE: usize = 256 * 1024;
 
 /// What all logs of one measurement say.
 #[derive(Default)]
@@ -25,35 +24,26 @@ pub struct Output {
     pub signs: Vec<Sign>,
     pub logs: Vec<LogCount>,
     pub facts: Facts,
+    pub absences: Absences,
 }
 
 #[derive(Default)]
 pub struct Stream {
-    /// The beginning of a line whose end wasn't read yet.
-    partial: Vec<u8>,
     joiner: Joiner,
     watcher: watch::Watcher,
 }
 
 impl Stream {
-    /// `name`: the instance or the file. `bytes`: what was written since the last call.
-    pub fn read(&mut self, at: WallTime, name: &str, bytes: &[u8], rules: &Rules, output: &mut Output) {
-        if bytes.is_empty() {
+    /// `name`: the instance or the file. `lines`: what was written since the last call.
+    pub fn read(&mut self, at: WallTime, name: &str, lines: &[String], rules: &Rules, output: &mut Output) {
+        if lines.is_empty() {
             if let Some(event) = self.joiner.flush() {
                 self.take_event(at, name, &event.text, rules, output);
             }
             return;
         }
-        self.partial.extend_from_slice(bytes);
-        let bytes = core::mem::take(&mut self.partial);
-        let mut lines = bytes.split(|byte| *byte == b'\n').peekable();
-        while let Some(line) = lines.next() {
-            if lines.peek().is_none() {
-                self.partial = line[..line.len().min(LONGEST_LINE)].to_vec();
-                break;
-            }
-            let text = String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(line));
-            if let Some(event) = self.joiner.push(&without_colors(&text)) {
+        for line in lines {
+            if let Some(event) = self.joiner.push(line) {
                 self.take_event(at, name, &event.text, rules, output);
             }
         }
@@ -113,9 +103,12 @@ mod tests {
         let (rules, mut stream, mut output) = (Rules::built_in(), Stream::default(), Output::default());
         let written = b"2026-01-01T10:00:00Z ERROR can't load cart 17\n2026-01-01T10:00:00Z INFO fine\n\
             2026-01-01T10:00:01Z ERROR write /srv/db: no space left on device\n2026-01-01T10:00:02Z INFO half a li";
-        stream.read(WallTime(5), "web/0", written, &rules, &mut output);
-        stream.read(WallTime(6), "web/0", b"ne\n", &rules, &mut output);
-        stream.read(WallTime(7), "web/0", b"", &rules, &mut output);
+        let mut reader = holdfast_logs::Reader::default();
+        for bytes in [&written[..], b"ne\n", b""] {
+            let mut lines = Vec::new();
+            reader.read(bytes, &mut lines);
+            stream.read(WallTime(5), "web/0", &lines, &rules, &mut output);
+        }
         assert_eq!(output.logs.iter().map(|log| log.count).sum::<u32>(), 2, "{:?}", output.logs);
         let causes: Vec<Cause> = output.signs.iter().map(|sign| sign.cause).collect();
         assert_eq!(causes, [Cause::DiskFull]);

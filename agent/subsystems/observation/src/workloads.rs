@@ -16,7 +16,7 @@ use holdfast_guard::{
     cgroup::Cgroup,
     logs::{self, From},
 };
-use holdfast_logs::Rules;
+use holdfast_logs::{Reader, Rules};
 use holdfast_metrics::{Instance, Members, ProcessTable, Readings, Roots};
 use holdfast_workload::{exported::Exported, health_checks::Latencies};
 use std::{
@@ -73,6 +73,7 @@ struct State {
     unread_at: WallTime,
     /// The end of the output that was read.
     offset: u64,
+    reader: Reader,
     stream: Stream,
 }
 
@@ -125,7 +126,17 @@ impl WorkloadObserver {
             for wanted in wanted {
                 let value = match wanted {
                     Wanted::Now(metric) => state.readings.value(*metric),
-                    Wanted::Exported(name) => self.exported.value(followed.instance, name),
+                    Wanted::Exported(selector) => {
+                        match self.exported.value(followed.instance, &followed.workload, selector) {
+                            Some(Err(absence)) => {
+                                output
+                                    .absences
+                                    .insert((followed.workload.clone(), wanted.variable()), absence);
+                                None
+                            }
+                            known => known.and_then(Result::ok),
+                        }
+                    }
                     Wanted::Predicted(..) => None,
                 };
                 if let Some(value) = value {
@@ -133,6 +144,8 @@ impl WorkloadObserver {
                 }
             }
         }
+        // Another instance of the same workload may have the value.
+        output.absences.retain(|key, _| !output.facts.contains_key(key));
         output
     }
 }
@@ -146,6 +159,7 @@ impl State {
             readings: Readings::default(),
             unread_at: WallTime::default(),
             offset: u64::MAX,
+            reader: Reader::default(),
             stream: Stream::default(),
         }
     }
@@ -181,6 +195,11 @@ impl State {
         let end = chunk.offset + chunk.bytes.len() as u64;
         let skipped = chunk.end.saturating_sub(end) > READ_MAX as u64;
         self.offset = if skipped { chunk.end } else { end };
-        self.stream.read(at, name, &chunk.bytes, rules, output);
+        let mut lines = Vec::new();
+        self.reader.read(&chunk.bytes, &mut lines);
+        if skipped {
+            self.reader = Reader::default();
+        }
+        self.stream.read(at, name, &lines, rules, output);
     }
 }

@@ -1,38 +1,63 @@
 //! Reads the metrics that instances export themselves (`[workload.NAME.metrics]`), for users' rules.
 //!
-//! Rules see one number for each metric: the sum of its series. Of a counter it is the growth per second.
+//! Only the series that rules select are kept. `holdfast_metrics::exposition::Page` says what their values are.
 
 use crate::probe::http_client;
-use cluster_core::{ids::InstanceId, limits::clip};
-use holdfast_metrics::exposition::{BYTES_MAX, Family, Format, Kind, Sample, parse};
+use cluster_core::{
+    alerting::{
+        measured,
+        rule_check::{Absence, Absences},
+        selector::Selector,
+    },
+    ids::InstanceId,
+    limits::clip,
+};
+use holdfast_metrics::exposition::{BYTES_MAX, Format, History, Page, Selected, parse};
 use holdfast_notify::http::root_cause;
 use reqwest::Client;
 use std::{
-    collections::{BTreeMap, HashMap},
-    hash::{DefaultHasher, Hash as _, Hasher as _},
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 const EVERY: Duration = Duration::from_secs(10);
-const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
-/// The most metrics that are kept of an instance.
-const METRICS_MAX: usize = 2_000;
+pub const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 /// After so many failures in a row, people should know that their rules have no values.
 const FAILURES: u32 = 3;
 
-/// The newest values of an instance, or why there are none.
-type Page = Result<BTreeMap<String, f64>, String>;
+/// The newest values of an instance, or why its page can't be read. A selector without an entry has no value yet.
+type Values = Result<BTreeMap<Selector, Result<f64, Absence>>, String>;
 
 #[derive(Clone, Debug, Default)]
-pub struct Exported(Arc<Mutex<BTreeMap<InstanceId, Page>>>);
+pub struct Exported {
+    values: Arc<Mutex<BTreeMap<InstanceId, Values>>>,
+    wanted: watch::Sender<Vec<Selector>>,
+}
 
 impl Exported {
+    /// Sets what rules need. If that has changed, all pages are read at once.
+    pub fn set_wanted(&self, selectors: Vec<Selector>) {
+        if *self.wanted.borrow() != selectors {
+            self.wanted.send_replace(selectors);
+        }
+    }
+
+    /// The value of an instance of `workload`, or why its page has none. `None` if neither is known now.
     #[must_use]
-    pub fn value(&self, instance: InstanceId, name: &str) -> Option<f64> {
-        self.lock().get(&instance)?.as_ref().ok()?.get(name).copied()
+    pub fn value(
+        &self,
+        instance: InstanceId,
+        workload: &str,
+        selector: &Selector,
+    ) -> Option<Result<f64, Absence>> {
+        match self.lock().get(&instance)? {
+            Ok(values) => values.get(selector).cloned(),
+            Err(problem) => Some(Err(unreadable(workload, problem))),
+        }
     }
 
     /// Why the metrics of an instance haven't been read for a while.
@@ -41,23 +66,30 @@ impl Exported {
         self.lock().get(&instance)?.as_ref().err().cloned()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<InstanceId, Page>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<InstanceId, Values>> {
+        self.values.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn set(&self, instance: InstanceId, page: Option<Page>) {
-        match page {
-            Some(page) => self.lock().insert(instance, page),
+    fn set(&self, instance: InstanceId, values: Option<Values>) {
+        match values {
+            Some(values) => self.lock().insert(instance, values),
             None => self.lock().remove(&instance),
         };
     }
+}
+
+/// A page of metrics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    pub workload: String,
+    pub url: String,
 }
 
 /// Has a task for each instance that exports metrics.
 #[derive(Default)]
 pub struct Scrapes {
     pub exported: Exported,
-    running: BTreeMap<InstanceId, (String, AbortOnDropHandle<()>)>,
+    running: BTreeMap<InstanceId, (Source, AbortOnDropHandle<()>)>,
 }
 
 impl Scrapes {
@@ -66,64 +98,94 @@ impl Scrapes {
         Self { exported, running: BTreeMap::new() }
     }
 
-    /// Reads the metrics of exactly these instances from now on, each from its URL.
-    pub fn set(&mut self, wanted: BTreeMap<InstanceId, String>) {
+    /// Reads the metrics of exactly these instances from now on.
+    pub fn set(&mut self, wanted: BTreeMap<InstanceId, Source>) {
         let exported = &self.exported;
-        self.running.retain(|instance, (url, _)| {
-            let stays = wanted.get(instance) == Some(url);
+        self.running.retain(|instance, (source, _)| {
+            let stays = wanted.get(instance) == Some(source);
             if !stays {
                 exported.set(*instance, None);
             }
             stays
         });
-        for (instance, url) in wanted {
+        for (instance, source) in wanted {
             if !self.running.contains_key(&instance) {
-                let task = tokio::spawn(follow(self.exported.clone(), instance, url.clone()));
-                self.running.insert(instance, (url, AbortOnDropHandle::new(task)));
+                let task = tokio::spawn(follow(self.exported.clone(), instance, source.clone()));
+                self.running.insert(instance, (source, AbortOnDropHandle::new(task)));
             }
         }
     }
 }
 
-async fn follow(exported: Exported, instance: InstanceId, url: String) {
+async fn follow(exported: Exported, instance: InstanceId, source: Source) {
     let client = match http_client() {
         Ok(client) => client,
         Err(error) => return tracing::warn!(error, "metrics of workloads can't be read"),
     };
-    let (mut before, mut failures) = (None, 0);
+    let (mut wanted, mut failures) = (exported.wanted.subscribe(), 0);
+    let mut histories: BTreeMap<Selector, History> = BTreeMap::new();
+    let mut first_read_at = None;
     loop {
-        match scrape(&client, &url).await {
-            Ok(metrics) => {
+        let selectors = wanted.borrow_and_update().clone();
+        histories.retain(|selector, _| selectors.contains(selector));
+        match scrape(&client, &source, selectors).await {
+            Ok(found) => {
                 let now = Instant::now();
-                exported.set(instance, Some(Ok(values(&metrics, before.as_ref(), now))));
-                (before, failures) = (Some((now, metrics)), 0);
+                // A program that has just started may not have registered all its metrics.
+                let has_started = now.duration_since(*first_read_at.get_or_insert(now)) >= EVERY;
+                let values = found.into_iter().filter_map(|(selector, selected)| {
+                    let value = match selected {
+                        Ok(selected) => {
+                            Ok(histories.entry(selector.clone()).or_default().add(now, selected)?)
+                        }
+                        Err(absence) => Err(has_started.then_some(absence)?),
+                    };
+                    Some((selector, value))
+                });
+                exported.set(instance, Some(Ok(values.collect())));
+                failures = 0;
             }
             Err(error) => {
                 failures += 1;
                 if failures == 1 {
-                    tracing::warn!(%instance, url, error, "an instance doesn't export its metrics");
+                    tracing::warn!(%instance, url = source.url, error, "an instance doesn't export its metrics");
                 }
                 exported.set(instance, (failures >= FAILURES).then_some(Err(error)));
+                // A change of the rules doesn't shorten the time that a program has to recover.
+                tokio::time::sleep(EVERY).await;
+                continue;
             }
         }
-        tokio::time::sleep(EVERY).await;
+        let _changed = tokio::time::timeout(EVERY, wanted.changed()).await;
     }
 }
 
-/// The series of each metric.
-type Metrics = BTreeMap<String, Metric>;
-
-#[derive(Debug)]
-struct Metric {
-    /// It only grows, so that its growth is what counts.
-    counts: bool,
-    /// By a hash of their labels.
-    series: HashMap<u64, f64>,
+/// Reads a page once, and returns what it lacks. Unless `has_started`, a page that can't be read lacks nothing.
+pub async fn examine(workload: &str, url: &str, selectors: &[Selector], has_started: bool) -> Absences {
+    let Ok(client) = http_client() else { return Absences::new() };
+    let source = Source { workload: workload.to_owned(), url: url.to_owned() };
+    let key = |selector: &Selector| (workload.to_owned(), measured::variable(selector));
+    match scrape(&client, &source, selectors.to_vec()).await {
+        Ok(found) => {
+            found.into_iter().filter_map(|(selector, found)| Some((key(&selector), found.err()?))).collect()
+        }
+        Err(_) if !has_started => Absences::new(),
+        Err(problem) => {
+            selectors.iter().map(|selector| (key(selector), unreadable(workload, &problem))).collect()
+        }
+    }
 }
 
-async fn scrape(client: &Client, url: &str) -> Result<Metrics, String> {
+fn unreadable(workload: &str, problem: &str) -> Absence {
+    Absence { reason: format!("the metrics of {workload} can't be read: {problem}"), is_near: true }
+}
+
+type Found = Vec<(Selector, Result<Selected, Absence>)>;
+
+async fn scrape(client: &Client, source: &Source, selectors: Vec<Selector>) -> Result<Found, String> {
     let get = async {
-        let mut answer = client.get(url).send().await.map_err(|error| root_cause(&error.without_url()))?;
+        let mut answer =
+            client.get(&source.url).send().await.map_err(|error| root_cause(&error.without_url()))?;
         if !answer.status().is_success() {
             return Err(answer.status().to_string());
         }
@@ -141,94 +203,16 @@ async fn scrape(client: &Client, url: &str) -> Result<Metrics, String> {
     };
     let late = |_| Err("no answer in time".to_owned());
     let (page, format) = tokio::time::timeout(ANSWERS_WITHIN, get).await.unwrap_or_else(late)?;
-    let families = parse(&page, format).map_err(|error| clip(&error.to_string(), 200))?;
-    Ok(metrics(&families))
-}
-
-fn metrics(families: &[Family<'_>]) -> Metrics {
-    let mut metrics = Metrics::new();
-    for family in families {
-        let counts = matches!(family.kind, Kind::Counter | Kind::Histogram | Kind::Summary);
-        for sample in &family.samples {
-            let name = sample.name.as_ref();
-            if name.ends_with("_bucket") || !sample.value.is_finite() {
-                continue;
-            }
-            if !metrics.contains_key(name) && metrics.len() >= METRICS_MAX {
-                return metrics;
-            }
-            let metric =
-                metrics.entry(name.to_owned()).or_insert_with(|| Metric { counts, series: HashMap::new() });
-            // A series that is on the page twice counts once.
-            metric.series.insert(key(sample), sample.value);
-        }
-    }
-    metrics
-}
-
-fn key(sample: &Sample<'_>) -> u64 {
-    let mut labels: Vec<_> = sample.labels.iter().collect();
-    labels.sort_unstable();
-    let mut hasher = DefaultHasher::new();
-    labels.hash(&mut hasher);
-    hasher.finish()
-}
-
-impl Metric {
-    /// The growth per second of the series that were there before, too. A new one may have counted for long.
-    fn growth(&self, before: &Self, within: Duration) -> Option<f64> {
-        let known = self.series.iter().filter_map(|(key, value)| Some((*value, *before.series.get(key)?)));
-        // After a restart a counter begins with 0 again.
-        let grown = known.map(|(value, before)| if value < before { value } else { value - before });
-        let grown = grown.reduce(|sum, grown| sum + grown)?;
-        Some(grown / within.as_secs_f64().max(0.001))
-    }
-}
-
-fn values(metrics: &Metrics, before: Option<&(Instant, Metrics)>, now: Instant) -> BTreeMap<String, f64> {
-    let value = |(name, metric): (&String, &Metric)| {
-        let value = match metric.counts {
-            false => metric.series.values().sum(),
-            true => {
-                let (then, before) = before?;
-                metric.growth(before.get(name)?, now.duration_since(*then))?
-            }
+    let workload = source.workload.clone();
+    let select = move || {
+        let families = parse(&page, format).map_err(|error| clip(&error.to_string(), 200))?;
+        let page = Page::new(&workload, &families);
+        let select = |selector: Selector| {
+            let selected = page.select(&selector);
+            (selector, selected)
         };
-        Some((name.clone(), value))
+        Ok(selectors.into_iter().map(select).collect())
     };
-    metrics.iter().filter_map(value).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn page(series: &str) -> Metrics {
-        let text = format!(
-            "# TYPE requests_total counter\n{series}# TYPE queue gauge\nqueue{{name=\"a\"}} 3\nqueue{{name=\"b\"}} 4\n\
-             queue{{name=\"b\"}} 4\n"
-        );
-        metrics(&parse(text.as_bytes(), Format::Prometheus).unwrap())
-    }
-
-    #[test]
-    fn a_gauge_is_summed_and_a_counter_is_the_growth_of_its_series() {
-        let begun = Instant::now();
-        let series = |counts: &[(&str, f64)]| -> Metrics {
-            let line = |(code, count): &(&str, f64)| format!("requests_total{{code=\"{code}\"}} {count}\n");
-            page(&counts.iter().map(line).collect::<String>())
-        };
-        let before = || series(&[("200", 100.0), ("500", 2.0)]);
-        assert_eq!(values(&before(), None, begun), BTreeMap::from([("queue".to_owned(), 7.0)]));
-        let expect = |now: &[(&str, f64)], growth: Option<f64>| {
-            let later = begun + Duration::from_secs(10);
-            let found = values(&series(now), Some(&(begun, before())), later);
-            assert_eq!(found.get("requests_total").copied(), growth, "{now:?}");
-        };
-        expect(&[("200", 150.0), ("500", 2.0)], Some(5.0));
-        expect(&[("200", 150.0), ("500", 2.0), ("404", 5_000_000.0)], Some(5.0));
-        expect(&[("500", 12.0)], Some(1.0));
-        expect(&[("200", 1.0), ("500", 2.0)], Some(0.1));
-        expect(&[("302", 7.0)], None);
-    }
+    // A large page would keep the runtime busy.
+    tokio::task::spawn_blocking(select).await.map_err(|error| error.to_string())?
 }

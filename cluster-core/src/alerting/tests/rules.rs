@@ -278,3 +278,51 @@ fn a_rule_over_everything_leaves_room_for_the_built_in_alerts() {
     assert_eq!(play.count("alert All"), user_rules::FIRING_MAX);
     assert_eq!(play.count("warn: 1024 alerts of users' rules fire"), 1);
 }
+
+#[test]
+fn labels_of_metrics_need_level_3() {
+    let level = |condition| config(vec![rule("R", Over::Workloads, condition, 0)]).needed_level();
+    assert_eq!((level("metric('a') > 1"), level("metric('a', b='c') > 1")), (1, 3));
+}
+
+#[test]
+fn rules_that_cannot_fire_are_named() {
+    use rule_check::{Absence, Absences, RuleCheck};
+    let mut play = play(Vec::new());
+    let mut shop = replicas("shop", 2);
+    shop.metrics = Some(crate::ledger::MetricsSpec { url: "http://127.0.0.1:1/metrics".to_owned() });
+    play.apply(vec![shop, replicas("mail", 1)]);
+    play.run(1_000);
+    let hosts = rule_check::hosts(&play.ledger.workloads["shop"]);
+    assert_eq!(hosts.len(), 2);
+    let absence = Absence { reason: "it is absent".to_owned(), is_near: false };
+    let absent = Absences::from([(("shop".to_owned(), "metric:a".to_owned()), absence)]);
+    // `reporting`: how many of the hosts have said that they lack the metric.
+    let problem = |over, condition: &str, reporting: usize| {
+        let absences = hosts.iter().take(reporting).map(|host| (*host, absent.clone())).collect();
+        let found = RuleCheck::new(&[rule("R", over, condition, 0)]).problems(&play.ledger, &absences);
+        found.first().map(ToString::to_string).unwrap_or_default()
+    };
+    for (over, condition, expected) in [
+        (Over::Workloads, "metric('a') > 1", "Rule R can't fire now: it is absent."),
+        (Over::Workloads, "running > 0 && metric('b') / metric('a') > 1", "can't fire now: it is absent."),
+        (Over::Workloads, "metric('a') > 1 || stopped", "A part of rule R has no value: it is absent."),
+        (Over::Workloads, "metric('b') > 1 && name == 'mail'", "needs metric('b'), but no workload"),
+        (Over::Workloads, "restarts > 3 && name == 'shpo'", "its condition; a similar name is shop."),
+        (Over::Nodes, "cpu_percent > 90 && labels.disk == 'ssd'", "no node matches its condition."),
+        (Over::Nodes, "zone == 'xy'", "no node matches its condition."),
+        (Over::Nodes, "role == 'witness' && sick", "no node matches its condition."),
+    ] {
+        let found = problem(over, condition, 2);
+        assert!(found.contains(expected), "{condition}: {found}");
+    }
+    for (over, condition, reporting) in [
+        (Over::Workloads, "metric('a') > 1", 0),
+        (Over::Workloads, "metric('a') > 1", 1),
+        (Over::Workloads, "metric('b') > 1", 2),
+        (Over::Workloads, "running < desired && name == 'mail'", 2),
+        (Over::Nodes, "state == 'dead' && zone == 'b' || name == 'other'", 2),
+    ] {
+        assert_eq!(problem(over, condition, reporting), "", "{condition}");
+    }
+}
