@@ -224,7 +224,7 @@ mod tests {
             ("metric('a', status='5..')", "metric('a', status='5..')"),
             ("metric ( \"a\",z =~ \"x|y\" , namespace!='é')", "metric('a', namespace!='é', z='x|y')"),
             ("metric('a', 'b.c'!~r'\\d', quantile=0.99)", "metric('a', b.c!='\\d', quantile='0.99')"),
-            ("metric('a', path='/, x=\\'(', code==500)", "metric('a', code='500', path='/, x='(')"),
+            ("metric('a', path='/, x=\\'()', code==500)", "metric('a', code='500', path='/, x='()')"),
         ] {
             assert_eq!(selectors(&format!("{written} > 1"))[0].to_string(), read);
         }

@@ -545,6 +545,25 @@ fn every_sentence_has_a_translation() {
 }
 
 #[test]
+fn rules_that_cannot_fire_are_translated_with_their_reasons() {
+    for (reason, chinese) in [
+        (
+            "shop exports no metric qeue; a similar name is queue",
+            "shop 没有导出指标 qeue；相近的名称是 queue",
+        ),
+        ("no node matches its condition", "没有节点符合它的条件"),
+        ("a of shop has no label b; its labels are c, d", "shop 的 a 没有标签 b；现有的标签为 c、d"),
+        (
+            "no series of a of shop has b='5..'; the values are 200",
+            "shop 的 a 没有符合 b='5..' 的序列；现有的值为 200",
+        ),
+    ] {
+        let found = translate(&format!("Rule Slow can't fire now: {reason}.")).unwrap_or_default();
+        assert!(found.starts_with(&format!("规则 Slow 目前无法触发：{chinese}")), "{found}");
+    }
+}
+
+#[test]
 fn a_failed_start_is_translated_with_and_without_its_node() {
     let why = "workload.web.exec.command: \"/bin/x\" isn't on this node: install it or correct the path";
     let chinese = "此节点上没有 /bin/x：请安装它或更正路径";
