@@ -46,7 +46,7 @@ pub fn template(data: &[u8]) {
         return;
     }
     let mut message = sample(cluster_core::ledger::Phase::Firing);
-    let style = Style { language: Language::Zh, template: Some(text.to_owned()) };
+    let style = Style { language: Language::Zh, template: Some(text.to_owned()), ..Style::default() };
     words::write(&mut message, &style, ROOM_BYTES);
     let _ = words::variable(text, &message, Language::En, VARIABLE_CHARS);
 }

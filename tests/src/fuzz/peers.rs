@@ -281,7 +281,10 @@ fn calls() -> Vec<Vec<u8>> {
     let reported =
         pb::ReportRequest { cluster_id, report: Some(report()), from, account: Some(account()), to };
     let fact = pb::Fact { workload: "web".to_owned(), name: "queue".to_owned(), value: 3.5 };
-    let observed = pb::ObserveRequest { cluster_id, from, to, signs: frame().signs, facts: vec![fact] };
+    let absence =
+        pb::Absence { workload: "web".into(), variable: "up".into(), reason: "none".into(), near: true };
+    let (signs, facts, absences) = (frame().signs, vec![fact], vec![absence]);
+    let observed = pb::ObserveRequest { cluster_id, from, to, signs, facts, absences };
     let drill =
         pb::ConfirmDrillRequest { cluster_id, drill: 5, action: 1, duration_ms: 9_000, silent: vec![3], to };
     let recovery = pb::FollowRecoveryRequest { cluster_id, from, to, action: 2, new_cluster_id: 8 };
