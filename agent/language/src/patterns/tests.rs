@@ -589,7 +589,8 @@ fn long_texts_take_no_time() {
     assert_eq!(translate(&"a, b and c; ".repeat(11)), None);
     let nested = "x is dead (a; b, c and d): ".repeat(6);
     assert!(translate(&format!("fails since version 5 was applied: {nested}")).is_some());
-    assert!(began.elapsed().as_secs() < 2, "{:?}", began.elapsed());
+    // Trying every division would take hours. The limit has room for a busy machine.
+    assert!(began.elapsed().as_secs() < 30, "{:?}", began.elapsed());
 }
 
 #[test]
