@@ -6,6 +6,8 @@ use std::{borrow::Cow, mem};
 pub const SAMPLE_BYTES: usize = 512;
 /// Fewer bytes without a line feed don't show their encoding.
 const LEAST_BYTES: usize = 64;
+/// A longer line isn't UTF-16 that looks like UTF-8 by chance. Both bytes of many Chinese characters are ASCII.
+const CHANCE_BYTES: usize = 12;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Encoding {
@@ -39,6 +41,41 @@ impl Encoding {
         let is_not_utf8 = || str::from_utf8(sample).is_err_and(|error| error.error_len().is_some());
         let is_line_in_other_script = || units.contains(&encoding.line_feed()) && is_not_utf8();
         if ascii > 2 * others && (is_frequent || is_line_in_other_script()) { encoding } else { Self::Utf8 }
+    }
+
+    /// The encoding and the length of the first line, if it is complete. `self` is the encoding of the line before: a script
+    /// may write UTF-8 around the UTF-16 of its program.
+    #[must_use]
+    pub fn first_line(self, bytes: &[u8]) -> Option<(Self, usize)> {
+        let line_in = |encoding: Self, bytes| Some((encoding, encoding.ends_of(b'\n', bytes).next()?));
+        if let Some(marked) = Self::of_mark(bytes) {
+            return line_in(marked, bytes);
+        }
+        let narrow @ (_, end) = line_in(Self::Utf8, bytes)?;
+        let sample = &bytes[..bytes.len().min(end + SAMPLE_BYTES)];
+        if (self == Self::Utf8 && !sample.contains(&0)) || self.is_utf8_until(end, bytes) {
+            return Some(narrow);
+        }
+        // The line feed of one byte order is no character in the other.
+        let wide = [Self::Utf16Le, Self::Utf16Be].into_iter().filter_map(|wide| line_in(wide, sample));
+        wide.min_by_key(|(_, end)| *end).or_else(|| match self {
+            Self::Utf8 => line_in(Self::detect(sample), bytes),
+            known => line_in(known, bytes),
+        })
+    }
+
+    /// Whether the byte 10 before `end` is the line feed of UTF-8, and no half of a character of UTF-16.
+    fn is_utf8_until(self, end: usize, bytes: &[u8]) -> bool {
+        let (line, rest) = bytes.split_at(end);
+        // Some programs write a zero after each line.
+        let is_text = |byte: &u8| *byte >= b' ' || byte.is_ascii_whitespace() || [0, 0x1b].contains(byte);
+        let is_telling = end > CHANCE_BYTES || (self == Self::Utf8 && line.is_ascii() && end > 3);
+        let zeros = line.iter().rev().take(CHANCE_BYTES).filter(|byte| **byte == 0).count();
+        (Self::of_mark(rest).is_some() && zeros == 0)
+            || (is_telling
+                && zeros <= usize::from(line.is_ascii())
+                && line.iter().all(is_text)
+                && str::from_utf8(line).is_ok())
     }
 
     const fn of_mark(bytes: &[u8]) -> Option<Self> {
@@ -145,10 +182,24 @@ impl Decoder {
             self.pending = bytes.to_vec();
             return "".into();
         }
+        if self.encoding.unwrap_or_default() == Encoding::Utf8 && !bytes.contains(&0) {
+            return self.decode_alike(bytes, is_last);
+        }
         // The output of a workload may change its encoding, if several programs write it.
+        let (mut text, mut rest) = (String::new(), bytes);
+        while let Some((encoding, end)) = self.encoding.unwrap_or_default().first_line(rest) {
+            text += &decode_leniently(encoding, &rest[..end]);
+            (self.encoding, rest) = (Some(encoding), &rest[end..]);
+        }
+        (text + &self.decode_alike(rest, is_last)).into()
+    }
+
+    /// Decodes bytes that have one encoding.
+    fn decode_alike<'b>(&mut self, bytes: &'b [u8], is_last: bool) -> Cow<'b, str> {
+        let has_line = bytes.len() >= LEAST_BYTES || bytes.contains(&b'\n');
         let encoding = match self.encoding {
             None => Encoding::detect(bytes),
-            Some(Encoding::Utf8) if has_line => Encoding::detect(bytes),
+            Some(Encoding::Utf8) if has_line || Encoding::of_mark(bytes).is_some() => Encoding::detect(bytes),
             Some(_)
                 if bytes.ends_with(b"\n")
                     && bytes.len() > 4
@@ -163,10 +214,14 @@ impl Decoder {
         let (complete, rest) =
             bytes.split_at(if is_last { bytes.len() } else { encoding.complete_length(bytes) });
         self.pending = rest.to_vec();
-        match encoding {
-            Encoding::Utf8 => utf8_or_latin1(complete.strip_prefix(b"\xef\xbb\xbf").unwrap_or(complete)),
-            utf16 => utf16.decode(complete),
-        }
+        decode_leniently(encoding, complete)
+    }
+}
+
+fn decode_leniently(encoding: Encoding, bytes: &[u8]) -> Cow<'_, str> {
+    match encoding {
+        Encoding::Utf8 => utf8_or_latin1(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)),
+        utf16 => utf16.decode(bytes),
     }
 }
 
@@ -203,6 +258,38 @@ mod tests {
                 assert_eq!(text + &decoder.finish(), TEXT, "{size} {bytes:?}");
             }
         }
+    }
+
+    #[test]
+    fn each_line_has_its_own_encoding() {
+        let whole = |bytes: &[u8]| {
+            let mut decoder = Decoder::default();
+            decoder.push(bytes).into_owned() + &decoder.finish()
+        };
+        for line in [
+            "Ошибка подключения\n",
+            "正在重试\n",
+            "正在重试\r\n",
+            "上海 不 ok Ċ 😀\r\n",
+            "ok\n",
+            "a long line\r\n",
+        ] {
+            for (bytes, encoding) in
+                encodings(line).into_iter().zip([Encoding::Utf8, Encoding::Utf16Le, Encoding::Utf16Be])
+            {
+                assert_eq!(Encoding::Utf8.first_line(&bytes), Some((encoding, bytes.len())), "{line}");
+                for first in ["wrapper starts\n", "wrapper starts.\n"] {
+                    let mixed = [first.as_bytes(), &bytes, &bytes, b"ERROR wrapper failed\n"].concat();
+                    assert_eq!(
+                        whole(&mixed),
+                        format!("{first}{line}{line}ERROR wrapper failed\n"),
+                        "{encoding:?}"
+                    );
+                }
+            }
+        }
+        let with_zeros = "hello!\n\0hello\n\0a longer line than these\n\0";
+        assert_eq!(whole(with_zeros.as_bytes()), with_zeros);
     }
 
     #[test]

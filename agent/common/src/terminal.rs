@@ -171,15 +171,15 @@ impl Steps {
 fn is_next_step(old: &str, new: &str) -> bool {
     const TROUBLE: [&str; 6] = ["err", "fail", "warn", "fatal", "panic", "exception"];
     let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).collect::<String>().to_lowercase();
-    let old_letters = letters(old);
-    if old_letters == letters(new) {
-        return true;
-    }
     let word = old.split_whitespace().next().filter(|word| word.contains(char::is_alphabetic));
-    let is_alike =
-        word.is_some() && word == new.split_whitespace().next() || old.contains('%') && new.contains('%');
-    let begins_trouble = |word: &str| TROUBLE.iter().any(|trouble| word.starts_with(trouble));
-    is_alike && !old.to_lowercase().split(|c: char| !c.is_alphabetic()).any(begins_trouble)
+    let is_alike = letters(old) == letters(new)
+        || word.is_some() && word == new.split_whitespace().next()
+        || old.contains('%') && new.contains('%');
+    // A bar may count its errors in each step. A message begins with its kind.
+    let is_trouble = |word: &str| TROUBLE.iter().any(|trouble| word.starts_with(trouble));
+    let (lower, told) = (old.to_lowercase(), if letters(old) == letters(new) { 1 } else { usize::MAX });
+    let mut words = lower.split(|c: char| !c.is_alphabetic()).filter(|word| word.len() > 1).take(told);
+    is_alike && (old == new || !words.any(is_trouble))
 }
 
 /// The lines of a text. Of a progress bar, only the last step is left.
@@ -234,6 +234,11 @@ mod tests {
         let found =
             lines("get a 1 %\rget b 2 %\rget failed: 503\rget c 3 %\rno such file\r4 % of d\r5 % of e");
         assert_eq!(found, ["get failed: 503", "get c 3 %", "no such file", "5 % of e"]);
+        assert_eq!(
+            lines("ERROR shard 1 lost\rERROR shard 2 lost\r"),
+            ["ERROR shard 1 lost", "ERROR shard 2 lost"]
+        );
+        assert_eq!(lines("1 copied, 0 errors\r2 copied, 0 errors\r"), ["2 copied, 0 errors"]);
     }
 
     #[test]

@@ -218,17 +218,15 @@ fn header(text: &str, found_at: WallTime) -> (WallTime, Option<Level>) {
 /// The lines with their offsets, and the offset after them. The last line may lack its end: it is left for the next time
 /// unless it is very long, or its program has written nothing for a while.
 fn split(chunk: &Chunk, most: usize, is_idle: bool) -> (Vec<(u64, String)>, u64) {
-    let (mut lines, mut at) = (Vec::new(), 0);
+    let (mut lines, mut at, mut encoding) = (Vec::new(), 0, Encoding::Utf8);
     while at < chunk.bytes.len() && lines.len() < most {
         let rest = &chunk.bytes[at..];
         let rest = &rest[..rest.len().min(MESSAGE_BYTES)];
         let is_all = chunk.offset + chunk.bytes.len() as u64 >= chunk.end;
-        // The second byte of a line feed may follow.
-        let first =
-            rest.iter().position(|byte| *byte == b'\n').map_or(rest.len(), |end| (end + 2).min(rest.len()));
-        let encoding = Encoding::detect(&rest[..first]);
-        let taken = match encoding.ends_of(b'\n', rest).next() {
-            Some(end) => end,
+        let line = encoding.first_line(rest);
+        encoding = line.map_or_else(|| Encoding::detect(rest), |(encoding, _)| encoding);
+        let taken = match line {
+            Some((_, end)) => end,
             None if rest.len() == MESSAGE_BYTES => {
                 let step = encoding.ends_of(b'\r', rest).last();
                 step.unwrap_or_else(|| if encoding == Encoding::Utf8 { division(rest) } else { rest.len() })
