@@ -125,6 +125,8 @@ async fn teams_gets_a_card_within_its_limit() {
     let attachment = &got[1].json()["attachments"][0];
     assert_eq!(attachment["contentType"], "application/vnd.microsoft.card.adaptive");
     assert_eq!(attachment["content"]["body"][1]["inlines"][1]["selectAction"]["url"], "https://x/ack/A");
+    let retried = |body| teams::classify(&answer(200, &[], body)).map_err(|refused| refused.retry).err();
+    assert_eq!(["1", "HTTP error 413", "HTTP error 429"].map(retried), [None, Some(false), Some(true)]);
 }
 
 #[tokio::test]

@@ -110,8 +110,16 @@ fn pieces(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// # Errors
-/// The status isn't 2xx, or the answer is an HTML page.
+/// The status isn't 2xx, or the answer is an HTML page. The older connectors tell of a failure in an answer with 200.
 pub fn classify(answer: &Answer) -> Result<String, SendError> {
+    let words = answer.words();
+    if answer.status == 200 && ["delivery failed", "HTTP error"].iter().any(|sign| words.contains(sign)) {
+        let is_final = words.contains("error 4") && !words.contains("error 429");
+        return Err(SendError {
+            retry: !is_final,
+            ..SendError::permanent(format!("Teams answered {words}"))
+        });
+    }
     http::classify_api(answer, "the workflow's answer").map_err(|refused| match answer.status {
         401 | 403 => SendError::permanent(format!(
             "{}; copy the workflow's whole URL, and let anyone trigger the workflow",
