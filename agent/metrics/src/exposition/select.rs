@@ -19,6 +19,8 @@ use std::{
 const QUANTILES_OF: Duration = Duration::from_secs(65);
 /// Growth within a shorter time is too uneven. Pages are read early when rules change.
 const INTERVAL_MIN: Duration = Duration::from_secs(9);
+/// A new series with a greater count is taken for an old one that the page didn't show before.
+const NEW_COUNT_MAX: f64 = 1_000.0;
 /// The most labels or values that a reason names, and the most bytes of each.
 const NAMED_MAX: usize = 6;
 const NAMED_BYTES: usize = 40;
@@ -109,8 +111,9 @@ impl<'a> Page<'a> {
             let at = matchers.iter().position(|matcher| matcher.test.label == "quantile");
             let share =
                 at.and_then(|at| matchers.remove(at).number()).filter(|share| (0.0..=1.0).contains(share));
-            let reason =
-                format!("{name} of {workload} is a histogram; select a quantile, such as quantile='0.99'");
+            let reason = format!(
+                "{name} of {workload} is a histogram; select a quantile from 0 to 1, such as quantile='0.99'"
+            );
             return Ok((format!("{name}_bucket"), Combine::Quantile(share.ok_or_else(|| near(reason))?)));
         }
         // OpenMetrics declares these without the endings that their samples have.
@@ -216,16 +219,24 @@ fn key(sample: &Sample<'_>) -> u64 {
 /// The earlier readings of one selector.
 #[derive(Debug, Default)]
 pub struct History {
-    /// Oldest first. Empty for gauges.
+    /// Oldest first. Gauges don't use them.
     readings: VecDeque<(Instant, Selected)>,
     value: Option<f64>,
 }
 
 impl History {
+    /// Notes that the page has no series of the selector, so that a counter that appears has grown from zero.
+    pub fn add_absence(&mut self, now: Instant) {
+        if self.readings.iter().all(|(_, earlier)| earlier.series.is_empty()) {
+            self.readings = [(now, Selected { combine: Combine::Growth, series: HashMap::new() })].into();
+        }
+    }
+
     /// Adds a reading, and returns the value now. `None` if all series are NaN, at the first reading of a counter, and
     /// for a histogram without recent events.
     pub fn add(&mut self, now: Instant, selected: Selected) -> Option<f64> {
-        if self.readings.back().is_some_and(|(then, _)| now.duration_since(*then) < INTERVAL_MIN) {
+        let is_early = self.readings.back().is_some_and(|(then, _)| now.duration_since(*then) < INTERVAL_MIN);
+        if is_early && matches!(selected.combine, Combine::Growth | Combine::Quantile(_)) {
             return self.value;
         }
         let values = selected.series.values().map(|series| series.value);
@@ -250,10 +261,11 @@ impl History {
 }
 
 impl Selected {
-    /// The growth of the series that were there before, too. A new one may have counted for long.
+    /// The growth of each series. Many programs export a series only after its first event.
     fn since(&self, before: &Self) -> impl Iterator<Item = Series> {
         self.series.iter().filter_map(|(key, now)| {
-            let before = before.series.get(key)?.value;
+            let before = before.series.get(key).map(|before| before.value);
+            let before = before.or_else(|| (now.value <= NEW_COUNT_MAX).then_some(0.0))?;
             // After a restart a counter begins with 0 again.
             Some(Series { value: if now.value < before { now.value } else { now.value - before }, ..*now })
         })
@@ -341,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_is_the_growth_of_the_series_that_were_there_before() {
+    fn a_counter_is_the_growth_of_its_series() {
         let growth = |now: &str| {
             value(
                 "a",
@@ -351,7 +363,14 @@ mod tests {
         assert_eq!(growth("a{c='200'} 150\na{c='500'} 2\na{c='404'} 5000000"), Ok(Some(5.0)));
         assert_eq!(growth("a{c='500'} 12"), Ok(Some(1.0)));
         assert_eq!(growth("a{c='200'} 1\na{c='500'} 2"), Ok(Some(0.1)));
-        assert_eq!(growth("a{c='302'} 7"), Ok(None));
+        assert_eq!(growth("a{c='302'} 7"), Ok(Some(0.7)));
+        assert_eq!(growth("a{c='302'} 70000"), Ok(None));
+
+        let (mut history, start) = (History::default(), Instant::now());
+        history.add_absence(start);
+        let first =
+            Selected { combine: Combine::Growth, series: [(1, Series { value: 7.0, bound: None })].into() };
+        assert_eq!(history.add(start + Duration::from_secs(10), first), Some(0.7));
     }
 
     #[test]
@@ -378,7 +397,7 @@ mod tests {
             ),
             ("requests staus=5..", "requests of shop has no label staus; a similar name is status"),
             ("requests code=5..", "requests of shop has no label code; its labels are status"),
-            ("wait", "wait of shop is a histogram; select a quantile, such as quantile='0.99'"),
+            ("wait", "wait of shop is a histogram; select a quantile from 0 to 1, such as quantile='0.99'"),
             ("wait_bucket", "wait_bucket of shop has several buckets; select one, such as le='0.5'"),
         ] {
             assert_eq!(value(call, &[&page(1)]), Err(expected.to_owned()));

@@ -138,7 +138,11 @@ async fn follow(exported: Exported, instance: InstanceId, source: Source) {
                         Ok(selected) => {
                             Ok(histories.entry(selector.clone()).or_default().add(now, selected)?)
                         }
-                        Err(absence) => Err(has_started.then_some(absence)?),
+                        Err(_) if !has_started => return None,
+                        Err(absence) => {
+                            histories.entry(selector.clone()).or_default().add_absence(now);
+                            Err(absence)
+                        }
                     };
                     Some((selector, value))
                 });
