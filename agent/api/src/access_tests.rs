@@ -106,6 +106,7 @@ fn every_method_beyond_a_viewer_is_audited_or_only_reads() {
     ];
     let reading = [
         "ExamineNode",
+        "ExamineRules",
         "ExamineWorkloads",
         "ListStoredLedgers",
         "PlanAlerting",

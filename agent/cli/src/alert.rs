@@ -23,7 +23,7 @@ use std::{
 
 #[derive(Clone, Debug, Subcommand, PartialEq, Eq)]
 pub enum AlertCommand {
-    /// Alerts and their notifications, newest first
+    /// Alerts and their notifications: those that fire, the most severe first, and then the newest
     List,
     /// Replace the whole alerting configuration with the file
     Apply {
@@ -229,7 +229,11 @@ fn list(alerts: &[Alert], view: RenderContext) -> String {
     if alerts.is_empty() {
         return "No alert so far.\n".into();
     }
-    let mut out = table(alerts, view).render(0, view.color);
+    let mut worst_first = alerts.to_vec();
+    worst_first.sort_by_key(|alert| {
+        std::cmp::Reverse((alert.status() == AlertStatus::Firing).then_some(alert.severity))
+    });
+    let mut out = table(&worst_first, view).render(0, view.color);
     for line in alerts.iter().flat_map(notification_problems) {
         out.push_str(&format!("{line}\n"));
     }

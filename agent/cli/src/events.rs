@@ -104,7 +104,9 @@ fn time(event: &Event) -> String {
 fn event_line(event: &Event, view: RenderContext) -> String {
     let kind = word(event.r#type().as_str_name(), "EVENT_TYPE");
     let kind = Tone::Heading.paint(&format!("{kind:<EVENT_TYPE_WIDTH$}"), view.color);
-    format!("{}  {kind}  {}: {}\n", time(event), or_dash(&event.subject), or_dash(&event.summary))
+    // The summary of an alert begins with its name.
+    let summary = event.summary.strip_prefix(&format!("{}: ", event.subject)).unwrap_or(&event.summary);
+    format!("{}  {kind}  {}: {}\n", time(event), or_dash(&event.subject), or_dash(summary))
 }
 
 #[cfg(test)]
@@ -129,8 +131,8 @@ mod tests {
         events.insert(1, event(1, EventType::FailureOpened, "db failed".into()));
         assert_eq!(
             folded_lines(&events, VIEW),
-            "1970-01-01T00:00:01Z  failure_opened     db: db failed\n1970-01-01T00:00:49Z  instance_exited    db: code 3: \
-             00:00:49 no licence (49 times since 1970-01-01T00:00:01Z)\n"
+            "1970-01-01T00:00:01.000Z  failure_opened     db: db failed\n1970-01-01T00:00:49.000Z  instance_exited    db: code 3: \
+             00:00:49 no licence (49 times since 1970-01-01T00:00:01.000Z)\n"
         );
     }
 

@@ -8,10 +8,11 @@ use super::{
 use cluster_core::{
     ledger::Cause,
     limits::{STEPS_MAX, is_evidence_full},
-    text::repeats::{Repeated, fold, fold_lines, likeness},
+    text::repeats::{Repeated, fold_lines, fold_output, fold_steps},
 };
 use holdfast_proto::v1::{Diagnosis, Failure, FailureState, Step, StepAction};
 use prost_types::Timestamp;
+use std::collections::BTreeSet;
 
 /// The maximum number of lines of evidence to show. The death of a node in a big cluster has a line for each observer.
 const EVIDENCE_LINES: usize = 20;
@@ -39,7 +40,10 @@ pub fn render(failure: &Failure, view: RenderContext) -> String {
     if !failure.last_lines.is_empty() {
         out.push_str(&heading("Its last output"));
         out.push_str(
-            &failure.last_lines.iter().map(|line| format!("  {}\n", or_dash(line))).collect::<String>(),
+            &fold_output(&failure.last_lines)
+                .iter()
+                .map(|line| format!("  {}\n", or_dash(line)))
+                .collect::<String>(),
         );
     }
     if let Some(detection) = &failure.detection {
@@ -137,22 +141,19 @@ const fn or_more(is_full: bool) -> &'static str {
     if is_full { " or more" } else { "" }
 }
 
-/// The steps of the recovery. Steps that went the same way are told once.
 fn steps(failure: &Failure, view: RenderContext) -> Vec<(Option<&Timestamp>, String)> {
     let or_more = or_more(failure.steps.len() >= STEPS_MAX);
-    let folded = fold(&failure.steps, |step| {
-        (step.action, &step.from, &step.to, &step.outcome, likeness(step.detail()))
-    });
-    let mut told = Vec::new();
-    for Repeated { first, last, count } in folded {
-        let mut text = describe(first, view);
-        if count > 1 {
+    let tell = |part: &[Step]| match part {
+        [first, .., last] => {
+            let nodes: Vec<String> = part.iter().filter_map(|step| step.to.as_deref().map(or_dash)).collect();
+            let (count, nodes) = (nodes.len(), Vec::from_iter(BTreeSet::from_iter(nodes)).join(", "));
             let [from, to] = [first, last].map(|step| step.started_at.as_ref().map_or(0, millis));
-            text.push_str(&format!(" ({count} times{or_more} within {})", span(to.abs_diff(from))));
+            format!("further tries on {nodes} failed: {count}{or_more} within {}", span(to.abs_diff(from)))
         }
-        told.push((first.started_at.as_ref(), text));
-    }
-    told
+        _ => describe(&part[0], view),
+    };
+    let parts = fold_steps(&failure.steps, Step::outcome);
+    parts.into_iter().map(|part| (part[0].started_at.as_ref(), tell(part))).collect()
 }
 
 /// The moment from which the others are counted.

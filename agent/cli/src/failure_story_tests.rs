@@ -107,6 +107,23 @@ fn an_open_failure_says_what_is_missing_and_how_to_acknowledge_it() {
 }
 
 #[test]
+fn a_crash_loop_is_told_shortly_and_in_order() {
+    let step = |second: i64| Step {
+        action: StepAction::Restart.into(),
+        to: Some(format!("n{}", second % 2)),
+        outcome: (second < 13).then(|| "superseded".into()),
+        started_at: at(second * 1_000),
+        ..Step::default()
+    };
+    let failure =
+        Failure { steps: (0..14).map(step).collect(), last_lines: vec!["no licence".into(); 5], ..moved() };
+    let text = render(&failure, VIEW);
+    let places = ["further tries on n0, n1 failed: 11 within 10 s", "under way", "no licence  [×5]"];
+    let places = places.map(|words| text.find(words).expect(&text));
+    assert!(places.is_sorted() && text.matches("restart on").count() == 3, "{text}");
+}
+
+#[test]
 fn an_empty_failure_is_rendered() {
     let text = render(&Failure::default(), VIEW);
     assert!(text.contains("no time was recorded"), "{text}");

@@ -280,8 +280,10 @@ pub fn text(markup: Markup, message: &Message, phrases: &Phrases, title: &str, r
     let alone = notices.len() == 1;
     let head = markup.head(title, message, phrases);
     let more = |count: usize| markup.paragraph(&format!("{} {count} {}", phrases.and, phrases.more));
-    let repeated = if message.maybe_repeated { markup.paragraph(phrases.repeated) } else { String::new() };
-    let left = room.saturating_sub(head.len() + repeated.len() + markup.foot().len());
+    let notes = [(message.is_escalation, phrases.escalated), (message.maybe_repeated, phrases.repeated)];
+    let notes: String =
+        notes.iter().filter(|(holds, _)| *holds).map(|(_, note)| markup.paragraph(note)).collect();
+    let left = room.saturating_sub(head.len() + notes.len() + markup.foot().len());
 
     let mut lines = match notices.as_slice() {
         // The title has the alert's name and summary.
@@ -315,7 +317,7 @@ pub fn text(markup: Markup, message: &Message, phrases: &Phrases, title: &str, r
     if lines.len() < notices.len() {
         text.push_str(&more(notices.len() - lines.len()));
     }
-    text.push_str(&repeated);
+    text.push_str(&notes);
     text.push_str(markup.foot());
     cut(text.trim(), room)
 }

@@ -108,6 +108,7 @@ pub struct MessageContent {
     /// Another alert of the incident, which isn't in `notices`, still fires.
     pub open: bool,
     pub maybe_repeated: bool,
+    pub is_escalation: bool,
     /// The ids of earlier messages about these alerts.
     pub answers: Vec<String>,
     /// The recipients that need no further attempt.
@@ -125,6 +126,7 @@ impl MessageContent {
             notices: vec![notice],
             open: false,
             maybe_repeated: false,
+            is_escalation: false,
             answers: Vec::new(),
             settled: SettledRecipients::new(),
         }
@@ -147,8 +149,9 @@ pub async fn send(channel: &Channel, telling: MessageContent, within: Duration) 
             ));
         }
     };
-    let MessageContent { id, key, notices, open, maybe_repeated, answers, settled } = telling;
+    let MessageContent { id, key, notices, open, maybe_repeated, is_escalation, answers, settled } = telling;
     let mut message = Message::new(id, key, notices, open, maybe_repeated);
+    message.is_escalation = is_escalation;
     compose(&mut message, channel, &*sender);
     (message.answers, message.settled) = (answers, settled);
     deliver(&*sender, proxy.as_ref(), &message, limit.saturating_sub(began.elapsed())).await

@@ -58,6 +58,8 @@ pub struct Message {
     pub zone: Zone,
     /// An earlier attempt may have delivered the message.
     pub maybe_repeated: bool,
+    /// It is sent because the alerts weren't acknowledged in time.
+    pub is_escalation: bool,
     /// The ids of earlier messages about these alerts.
     pub answers: Vec<String>,
     /// The recipients that need no further attempt.
@@ -83,6 +85,7 @@ impl Message {
             words: Words::default(),
             zone: Zone::default(),
             maybe_repeated,
+            is_escalation: false,
             answers: Vec::new(),
             settled: SettledRecipients::new(),
         };
@@ -188,6 +191,7 @@ pub fn sample(status: Phase) -> Message {
         words: Words::default(),
         zone: Zone::default(),
         maybe_repeated: false,
+        is_escalation: false,
         answers: Vec::new(),
         settled: BTreeMap::new(),
     }

@@ -26,6 +26,7 @@ pub struct Phrases {
     pub(super) and: &'static str,
     pub(super) more: &'static str,
     pub(super) repeated: &'static str,
+    pub(super) escalated: &'static str,
     /// Translated names of built-in alerts.
     names: &'static [(&'static str, &'static str)],
 }
@@ -45,6 +46,7 @@ const EN: Phrases = Phrases {
     and: "and",
     more: "more",
     repeated: "You may have been told this before.",
+    escalated: "This is an escalation: the first message got no acknowledgement in time.",
     names: &[],
 };
 
@@ -63,6 +65,7 @@ const ZH: Phrases = Phrases {
     and: "另有",
     more: "条",
     repeated: "本通知可能重复发送。",
+    escalated: "这是升级通知：首次通知未被及时确认。",
     names: &[
         ("NodeDead", "主机失联"),
         ("WorkloadDown", "服务中断"),

@@ -59,7 +59,8 @@ pub fn printable(text: &str) -> String {
     if !text.contains(|c: char| (c.is_control() && c != '\n') || sets_direction(c)) {
         return text.to_owned();
     }
-    let text = text.replace("\r\n", "\n").replace(sets_direction, "");
+    // A backspace must not hide the character before it.
+    let text = text.replace("\r\n", "\n").replace(|c| sets_direction(c) || c == '\u{8}', "");
     // An escape sequence without an end takes only the rest of its line.
     text.split(['\n', '\r', '\u{b}', '\u{c}', '\u{85}']).map(terminal::plain).collect::<Vec<_>>().join("\n")
 }

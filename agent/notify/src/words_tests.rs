@@ -164,12 +164,15 @@ fn a_variable_is_one_line() {
 }
 
 #[test]
-fn possible_repetition_is_mentioned() {
+fn possible_repetition_and_escalation_are_mentioned() {
     let mut repeated = message(vec![notice(1)]);
-    repeated.maybe_repeated = true;
+    (repeated.maybe_repeated, repeated.is_escalation) = (true, true);
     let words = render(&repeated, &Style::default(), 5_000);
     for text in [words.text, words.markdown, words.html] {
-        assert!(text.contains("You may have been told this before."), "{text}");
+        assert!(
+            text.contains("You may have been told this before.") && text.contains("an escalation"),
+            "{text}"
+        );
     }
 }
 

@@ -6,7 +6,7 @@ use super::LeaderTasks;
 use crate::input::Input;
 use cluster_core::{
     alerting::{self, Notice},
-    ledger::{Channel, Ledger, Message, Phase, SendOutcome, Watchdog},
+    ledger::{Channel, Ledger, Message, Phase, SendOutcome, Watchdog, Why},
     time::Instant,
 };
 use holdfast_consensus::Consensus;
@@ -58,7 +58,9 @@ impl LeaderTasks {
         let id = alerting::message_id(ledger, id);
         let answers = fired_messages(ledger, message);
         let settled = message.recipients.clone();
-        let telling = MessageContent { id, key, notices, open, maybe_repeated, answers, settled };
+        let is_escalation = message.why == Why::Escalation;
+        let telling =
+            MessageContent { id, key, notices, open, maybe_repeated, is_escalation, answers, settled };
         (!telling.notices.is_empty()).then_some((to, telling))
     }
 
@@ -83,6 +85,7 @@ impl LeaderTasks {
             notices,
             open: false,
             maybe_repeated: false,
+            is_escalation: false,
             answers: Vec::new(),
             settled: BTreeMap::new(),
         };

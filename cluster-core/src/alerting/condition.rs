@@ -242,6 +242,12 @@ impl Condition {
             }
             // A ratio of two counters that don't grow is NaN.
             Ok(Err(ExecutionError::NoSuchOverload(error))) if compares_nan(&error) => Ok(None),
+            Ok(Err(
+                ExecutionError::UnsupportedBinaryOperator(_, Value::Float(_), Value::Int(whole))
+                | ExecutionError::UnsupportedBinaryOperator(_, Value::Int(whole), Value::Float(_)),
+            )) => {
+                Err(format!("it calculates with a fraction and a whole number; write {whole}.0 for {whole}"))
+            }
             Ok(Err(why)) => Err(why.to_string().lines().next().unwrap_or_default().to_owned()),
             Err(_) => Err("it can't be evaluated".to_owned()),
         }

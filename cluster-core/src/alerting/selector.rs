@@ -234,6 +234,8 @@ mod tests {
     fn a_ratio_of_zeros_is_no_mistake() {
         assert_eq!(selectors("metric('a', b='1') / metric('a') > 0.1").len(), 2);
         assert_eq!(selectors("metric('a') / metric('b') * 100.0 >= 5").len(), 2);
+        let whole = Condition::of_rule("metric('a') * 100 > 5", Over::Workloads).map(drop).unwrap_err();
+        assert!(whole.to_string().contains("write 100.0 for 100"), "{whole}");
     }
 
     #[test]

@@ -318,6 +318,8 @@ fn raised(ledger: &Ledger, rule: &Rule, about: &About, subject: &str, dedup_key:
     }
     // The rule's text may have the greatest length. It is clipped so that the subject isn't cut off.
     let text = clip(&rule.summary, SENTENCE_BYTES.saturating_sub(subject.len() + 2));
+    // Its message would have nothing but names.
+    let is_bare = rule.description.is_empty() && rule.summary == rule.name;
     Body::AlertRaised {
         name: rule.name.clone(),
         severity: rule.severity,
@@ -325,6 +327,6 @@ fn raised(ledger: &Ledger, rule: &Rule, about: &About, subject: &str, dedup_key:
         failure: None,
         labels,
         summary: format!("{text}: {subject}").into(),
-        description: rule.description.as_str().into(),
+        description: if is_bare { rule.condition.as_str() } else { rule.description.as_str() }.into(),
     }
 }

@@ -9,6 +9,8 @@ const EVENTS_WITHIN_MS: u64 = 15 * 60 * 1_000;
 /// Words before a number that only counts.
 const COUNTERS: [&str; 2] = ["generation ", "attempt "];
 const UNITS: [&str; 4] = ["ms", "s", "min", "h"];
+/// The outcomes of steps that haven't helped.
+const IN_VAIN: [&str; 3] = ["superseded", "gave_up", "paged"];
 
 /// Items that say the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +32,29 @@ pub fn fold<'a, T, K: Ord>(
 #[must_use]
 pub fn fold_lines(lines: &[String]) -> Vec<Repeated<'_, String>> {
     fold(lines, |line| likeness(line))
+}
+
+/// The lines, of which those that follow each other and differ at most in their times are one.
+#[must_use]
+pub fn fold_output(lines: &[String]) -> Vec<String> {
+    let told = |row: &[String]| match row {
+        [.., last] if row.len() > 1 => format!("{last}  [×{}]", row.len()),
+        _ => row.concat(),
+    };
+    lines
+        .chunk_by(|one, other| !one.trim().is_empty() && likeness(one) == likeness(other))
+        .map(told)
+        .collect()
+}
+
+/// The steps of a recovery, in their order. Steps in a row that haven't helped are one part. The first step and the last two
+/// stay apart: they tell how it began, and how things are.
+pub fn fold_steps<T>(steps: &[T], outcome: impl Fn(&T) -> &str) -> Vec<&[T]> {
+    let (first, rest) = steps.split_at(steps.len().min(1));
+    let (middle, last) = rest.split_at(rest.len().saturating_sub(2));
+    let is_in_vain = |step: &T| IN_VAIN.contains(&outcome(step));
+    let middle = middle.chunk_by(|one, other| is_in_vain(one) && is_in_vain(other));
+    first.chunks(1).chain(middle).chain(last.chunks(1)).collect()
 }
 
 /// As [`fold`], for events in the order of their times, or the reverse. A pause begins a new entry.
@@ -120,6 +145,19 @@ mod tests {
         ] {
             assert_ne!(likeness(one), likeness(other));
         }
+    }
+
+    #[test]
+    fn steps_and_output_keep_their_order() {
+        let steps = ["superseded", "superseded", "gave_up", "paged", "lost", "superseded", "gave_up", ""];
+        let lengths =
+            |steps| fold_steps(steps, |step: &&str| step).iter().map(|part| part.len()).collect::<Vec<_>>();
+        assert_eq!(
+            [lengths(&steps), lengths(&steps[..2]), lengths(&[])],
+            [vec![1, 3, 1, 1, 1, 1], vec![1, 1], vec![]]
+        );
+        let lines = ["12:00:01 no", "12:00:02 no", "bye", "12:00:03 no"].map(str::to_owned);
+        assert_eq!(fold_output(&lines), ["12:00:02 no  [×2]", "bye", "12:00:03 no"]);
     }
 
     #[test]

@@ -413,6 +413,36 @@ fn started_workload_is_healthy_for_a_while() {
 }
 
 #[test]
+fn a_repaired_service_counts_as_running_before_its_failure_is_closed() {
+    let mut stage = TestCluster::healthy();
+    let placed = stage.ledger.slot("counter", 0).and_then(|slot| slot.placement.clone()).expect("it runs");
+    let (node, generation, instance) = (placed.node, placed.generation, placed.instance);
+    let report = |stage: &mut TestCluster, report| {
+        stage.play(Body::InstanceReported {
+            node,
+            workload: "counter".into(),
+            index: 0,
+            generation,
+            instance,
+            report,
+        })
+    };
+    for restarts in 1..4 {
+        let (exit, detail, ended_at) = (Exit::Code(1), String::new(), stage.now.into());
+        report(
+            &mut stage,
+            Report::Restarting { exit, restart_in_ms: 0, restarts, detail, lease_ended: false, ended_at },
+        );
+        let started_at = stage.now;
+        report(&mut stage, Report::Running { pid: restarts, started_at, unconfined: false });
+    }
+    assert_eq!(stage.view().status(true).health(), Health::Critical);
+    stage.now = WallTime(stage.now.0 + 21_000);
+    let status = stage.view().status(true);
+    assert!(status.health() != Health::Critical && status.workloads[0].healthy == 1, "{:?}", status.reasons);
+}
+
+#[test]
 fn failed_instance_shows_its_error_and_next_retry() {
     let mut stage = TestCluster::healthy();
     let placement = stage.ledger.slot("counter", 0).and_then(|slot| slot.placement.clone()).expect("it runs");

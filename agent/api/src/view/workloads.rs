@@ -27,6 +27,8 @@ const HIDDEN: &str = "***";
 const NODES_NAMED: usize = 5;
 /// An instance that was restarted this often since it failed isn't expected to work after the next restart.
 const RESTARTS_AGAIN: usize = 2;
+/// An instance no longer keeps failing once it has served for this long, and twice as long as any of its failed tries took.
+const STEADY_AFTER_MS: u64 = 20_000;
 
 impl ApiView<'_> {
     /// All workloads, by name. A deleted one is included until its last instance has ended.
@@ -237,7 +239,7 @@ impl ApiView<'_> {
         }
     }
 
-    /// Whether the instance was restarted again and again in its open failure.
+    /// Whether the instance was restarted again and again in its open failure, and doesn't run steadily now.
     fn keeps_failing(&self, slot: &Slot) -> bool {
         let failure = slot.failure.and_then(|id| self.ledger.failures.get(&id));
         let restarts = |failure: &ledger::Failure| {
@@ -246,8 +248,15 @@ impl ApiView<'_> {
         // An instance that was away has run all the time. The restarts were those of its replacement.
         let started_at = slot.placement.as_ref().and_then(|placement| placement.started_at);
         let is_own = |failure: &&ledger::Failure| started_at.is_none_or(|at| at >= failure.last_seen_at);
+        let serves_since = slot.failure.and_then(|id| self.ledger.runs_again_since(id));
+        let is_steady = |failure: &ledger::Failure| {
+            let tries = failure.steps.iter().filter(|step| step.to.is_some());
+            let longest = tries.filter_map(|step| Some(step.finished_at?.since_ms(step.started_at))).max();
+            let needed_ms = STEADY_AFTER_MS.max(2 * longest.unwrap_or(0));
+            serves_since.is_some_and(|since| self.now.since_ms(since) >= needed_ms)
+        };
         failure
-            .filter(is_own)
+            .filter(|failure| is_own(failure) && !is_steady(failure))
             .is_some_and(|failure| !failure.has_ended() && restarts(failure) >= RESTARTS_AGAIN)
     }
 

@@ -4,7 +4,7 @@ use super::{AttendedAlert, Page, events::time, failure_row, has_ended, value};
 use crate::{Frame, Language, condition::Condition, format::duration, unusual};
 use cluster_core::{
     limits::{STEPS_MAX, is_evidence_full},
-    text::repeats::{Repeated, fold, fold_lines, likeness},
+    text::repeats::{fold_lines, fold_output, fold_steps},
 };
 use holdfast_proto::{
     milliseconds,
@@ -12,6 +12,7 @@ use holdfast_proto::{
 };
 use minijinja::{Value, context};
 use prost_types::Timestamp;
+use std::collections::BTreeSet;
 
 /// The least width of a phase in its chart, of 1000.
 const LEAST_WIDTH: u64 = 4;
@@ -55,6 +56,7 @@ pub fn failure(
         phases => phases(language, failure, frame.now_ms),
         story => story(language, failure),
         evidence => different(evidence),
+        output => fold_output(&failure.last_lines),
         is_recorded => charts.is_some(),
         charts => charts.unwrap_or_default(),
         recorded_node => recording.map(|recording| recording.node.as_str()),
@@ -145,22 +147,21 @@ fn story(language: Language, failure: &Failure) -> Vec<Value> {
     moments.into_iter().map(moment).collect()
 }
 
-/// Steps that went the same way are told once.
 fn steps(language: Language, steps: &[Step]) -> Vec<(Timestamp, String)> {
-    let tell = |Repeated { first, last, count }: Repeated<'_, Step>| {
-        let (began, text) = (first.started_at?, describe(language, first));
+    let tell = |part: &[Step]| {
+        let began = part[0].started_at?;
+        let [_, .., last] = part else { return Some((began, describe(language, &part[0]))) };
+        let nodes: Vec<&str> = part.iter().filter_map(|step| step.to.as_deref()).collect();
         let within = duration(language, milliseconds(&last.started_at?).abs_diff(milliseconds(&began)));
-        let values = [text.clone(), count.to_string(), within];
-        let text = match count {
-            1 => text,
+        let values = [nodes.len().to_string(), Vec::from_iter(BTreeSet::from_iter(nodes)).join(", "), within];
+        let text = match steps.len() {
             // The ledger has dropped earlier ones.
-            _ if steps.len() >= STEPS_MAX => language.say("{0}, {1} times or more within {2}", &values),
-            _ => language.say("{0}, {1} times within {2}", &values),
+            STEPS_MAX.. => language.say("Further tries on {1} failed: {0} or more within {2}", &values),
+            _ => language.say("Further tries on {1} failed: {0} within {2}", &values),
         };
         Some((began, text))
     };
-    let folded = fold(steps, |step| (step.action, &step.to, &step.outcome, likeness(step.detail())));
-    folded.into_iter().filter_map(tell).collect()
+    fold_steps(steps, Step::outcome).into_iter().filter_map(tell).collect()
 }
 
 fn describe(language: Language, step: &Step) -> String {

@@ -122,7 +122,7 @@ fn descriptions_with_bullets_get_no_second_ones() {
 }
 
 #[test]
-fn a_crash_loop_takes_one_row_of_its_story_and_of_the_events() {
+fn a_crash_loop_takes_few_rows_of_its_story_and_of_the_events() {
     let at = |seconds: i64| Some(prost_types::Timestamp { seconds, nanos: 0 });
     let step = |second| v1::Step {
         action: v1::StepAction::Restart.into(),
@@ -133,7 +133,7 @@ fn a_crash_loop_takes_one_row_of_its_story_and_of_the_events() {
     };
     let looping = v1::Failure { steps: (0..14).map(step).collect(), ..failure_of(1, "workload", "db") };
     let page = failure(&english("/failures/1"), &looping, &[], None);
-    assert!(page.matches("Restart on n1").count() == 1 && page.contains("14 times within 13 s"), "{page}");
+    assert!(page.matches("Restart on n1").count() == 3 && page.contains("failed: 11 within 10 s"), "{page}");
 
     let event = |second| v1::Event {
         time: at(second),

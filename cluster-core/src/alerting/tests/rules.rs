@@ -46,6 +46,14 @@ fn memory(play: &mut Play, node: u64, per_mille: u16) {
 }
 
 #[test]
+fn a_rule_without_texts_tells_its_condition() {
+    let mut play = play(vec![Rule { summary: "Full".to_owned(), description: String::new(), ..full() }]);
+    memory(&mut play, 2, 900);
+    play.run(7_000);
+    assert_eq!(play.ledger.alerts.values().next().expect("an alert").description, "memory_percent >= 90");
+}
+
+#[test]
 fn an_alert_fires_once_its_condition_held_long_enough_and_ends_with_it() {
     let mut play = play(vec![full()]);
     memory(&mut play, 1, 899);
