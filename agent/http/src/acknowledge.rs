@@ -37,7 +37,7 @@ use holdfast_notify::{
 
 const HTML: &str = "text/html; charset=utf-8";
 
-/// Somebody who has opened a link.
+/// The visitor of a link's page.
 struct Reader<'a> {
     agent: &'a Agent,
     language: Language,

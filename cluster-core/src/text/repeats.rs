@@ -28,13 +28,13 @@ pub fn fold<'a, T, K: Ord>(
     groups(items, key, |_, _| true).iter().map(|group| repeated(group)).collect()
 }
 
-/// Lines that differ at most in their times.
+/// One entry for all lines with the same [`likeness`].
 #[must_use]
 pub fn fold_lines(lines: &[String]) -> Vec<Repeated<'_, String>> {
     fold(lines, |line| likeness(line))
 }
 
-/// The lines, of which those that follow each other and differ at most in their times are one.
+/// Replaces consecutive lines with the same [`likeness`] by the last one and their count.
 #[must_use]
 pub fn fold_output(lines: &[String]) -> Vec<String> {
     let told = |row: &[String]| match row {

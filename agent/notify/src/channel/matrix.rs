@@ -1,4 +1,4 @@
-//! Sends plain text to a Matrix room, as a user who has joined it. Messages aren't encrypted end to end.
+//! Sends plain text to a Matrix room, as a member of that room. Messages aren't encrypted end to end.
 //!
 //! Each attempt has the same transaction id, so the homeserver posts a message once. By default, Synapse accepts 10
 //! messages at once and then one every five seconds.
