@@ -54,6 +54,8 @@ pub struct LoopContext {
     pub old_cluster: watch::Receiver<Option<String>>,
     /// A sentence while other agents don't accept this one.
     pub refusal: watch::Receiver<Option<String>>,
+    /// What `[join]` asks for and isn't so.
+    pub mismatches: watch::Receiver<Vec<String>>,
     /// A sentence while this node's certificate can't be renewed.
     pub certificate_trouble: watch::Receiver<Option<String>>,
     /// A sentence while the certificate of `[web]` can't be used.

@@ -29,4 +29,6 @@ mod event_loop;
 
 pub mod run;
 
+pub mod join;
+
 pub mod demo;

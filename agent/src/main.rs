@@ -2,12 +2,15 @@
 //! starts.
 
 use holdfast::{
-    demo,
+    demo, join,
     run::{self, AgentError, End},
     start_pause, telemetry,
 };
 use holdfast_cli::Entry;
-use holdfast_common::{inherited, priority};
+use holdfast_common::{
+    inherited, priority,
+    start_note::{self, Note},
+};
 use holdfast_config::AgentConfig;
 use holdfast_drill::freezer;
 use holdfast_node::threads::{LAST_CALLS, Threads};
@@ -18,6 +21,8 @@ use std::{
     process::{Command, ExitCode},
     time::{Duration, Instant},
 };
+use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::task::AbortOnDropHandle;
 
 /// The exit code after which the unit doesn't start the agent again.
 const EXIT_FOR_GOOD: u8 = 78;
@@ -48,7 +53,12 @@ fn main() -> ExitCode {
         _ => {}
     }
     // SAFETY: no thread has been started.
-    unsafe { holdfast_cli::main(arguments, Entry { guard, keeper, agent, check, pause, demo: demo::main }) }
+    unsafe {
+        holdfast_cli::main(
+            arguments,
+            Entry { guard, keeper, agent, check, pause, demo: demo::main, join: join::main },
+        )
+    }
 }
 
 /// Must run before anything starts a thread, because a guard forks.
@@ -91,9 +101,19 @@ fn agent(config: AgentConfig) -> ExitCode {
     let runtimes = threads.runtimes();
     // Spawned as a task, so that a panic is returned as an error.
     let program = std::env::current_exe();
-    let ended = runtime.block_on(async { tokio::spawn(run::agent(config, runtimes)).await });
+    let ended = runtime.block_on(async {
+        // Before the agent takes its lock, by which `holdfast join` knows that it may send the signal.
+        let asked = signal(SignalKind::from_raw(join::START_ANEW.as_raw()));
+        let agent = AbortOnDropHandle::new(tokio::spawn(run::agent(config, runtimes)));
+        let Ok(mut asked) = asked else { return agent.await };
+        tokio::select! {
+            ended = agent => ended,
+            _ = asked.recv() => Ok(Ok(End::Restart)),
+        }
+    });
     if let Ok(Err(error)) = &ended {
         failed(&error.to_string());
+        start_note::set(Note::Failed(error.to_string()));
         if !matches!(error, AgentError::Copied(_)) {
             runtime.block_on(start_pause::wait(start_pause::after(began.elapsed(), start_pause::PAUSE_MAX)));
         }

@@ -39,7 +39,7 @@ pub struct ClientArgs {
     /// The client certificate's private key (default: HOLDFAST_KEY, then the local agent's file)
     #[arg(long, global = true, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// A token instead of a certificate (default: HOLDFAST_TOKEN), or - to read it from standard input; with `agent`, it lets a new host join
+    /// A token instead of a certificate (default: HOLDFAST_TOKEN), or - to read it from standard input; with `join` and `agent`, it lets a new host join
     #[arg(long, global = true, value_name = "TOKEN")]
     pub token: Option<String>,
     /// Repeat a change whose result isn't known, with the id that the error named: it takes effect once
@@ -73,6 +73,8 @@ pub enum Command {
     Agent(Box<AgentArgs>),
     /// Show a whole cluster on this machine losing a host and recovering
     Demo(DemoArgs),
+    /// Make this host a member of the cluster of another one, whatever state it is in
+    Join(JoinArgs),
     /// Have this host's node join its cluster again, after the cluster was recovered without it
     Rejoin(RejoinArgs),
     /// Print the script with which a shell completes these commands
@@ -131,6 +133,15 @@ pub struct AgentArgs {
 }
 
 impl AgentArgs {
+    /// The flags of a process with these arguments. `None` if it is no agent.
+    #[must_use]
+    pub fn of_command(arguments: Vec<std::ffi::OsString>) -> Option<Self> {
+        match Cli::try_parse_from(arguments).ok()?.command {
+            Command::Agent(args) => Some(*args),
+            _ => None,
+        }
+    }
+
     /// The settings that were given as flags. `token` is a flag of client commands, too.
     #[must_use]
     pub fn flags(&self, token: Option<String>) -> Vec<FlagValue> {
@@ -153,6 +164,22 @@ impl AgentArgs {
         .filter_map(|(key, flag, text)| Some(FlagValue { key, flag, text: text.clone()? }))
         .collect()
     }
+}
+
+#[derive(Clone, Debug, Default, Args, PartialEq, Eq)]
+pub struct JoinArgs {
+    /// Hosts of the cluster; one that can be reached is enough
+    #[arg(required = true, value_name = "HOST[:PORT]", value_delimiter = ',')]
+    pub hosts: Vec<String>,
+    /// This node's name (default: the one that it has, or the host's)
+    #[arg(long, value_name = "NAME")]
+    pub name: Option<String>,
+    /// The agent's configuration (default: that of the running agent, or /etc/holdfast/agent.toml)
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Don't ask before this host leaves another cluster and its workloads stop here
+    #[arg(long, short)]
+    pub yes: bool,
 }
 
 #[derive(Clone, Copy, Debug, Args, PartialEq, Eq)]

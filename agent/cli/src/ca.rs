@@ -87,6 +87,13 @@ fn init(session: &Session, args: &InitArgs) -> Result<(), CliError> {
             file.display()
         )));
     }
+    if local.joins {
+        return Err(CliError::Failed(format!(
+            "{} says that this host joins a cluster, so it would never found one. To join, run `holdfast join HOST --token \
+             TOKEN`. If this is the first host, take [join] out of the file",
+            file.display()
+        )));
+    }
     let data_dir = args.data_dir.clone().or(local.data_dir).unwrap_or_else(|| DEFAULT_DATA_DIR.into());
     let cluster = args.cluster.clone().or(local.cluster).or_else(|| cluster_of(&data_dir));
     let cluster = cluster.unwrap_or_else(|| "default".into());
@@ -102,14 +109,15 @@ fn init(session: &Session, args: &InitArgs) -> Result<(), CliError> {
     let text = format!(
         "Cluster {cluster} has authority {id}. Its key is in {}, and later also on the other voters.\n\
          Start this host's agent with `systemctl enable --now holdfast`, or with `holdfast agent` if it isn't a service. \
-         Then let other hosts join: `holdfast token create --role node`\n",
+         Then let other hosts join: `holdfast token create --role node`\n\
+         If this host is meant to join another cluster instead, run `holdfast join HOST --token TOKEN`.\n",
         data_dir.join(credentials::DIR).display()
     );
     session.report(&serde_json::json!({ "cluster": cluster, "authority": id }), |_| text)
 }
 
 /// The cluster that the node with this data directory has founded.
-fn cluster_of(data_dir: &Path) -> Option<String> {
+pub fn cluster_of(data_dir: &Path) -> Option<String> {
     let node: serde_json::Value =
         serde_json::from_slice(&std::fs::read(data_dir.join("node.json")).ok()?).ok()?;
     node.get("cluster_id")?.as_str()?;
@@ -122,7 +130,8 @@ fn make(data_dir: &Path, cluster: &str, passphrase: Option<&str>) -> Result<Auth
     let key = dir.join(credentials::AUTHORITY);
     if key.exists() || dir.join("node.pem").exists() {
         return Err(failed(format!(
-            "this host has certificates already, in {}; `holdfast ca replace` makes a new authority for a running cluster",
+            "this host has certificates already, in {}; `holdfast token create --role node` lets other hosts join its \
+             cluster, and `holdfast ca replace` makes a new authority for a running one",
             dir.display()
         )));
     }
@@ -133,13 +142,17 @@ fn make(data_dir: &Path, cluster: &str, passphrase: Option<&str>) -> Result<Auth
         )));
     }
     if let Some(other) = cluster_of(data_dir).filter(|other| other != cluster) {
-        return Err(failed(format!("this host's node belongs to cluster {other}, not to {cluster}")));
+        return Err(failed(format!(
+            "this host's node belongs to cluster {other}, not to {cluster}. To keep it, stop the agent, and run `holdfast \
+             ca init --cluster {other}`. To begin anew, stop its workloads and the agent, and first run `mv {0} {0}.old`",
+            data_dir.display()
+        )));
     }
     std::fs::create_dir_all(data_dir)
         .map_err(|error| failed(format!("can't create {}: {error}", data_dir.display())))?;
     // The agent would go on without the authority.
-    let _lock =
-        DirLock::take(data_dir).map_err(|_| failed("this host's agent runs; stop it first".into()))?;
+    let _lock = DirLock::take(data_dir)
+        .map_err(|_| failed("this host's agent runs; stop it first (`systemctl stop holdfast`)".into()))?;
     files::create_dir(&dir).map_err(|error| failed(error.to_string()))?;
     let authority = Authority::generate(cluster, clock::wall()).map_err(|error| failed(error.to_string()))?;
     files::replace(&dir.join(credentials::CLUSTER), &[cluster.as_bytes()])

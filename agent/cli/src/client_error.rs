@@ -4,6 +4,10 @@ use super::request_ids;
 use holdfast_proto::ErrorReason;
 use holdfast_transport::{connect_error::ConnectError, connector::BadAddress};
 
+/// The beginnings of causes that this host knows of its own agent.
+pub(crate) const START_FAILED: &str = "its start has failed";
+pub(crate) const WRONG_SETTINGS: &str = "correct its settings, and start it";
+
 /// Why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
@@ -12,6 +16,9 @@ pub enum ClientError {
     /// Nothing listens at the address, or no answer came in time.
     #[error("no agent answers at {address} ({cause}){}", start_hint(.cause))]
     NoAnswer { address: String, cause: String },
+    /// The agent of this host runs, and opens its port only once something has changed.
+    #[error("the agent runs, but {0}")]
+    Waits(String),
     /// An agent listens at the address, but its TLS settings and those of this command don't match.
     #[error("can't connect to the agent at {address}: {cause}{}", tls_hint(.cause))]
     Tls { address: String, cause: ConnectError },
@@ -45,7 +52,7 @@ impl ClientError {
     /// Whether no agent answered, or only one that had lost its leader. What was asked may be done nevertheless.
     pub(crate) fn is_without_answer(&self) -> bool {
         let is_unclear = |reason: ErrorReason| reason == ErrorReason::Timeout || reason.is_without_leader();
-        matches!(self, Self::NoAnswer { .. }) || self.reason().is_some_and(is_unclear)
+        matches!(self, Self::NoAnswer { .. } | Self::Waits(_)) || self.reason().is_some_and(is_unclear)
     }
 
     /// The error of a change. It says how to repeat one that may have been made.
@@ -59,7 +66,10 @@ impl ClientError {
 
 /// Says how to start an agent, unless the cause has other advice: about DNS, the address, or an agent that runs.
 fn start_hint(cause: &str) -> &'static str {
-    if ["DNS", "zone", "brackets", "TCP connects", "MTU"].iter().any(|word| cause.contains(word)) {
+    if ["DNS", "zone", "brackets", "TCP connects", "MTU", START_FAILED, WRONG_SETTINGS]
+        .iter()
+        .any(|word| cause.contains(word))
+    {
         return "";
     }
     "; start it with `systemctl start holdfast` or `holdfast agent`, or name another with --addr"

@@ -61,7 +61,9 @@ impl CliError {
             Self::Config(e) | Self::Settings(e) if e.is_usage() => EXIT_USAGE,
             Self::Settings(e) if e.may_pass() => EXIT_FAILED,
             Self::Settings(_) => EXIT_SETTINGS,
-            Self::Client(ClientError::NoAnswer { .. } | ClientError::Tls { .. }) => EXIT_NO_AGENT,
+            Self::Client(ClientError::NoAnswer { .. } | ClientError::Waits(_) | ClientError::Tls { .. }) => {
+                EXIT_NO_AGENT
+            }
             Self::Client(ClientError::Unclear { cause, .. })
                 if matches!(**cause, ClientError::NoAnswer { .. }) =>
             {

@@ -4,6 +4,7 @@
 
 mod access;
 mod action;
+mod agent_start;
 mod alert;
 mod analyze;
 pub mod args;
@@ -19,7 +20,7 @@ pub mod client;
 mod client_error;
 mod commands;
 mod completions;
-mod confirm;
+pub mod confirm;
 mod departure;
 mod doctor;
 mod drill;
@@ -51,6 +52,7 @@ mod request_ids;
 mod scenario;
 mod session;
 mod silence;
+mod silent_agent;
 mod simulate;
 mod status;
 mod table;
@@ -74,16 +76,21 @@ mod workload_stop;
 mod workload_text;
 mod workload_wait;
 
-pub use args::{AgentArgs, DemoArgs};
+pub use args::{AgentArgs, DemoArgs, JoinArgs};
 pub use error::CliError;
 
 use holdfast_json as json;
 
 use args::{Cli, Command};
+use futures::future::LocalBoxFuture;
 use holdfast_config::AgentConfig;
 use parse::{Parsed, parse};
 use session::Session;
-use std::{ffi::OsString, path::Path, process::ExitCode};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 /// The commands that aren't client commands. Each is called on the process's only thread, before a runtime exists.
 #[derive(Clone, Copy)]
@@ -99,6 +106,23 @@ pub struct Entry {
     /// Waits before an agent is started again that can't start now.
     pub pause: fn(),
     pub demo: fn(DemoArgs) -> ExitCode,
+    /// `holdfast join`, with the value of `--token`.
+    pub join: fn(JoinArgs, Option<String>) -> LocalBoxFuture<'static, Result<Joined, CliError>>,
+}
+
+/// The result of `holdfast join`.
+#[derive(Clone, Debug, serde::Serialize)]
+pub struct Joined {
+    pub node: String,
+    pub cluster: String,
+    /// False if the host was a member already, with these settings.
+    pub changed: bool,
+    /// False if the agent is still to be started.
+    pub member: bool,
+    /// The directory with the node that this host was before.
+    pub kept_in: Option<PathBuf>,
+    #[serde(skip)]
+    pub text: String,
 }
 
 /// Runs the command in `arguments`.
@@ -155,33 +179,19 @@ fn exit_code(outcome: Result<ExitCode, CliError>, is_plugin: bool, json: bool) -
 
 fn dispatch(cli: Cli, entry: Entry) -> Result<ExitCode, CliError> {
     match cli.command {
+        Command::Agent(args) if !args.check && args.upgrade_step.is_none() => {
+            agent_start::run(&args, cli.client.token.as_deref(), entry)
+        }
         Command::Agent(args) => {
             let loaded = holdfast_config::load(args.config.clone(), args.dev, args.flags(cli.client.token));
-            if args.check {
-                return check_start(loaded.map_err(CliError::Settings)?, entry);
-            }
-            if let Some(step) = args.upgrade_step {
-                let config = loaded.map_err(CliError::Settings)?;
-                return Ok(runtime()?.block_on(upgrade::run(step, &config, args.config.as_deref())).into());
-            }
-            let config = match loaded {
-                Ok(config) => config,
-                Err(error) if error.may_pass() => {
-                    eprintln!("holdfast: {error}");
-                    (entry.pause)();
-                    return Ok(ExitCode::from(CliError::Settings(error).exit_code()));
-                }
-                Err(error) => return Err(CliError::Settings(error)),
-            };
-            let default_file = Path::new(holdfast_config::AGENT_FILE);
-            if args.config.is_none() && !args.dev && !default_file.exists() {
-                eprintln!(
-                    "holdfast: there is no {}, so the usual settings apply; data is kept in {}",
-                    default_file.display(),
-                    config.data_dir.display()
-                );
-            }
-            Ok((entry.agent)(config))
+            let config = loaded.map_err(CliError::Settings)?;
+            let Some(step) = args.upgrade_step else { return check_start(config, entry) };
+            Ok(runtime()?.block_on(upgrade::run(step, &config, args.config.as_deref())).into())
+        }
+        Command::Join(args) => {
+            let joined = runtime()?.block_on((entry.join)(args, cli.client.token.clone()))?;
+            Session::new(cli.client).report(&joined, |joined| joined.text.clone())?;
+            Ok(ExitCode::SUCCESS)
         }
         Command::Demo(args) => Ok((entry.demo)(args)),
         Command::Rejoin(args) => recover::rejoin(args).map(|()| ExitCode::SUCCESS),

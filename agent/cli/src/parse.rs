@@ -38,10 +38,11 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, Cl
             };
         }
     };
-    let given =
-        cli.client.token.as_ref().map(|_| "--token").filter(|_| !matches!(cli.command, Command::Agent(_)));
+    let joins = matches!(cli.command, Command::Join(_));
+    let takes_token = joins || matches!(cli.command, Command::Agent(_));
+    let given = cli.client.token.as_ref().map(|_| "--token").filter(|_| !takes_token);
     if !matches!(cli.command, Command::Client(_))
-        && let Some(flag) = cli.client.given().or(given)
+        && let Some(flag) = cli.client.given().filter(|flag| !joins || *flag != "--json").or(given)
     {
         let what = format!("{flag} is only for commands that connect to an agent; leave it out");
         return Err(CliError::Usage(what));

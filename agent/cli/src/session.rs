@@ -1,6 +1,8 @@
 //! The context of a command: the agent that it connects to, its certificate, and how it prints answers.
 
-use super::{args::ClientArgs, ca::DEFAULT_DATA_DIR, cert, error::CliError, text::RenderContext};
+use super::{
+    args::ClientArgs, ca::DEFAULT_DATA_DIR, cert, error::CliError, silent_agent, text::RenderContext,
+};
 use crate::{
     client::{CONNECT_LIMIT, CliClient, ClientError},
     json,
@@ -89,7 +91,9 @@ impl Session {
             Trust::Authorities(ca) => Some(Tls::trusting(ca).map_err(failed)?),
             Trust::Pinned(authority) => Some(Tls::pinned(authority)),
         };
-        let client = CliClient::connect(&target.address, tls.as_ref(), token).await?;
+        let client = CliClient::connect(&target.address, tls.as_ref(), token).await;
+        let own_file = self.asks_local_agent().then_some(self.agent_file.as_path());
+        let client = client.map_err(|error| silent_agent::explain(error, own_file))?;
         if let Some(files) = self.own_certificate()?.filter(|files| cert::is_old(files, client.certificate()))
         {
             // The present one still counts for a while, and the next command tries again.
@@ -265,7 +269,7 @@ async fn socket_instead(target: &Target) -> Option<PathBuf> {
 }
 
 /// Whether the address is one of this host's. The kernel then sends from the same one. Nothing is sent here.
-fn is_own(address: SocketAddr) -> bool {
+pub fn is_own(address: SocketAddr) -> bool {
     let any: IpAddr =
         if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let source = UdpSocket::bind((any, 0))

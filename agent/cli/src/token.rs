@@ -158,7 +158,7 @@ fn advice(answer: &CreateTokenResponse, lasts: &str) -> String {
     let token = answer.token.clone().unwrap_or_default();
     let how = match token.role() {
         AccessRole::Node => format!(
-            "{} can join with it: `holdfast agent --join HOST --token -` asks for it.\n\
+            "{} can join with it: on each, run `holdfast join HOST --token -`, which asks for it. HOST is this host.\n\
              Keep it as secret as an admin's token: a node may do all that an admin may.",
             count(token.uses, "node").replace("1 node ", "One node ")
         ),

@@ -8,7 +8,7 @@ use super::{
     session::Session,
     text::clean,
 };
-use crate::client::CliClient;
+use crate::client::{CliClient, ClientError};
 use clap::ValueEnum;
 use holdfast_common::{clock, local_socket};
 use holdfast_config::AgentConfig;
@@ -77,6 +77,10 @@ async fn probe(session: &Session, port: u16) -> u8 {
         Ok(status) if has_leader(&status) => 0,
         Ok(status) => {
             eprintln!("{}", clean(status.reasons.first().map_or("It reaches no leader.", String::as_str)));
+            EXIT_FAILED
+        }
+        Err(CliError::Client(error @ ClientError::Waits(_))) => {
+            eprintln!("{error}");
             EXIT_FAILED
         }
         Err(error) => {

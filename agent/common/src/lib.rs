@@ -22,6 +22,7 @@ pub mod proc_stat;
 pub mod recovery_files;
 pub mod reserve;
 pub mod size;
+pub mod start_note;
 pub mod store;
 pub mod terminal;
 pub mod text_file;

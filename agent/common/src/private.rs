@@ -7,21 +7,31 @@
 use super::{StorageError, files, recovery_files};
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
-/// What Holdfast keeps in a data directory.
-const OURS: [&str; 12] = [
-    "node.json",
-    "node.json.new",
-    "lock",
-    "trial",
-    "reserve",
-    "drained_for_stop",
+/// What belongs to one node in its data directory. Its identity comes last: without the others it doesn't start.
+pub const OF_THE_NODE: [&str; 16] = [
     "raft",
     "raft.new",
     "guards",
     "certificate",
     "local_access",
     recovery_files::DIR,
+    "ledger-backup",
+    "drained_for_stop",
+    "contacts.json",
+    "exports.json",
+    "host.json",
+    "earlier-address",
+    "profile",
+    "trial",
+    "node.json.new",
+    "node.json",
 ];
+/// The directory in which `holdfast join` prepares a new node. No agent starts while it is locked.
+pub const JOINING: &str = "joining";
+/// The directory that keeps the nodes that this host was before a `holdfast join`.
+pub const FORMER: &str = "former";
+/// What else Holdfast keeps in a data directory.
+const OF_THE_HOST: [&str; 4] = ["lock", "reserve", JOINING, FORMER];
 /// Created by the file system itself.
 const OF_THE_FILE_SYSTEM: &str = "lost+found";
 /// The permission bits of the group and of all others.
@@ -35,7 +45,7 @@ pub fn restrict_to_owner(data_dir: &Path) {
     let mut shared = false;
     for entry in entries(data_dir) {
         let name = entry.file_name();
-        if OURS.iter().any(|ours| name == *ours) {
+        if OF_THE_NODE.iter().chain(&OF_THE_HOST).any(|ours| name == *ours) {
             restrict_tree(&entry.path(), DEPTH_MAX);
         } else {
             shared |= entry.file_type().is_ok_and(|kind| kind.is_dir()) && name != OF_THE_FILE_SYSTEM;

@@ -119,6 +119,8 @@ pub struct Join {
     /// How many agents found the cluster. `None`: the agent only joins, and never founds. Default: 1 without seeds,
     /// `None` with seeds.
     pub expect: Option<u32>,
+    /// Whether `expect` was set.
+    pub names_expect: bool,
     /// With it, a new node gets its certificate from the cluster.
     pub token: Option<Token>,
 }
@@ -420,7 +422,7 @@ pub fn passphrase_in(file: &Path) -> Result<String, PassphraseError> {
 
 fn join(read: &Reader<'_>, dev: bool, data_dir: &Path) -> Result<Join, ConfigError> {
     if dev {
-        return Ok(Join { seeds: Vec::new(), expect: Some(1), token: None });
+        return Ok(Join { seeds: Vec::new(), expect: Some(1), names_expect: true, token: None });
     }
     let seeds = match read.value("join.seeds") {
         Some(Value::List(seeds)) => seeds.iter().map(|seed| with_port(seed)).collect(),
@@ -443,7 +445,8 @@ fn join(read: &Reader<'_>, dev: bool, data_dir: &Path) -> Result<Join, ConfigErr
         _ if seeds.is_empty() => Some(1),
         _ => None,
     };
-    Ok(Join { seeds, expect, token: token::token(read, data_dir)? })
+    let names_expect = read.value("join.expect").is_some();
+    Ok(Join { seeds, expect, names_expect, token: token::token(read, data_dir)? })
 }
 
 /// Adds the usual port to a host without one.

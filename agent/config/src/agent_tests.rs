@@ -69,7 +69,7 @@ fn the_default_is_a_cluster_of_one_on_loopback() {
     assert_eq!(config.listen.advertise, "127.0.0.1:7400");
     assert_eq!(config.listen.http.to_string(), "127.0.0.1:7401");
     assert!(!config.listen.alerts);
-    assert_eq!(config.join, Join { seeds: vec![], expect: Some(1), token: None });
+    assert_eq!(config.join, Join { seeds: vec![], expect: Some(1), names_expect: false, token: None });
     assert_eq!(config.profile.name, "lan");
     assert_eq!((config.agent_timeout_ms, config.drain_when_sick), (60_000, false));
     assert!(!config.insecure && config.tls.is_none() && !config.dev);
@@ -138,7 +138,10 @@ fn flags_override_variables_and_variables_the_file() {
     );
     let config = given.config();
     assert_eq!((&*config.name, &*config.zone, &*config.cluster), ("g", "v", "f"));
-    assert_eq!(config.join, Join { seeds: vec!["a:1".into(), "b:2".into()], expect: None, token: None });
+    assert_eq!(
+        config.join,
+        Join { seeds: vec!["a:1".into(), "b:2".into()], expect: None, names_expect: false, token: None }
+    );
 }
 
 #[test]
@@ -259,7 +262,7 @@ fn dev_ignores_seeds_and_uses_a_temporary_directory() {
     let mut given = with("[join]\nseeds = [\"a:1\"]", &[], &[]);
     given.context.dev = true;
     let config = given.config();
-    assert_eq!(config.join, Join { seeds: vec![], expect: Some(1), token: None });
+    assert_eq!(config.join, Join { seeds: vec![], expect: Some(1), names_expect: true, token: None });
     assert_eq!(config.profile.name, "local");
     assert!(config.data_dir.is_absolute() && config.in_memory);
     assert!(config.unused[0].contains("join.seeds: not used"), "{:?}", config.unused);

@@ -14,6 +14,7 @@ pub mod duration;
 mod export;
 pub mod fencing;
 mod hooks;
+pub mod join_settings;
 mod layers;
 mod mistakes;
 pub mod names;
@@ -46,6 +47,8 @@ pub struct LocalAgent {
     pub cluster: Option<String>,
     pub data_dir: Option<PathBuf>,
     pub passphrase_file: Option<PathBuf>,
+    /// Whether it has a token: such an agent founds no cluster.
+    pub joins: bool,
 }
 
 /// Reads the file of this host's agent for client commands. `None` if it doesn't exist or the user can't read it.
@@ -75,5 +78,6 @@ pub fn local_agent(path: &Path) -> Result<Option<LocalAgent>, ConfigError> {
         cluster: text("cluster"),
         data_dir: text("data_dir").map(PathBuf::from),
         passphrase_file: text("access.passphrase_file").map(PathBuf::from),
+        joins: settings.contains_key("join.token"),
     }))
 }

@@ -1,7 +1,7 @@
 //! `[listen]`: the addresses of the agent.
 
 use super::{AddressChoice, ConfigError, PORT, Reader, Value, first_address};
-use crate::names::{check_address, check_announced, is_link_local, or_port};
+use crate::names::{check_address, check_announced, is_link_local, or_port, surplus};
 use holdfast_common::listening;
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -65,7 +65,7 @@ pub fn listen(
         if !address.ip().is_loopback() && !may_leave_loopback {
             let what = format!(
                 "{address} can be reached from other hosts, and there is no [tls]: run `holdfast ca init` on the first host \
-                 of a new cluster, join an existing one with --token, or set tls.ca, tls.cert and tls.key; insecure = true \
+                 of a new cluster, join an existing one with `holdfast join`, or set tls.ca, tls.cert and tls.key; insecure = true \
                  does without"
             );
             // `data_dir` may be on a disk that isn't mounted yet.
@@ -157,6 +157,9 @@ fn socket(read: &Reader<'_>, key: &'static str, default: &str) -> Result<SocketA
             Err(read.refuse(key, format!("{text} has port 0; give the port that clients connect to")))
         }
         Ok(address) => Ok(address),
-        Err(_) => Err(read.refuse(key, format!("\"{text}\" isn't IP:PORT; write one like {default}"))),
+        Err(_) => {
+            let fault = surplus(text).map_or_else(|| "isn't IP:PORT".to_owned(), |fault| fault.to_string());
+            Err(read.refuse(key, format!("\"{text}\" {fault}; write one like {default}")))
+        }
     }
 }

@@ -41,6 +41,14 @@ pub enum AddressFault {
     NoBrackets,
     #[error("has no usable host")]
     NoHost,
+    #[error("is a URL, and agents are named without `http://` or the like")]
+    Url,
+    #[error("has several addresses in one text")]
+    Several,
+    #[error("has a prefix length or a path after the address")]
+    Suffix,
+    #[error("has a user's name before the host")]
+    User,
     #[error("has a zone, which only the address of a seed can have")]
     Zone,
     #[error("is link-local, so other hosts would need a zone of their own to reach it")]
@@ -51,6 +59,8 @@ impl AddressFault {
     const fn advice(self) -> &'static str {
         match self {
             Self::Zone | Self::LinkLocal => "; choose another address",
+            Self::Several => "; write each in quotes of its own, like [\"10.0.0.1\", \"10.0.0.2\"]",
+            Self::Url | Self::Suffix | Self::User => "; write only HOST, or HOST:PORT",
             _ => "; write it as HOST:PORT",
         }
     }
@@ -83,6 +93,9 @@ pub fn check_node_name(name: &str) -> Result<(), NameError> {
 /// Checks an address to connect to: a host (name, IPv4, or IPv6 in brackets), a colon and a port.
 pub fn check_address(address: &str) -> Result<(), AddressError> {
     let wrong = |fault| AddressError { address: address.to_owned(), fault };
+    if let Some(fault) = surplus(address) {
+        return Err(wrong(fault));
+    }
     let Some((host, port)) = address.rsplit_once(':') else { return Err(wrong(AddressFault::NoPort)) };
     match port.parse::<u16>() {
         Ok(0) => return Err(wrong(AddressFault::PortZero)),
@@ -102,6 +115,20 @@ pub fn check_address(address: &str) -> Result<(), AddressError> {
         false if in_brackets.and_then(ipv6).is_some() => Err(wrong(AddressFault::Zone)),
         false if in_brackets.is_none() && host.contains(':') => Err(wrong(AddressFault::NoBrackets)),
         false => Err(wrong(AddressFault::NoHost)),
+    }
+}
+
+/// What was copied together with an address.
+pub(crate) fn surplus(address: &str) -> Option<AddressFault> {
+    let hosts = address.split([',', ';', '，', ' ']).filter(|word| !word.is_empty());
+    if address.contains("://") {
+        Some(AddressFault::Url)
+    } else if hosts.filter(|word| address.contains(',') || word.contains('.')).nth(1).is_some() {
+        Some(AddressFault::Several)
+    } else if address.contains('/') {
+        Some(AddressFault::Suffix)
+    } else {
+        address.contains('@').then_some(AddressFault::User)
     }
 }
 
@@ -141,7 +168,9 @@ pub fn or_port(address: &str, port: u16) -> String {
     if ipv6(address).is_some() {
         return format!("[{address}]:{port}");
     }
-    let has_port = address.is_empty() || address.contains(':') && !address.ends_with(']');
+    // A wrong address stays as it was written, for the error.
+    let has_port =
+        address.is_empty() || surplus(address).is_some() || address.contains(':') && !address.ends_with(']');
     if has_port { address.to_owned() } else { format!("{address}:{port}") }
 }
 
@@ -197,7 +226,12 @@ mod tests {
             (":7400", "no usable host"),
             ("::1:7400", "brackets"),
             ("a b:1", "no usable host"),
-            ("http://a:1", "brackets"),
+            ("http://a:1", "is a URL"),
+            ("grpc://10.0.0.1", "is a URL"),
+            ("10.0.0.1, 10.0.0.2", "several addresses"),
+            ("10.0.0.1:1 10.0.0.2:1", "several addresses"),
+            ("10.0.0.1/24", "prefix length"),
+            ("root@web-1", "user's name"),
         ] {
             assert!(check_address(wrong).unwrap_err().to_string().contains(why), "{wrong}");
         }

@@ -100,12 +100,12 @@ impl NodeFile {
             Err(StorageError::Foreign { path: self.path.clone(), theirs, ours, fix })
         };
         if found.cluster != cluster {
-            let fix = "set cluster back in the configuration, or, if this host belonged to that cluster only by \
-                       mistake, give the agent an empty data_dir";
+            let fix = "to change over, run `holdfast join HOST --token TOKEN`, which asks before this host has to leave \
+                       anything behind; to stay, take out the token, or set cluster back in the configuration";
             return foreign(format!("cluster \"{}\"", found.cluster), format!("cluster \"{cluster}\""), fix);
         }
         if found.name != name {
-            let fix = "set name back in the configuration, or give this agent another data_dir";
+            let fix = "set name back in the configuration, or join anew under that name with `holdfast join HOST --token TOKEN`";
             return foreign(format!("node \"{}\"", found.name), format!("node \"{name}\""), fix);
         }
         Ok(Some(found))

@@ -74,6 +74,10 @@ pub struct ClusterSnapshot {
     pub notes: Vec<String>,
     /// Living members that this agent can't reach.
     pub unreached: Vec<Unreached>,
+    /// Sentences about what this agent's settings ask for and isn't so. The leader doesn't know them.
+    pub mismatches: Vec<String>,
+    /// Those of `unreached` that this agent has found itself, and that don't pass without an operator.
+    pub blocked: Vec<Unreached>,
     /// The slots of this node whose instance doesn't serve now, by workload and index. The ledger shows that later, and
     /// not at all without a leader.
     pub not_serving: Arc<BTreeSet<(String, u32)>>,
@@ -95,13 +99,14 @@ impl ClusterSnapshot {
     /// As this agent sees the cluster, with what the leader has reported.
     #[must_use]
     pub fn with_report(&self, report: &LeaderReport) -> Self {
+        let is_news = |own: &&Unreached| report.unreached.iter().all(|known| known.node != own.node);
         Self {
             leader: Some(report.leader),
             term: report.term,
             lease_remaining: report.lease_remaining.clone(),
             safe_in: report.safe_in.clone(),
             notes: report.notes.clone(),
-            unreached: report.unreached.clone(),
+            unreached: report.unreached.iter().chain(self.blocked.iter().filter(is_news)).cloned().collect(),
             ..self.clone()
         }
     }

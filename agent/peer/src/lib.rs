@@ -6,6 +6,7 @@
 pub mod calls;
 
 pub mod convert;
+pub mod describe;
 pub mod dial;
 pub mod discover;
 pub mod drills;

@@ -331,7 +331,7 @@ impl ClusterJoiner {
         }
         if meeting.cluster_name != self.identity.cluster_name {
             return Ok(Some(format!(
-                "that agent belongs to cluster \"{}\", this one to \"{}\"; take it out of join.seeds, or correct `cluster`",
+                "that agent belongs to cluster \"{}\", this one to \"{}\"; take it out of join.seeds, or join its cluster with `holdfast join`",
                 meeting.cluster_name, self.identity.cluster_name
             )));
         }
@@ -351,8 +351,8 @@ impl ClusterJoiner {
         }
         if !self.membership.adopt(cluster).await? {
             return Ok(Some(format!(
-                "that agent belongs to another founding of cluster \"{}\" (id {cluster}); one of the two data \
-                 directories is stale: move it aside and let its node join again",
+                "that agent belongs to another founding of cluster \"{}\" (id {cluster}); run `holdfast join` on the host \
+                 that is in the wrong one",
                 meeting.cluster_name
             )));
         }

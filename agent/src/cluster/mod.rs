@@ -1,12 +1,14 @@
 //! This node as a member of its cluster: it joins or founds it, gets its ledger and its time, and recovers it.
 
 mod address;
+mod connection_check;
 pub mod copied_directory;
 pub mod duplicate_identity;
 pub mod follow;
 pub mod join;
 pub mod profile;
 pub mod recovery;
+mod seed_check;
 mod seeds;
 pub mod timekeeper;
 pub mod transport;
@@ -25,10 +27,12 @@ use holdfast_node::{contacts, data_dir::DataDir};
 use holdfast_peer::seeds::Seeds;
 use join::{ClusterJoiner, SharedFounding};
 use recovery::{QuorumRecovery, Restart};
+use seed_check::SeedCheck;
 use seeds::SeedResolver;
 use std::sync::{Arc, Mutex};
 use timekeeper::Timekeeper;
 use tokio::{
+    runtime::Handle,
     sync::{Semaphore, watch},
     task::JoinSet,
 };
@@ -43,6 +47,8 @@ pub struct ClusterLink {
     pub feed: watch::Receiver<FeedStatus>,
     /// A sentence while other agents don't accept this one.
     pub refusal: watch::Receiver<Option<String>>,
+    /// What `[join]` asks for and isn't so.
+    pub mismatches: watch::Receiver<Vec<String>>,
 }
 
 pub fn start(
@@ -52,6 +58,7 @@ pub fn start(
     dir: &DataDir,
     settings: Settings,
     restart: Arc<Restart>,
+    requests: &Handle,
 ) -> ClusterLink {
     let Base { local, replica, consensus, .. } = base;
     let (identity, me) = (&local.identity, local.identity.node);
@@ -67,12 +74,26 @@ pub fn start(
     let founding = Arc::new(tokio::sync::Mutex::new(founding));
     let hints = Arc::new(Mutex::default());
     let (refused, refusal) = watch::channel(None);
+    let seeds = follow_addresses(tasks, base, config, dir);
+    let (found, mismatches) = watch::channel(Vec::new());
+    let seed_check = SeedCheck {
+        local: local.clone(),
+        incarnation: base.incarnation,
+        seeds: (!config.join.seeds.is_empty()).then(|| seeds.clone()),
+        expect: expect.filter(|_| config.join.names_expect),
+        founding: founding.clone(),
+        has_met_others: !dir.contacts.is_empty(),
+        mismatches: found,
+    };
+    // Handshakes must not delay heartbeats.
+    tasks.spawn_on(seed_check.run(), requests);
+    tasks.spawn_on(connection_check::run(local.clone()), requests);
     let joiner = ClusterJoiner {
         identity: identity.clone(),
         incarnation: base.incarnation,
         founds: expect.is_some(),
         replica: replica.clone(),
-        seeds: follow_addresses(tasks, base, config, dir),
+        seeds,
         membership: local.membership.clone(),
         founding: founding.clone(),
         consensus: consensus.clone(),
@@ -114,7 +135,7 @@ pub fn start(
         replica: replica.clone(),
     };
     tasks.spawn(timekeeper.run());
-    ClusterLink { settings, founding, recovery, feed, refusal }
+    ClusterLink { settings, founding, recovery, feed, refusal, mismatches }
 }
 
 /// Whether a running cluster has made this node's certificate for a token. Such a node must not found a second one, even

@@ -39,6 +39,8 @@ pub struct Sources<'a> {
     pub refusal: Option<String>,
     pub notes: &'a [String],
     pub unreached: Vec<Unreached>,
+    pub blocked: Vec<Unreached>,
+    pub mismatches: Vec<String>,
     pub not_serving: Arc<BTreeSet<(String, u32)>>,
     /// The previous snapshot. Unchanged parts are taken from it.
     pub before: &'a ClusterSnapshot,
@@ -94,6 +96,8 @@ pub fn build(s: &Sources<'_>) -> ClusterSnapshot {
         refusal: s.refusal.clone(),
         notes: s.notes.to_vec(),
         unreached: s.unreached.clone(),
+        blocked: s.blocked.clone(),
+        mismatches: s.mismatches.clone(),
         not_serving: s.not_serving.clone(),
     }
 }

@@ -32,6 +32,7 @@ mod questions;
 mod registration;
 mod reporter;
 mod rule_notes;
+mod shortfalls;
 mod signals;
 mod snapshot;
 mod view;

@@ -2,7 +2,8 @@
 //! snapshot.
 
 use super::{
-    gossip::Gossip, last_resort::LastResort, leadership::Leadership, live, signals::Signals, voters::Voters,
+    gossip::Gossip, last_resort::LastResort, leadership::Leadership, live, shortfalls::Shortfalls,
+    signals::Signals, voters::Voters,
 };
 use crate::{cluster::follow, context::LoopContext, instances::Instances};
 use cluster_core::{ids::NodeId, membership::MemberState, time::Instant};
@@ -31,6 +32,7 @@ pub struct SnapshotPublisher {
     last_resort: LastResort,
     seeds: Vec<String>,
     started_at: Instant,
+    shortfalls: Shortfalls,
     published_at: Instant,
     /// When the members in the snapshot were updated.
     members_at: Instant,
@@ -47,7 +49,17 @@ impl SnapshotPublisher {
         now: Instant,
     ) -> Self {
         let (started_at, published_at, members_at) = (now, now, now);
-        Self { context, live, last_resort, seeds, started_at, published_at, members_at, led_by: [None; 2] }
+        Self {
+            context,
+            live,
+            last_resort,
+            seeds,
+            shortfalls: Shortfalls::new(now),
+            started_at,
+            published_at,
+            members_at,
+            led_by: [None; 2],
+        }
     }
 
     /// Whether the leader has changed since the last call.
@@ -89,8 +101,9 @@ impl SnapshotPublisher {
         let mut notes = notes();
         notes.extend(self.context.replica.read(|ledger| self.last_resort.note(ledger)));
         notes.extend(self.address_note());
-        let unreached = self.unreached(parts.gossip, &mut notes);
+        let (mut unreached, blocked) = self.unreached(parts.gossip, &mut notes);
         let (context, before) = (&self.context, self.live.borrow().clone());
+        unreached.extend(context.replica.read(|ledger| self.shortfalls.update(now, ledger, &before)));
         let next = live::build(&live::Sources {
             now,
             before: &before,
@@ -115,6 +128,8 @@ impl SnapshotPublisher {
             refusal: context.refusal.borrow().clone(),
             notes: &notes,
             unreached,
+            blocked,
+            mismatches: context.mismatches.borrow().clone(),
             not_serving: Arc::new(instances.not_serving()),
         });
         // A node that never joined a cluster can't be cut off from it.
@@ -155,9 +170,10 @@ impl SnapshotPublisher {
     }
 
     /// The members that this agent can't reach, with the cause. Unreachable seeds that aren't members
-    /// are added to `notes`. Members that are dead or have left are omitted.
-    fn unreached(&self, gossip: &Gossip, notes: &mut Vec<String>) -> Vec<Unreached> {
-        let (me, mut unreached) = (&self.context.identity.name, Vec::new());
+    /// are added to `notes`. Members that are dead or have left are omitted. The second list has those that a firewall blocks.
+    fn unreached(&self, gossip: &Gossip, notes: &mut Vec<String>) -> (Vec<Unreached>, Vec<Unreached>) {
+        let (me, mut unreached, mut blocked) = (&self.context.identity.name, Vec::new(), Vec::new());
+        let is_explained = !self.context.mismatches.borrow().is_empty();
         let failing = self.context.peers.reachability().failing();
         let (founded, names): (bool, BTreeSet<String>) = self.context.replica.read(|ledger| {
             let names = ledger.nodes.values().map(|node| node.profile.name.clone());
@@ -176,15 +192,17 @@ impl SnapshotPublisher {
                 Some(m) if founded && m.committed.is_none() && m.record.state == MemberState::Suspect => {}
                 Some(m) => {
                     let why = format!("{me} can't reach {} at {address}: {cause}.", m.record.name);
-                    unreached.push(Unreached { node: m.record.node, why, by_tls: cause.is_by_tls() });
+                    let found = Unreached { node: m.record.node, why, by_tls: cause.is_by_tls() };
+                    blocked.extend(cause.is_by_firewall().then(|| found.clone()));
+                    unreached.push(found);
                 }
-                None if self.is_needed_seed(&address, gossip) => {
+                None if !is_explained && self.is_needed_seed(&address, gossip) => {
                     notes.push(format!("{me} can't reach {address}, which its join.seeds name: {cause}."));
                 }
                 None => {}
             }
         }
-        unreached
+        (unreached, blocked)
     }
 }
 

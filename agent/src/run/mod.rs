@@ -82,7 +82,8 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         settings.clone(),
         config.proposed.clone(),
     ));
-    let cluster = cluster::start(tasks, &base, config, &startup.dir, settings, restart.clone());
+    let cluster =
+        cluster::start(tasks, &base, config, &startup.dir, settings, restart.clone(), &runtimes.requests);
     let (contacts, prober, answers) =
         holdfast_keeper::start_probing(local).await.map_err(AgentError::Probing)?;
     base.relay(tasks, answers, Input::Probed);

@@ -111,6 +111,7 @@ pub fn context(
         fencing: config.fencing.clone(),
         old_cluster: cluster.recovery.old_cluster.subscribe(),
         refusal: cluster.refusal,
+        mismatches: cluster.mismatches,
         certificate_trouble: access.certificate_trouble,
         web_trouble,
         access: access.findings,

@@ -86,6 +86,12 @@ pub enum ConnectError {
     /// Probes get no answer over UDP, and the agent has just answered over a new TCP connection to the same address.
     #[error("its UDP port doesn't answer, though its TCP port does; allow UDP between the hosts, both ways")]
     NoDatagrams,
+    /// The agent is heard over an open connection, and new ones fail again and again.
+    #[error(
+        "its heartbeats arrive, but no new TCP connection reaches the address that it announces; let TCP and UDP in at \
+         that port, or set listen.advertise there to an address that other hosts reach"
+    )]
+    NoNewConnections,
     /// The agent is heard over an open connection, but nothing new reaches it.
     #[error(
         "its heartbeats arrive, but neither a new TCP connection nor UDP reaches the address that it announces; a \
@@ -150,7 +156,7 @@ impl ConnectError {
         use AlertDescription as Alert;
         match alert {
             Alert::CertificateExpired => Self::OwnCertificate(
-                "has expired or isn't valid yet; renew it, and compare the clocks of both hosts",
+                "has expired or isn't valid yet; compare the clocks of both hosts, and renew it if they are right",
             ),
             // `DecryptError`: two CAs have the same name, so the signature doesn't match.
             Alert::UnknownCA | Alert::DecryptError => Self::OwnCertificate(
@@ -179,10 +185,17 @@ impl ConnectError {
                 Self::NoZone
                     | Self::LargePackets(_)
                     | Self::NoDatagrams
+                    | Self::NoNewConnections
                     | Self::OneWay
                     | Self::OneWayFrom(_)
                     | Self::AnotherNode { .. }
             )
+    }
+
+    /// Whether the agent is heard, and something doesn't get through to it.
+    #[must_use]
+    pub const fn is_by_firewall(&self) -> bool {
+        matches!(self, Self::NoDatagrams | Self::NoNewConnections | Self::OneWay | Self::OneWayFrom(_))
     }
 
     /// Whether the failure is over once the peer has opened a gossip stream to this agent.
@@ -217,7 +230,9 @@ impl ConnectError {
 fn of_certificate(why: &CertificateError) -> String {
     use CertificateError as Why;
     match why {
-        Why::Expired | Why::ExpiredContext { .. } => "has expired; renew it there".into(),
+        Why::Expired | Why::ExpiredContext { .. } => {
+            "has expired, by the clock of this side; compare the clocks of both hosts, and renew it there if they are right".into()
+        }
         Why::NotValidYet | Why::NotValidYetContext { .. } => {
             "isn't valid yet; compare the clocks of both hosts".into()
         }

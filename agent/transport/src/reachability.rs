@@ -27,6 +27,8 @@ enum Check {
     Udp,
     /// Only small packets pass.
     PacketSize,
+    /// A connection is open, and new ones fail.
+    NewConnections,
     /// An agent answers, but it belongs to another node.
     Node,
     /// The agent answers, but one side refuses the other's heartbeats.
@@ -40,7 +42,7 @@ impl Check {
         match self {
             Self::Heartbeats => Duration::from_secs(3),
             Self::PacketSize => MEASURE_AGAIN.saturating_mul(2),
-            Self::Tcp | Self::Udp | Self::Node => OVER_AFTER,
+            Self::Tcp | Self::Udp | Self::NewConnections | Self::Node => OVER_AFTER,
         }
     }
 }
@@ -89,6 +91,16 @@ impl Reachability {
     /// connection has shown.
     pub fn datagrams_failed(&self, address: &str, cause: ConnectError) {
         self.record(Instant::now(), address, Check::Udp, cause);
+    }
+
+    /// Records whether new connections reach an agent that is heard.
+    pub fn new_connections(&self, address: &str, pass: bool) {
+        match pass {
+            true => self.clear(address, Check::NewConnections),
+            false => {
+                self.record(Instant::now(), address, Check::NewConnections, ConnectError::NoNewConnections)
+            }
+        }
     }
 
     /// Records which packets pass on the way to the address.
@@ -163,8 +175,18 @@ impl Reachability {
 
     fn failing_at(&self, now: Instant) -> Vec<(String, ConnectError)> {
         let failures = self.failures();
-        let failing = failures.iter().filter(|((_, check), failure)| {
+        let lasts = |check: Check, failure: &Failure| {
             failure.is_reported() && now.duration_since(failure.last) < check.over_after()
+        };
+        // That failure says more.
+        let is_one_way = |address: &String| {
+            failures.get(&(address.clone(), Check::Udp)).is_some_and(|udp| {
+                lasts(Check::Udp, udp)
+                    && matches!(udp.cause, ConnectError::OneWay | ConnectError::OneWayFrom(_))
+            })
+        };
+        let failing = failures.iter().filter(|((address, check), failure)| {
+            lasts(*check, failure) && !(*check == Check::NewConnections && is_one_way(address))
         });
         failing.map(|((address, _), failure)| (address.clone(), failure.cause.clone())).collect()
     }
@@ -196,6 +218,19 @@ mod tests {
         reachability.datagram_answered("a:1");
         assert_eq!(failing(later).len(), 1);
         assert_eq!(failing(later + OVER_AFTER), [], "the address is no longer used");
+    }
+
+    #[test]
+    fn a_host_that_lets_nothing_in_is_reported_once() {
+        let reachability = Reachability::default();
+        let causes = || reachability.failing().into_iter().map(|(_, cause)| cause).collect::<Vec<_>>();
+        reachability.new_connections("a:1", false);
+        reachability.datagrams_failed("a:1", ConnectError::OneWay);
+        assert_eq!(causes(), [ConnectError::OneWay]);
+        reachability.datagram_answered("a:1");
+        assert_eq!(causes(), [ConnectError::NoNewConnections], "only UDP was let in");
+        reachability.new_connections("a:1", true);
+        assert_eq!(causes(), []);
     }
 
     #[test]

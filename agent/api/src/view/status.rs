@@ -101,6 +101,9 @@ impl ApiView<'_> {
             verdict.add(v1::Health::Critical, refusal.clone());
             return verdict;
         }
+        // Without a leader they are its cause, and come first.
+        let mismatch = if self.live.leader.is_some() { v1::Health::Degraded } else { v1::Health::Critical };
+        self.live.mismatches.iter().for_each(|sentence| verdict.add(mismatch, sentence.clone()));
         self.check_leader(&mut verdict);
         self.check_voters(&mut verdict);
         self.check_workloads(workloads, &mut verdict);
@@ -147,6 +150,9 @@ impl ApiView<'_> {
                  a few seconds."
             );
             return verdict.add(v1::Health::Degraded, text);
+        }
+        if self.live.voters.is_empty() && !self.live.mismatches.is_empty() {
+            return;
         }
         if self.live.voters.is_empty() {
             let name = &self.me.cluster_name;

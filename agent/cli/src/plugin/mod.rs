@@ -119,7 +119,10 @@ async fn ask(session: &Session, what: &Subject) -> Result<Report, CliError> {
 
 /// Whether another agent may answer.
 const fn is_unreachable(error: &CliError) -> bool {
-    matches!(error, CliError::Client(ClientError::NoAnswer { .. } | ClientError::Tls { .. }))
+    matches!(
+        error,
+        CliError::Client(ClientError::NoAnswer { .. } | ClientError::Waits(_) | ClientError::Tls { .. })
+    )
 }
 
 async fn check(session: &Session, what: &Subject) -> Result<Report, CliError> {

@@ -385,6 +385,8 @@ const SOURCES: &[&str] = &[
     "agent/subsystems/observation/src/unusual.rs",
     "agent/src/event_loop/fitness.rs",
     "agent/src/event_loop/odd_replicas.rs",
+    "agent/src/event_loop/shortfalls.rs",
+    "agent/src/cluster/seed_check.rs",
     "agent/src/event_loop/snapshot.rs",
     "agent/src/instances/reports.rs",
     "agent/src/cluster/recovery/old_cluster.rs",

@@ -10,7 +10,7 @@ use holdfast_guard::spec::GuardEvent;
 use holdfast_keeper::handle::Keeper;
 use holdfast_notify::text::rfc3339;
 use holdfast_peer::recovery::ReplacedCluster;
-use holdfast_workload::supervisor::{Adopted, Supervisor};
+use holdfast_workload::supervisor::{Adopted, Supervisor, SupervisorError};
 use std::{collections::BTreeSet, path::Path, time::Duration};
 use tokio::sync::mpsc;
 
@@ -60,13 +60,23 @@ pub async fn end_instances(
     supervisor: &Supervisor,
     guards: &mut mpsc::Receiver<GuardEvent>,
 ) -> Result<(), AgentError> {
+    end_all(supervisor, guards, Supervisor::kill, END_WITHIN).await
+}
+
+/// As [`end_instances`], by the order `end`.
+pub async fn end_all(
+    supervisor: &Supervisor,
+    guards: &mut mpsc::Receiver<GuardEvent>,
+    end: fn(&Supervisor, InstanceId) -> Result<(), SupervisorError>,
+    within: Duration,
+) -> Result<(), AgentError> {
     let mut left: BTreeSet<InstanceId> = BTreeSet::new();
     for adopted in supervisor.adopt().await? {
         let instance = match adopted {
             Adopted::Instance(spec) | Adopted::Surplus(spec) => spec.instance,
             Adopted::Damaged { instance, .. } => instance,
         };
-        supervisor.kill(instance)?;
+        end(supervisor, instance)?;
         left.insert(instance);
     }
     let ended = async {
@@ -78,7 +88,7 @@ pub async fn end_instances(
             }
         }
     };
-    if tokio::time::timeout(END_WITHIN, ended).await.is_err() {
+    if tokio::time::timeout(within, ended).await.is_err() {
         let ids: Vec<String> = left.iter().map(ToString::to_string).collect();
         return Err(AgentError::Ended(format!(
             "these instances haven't ended: {}; restart this host, then start the agent",

@@ -8,7 +8,13 @@ use holdfast_certificates::{
     holder::{Holder, Subject},
     token::Token,
 };
-use holdfast_common::{StorageError, addresses::host_of, clock, limits::CONNECT_TIMEOUT};
+use holdfast_common::{
+    StorageError,
+    addresses::host_of,
+    clock,
+    limits::CONNECT_TIMEOUT,
+    start_note::{self, Note},
+};
 use holdfast_config::AgentConfig;
 use holdfast_node::{contacts, node_file::StoredIdentity};
 use holdfast_peer::{
@@ -26,8 +32,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-const ADVICE: &str = "start its agent once with a new token (`holdfast token create --role node` on another host, then \
-                      `holdfast agent --join HOST --token TOKEN`)";
+const ADVICE: &str = "it needs a new token (`holdfast token create --role node` on another host, then \
+                      `holdfast join HOST --token TOKEN` on this one)";
 const TIMEOUT: Duration = Duration::from_secs(10);
 const TRY_AGAIN: Duration = Duration::from_millis(500);
 /// How long a member with a certificate waits for an answer to a new token.
@@ -65,9 +71,16 @@ pub async fn load(
     let token = new_token(config, known.as_ref());
     let can_go_on =
         identity.cluster_id.is_some() && (known.as_ref().is_some_and(is_valid) || signer.present().is_some());
+    let note_wait = |causes: &str| {
+        start_note::set(Note::Waits(format!(
+            "it waits for an agent of cluster {}: {causes}. It goes on once that answers; to name another host of the \
+             cluster, run `holdfast join HOST --token TOKEN`",
+            identity.cluster
+        )));
+    };
     let credentials = match (known, token, signer.present()) {
         (Some(known), None, _) if is_valid(&known) => known,
-        (known, Some(token), authority) => match join(config, identity, token, can_go_on).await {
+        (known, Some(token), authority) => match join(config, identity, token, can_go_on, &note_wait).await {
             Ok(credentials) => credentials,
             Err(error) if identity.cluster_id.is_none() => return Err(error),
             // A token that was copied here by mistake must not stop a member.
@@ -89,12 +102,13 @@ pub async fn load(
         (None, None, None) => {
             if !config.insecure && config.join.seeds.iter().any(|seed| !is_loopback(seed)) {
                 tracing::warn!(
-                    "this agent has no certificate: to join a cluster that has an authority, start it with --token"
+                    "this agent has no certificate: to join a cluster that has an authority, run `holdfast join HOST --token TOKEN`"
                 );
             }
             return Ok(None);
         }
     };
+    start_note::set(Note::Runs);
     credentials.save(data_dir)?;
     Ok(Some(Tls::load_managed(&tls_files(data_dir))?))
 }
@@ -219,7 +233,8 @@ fn pinned_authority<'t>(config: &AgentConfig, token: &'t Token) -> Result<&'t st
         return Err(failed(format!("cluster {} has no authority of its own", token.cluster)));
     };
     if seeds(config).is_empty() {
-        let what = "--join HOST is missing: a token needs it, or join.seeds, to find an agent of the cluster";
+        let what = "--join HOST is missing: a token needs it, or join.seeds, to find an agent of the cluster; \
+                    `holdfast join HOST --token TOKEN` sets all that is needed";
         return Err(CertificateError::Unavailable(what.into()));
     }
     Ok(authority)
@@ -233,12 +248,15 @@ fn seeds(config: &AgentConfig) -> Vec<String> {
     }
 }
 
+/// Gets a certificate for the token. `waits` gets the causes after each round in which no agent has answered.
+///
 /// `can_go_on`: the node can start without the token. Then it doesn't wait for long, as the other agents may wait for it.
-async fn join(
+pub async fn join(
     config: &AgentConfig,
     identity: &StoredIdentity,
     token: &Token,
     can_go_on: bool,
+    waits: &(dyn Fn(&str) + Sync),
 ) -> Result<Credentials, CertificateError> {
     let (authority, seeds, begun) = (pinned_authority(config, token)?, seeds(config), Instant::now());
     let (key, public_key) = authority::new_key()?;
@@ -295,10 +313,18 @@ async fn join(
                              authority was replaced since; create a new token"
                         )));
                     }
+                    if cause == Some(ConnectError::PlainText) {
+                        causes.push(format!(
+                            "{seed} has no certificates, so it is no agent of that cluster, or that isn't its gRPC port \
+                             (usually 7400)"
+                        ));
+                        continue;
+                    }
                     causes.push(format!("{seed}: {}", cause.map_or(why, |cause| cause.to_string())));
                 }
             }
         }
+        waits(&causes.join("; "));
         if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
             warned = Some(Instant::now());
             tracing::warn!("waiting for an agent of cluster {}: {}", token.cluster, causes.join("; "));

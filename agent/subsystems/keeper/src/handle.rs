@@ -377,6 +377,16 @@ fn greet(socket: &OwnedFd, within: Duration) -> Greeting {
     Greeting::Nothing
 }
 
+/// Ends the keeper of a node whose agent has ended for good. `dir` is `data_dir/guards`. Blocks.
+pub fn end(dir: &std::path::Path) -> Result<(), KeeperError> {
+    let failed = |cause| KeeperError::Local { dir: dir.to_owned(), cause };
+    let Some(socket) = local::dial(dir).map_err(failed)? else { return Ok(()) };
+    match ProcessId::of(local::peer(&socket).map_err(failed)?) {
+        Ok(process) => replace(&socket, process),
+        Err(_) => Ok(()),
+    }
+}
+
 /// Ends the running keeper, so that another one can start.
 fn replace(socket: &OwnedFd, process: ProcessId) -> Result<(), KeeperError> {
     tracing::info!(pid = process.pid, "replacing the running keeper");

@@ -20,6 +20,7 @@ mod next_start;
 mod process;
 mod resolution;
 mod secret_files;
+mod seeds;
 pub mod start_problems;
 mod thread;
 mod workload_addresses;
@@ -147,6 +148,7 @@ pub const PROBES: &[NodeProbe] = &[
     process::PROBE,
     resolution::PROBE,
     secret_files::PROBE,
+    seeds::PROBE,
     workload_addresses::PROBE,
     workloads::PROBE,
 ];

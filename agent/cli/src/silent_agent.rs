@@ -1,0 +1,54 @@
+//! Says why the agent of this host doesn't answer, where starting it wouldn't help.
+
+use super::{
+    client_error::{ClientError, START_FAILED, WRONG_SETTINGS},
+    session::is_own,
+    text::clean,
+};
+use holdfast_common::start_note::{self, Note};
+use holdfast_config::Context;
+use std::{net::SocketAddr, path::Path};
+
+/// `own_file`: the agent's file, if the command is for the agent of this host.
+pub fn explain(error: ClientError, own_file: Option<&Path>) -> ClientError {
+    let ClientError::NoAnswer { address, .. } = &error else { return error };
+    let is_here = own_file.is_some()
+        || address.starts_with("localhost:")
+        || address.parse::<SocketAddr>().is_ok_and(is_own);
+    let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).filter(|_| is_here);
+    let cause = match port.and_then(start_note::ask).map(|answer| answer.note) {
+        Some(Note::Waits(why)) => return ClientError::Waits(clean(&why).into_owned()),
+        Some(Note::Failed(why)) => Some(format!("{START_FAILED}: {}", clean(&why))),
+        Some(Note::Runs) => None,
+        None => own_file.and_then(mistake_in).map(|mistake| format!("{WRONG_SETTINGS}: {mistake}")),
+    };
+    match cause {
+        Some(cause) => ClientError::NoAnswer { address: address.clone(), cause },
+        None => error,
+    }
+}
+
+/// Other errors may be due to this user's rights, or be mended by the agent's flags.
+fn mistake_in(file: &Path) -> Option<String> {
+    let context = Context { host_name: "host".into(), ..Context::default() };
+    let error = holdfast_config::load_text(file, &holdfast_config::read(file).ok()?, &context).err()?;
+    (!error.may_pass()).then(|| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_agent_with_wrong_settings_is_not_just_to_be_started() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let said = |settings: &str| {
+            std::fs::write(&file, settings).unwrap();
+            let silent = ClientError::NoAnswer { address: "127.0.0.1:1".into(), cause: "refused".into() };
+            explain(silent, Some(file.path())).to_string()
+        };
+        assert!(said("").contains("start it with"));
+        let text = said("join.seeds = ['http://a']");
+        assert!(text.contains("is a URL") && !text.contains("start it with"), "{text}");
+    }
+}
