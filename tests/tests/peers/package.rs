@@ -48,8 +48,9 @@ const STEPS: &[(&str, &str)] = &[
         "the host founds a cluster, which runs a service, and a unit that has run before",
         // With the longer leases of this profile, the only voter has more time to restart.
         "echo 'profile = \"wan\"' >>/etc/holdfast/agent.toml
-         holdfast ca init --cluster shop
          systemctl enable --now holdfast
+         await sh -c 'holdfast status 2>&1 | grep \"belongs to no cluster yet\"'
+         holdfast ca init --cluster shop
          await is_healthy
          printf '[Service]\\nExecStart=sleep 1000\\n' >/etc/systemd/system/cache.service
          systemctl daemon-reload

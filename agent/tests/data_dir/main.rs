@@ -1,7 +1,9 @@
 //! Real agents on loopback whose data directory has a past: it was copied or moved, or its cluster has another profile
-//! than the agent's file.
+//! than the agent's file. `join` has hosts that were set up in a wrong order.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
+
+mod join;
 
 use holdfast_common::ports::free_ports;
 use rustix::process::{Pid, Signal, kill_process};
@@ -64,12 +66,21 @@ impl Host {
     }
 
     fn start(&mut self, settings: &str) {
+        self.configure(settings);
+        self.run(&[]);
+    }
+
+    fn configure(&self, settings: &str) {
         let (data, grpc, http) = (self.path("data").display().to_string(), self.address(), self.port + 1);
         let text =
             format!("data_dir = {data:?}\nlisten = {{ grpc = {grpc:?}, http = \"127.0.0.1:{http}\" }}\n");
         fs::write(self.path("agent.toml"), text + settings).unwrap();
+    }
+
+    fn run(&mut self, variables: &[(&str, &str)]) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
         command.args(["agent", "--config"]).arg(self.path("agent.toml")).env_remove("INVOCATION_ID");
+        command.envs(variables.iter().copied());
         command.stdout(Stdio::null()).stderr(fs::File::create(self.path("log")).unwrap());
         self.agent = Some(command.spawn().unwrap());
     }
