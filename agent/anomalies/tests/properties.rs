@@ -87,8 +87,13 @@ proptest! {
     fn any_text_is_read_or_refused(
         bytes in prop::collection::vec(any::<u8>(), 0..300),
         text in "[0-9,;.:\"\n -]{0,200}",
+        cells in prop::collection::vec(
+            "(time|host|Total|# |sep=|2023-05-01|01/05/23|10:00|1682899200|45047|1,5|1.234|7|ms|月|PM|)[,;\n\n |\"]?",
+            0..40,
+        ),
     ) {
         let _ = analyze(&bytes);
+        let _ = analyze(cells.concat().as_bytes());
         if let Ok(report) = analyze(text.as_bytes()) {
             prop_assert!(report.points.len() <= text.len());
             prop_assert!(serde_json::to_string(&report).is_ok());

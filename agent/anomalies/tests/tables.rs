@@ -55,10 +55,15 @@ fn errors_name_the_line_and_the_cause() {
         error("timestamp,value\n2014-04-10,1\n\nyesterday,2\n").as_deref(),
         Some("line 4: \"yesterday\" isn't a time like those above it")
     );
-    assert_eq!(error("a,b\nc,d\n").as_deref(), Some("line 2: no column has times; name it `timestamp`"));
+    assert_eq!(
+        error("a,b\nc,d\n").as_deref(),
+        Some(
+            "line 2: no column has times such as 2023-05-01 10:00:00: add one, or choose it with --time-column"
+        )
+    );
     assert_eq!(
         error("timestamp\n1397088240\n").as_deref(),
-        Some("line 2: no column has numbers; name it `value`")
+        Some("line 2: no column beside the times has numbers")
     );
     for empty in ["", "\n\n", "timestamp,value\n", "\u{feff}"] {
         assert_eq!(analyze(empty.as_bytes()), Err(InputError::Empty), "{empty:?}");

@@ -2,7 +2,7 @@
 
 use super::{error::CliError, session::Session};
 use clap::Subcommand;
-use holdfast_anomalies::analyze::MAX_BYTES;
+use holdfast_anomalies::analyze::{self as tables, DateOrder, Decimal, MAX_BYTES, TimeUnit};
 use holdfast_logs::{
     Rules,
     analyze::{Analyzer, Options},
@@ -34,9 +34,24 @@ pub enum AnalyzeCommand {
     Metrics {
         /// The file; - reads standard input
         file: PathBuf,
-        /// The column with the values, if there are several
+        /// The column with the values, if there are several: its name or its number
         #[arg(long, value_name = "NAME")]
         column: Option<String>,
+        /// The column with the times
+        #[arg(long, value_name = "NAME")]
+        time_column: Option<String>,
+        /// A column that tells the series of each row, such as its host; may be repeated. `none`: all rows are one series
+        #[arg(long, value_name = "NAME")]
+        series: Vec<String>,
+        /// The order of day, month and year in dates such as 01/05/23: dmy, mdy or ymd
+        #[arg(long, value_name = "ORDER")]
+        date_order: Option<DateOrder>,
+        /// What times that are numbers count: s, ms, us or ns since 1970, or excel for a spreadsheet's days
+        #[arg(long, value_name = "UNIT")]
+        time_unit: Option<TimeUnit>,
+        /// The decimal sign: point or comma
+        #[arg(long, value_name = "SIGN")]
+        decimal: Option<Decimal>,
     },
 }
 
@@ -50,14 +65,19 @@ pub async fn run(session: &Session, command: AnalyzeCommand) -> Result<u8, CliEr
             let report = analyzer.finish();
             session.report(&report, ToString::to_string)?;
         }
-        AnalyzeCommand::Metrics { file, column } => {
+        AnalyzeCommand::Metrics { file, column, time_column, series, date_order, time_unit, decimal } => {
             let mut bytes = Vec::new();
             // What exceeds the limit is refused, so one byte more is enough.
             let read = open(&file)?.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes);
             read.map_err(|error| unreadable(&file, &error))?;
             refuse_compressed(&bytes, &file)?;
-            let report = holdfast_anomalies::analyze::analyze_column(&bytes, column.as_deref());
+            let options = tables::Options { column, time_column, series, date_order, time_unit, decimal };
+            let report = tables::analyze_with(&bytes, &options);
             let report = report.map_err(|error| CliError::Failed(format!("{}: {error}", file.display())))?;
+            // A program that reads the JSON may not show the notes.
+            for note in report.notes.iter().filter(|_| session.json()) {
+                eprintln!("holdfast: {}: {note}", file.display());
+            }
             session.report(&report, ToString::to_string)?;
         }
     }

@@ -23,6 +23,13 @@ const BEFORE: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Time(pub i64);
 
+impl Time {
+    /// `2023-05-01 10:00`.
+    pub(super) fn minute(self) -> String {
+        self.to_string().replace('T', " ").chars().take(16).collect()
+    }
+}
+
 impl Display for Time {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
@@ -44,11 +51,23 @@ pub struct Point {
     /// `None` if the cell was empty.
     pub value: Option<f64>,
     pub score: f64,
+    /// The place in the report's `series`, if the table has several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub series: Option<u32>,
+}
+
+/// One of several series in a table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Series {
+    pub name: String,
+    pub counter: bool,
 }
 
 /// A time during which the series was unusual.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Anomaly {
+    /// The name of the series, if the table has several.
+    pub series: Option<String>,
     pub from: Time,
     pub to: Time,
     /// The highest score.
@@ -62,14 +81,18 @@ pub struct Anomaly {
 }
 
 /// All that `analyze` says about a table.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Report {
-    /// The column that was analysed, if the table names its columns.
+    /// The column that was analysed, if the table names its columns or has several with numbers.
     pub column: Option<String>,
     /// Other columns with numbers.
     pub others: Vec<String>,
-    /// Whether the values only grow, except for restarts at zero. Then the growth per second was judged: `value` and
-    /// `expected` of the anomalies have this unit.
+    /// Which reading was taken where the table has several, and how to choose another.
+    pub notes: Vec<String>,
+    /// Empty if the table is one series.
+    pub series: Vec<Series>,
+    /// Whether the values of a series only grow, except for restarts at zero. Then the growth per second was judged:
+    /// `value` and `expected` of the anomalies have this unit.
     pub counter: bool,
     /// Every row in its order.
     pub points: Vec<Point>,
@@ -78,17 +101,25 @@ pub struct Report {
 
 impl Report {
     pub(super) fn new(scored: impl Iterator<Item = (i64, Option<f64>, Score)>, counter: bool) -> Report {
-        let mut report =
-            Report { column: None, others: Vec::new(), counter, points: Vec::new(), anomalies: Vec::new() };
+        let mut report = Report { counter, ..Report::default() };
         for (at_ms, value, score) in scored {
             let at = Time(at_ms);
-            report.points.push(Point { at, value, score: score.score });
+            report.points.push(Point { at, value, score: score.score, series: None });
             if let (Some(kind), Some(value), Some(expected)) = (score.kind, score.value, score.expected) {
                 let summary = String::new();
                 // What lasts began with the first of the compared values.
                 let is_mean = matches!(kind, Kind::LevelShift | Kind::ChangedRhythm);
                 let from = score.after_ms.filter(|_| is_mean).map_or(at, |after_ms| Time(after_ms + 1));
-                report.add(Anomaly { from, to: at, score: score.score, kind, value, expected, summary });
+                report.add(Anomaly {
+                    series: None,
+                    from,
+                    to: at,
+                    score: score.score,
+                    kind,
+                    value,
+                    expected,
+                    summary,
+                });
             }
         }
         for anomaly in &mut report.anomalies {
@@ -212,17 +243,28 @@ impl Display for Report {
             let others: Vec<String> = self.others.iter().map(|name| format!("{name:?}")).collect();
             writeln!(f, "Column {column:?}. --column takes another one: {}.", others.join(", "))?;
         }
-        if self.anomalies.is_empty() {
-            return writeln!(f, "No anomalies in {} values.", self.points.len());
+        for note in &self.notes {
+            writeln!(f, "{note}")?;
         }
-        if self.counter {
+        if self.anomalies.is_empty() {
+            let series = if self.series.is_empty() {
+                String::new()
+            } else {
+                format!(" of {} series", self.series.len())
+            };
+            return writeln!(f, "No anomalies in {} values{series}.", self.points.len());
+        }
+        if self.series.iter().any(|series| series.counter != self.counter) {
+            writeln!(f, "Some series are counters, so their growth is judged.")?;
+        } else if self.counter {
             writeln!(f, "The values are a counter, so their growth is judged.")?;
         }
         writeln!(f, "{:<16}  {:<8}  SCORE  ANOMALY", "FROM (UTC)", "LASTS")?;
         for anomaly in &self.anomalies {
-            let from: String = anomaly.from.to_string().replace('T', " ").chars().take(16).collect();
+            let from = anomaly.from.minute();
+            let series = anomaly.series.as_ref().map(|name| format!("{name:?} ")).unwrap_or_default();
             let duration = duration(anomaly.to.0 - anomaly.from.0);
-            writeln!(f, "{from}  {duration:<8}  {:>5.2}  {}", anomaly.score, anomaly.summary)?;
+            writeln!(f, "{from}  {duration:<8}  {:>5.2}  {series}{}", anomaly.score, anomaly.summary)?;
         }
         Ok(())
     }
