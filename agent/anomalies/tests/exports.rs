@@ -5,7 +5,7 @@ use jiff::Timestamp;
 
 /// 2023-05-01 00:00:00.
 const START: i64 = 1_682_899_200;
-const ROWS: i64 = 60;
+const ROWS: i64 = 36;
 const HOUR: i64 = 3600;
 
 fn value(row: i64) -> f64 {
@@ -184,6 +184,11 @@ fn what_is_unsure_is_refused_with_its_cause() {
         (format!("n,when,load\n{}", body("{n},%b %d %H:%M,{v}", 10)), "has no year"),
         (format!("n,when,load\n{}", body("{n},%G-W%V/%u/%H,{v}", 10)), "isn't a time in a known form"),
         ("time,value\r2023-05-01,1\r2023-05-02,high\r".to_owned(), "line 3: \"high\""),
+        (format!("time;value\n2023-04-30 23:00;4\n{rows}"), "line 2: this row is separated by ';'"),
+        (format!("time,value\n{rows}May 2 2023;4\n"), "line 12: this row is separated by ';'"),
+        (format!("time,value\n{}", body("\"%F %T,{v}\"", 10)), "the whole row is in quotes"),
+        (format!("time,value\n{}", body("1.6829E+09,{v}", 10)), "a spreadsheet has rounded the times"),
+        (format!("order,value\n{}", body("{n},{v}", 10)), "no column has times"),
         ("PK\x03\x04".to_owned(), "save the sheet as CSV"),
     ] {
         let error = analyze(text.as_bytes()).expect_err(&text).to_string();
@@ -198,6 +203,7 @@ fn each_series_is_its_own_curve() {
         ("time,shop,state,load", "%F %T,@,up,{v}", ["north", "south"], 0, "north"),
         ("", "%F %T,@,{v}", ["north", "south"], 7, "north"),
         ("itemid,clock,value,ns", "@,%s,{v},{n}", ["23296", "23297"], 30, "itemid 23296"),
+        ("time,load,core", "%F %T,{v},@", ["0", "1"], 0, "core 0"),
         ("time,core,load", "%F %T,@,{v}", ["0", "1"], 0, "core 0"),
     ] {
         // The first series rises to what is usual for the second.

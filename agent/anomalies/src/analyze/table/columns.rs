@@ -169,9 +169,11 @@ impl TimeColumns {
                 "The times are those of column {taken}. --time-column {other} takes the others."
             ));
         }
-        let is_guess =
-            time.form() == Some(Form::Epoch) && names::time_rank(time.name).is_none() && !time.is_ordered();
-        if is_guess && layout.header.is_some() && options.time_column.is_none() {
+        let is_epoch = |column: &Column<'_>| column.form() == Some(Form::Epoch);
+        let is_doubtful =
+            || !time.is_ordered() && layout.header.is_some() || free().filter(|c| is_epoch(c)).count() > 1;
+        let is_guess = is_epoch(time) && names::time_rank(time.name).is_none() && is_doubtful();
+        if is_guess && options.time_column.is_none() {
             let taken = quoted(&layout.label(time.place));
             notes.push(format!("The times are those of column {taken}. --time-column takes another one."));
         }
@@ -186,7 +188,8 @@ fn without_dates<'c, 'g>(
     columns: &'c [Column<'g>],
 ) -> Result<&'c Column<'g>, InputError> {
     let line = layout.rows[0].line;
-    if let Some(lack) = columns.iter().find_map(|column| time::lack(column.cells.first()?)) {
+    let partial = columns.iter().find(|column| column.mostly(|cell| time::lack(cell).is_some()));
+    if let Some(lack) = partial.and_then(|column| column.cells.iter().find_map(|cell| time::lack(cell))) {
         return Err(InputError::at(line, lack));
     }
     let is_unread = |column: &&Column<'_>| {
@@ -194,7 +197,8 @@ fn without_dates<'c, 'g>(
     };
     let named = columns.iter().find(|column| names::time_rank(column.name).is_some() && column.is_ordered());
     let is_elapsed = |first: &&Column<'_>| {
-        let is_id = names::is_id(first.name) || names::is_series(first.name);
+        let is_key = first.counts_rows() && first.numbers().first().is_some_and(|number| *number > 1.0);
+        let is_id = names::is_id(first.name) || names::is_series(first.name) || is_key;
         let is_value = names::value_rank(first.name).is_some();
         columns.len() > 1
             && first.has_numbers()
@@ -229,7 +233,8 @@ fn clock_of(dates: &Column<'_>, columns: &[Column<'_>]) -> Option<usize> {
         let fits = column.cells.iter().all(|cell| clock_ms(cell, column).is_some());
         // Numbers are only times of day if a date has several.
         let repeats = dates.cells.windows(2).any(|pair| pair[0] == pair[1]);
-        (is_named || is_beside) && column.mostly(time::is_clock) || repeats && fits && column.varies()
+        (is_named || is_beside && (repeats || column.name.is_empty())) && column.mostly(time::is_clock)
+            || repeats && fits && column.varies()
     };
     near.filter(|column| column.place != dates.place).find(is_clock).map(|column| column.place)
 }
@@ -247,6 +252,12 @@ pub(super) fn clock_ms(cell: &str, column: &Column<'_>) -> Option<i64> {
             .filter(|parts| parts.is_clock() || cell.contains("1899") && parts.has_date())
             .map(|parts| parts.utc_clock_ms()),
     }
+}
+
+/// Whether a column without a name may have the decimals of `value`, in a table that commas separate.
+pub(super) fn may_be_cut(columns: &[Column<'_>], value: usize) -> bool {
+    let is_decimals = |next: &Column<'_>| next.name.is_empty() && next.has_integers() && !next.counts_rows();
+    columns[value].has_integers() && columns.get(value + 1).is_some_and(is_decimals)
 }
 
 /// The columns that may hold the values, the likeliest first.

@@ -111,8 +111,11 @@ impl<'g> Layout<'g> {
         let (place, start) = header(grid, first_data(grid).ok_or(InputError::Empty)?);
         let header = place.map(|place| grid.row(place));
         let data = grid.row(start);
-        let mut above = grid.rows().take(start);
-        if header.is_none()
+        if let Some(row) = start.checked_sub(1).map(|place| grid.row(place)) {
+            refuse_other_separator(row, grid.separator)?;
+        }
+        let mut above = grid.rows().take(start).skip(place.map_or(0, |place| place + 1));
+        if !header.is_some_and(|header| names::is_label_row(header.get(0)))
             && let Some(row) = above.find(|row| row.width() == data.width() && has_number(*row))
         {
             notes.push(format!(
@@ -179,7 +182,9 @@ impl<'g> Layout<'g> {
             let first = last.filled().next().unwrap_or_default();
             let is_row_count =
                 first.contains(" in set") || first.ends_with("selected.") || first.ends_with(" rows");
-            let is_remark = last.filled().count() == 1 && !first.starts_with(|c: char| c.is_ascii_digit());
+            let is_remark = !first.starts_with(|c: char| c.is_ascii_digit())
+                && !has_number(last)
+                && joined_by(first).is_none();
             if last.get(column).is_empty() && has_number(last) && !is_row_count && sums < MAX_SUMS {
                 sums += 1;
                 notes.push(format!("Line {} has no time and is left out.", last.line));
@@ -200,15 +205,8 @@ impl<'g> Layout<'g> {
         let width = self.names.len();
         let mut uneven = None;
         for (place, row) in self.rows.iter().copied().enumerate() {
-            let is_other = |other: &u8| *other != separator && row.get(0).as_bytes().contains(other);
-            if row.width() < width
-                && let Some(other) = SEPARATORS.into_iter().find(is_other)
-                && (row.filled().count() == 1 || !time::is_time(row.get(column)))
-            {
-                let (other, usual) = (char::from(other), char::from(separator));
-                let cause =
-                    format!("this row is separated by {other:?}, the others by {usual:?}: use one separator");
-                return Err(InputError::at(row.line, cause));
+            if row.width() < width || place == 0 || row.get(0).contains([';', '\t']) {
+                refuse_other_separator(row, separator)?;
             }
             if place > 0
                 && row.get(column).starts_with(char::is_alphabetic)
@@ -255,6 +253,29 @@ impl<'g> Layout<'g> {
         }));
         Ok(())
     }
+}
+
+/// The separator within a cell that is a whole row.
+fn joined_by(cell: &str) -> Option<char> {
+    SEPARATORS.into_iter().map(char::from).chain(['，', '；']).find(|separator| {
+        let parts = || cell.split(*separator).map(str::trim);
+        cell.contains(*separator) && parts().any(time::is_time) && parts().any(number::is_number)
+    })
+}
+
+fn refuse_other_separator(row: Row<'_>, separator: u8) -> Result<(), InputError> {
+    let usual = char::from(separator);
+    let cause = match joined_by(row.get(0)).filter(|_| row.width() == 1 || !time::is_time(row.get(0))) {
+        None => return Ok(()),
+        Some(other) if other == usual => {
+            "the whole row is in quotes, so it is one cell: remove them".to_owned()
+        }
+        Some(other) if !other.is_ascii() => format!("the row is separated by {other:?}: replace it by ','"),
+        Some(other) => {
+            format!("this row is separated by {other:?}, the others by {usual:?}: use one separator")
+        }
+    };
+    Err(InputError::at(row.line, cause))
 }
 
 /// Comments, InfluxDB's annotations, the fence of a code block, and the row with which sadf marks a reboot.

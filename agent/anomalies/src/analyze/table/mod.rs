@@ -132,7 +132,8 @@ pub(super) fn read(bytes: &[u8], options: &Options) -> Result<Table, InputError>
     }
     // One column must stay for the values.
     let is_named = |column: &usize| names::value_rank(layout.names[*column]).is_some();
-    let kept = wanted.or_else(|| candidates.first().copied().filter(is_named)).or(candidates.last().copied());
+    let is_measured = |column: &usize| is_named(column) || !columns[*column].has_integers();
+    let kept = wanted.or_else(|| candidates.iter().copied().find(is_measured)).or(candidates.last().copied());
     let is_free =
         |column: &&Column<'_>| !time_columns.all.contains(&column.place) && Some(column.place) != kept;
     let timeline = Timeline::new(&times);
@@ -144,6 +145,13 @@ pub(super) fn read(bytes: &[u8], options: &Options) -> Result<Table, InputError>
     candidates.retain(|column| *column != value);
     candidates.sort_unstable();
 
+    if grid.separator == b','
+        && wanted.is_none()
+        && !groups.columns.contains(&(value + 1))
+        && columns::may_be_cut(&columns, value)
+    {
+        notes.push(format!("Column {} is read as a column of its own. If it has the decimals of column {}, put the numbers in quotes.", value + 2, value + 1));
+    }
     let series = groups.series(&layout)?;
     let decimal = candidates.iter().find_map(|column| columns[*column].decimal());
     let around = Surroundings { locale, is_comma_separated: grid.separator == b',', decimal };

@@ -2,7 +2,7 @@
 
 /// Names of the column with times, the most telling first.
 const TIMES: &str =
-    "timestamp datetime date_time time date ds ts at _time clock epoch unixtime timegenerated t";
+    "timestamp datetime date_time time date ds ts at _time clock epoch unixtime timegenerated t when created";
 /// Words for times and dates in languages whose dates begin with the day.
 const DAY_FIRST_TIMES: &str = "zeit zeitstempel zeitpunkt uhrzeit datum heure horodatage temps jour fecha hora tiempo \
                                ora orario horário tijd tijdstip tid czas время дата";

@@ -152,6 +152,9 @@ pub(super) fn find(
         if !timeline.is_regular(&named) {
             return split;
         }
+        if column.has_integers() {
+            continue;
+        }
         let name = quoted(&layout.label(column.place));
         notes.push(format!(
             "All rows are read as one series. --series {name} makes one for each name in that column."

@@ -8,6 +8,8 @@ use std::ops::Range;
 
 /// The years 1990 to 2099. A number is only taken for a time within them.
 const PLAUSIBLE_MS: Range<i64> = 631_152_000_000..4_102_444_800_000;
+/// The years 2010 to 2039. They are likelier than others for a year of two digits.
+const RECENT_MS: Range<i64> = 1_262_304_000_000..2_208_988_800_000;
 const DECADE_MS: u64 = 3652 * DAY_MS.unsigned_abs();
 /// The number that spreadsheets have for 1970-01-01.
 const EXCEL_1970: f64 = 25_569.0;
@@ -122,6 +124,13 @@ pub(super) fn read_column(
         cells.iter().enumerate().map(at).collect()
     };
     let first = cells.first().copied().unwrap_or_default();
+    if first.contains("E+") && first.len() <= "1.68290E+09".len() && cells.get(1..3) == Some(&[first; 2]) {
+        let cause = format!(
+            "a spreadsheet has rounded the times to {}: format them as numbers and save again",
+            quoted(first)
+        );
+        return Err(CellError { row: 0, cause });
+    }
     let times = match (Form::of(first).map(|(form, _)| form), options.time_unit) {
         (Some(Form::Text), _) => {
             read_dates(cells, |order| read(&|cell| text(cell, order)), locale, options, notes)
@@ -210,8 +219,10 @@ impl Reading {
         sorted.dedup();
         let mut steps: Vec<i64> = sorted.windows(2).map(|pair| pair[1] - pair[0]).collect();
         steps.sort_unstable();
-        // Only a gap of days can come from a wrong order.
-        let has_gaps = steps.last().is_some_and(|longest| *longest > 2 * steps[steps.len() / 2] + 7 * DAY_MS);
+        // Only a gap of days can come from a wrong order. So can days that are read as years.
+        let has_gaps = steps
+            .last()
+            .is_some_and(|longest| *longest > (2 * steps[steps.len() / 2] + 7 * DAY_MS).min(364 * DAY_MS));
         Self { order, times, disorder: rises.min(falls), has_gaps, span: steps.iter().sum() }
     }
 
@@ -250,7 +261,8 @@ fn read_dates(
         is_sure || custom.is_some() && readings.iter().all(|reading| is_daily(&reading.times));
     readings.sort_by_key(|reading| {
         let is_unusual = reading.order != likely;
-        (reading.flaws(), follows_custom && is_unusual, reading.span, is_unusual)
+        let is_remote = !is_sure && !RECENT_MS.contains(&reading.times[0]);
+        (reading.flaws(), is_remote, follows_custom && is_unusual, reading.span, is_unusual)
     });
     let mut readings = readings.into_iter();
     let best = readings.next().ok_or(furthest)?;
@@ -376,6 +388,7 @@ mod tests {
         assert_eq!(times[1] - times[0], 3_600_000);
         assert_eq!(read(&["02/01/2014 23:00", "02/02/2014 00:00"]).unwrap()[0], times[0]);
         assert_eq!(read(&["14/2/1 23:00", "14/2/2 0:00"]).unwrap()[0], times[0]);
+        assert_eq!(read(&["14-02-01 23:00"]).unwrap()[0], times[0]);
         assert_eq!(read(&["1/2/2014", "13/2/2014"]).unwrap()[1], 1_392_249_600_000);
         let months = read(&["01/10/2014", "01/11/2014", "01/12/2014", "01/01/2015"]).unwrap();
         assert_eq!(months[1] - months[0], 31 * DAY_MS);
