@@ -4,7 +4,7 @@ use jiff::{Timestamp, tz::Offset};
 
 const HOUR_MS: i64 = 3_600_000;
 /// The months in which summer time ends, north and south of the equator.
-const MONTHS: [i8; 5] = [3, 4, 9, 10, 11];
+const MONTHS: [i8; 4] = [4, 9, 10, 11];
 
 pub(super) struct Unfolded {
     /// The times as if the clock hadn't been set back.
@@ -22,7 +22,7 @@ pub(super) fn unfold(times: &[i64]) -> Option<Unfolded> {
             let at = Offset::UTC.to_datetime(at);
             MONTHS.contains(&at.month()) && at.hour() <= 3
         };
-        step <= 0
+        (step < 0 || step == 0 && usual == HOUR_MS)
             && usual > 0
             && (step + HOUR_MS - usual).abs() * 2 <= usual
             && Timestamp::from_millisecond(times[*row]).is_ok_and(is_night)

@@ -241,7 +241,7 @@ fn read_values(
         );
     }
     if !units.is_empty() {
-        let units = Vec::from_iter(units).join(" or ");
+        let units = units.into_iter().collect::<Vec<_>>().join(" or ");
         notes.push(format!("The values have several units, and are converted to {units}."));
     }
     Ok(values)
