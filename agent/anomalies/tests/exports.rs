@@ -204,6 +204,7 @@ fn each_series_is_its_own_curve() {
         ("", "%F %T,@,{v}", ["north", "south"], 7, "north"),
         ("itemid,clock,value,ns", "@,%s,{v},{n}", ["23296", "23297"], 30, "itemid 23296"),
         ("time,load,core", "%F %T,{v},@", ["0", "1"], 0, "core 0"),
+        ("itemid;clock;value", "@;%s;{c}", ["23.296", "23.297"], 30, "23.296"),
         ("time,core,load", "%F %T,@,{v}", ["0", "1"], 0, "core 0"),
     ] {
         // The first series rises to what is usual for the second.

@@ -234,6 +234,9 @@ fn read_values(
 ) -> Result<Vec<Option<f64>>, CellError> {
     let decimal = options.decimal.map_or_else(|| number::choose_decimal(cells, around, notes), Ok)?;
     let mut values = number::read_column(cells, decimal, options.decimal.is_some(), notes)?;
+    if values.iter().all(Option::is_none) {
+        notes.push("The column with the values is empty.".to_owned());
+    }
     let mut units = BTreeSet::new();
     for (_, rows) in series {
         units.extend(

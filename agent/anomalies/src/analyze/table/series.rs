@@ -110,8 +110,12 @@ pub(super) fn find(
     notes: &mut Vec<String>,
 ) -> Groups {
     let rows = layout.rows.len();
+    // A spreadsheet may have formatted an id as `23,296` or `23296.0`.
+    let is_key = |column: &Column<'_>| {
+        column.has_integers() || names::is_series(column.name) && names::is_id(column.name)
+    };
     let mut candidates: Vec<&Column<'_>> =
-        candidates.iter().copied().filter(|column| column.has_labels() || column.has_integers()).collect();
+        candidates.iter().copied().filter(|column| column.has_labels() || is_key(column)).collect();
     // Of two columns that tell the same, the one with names is taken.
     candidates.sort_by_cached_key(|column| (column.has_integers(), !names::is_series(column.name)));
     candidates.truncate(MAX_CANDIDATES);
