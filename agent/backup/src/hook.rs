@@ -86,7 +86,12 @@ fn run(name: &'static str, hook: Option<&Hook>, settings: &Settings) -> Result<(
     if let Some(dir) = settings.working_dir.as_ref().filter(|dir| Path::new(dir).is_dir()) {
         command.current_dir(dir);
     }
-    let mut child = command.spawn().map_err(|error| failed(format!("can't run {program:?}: {error}")))?;
+    let mut child = command.spawn().map_err(|error| {
+        let dir = command.get_current_dir().unwrap_or(Path::new("/"));
+        let path = settings.env.get("PATH").map_or(user::DEFAULT_PATH, String::as_str);
+        let why = holdfast_program::explain(&hook.command, dir, path, &error);
+        failed(format!("can't run {program:?}: {}", why.unwrap_or_else(|| error.to_string())))
+    })?;
     let _watch = Watch::of(&child);
     let until = Instant::now() + Duration::from_millis(hook.timeout_ms);
     loop {

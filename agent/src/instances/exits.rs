@@ -8,12 +8,15 @@ use cluster_core::{
     ledger::{Driver, StopSignal, WorkloadSpec},
 };
 use holdfast_common::clock;
+use holdfast_workload::last_words::went_to_background;
 
 pub(super) const SIGKILL: i32 = 9;
 /// A process without checks that ends sooner hasn't worked: it may have put itself into the background.
 const PROCESS_WORKED_AFTER_MS: u64 = 1_000;
 /// The same for a unit or a container, whose start takes some of that time.
 const SERVICE_WORKED_AFTER_MS: u64 = 5_000;
+/// A program that ends sooner and leaves processes behind has only started its service.
+const DETACHES_WITHIN_MS: u64 = 60_000;
 
 impl Instances {
     pub(super) fn note_passed(&mut self, instance: InstanceId, check: &str, is_passing: bool) {
@@ -59,10 +62,14 @@ impl Instances {
 
     fn was_healthy(&self, instance: InstanceId, spec: &WorkloadSpec) -> bool {
         let Some(started_at) = self.running.get(&instance) else { return false };
+        let ran_ms = self.ended_at.unwrap_or_else(clock::wall).since_ms(*started_at);
+        if ran_ms < DETACHES_WITHIN_MS && went_to_background(&self.last_words) {
+            return false;
+        }
         if spec.checks.is_empty() {
             let least_ms =
                 if spec.driver == Driver::Exec { PROCESS_WORKED_AFTER_MS } else { SERVICE_WORKED_AFTER_MS };
-            return self.ended_at.unwrap_or_else(clock::wall).since_ms(*started_at) >= least_ms;
+            return ran_ms >= least_ms;
         }
         let has_passed =
             |name: String| self.passed.get(&instance).is_some_and(|passed| passed.contains(&name));

@@ -294,7 +294,8 @@ async fn a_failed_start_names_the_key_and_what_to_do() {
     let cases = [
         (missing, vec!["workload.web.exec.command", "/no/such/program", "isn't on this node"]),
         (unfound, vec!["workload.web.exec.command", "no-such-program", "isn't on this node"]),
-        (closed, vec!["workload.web.exec.command", &plain, "may not execute"]),
+        (closed, vec!["workload.web.exec.command", &plain, "chmod +x"]),
+        (rig.spec(&["/bin/sleep 100"]), vec![r#"["/bin/sleep", "100"]"#]),
         (dir, vec!["workload.web.exec.working_dir", "/no/such/dir"]),
         (user, vec!["workload.web.exec.user", "no-such-user"]),
         (name, vec!["../../etc"]),
@@ -305,6 +306,15 @@ async fn a_failed_start_names_the_key_and_what_to_do() {
         let Outcome::StartFailed(why) = outcome else { panic!("{outcome:?}") };
         assert!(confirmed && words.iter().all(|word| why.contains(word)), "{why}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_program_that_goes_into_the_background_is_told_so() {
+    let mut rig = Rig::new();
+    let _renewer = rig.renew();
+    let spec = rig.spec(&["/bin/sh", "-c", "sleep 1000 &"]);
+    let output = run_to_end(&mut rig, &spec).await;
+    assert!(output.contains("left in the background") && output.contains("without &"), "{output}");
 }
 
 /// Runs a workload to its end. Returns its output.

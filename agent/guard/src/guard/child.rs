@@ -238,11 +238,11 @@ impl Failure {
 
     /// The key of the workload that causes it, if there is one, and what to do.
     pub fn reason(self, plan: &Plan) -> (Option<&'static str>, String) {
-        let Plan { program, user, .. } = plan;
+        let Plan { user, .. } = plan;
         let why = std::io::Error::from_raw_os_error(self.errno);
         let dir = plan.working_dir.to_string_lossy();
         match self.step {
-            Step::Exec => (Some("exec.command"), self.exec_reason(program, user)),
+            Step::Exec => (Some("exec.command"), self.exec_reason(plan)),
             Step::WorkingDir if self.errno == libc::ENOENT => {
                 (Some("exec.working_dir"), format!("{dir} isn't on this node: create it or correct the path"))
             }
@@ -265,11 +265,22 @@ impl Failure {
         }
     }
 
-    fn exec_reason(self, program: &str, user: &str) -> String {
+    fn exec_reason(self, plan: &Plan) -> String {
+        let Plan { program, user, path, .. } = plan;
+        let command: Vec<String> =
+            plan.arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+        let (dir, error) =
+            (plan.working_dir.to_string_lossy(), std::io::Error::from_raw_os_error(self.errno));
+        if let Some(why) = holdfast_program::explain(&command, Path::new(&*dir), path, &error) {
+            return why;
+        }
         match self.errno {
             libc::ENOENT if Path::new(program).exists() => {
                 format!("the interpreter that \"{program}\" names isn't on this node: install it")
             }
+            libc::ENOENT if !program.contains('/') => format!(
+                "\"{program}\" isn't on this node, or not in the workload's PATH: write its full path, or install it"
+            ),
             libc::ENOENT => format!("\"{program}\" isn't on this node: install it or correct the path"),
             libc::EACCES => {
                 format!("user \"{user}\" may not execute \"{program}\": check its mode and its directories'")
@@ -277,9 +288,7 @@ impl Failure {
             libc::ENOEXEC => {
                 format!("\"{program}\" isn't a program: a script must start with a line like #!/bin/sh")
             }
-            errno => {
-                format!("cannot execute \"{program}\": {}", std::io::Error::from_raw_os_error(errno))
-            }
+            _ => format!("cannot execute \"{program}\": {error}"),
         }
     }
 }

@@ -54,6 +54,8 @@ use watch::{Signals, Watch};
 
 /// Why an instance ended that the kernel killed at its limit of memory. The limit follows.
 pub const EXCEEDED_MEMORY: &str = "it used more than its limit of";
+/// Begins the last line of an instance whose program ended well and left processes behind. Advice follows.
+pub const WENT_TO_BACKGROUND: &str = "it put itself into the background, but must stay in the foreground";
 /// How often the deadline page is read.
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 /// How often the guard checks whether a killed process tree is gone.
@@ -202,6 +204,7 @@ fn run_workload(
         asked_groups: Vec::new(),
         memory_kills: MemoryKills::default(),
         ended: None,
+        background: None,
         next_check: None,
         ending: None,
     };
@@ -254,6 +257,8 @@ struct Run<'a> {
     memory_kills: MemoryKills,
     /// Why the workload's own process ended. Processes that it left behind may still be ending by themselves.
     ended: Option<Cause>,
+    /// What to tell people if the workload has put itself into the background.
+    background: Option<String>,
     /// When to check next whether any process is left.
     next_check: Option<Instant>,
     /// Set while the process tree is being killed: the reason.
@@ -287,7 +292,10 @@ impl Run<'_> {
                 let outcome = self.outcome(exit, cause);
                 self.tree.clean_up();
                 self.output.finish();
-                return (outcome, self.output.workload_output().lines(LAST_LINES, LAST_LINE_BYTES));
+                let room = LAST_LINES - usize::from(self.background.is_some());
+                let mut lines = self.output.workload_output().lines(room, LAST_LINE_BYTES);
+                lines.extend(self.background.take());
+                return (outcome, lines);
             }
             self.tree.kill();
         }

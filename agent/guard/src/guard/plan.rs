@@ -15,7 +15,7 @@ pub struct Plan {
     pub arguments: Vec<CString>,
     pub environment: Vec<CString>,
     /// The directories in which programs are searched.
-    path: String,
+    pub path: String,
     pub working_dir: CString,
     /// `None`: the workload runs as the guard's user.
     pub switch: Option<User>,

@@ -4,9 +4,9 @@
 //! are left get SIGTERM. All that remain at the end of the time-out get SIGKILL. No process is asked twice, because many
 //! programs exit without saving after a second signal.
 
-use super::{Run, SURVIVORS_CHECK_EVERY, members::Member, tree::signal_group};
+use super::{Run, SURVIVORS_CHECK_EVERY, WENT_TO_BACKGROUND, members::Member, tree::signal_group};
 use crate::spec::StopMethod;
-use cluster_core::instance::Cause;
+use cluster_core::instance::{Cause, Exit};
 use holdfast_common::clock;
 use std::time::Duration;
 
@@ -73,6 +73,9 @@ impl Run<'_> {
             self.ending = Some(cause);
         } else if self.ended.is_none() {
             let members = self.tree.members();
+            if cause == Cause::Exited {
+                self.note_background(&members);
+            }
             for member in members.iter().filter(|member| !self.asked_groups.contains(&member.group)) {
                 member.signal(libc::SIGTERM);
             }
@@ -81,6 +84,21 @@ impl Run<'_> {
             self.stop = Some(self.stop.map_or(kill_at, |before| before.min(kill_at)));
         }
         self.ended = Some(cause);
+    }
+
+    /// Notes if the main process has ended well and left its children behind, as a daemon or `nohup x &` does.
+    fn note_background(&mut self, members: &[Member]) {
+        let (adopter, step) = (self.tree.init().unwrap_or_else(std::process::id), self.tree.step_group());
+        let is_orphan = |member: &Member| member.parent == adopter && Some(member.group) != step;
+        let is_client = self.tree.outside.is_some();
+        if !is_client && self.tree.exit() == Some(Exit::Code(0)) && members.iter().any(is_orphan) {
+            let advice = holdfast_program::command::foreground_advice(&self.spec.command);
+            self.output.write_notice(&format!(
+                "the main process has ended, so the processes that it left in the background are ended, too; if one of \
+                 them is the service, {advice}"
+            ));
+            self.background = Some(format!("{WENT_TO_BACKGROUND}: {advice}"));
+        }
     }
 
     /// Says in the workload's output why processes are killed that were never asked to end. A script that waits for its

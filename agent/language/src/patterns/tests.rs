@@ -577,6 +577,25 @@ fn a_failed_start_is_translated_with_and_without_its_node() {
 }
 
 #[test]
+fn mistakes_in_commands_are_translated_and_their_advice_stays() {
+    let start = |why: &str| format!("couldn't be started: workload.web.exec.command: {why} on n1");
+    for (english, part) in [
+        (start(r#"all of "a 1" is taken as the program's name: write the list ["a", "1"]"#), r#"列表 ["a", "1"]"#),
+        (start(r#""a; b" needs a shell, and none is used: write ["/bin/sh", "-c", "a; b"]"#), r#"写成 ["/bin/sh", "-c", "a; b"]"#),
+        (start(r#""/a" has Windows line ends: run `sed -i 's/\r$//' /a`"#), r"运行 `sed -i 's/\r$//' /a`"),
+        (
+            "exited with code 0: it put itself into the background, but must stay in the foreground: add \"-g\", \
+             \"daemon off;\" to its command, restarts in 2 s"
+                .to_owned(),
+            r#"加上 "-g", "daemon off;""#,
+        ),
+    ] {
+        let chinese = translate(&english).unwrap_or_default();
+        assert!(chinese.contains(part), "{english}: {chinese}");
+    }
+}
+
+#[test]
 fn a_failed_run_is_translated_with_all_of_its_parts() {
     let text = "The last run of mig has failed: stopped on n2: n2 is drained; no attempt is left; `holdfast workload start \
                 mig` runs it again";

@@ -136,6 +136,10 @@ pub async fn run_to_end(
     input: &str,
 ) -> std::io::Result<Ended> {
     let [program, arguments @ ..] = command else { return Err(std::io::ErrorKind::InvalidInput.into()) };
+    let explained = |error: std::io::Error| match holdfast_program::explain_here(command, &error) {
+        Some(why) => std::io::Error::new(error.kind(), why),
+        None => error,
+    };
     let mut command = Command::new(program);
     // SAFETY: system calls only, allowed between fork and exec.
     unsafe {
@@ -146,7 +150,7 @@ pub async fn run_to_end(
     }
     command.args(arguments).envs(variables.iter().copied());
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut process = holdfast_process::start(command, Kill::Group).await?;
+    let mut process = holdfast_process::start(command, Kill::Group).await.map_err(explained)?;
     let (stdin, stdout, stderr) = (process.stdin.take(), process.stdout.take(), process.stderr.take());
     let feed = async {
         // The program may exit without reading all of its input.

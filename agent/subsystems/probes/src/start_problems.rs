@@ -3,6 +3,7 @@
 use crate::thread;
 use cluster_core::ledger::{AddressProblem, Driver, Probe, Secret, WorkloadSpec};
 use holdfast_common::user::{DEFAULT_PATH, User, find_group};
+use holdfast_program::explain_missing;
 use std::{
     fs,
     io::{self, Read as _},
@@ -168,6 +169,8 @@ impl Search<'_> {
                 program.escape_debug()
             ))
         });
+        let mistake = present.iter().all(|file| !file.exists()).then(|| explain_missing(command, self.dir));
+        let fault = Fault { what: mistake.flatten().unwrap_or(fault.what), certain: fault.certain };
         self.add_fault(key, fault, &needed, is_for_start);
     }
 
@@ -175,16 +178,14 @@ impl Search<'_> {
     fn program_fault(&self, file: &Path, needed: &mut Vec<PathBuf>) -> Option<Fault> {
         match fs::metadata(file) {
             Err(error) => return Some(unreadable(file, &error)),
-            Ok(about) if !about.is_file() || about.mode() & 0o111 == 0 => {
+            Ok(about) if !about.is_file() && !about.is_dir() => {
                 return Some(Fault::certain(format!("{} isn't an executable file", file.display())));
             }
             Ok(_) => {}
         }
-        let is_missing = |name: &String| self.dir.join(name).try_exists().is_ok_and(|exists| !exists);
-        let Some(name) = interpreter(file).filter(is_missing) else { return self.forbidden(file) };
-        needed.push(self.dir.join(&name));
-        let (file, name) = (file.display(), name.escape_debug());
-        Some(Fault::certain(format!("the interpreter \"{name}\" of {file} doesn't exist")))
+        let Some(fault) = holdfast_program::file::fault(file, self.dir) else { return self.forbidden(file) };
+        needed.extend(interpreter(file).map(|name| self.dir.join(name)).filter(|path| !path.exists()));
+        Some(Fault { what: fault.text, certain: fault.certain })
     }
 
     /// Whether a mode keeps the user from executing or entering `path`, or a directory above it.
@@ -298,9 +299,19 @@ mod tests {
     fn each_problem_names_its_key() {
         for (exec, text) in [
             (r#"command = ["@/gone"]"#, "exec.command: @/gone doesn't exist"),
-            (r#"command = ["@/text"]"#, "exec.command: @/text isn't an executable file"),
-            (r#"command = ["@"]"#, "exec.command: @ isn't an executable file"),
-            (r#"command = ["@/dos"]"#, r#"exec.command: the interpreter "/bin/sh\r" of @/dos doesn't exist"#),
+            (r#"command = ["@/text"]"#, r#"exec.command: "@/text" isn't executable: run `chmod +x @/text`"#),
+            (
+                r#"command = ["@"]"#,
+                r#"exec.command: "@" is a directory: write the path of the program in it"#,
+            ),
+            (
+                r#"command = ["@/dos"]"#,
+                r#"exec.command: "@/dos" has Windows line ends: run `sed -i 's/\r$//' @/dos`"#,
+            ),
+            (
+                r#"command = ["sh x"]"#,
+                r#"exec.command: all of "sh x" is taken as the program's name: write the list ["sh", "x"]"#,
+            ),
             (
                 r#"command = ["sh"], env.PATH = "@""#,
                 r#"exec.command: "sh" is in no directory of the workload's PATH"#,

@@ -206,10 +206,15 @@ async fn run_on_host(command: &[String], process: &Process, limit: Duration) -> 
         let find =
             |name: &String| User::find(name).ok_or_else(|| format!("this node has no user \"{name}\""));
         let user = process.user.as_ref().map(find).transpose()?;
+        let not_started = |error: io::Error| {
+            let path = process.env.get("PATH").map_or(user::DEFAULT_PATH, String::as_str);
+            holdfast_program::explain(command, Path::new("/"), path, &error)
+                .unwrap_or_else(|| format!("can't start {program}: {error}"))
+        };
         let mut command = user::command(program, arguments, user, &process.env);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let started = holdfast_process::start(command, Kill::GroupAlways).await;
-        let mut child = started.map_err(|error| format!("can't start {program}: {error}"))?;
+        let mut child = started.map_err(not_started)?;
         let (stdout, stderr) = tokio::join!(read_end(child.stdout.take()), read_end(child.stderr.take()));
         let status = child.wait().await.map_err(|error| error.to_string())?;
         let mut output = Output::default();

@@ -2,11 +2,11 @@
 
 use crate::known_messages::{cause, clause};
 use cluster_core::{
-    instance::Outcome,
+    instance::{Cause as EndCause, Exit, Outcome},
     ledger::{Cause, Clue, LastWords},
 };
 use holdfast_common::addresses::authority;
-use holdfast_guard::guard::EXCEEDED_MEMORY;
+use holdfast_guard::guard::{EXCEEDED_MEMORY, WENT_TO_BACKGROUND};
 use holdfast_logs::{
     Level, Line, Rules,
     join::Joiner,
@@ -27,6 +27,8 @@ const COUNTED: u8 = 96;
 /// What a program wrote so long before its last error had another reason, in milliseconds.
 const ONE_REASON_MS: i64 = 5_000;
 
+const WINDOWS_LINE_ENDS: &str =
+    "its script has Windows line ends: convert them with `sed -i 's/\\r$//' SCRIPT`";
 const PYTHON_TRACE: &str = "Traceback (most recent call last)";
 
 /// `lines`: oldest first.
@@ -38,8 +40,36 @@ pub fn read(lines: &[String], outcome: &Outcome, rules: &Rules) -> LastWords {
         }
         _ => None,
     };
-    let clue = killed.or_else(|| reason(lines, rules));
-    LastWords { clue, lines: lines.iter().map(|line| secrets::mask(line).into_owned()).collect() }
+    let mut masked: Vec<String> = lines.iter().map(|line| secrets::mask(line).into_owned()).collect();
+    let has_failed = matches!(outcome, Outcome::Ran { exit: Exit::Code(1..), cause: EndCause::Exited });
+    if has_failed && lines.iter().rev().take(2).any(|line| tells_of_carriage_return(line)) {
+        masked.push(WINDOWS_LINE_ENDS.to_owned());
+    }
+    let mistake =
+        masked.last().filter(|line| line.starts_with(WENT_TO_BACKGROUND) || *line == WINDOWS_LINE_ENDS);
+    let mistake = mistake.map(|line| Clue {
+        cause: Cause::BadConfiguration,
+        confidence: COUNTED,
+        summary: line.clone(),
+        target: None,
+    });
+    LastWords { clue: killed.or(mistake).or_else(|| reason(lines, rules)), lines: masked }
+}
+
+/// Whether the guard has found that the program put itself into the background.
+#[must_use]
+pub fn went_to_background(words: &LastWords) -> bool {
+    words.lines.last().is_some_and(|line| line.starts_with(WENT_TO_BACKGROUND))
+}
+
+/// Whether `env`, a shell or `sleep` complains of a word that ends with a carriage return. A line of advice may follow.
+fn tells_of_carriage_return(line: &str) -> bool {
+    let complaints =
+        ["No such file or directory", "command not found", "syntax error", "invalid time interval"];
+    // dash prints the carriage return itself, which hides the start of its line.
+    line == ": not found"
+        || (line.contains("\\r'") || line.contains("\\r’"))
+            && complaints.iter().any(|words| line.contains(words))
 }
 
 /// What the last error names as the reason. An earlier error only counts if the program didn't go on after it.
@@ -154,6 +184,17 @@ mod tests {
     fn clue(lines: &[&str]) -> Option<(Cause, Option<String>)> {
         let lines: Vec<String> = lines.iter().map(|line| (*line).to_owned()).collect();
         read(&lines, &ended(), &Rules::built_in()).clue.map(|clue| (clue.cause, clue.target))
+    }
+
+    #[test]
+    fn mistakes_in_a_script_are_a_bad_configuration() {
+        let mistake = Some((Cause::BadConfiguration, None));
+        let env =
+            ["/usr/bin/env: 'bash\\r': No such file or directory", "/usr/bin/env: use -[v]S to pass options"];
+        assert_eq!(clue(&env), mistake);
+        assert_eq!(clue(&["run: line 2: $'\\r': command not found"]), mistake);
+        assert_eq!(clue(&["started", WENT_TO_BACKGROUND]), mistake);
+        assert_eq!(clue(&["read '\\r'"]), None);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::{
     super::{fork::exit, members},
     Answer, Output, Request,
-    site::Site,
+    site::{Site, WorkingDir},
 };
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -13,9 +13,10 @@ use rustix::{
     },
 };
 use std::{
+    ffi::OsStr,
     fs, io, mem,
     os::{
-        fd::{AsFd as _, OwnedFd},
+        fd::{AsFd as _, AsRawFd as _, OwnedFd},
         unix::process::{CommandExt as _, ExitStatusExt as _},
     },
     process::{Child, Command, Stdio},
@@ -62,7 +63,21 @@ pub fn run(request: &Request, site: Site) -> Answer {
         _ if site.has_ended() => Answer::Unknown,
         Ok((status, End::Exited)) => output.answer(exit(status.into_raw())),
         Ok((_, End::Late)) => Answer::late(limit),
-        Err(error) => Answer::NotRun(format!("can't start {program}: {error}")),
+        Err(error) => Answer::NotRun(
+            explain(request, &site, &error).unwrap_or_else(|| format!("can't start {program}: {error}")),
+        ),
+    }
+}
+
+/// The mistake in a command that couldn't be started.
+fn explain(request: &Request, site: &Site, error: &io::Error) -> Option<String> {
+    let path = site.env.get(OsStr::new("PATH")).and_then(|path| path.to_str()).unwrap_or_default();
+    match &site.working_dir {
+        WorkingDir::Path(dir) => holdfast_program::explain(&request.command, dir, path, error),
+        WorkingDir::Open(dir) => {
+            let dir = fs::read_link(format!("/proc/self/fd/{}", dir.as_raw_fd())).ok()?;
+            holdfast_program::explain(&request.command, &dir, path, error)
+        }
     }
 }
 

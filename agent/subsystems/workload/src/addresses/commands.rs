@@ -106,10 +106,16 @@ impl Commands {
 }
 
 async fn call(command: Command, limit: Duration) -> Result<(), String> {
+    let words = std::iter::once(command.get_program()).chain(command.get_args());
+    let words: Vec<String> = words.map(|word| word.to_string_lossy().into_owned()).collect();
     let output = match timeout(limit, holdfast_process::output(command, Kill::Group)).await {
         Ok(Ok(output)) if output.status.success() => return Ok(()),
         Ok(Ok(output)) => output,
-        Ok(Err(error)) => return Err(error.to_string()),
+        Ok(Err(error)) => {
+            let path = std::env::var("PATH").unwrap_or_default();
+            let why = holdfast_program::explain(&words, std::path::Path::new("/"), &path, &error);
+            return Err(clip(&why.unwrap_or_else(|| error.to_string()), ERROR_BYTES));
+        }
         Err(_) => return Err(format!("it didn't end within {limit:?}")),
     };
     let said =

@@ -1,0 +1,69 @@
+//! Finds the mistake in a command of a user's file, or in the file of its program. Runs nothing.
+//!
+//! The kernel reports most of these mistakes as "No such file or directory".
+
+pub mod command;
+pub mod file;
+
+use rustix::io::Errno;
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+/// Why `command` couldn't be started in `dir`. `path` is its `PATH`. `None` if there is nothing to add to `error`.
+///
+/// The text has none of the arguments, as it is sent in alerts.
+#[must_use]
+pub fn explain(command: &[String], dir: &Path, path: &str, error: &io::Error) -> Option<String> {
+    let program = command.first()?;
+    let errno = Errno::from_io_error(error)?;
+    if ![Errno::NOENT, Errno::NOTDIR, Errno::ACCESS, Errno::NOEXEC, Errno::NAMETOOLONG].contains(&errno) {
+        return None;
+    }
+    match find(program, dir, path) {
+        Some(found) => file::fault(&found, dir).map(|fault| fault.text),
+        None if errno == Errno::ACCESS => None,
+        None => explain_missing(command, dir),
+    }
+}
+
+/// As [`explain`], for a command that has the directory and the `PATH` of this process.
+#[must_use]
+pub fn explain_here(command: &[String], error: &io::Error) -> Option<String> {
+    let dir = std::env::current_dir().unwrap_or_else(|_| "/".into());
+    explain(command, &dir, &std::env::var("PATH").unwrap_or_default(), error)
+}
+
+/// The mistake in a command whose program wasn't found. `None` if the program may just not be installed.
+#[must_use]
+pub fn explain_missing(command: &[String], dir: &Path) -> Option<String> {
+    let program = command.first()?;
+    let mut private = vec![program.clone()];
+    private.extend((command.len() > 1).then(|| command::LEFT_OUT.to_owned()));
+    command::program_mistake(&private).or_else(|| {
+        let (name, place) = (command::shown(program), dir.display());
+        if program.starts_with('/') {
+            None
+        } else if program.contains('/') {
+            Some(format!(
+                "\"{name}\" is a relative path, and isn't in the working directory {place}: write the full path"
+            ))
+        } else {
+            dir.join(program).is_file().then(|| {
+                format!("\"{name}\" isn't searched in the working directory: write \"./{name}\"")
+            })
+        }
+    })
+}
+
+fn find(program: &str, dir: &Path, path: &str) -> Option<PathBuf> {
+    if program.contains('/') {
+        return Some(dir.join(program).components().collect::<PathBuf>()).filter(|file| file.exists());
+    }
+    let dirs = path.split(':').filter(|entry| !entry.is_empty());
+    dirs.map(|entry| dir.join(entry).join(program)).find(|file| file.is_file())
+}
+
+#[cfg(test)]
+mod tests;
