@@ -28,11 +28,21 @@ pub fn report(error: &CliError, json: bool) {
     if error.is_silent() {
         return;
     }
-    eprintln!("holdfast: {error}");
+    eprintln!("holdfast: {}", message(error));
     if json && is_answer(error) && !session::has_printed() {
         // It is no further error if the reader has ended.
         let _ = session::print(&format!("{}\n", render(error)));
     }
+}
+
+/// The text of an error. A line that repeats a very long input is shortened.
+fn message(error: &CliError) -> String {
+    const LINE_BYTES: usize = 4_000;
+    let text = error.to_string();
+    let lines = text.split('\n');
+    let lines =
+        lines.map(|line| if line.len() > LINE_BYTES { holdfast_config::shorten(line) } else { line.into() });
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// Whether the error tells something about the request. Otherwise standard output stays empty: programs that wait for an
@@ -51,7 +61,7 @@ fn render(error: &CliError) -> String {
         Some(ClientError::Refused { word, .. }) => word.as_deref(),
         _ => None,
     };
-    let error = Failure { code: code(error), reason, message: error.to_string(), request_id };
+    let error = Failure { code: code(error), reason, message: message(error), request_id };
     serde_json::to_string_pretty(&Answer { error }).expect("strings can always be serialized")
 }
 

@@ -250,7 +250,8 @@ mod tests {
             ("exec.user", r#""shop""#, "nothing"),
             ("exec.env.EMPTY", r#""""#, "nothing"),
             ("exec.env.URL.file", r#""/etc/url""#, "nothing"),
-            ("ports.wait_ms", "0", "nothing"),
+            ("ports.http", "0", "nothing"),
+            ("exec.env.wait_ms", r#""0""#, "nothing"),
             ("address", r#""10.0.0.9""#, "nothing"),
             (
                 "address",

@@ -19,6 +19,9 @@ const KEYS: [&str; 9] =
 pub(super) fn checks(workload: &Section<'_>, mistakes: &mut Mistakes) -> Vec<ledger::CheckSpec> {
     let mut specs: Vec<ledger::CheckSpec> = Vec::new();
     for section in mistakes.or_default(workload.sections("check")) {
+        if mistakes.is_full() {
+            break;
+        }
         let Some(check) = check(&section, mistakes) else { continue };
         let (kind, target) = (check.probe.kind(), check.probe.target());
         if specs.iter().any(|other| other.probe == check.probe) {

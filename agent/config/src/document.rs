@@ -2,7 +2,12 @@
 //!
 //! The valid keys are defined by the module of each kind of file.
 
-use holdfast_common::{nearest::nearest, text_file};
+use crate::{
+    mistakes::MISTAKES_MAX,
+    syntax,
+    wording::{nearest, shorten, shorten_word},
+};
+use holdfast_common::text_file;
 use std::{collections::BTreeMap, fs::File, io::Read, path::Path};
 use toml::{
     Spanned,
@@ -16,9 +21,11 @@ const FILE_BYTES: usize = 1024 * 1024;
 pub enum FileError {
     #[error("{file}: {cause}; give the path of a readable file")]
     Unreadable { file: String, cause: String },
-    #[error("{file}: the text is longer than {FILE_BYTES} bytes; split it into several files")]
+    #[error(
+        "{file}: the text is longer than {FILE_BYTES} bytes; check that it is the right file, or shorten it"
+    )]
     TooLong { file: String },
-    #[error("{file}:{line}: {what}")]
+    #[error("{file}:{line}: {}", shorten(.what))]
     At { file: String, line: usize, what: String },
 }
 
@@ -30,7 +37,7 @@ impl FileError {
     }
 }
 
-/// Reads a whole file as text, without its byte-order mark.
+/// Reads a whole file as text, without its byte-order mark and with the line ends of Unix.
 pub fn read(path: &Path) -> Result<String, FileError> {
     let file = path.display().to_string();
     match File::open(path) {
@@ -54,7 +61,8 @@ pub fn read_from(file: String, source: impl Read) -> Result<String, FileError> {
     }
     match text_file::decode(bytes) {
         Ok(text) if text.len() > FILE_BYTES => Err(FileError::TooLong { file }),
-        Ok(text) => Ok(text),
+        // Otherwise a script or a template between triple quotes would have carriage returns.
+        Ok(text) => Ok(text.replace("\r\n", "\n")),
         Err(error) => Err(FileError::At { file, line: error.line, what: error.to_string() }),
     }
 }
@@ -67,25 +75,24 @@ fn describe_io_error(error: &std::io::Error) -> String {
     }
 }
 
-/// A parsed file, with its text for the line numbers of errors.
+/// A parsed file, with the line numbers for errors.
 pub struct Document<'t> {
     file: String,
-    text: &'t str,
+    /// The offset of each line feed.
+    line_ends: Vec<usize>,
     root: DeTable<'t>,
 }
 
 impl<'t> Document<'t> {
     pub fn parse(file: &str, text: &'t str) -> Result<Self, FileError> {
+        let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
         match DeTable::parse(text) {
-            Ok(root) => Ok(Self { file: file.to_owned(), text, root: root.into_inner() }),
+            Ok(root) => Ok(Self { file: file.to_owned(), line_ends, root: root.into_inner() }),
             Err(e) => {
-                let line = line_of(text, e.span().map_or(0, |s| s.start));
-                let what = match text.lines().nth(line - 1).and_then(special_space) {
-                    Some(space) => {
-                        format!("U+{:04X} only looks like a space; write a plain one", u32::from(space))
-                    }
-                    None => format!("{}; the file must be TOML", e.message().replace('\n', ", ")),
-                };
+                let line = line_of(&line_ends, e.span().map_or(0, |s| s.start));
+                let what = text.lines().nth(line - 1).and_then(|line| syntax::mistake(line, e.message()));
+                let what = what
+                    .unwrap_or_else(|| format!("{}; the file must be TOML", e.message().replace('\n', ", ")));
                 Err(FileError::At { file: file.to_owned(), line, what })
             }
         }
@@ -93,23 +100,24 @@ impl<'t> Document<'t> {
 
     #[must_use]
     pub fn root(&self) -> Section<'_> {
-        Section { file: &self.file, text: self.text, path: String::new(), start: 0, table: &self.root }
+        Section {
+            file: &self.file,
+            line_ends: &self.line_ends,
+            path: String::new(),
+            start: 0,
+            table: &self.root,
+        }
     }
 }
 
-/// A no-break or wide space before the line's first text or comment, as in lines that are copied from a web page.
-fn special_space(line: &str) -> Option<char> {
-    line.split(['"', '\'', '#']).next()?.chars().find(|c| c.is_whitespace() && !c.is_ascii())
-}
-
-fn line_of(text: &str, offset: usize) -> usize {
-    1 + text.as_bytes().iter().take(offset).filter(|b| **b == b'\n').count()
+fn line_of(line_ends: &[usize], offset: usize) -> usize {
+    1 + line_ends.partition_point(|end| *end < offset)
 }
 
 /// One table of a document.
 pub struct Section<'d> {
     file: &'d str,
-    text: &'d str,
+    line_ends: &'d [usize],
     /// `join`, `workload.web.exec`; empty for the root.
     path: String,
     start: usize,
@@ -131,7 +139,7 @@ impl<'d> Section<'d> {
         self.refused(known, unbuilt).into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// As `only`, with an error for each key.
+    /// As `only`, with an error for each key, up to `MISTAKES_MAX`.
     #[must_use]
     pub fn refused(&self, known: &[&str], unbuilt: &[&str]) -> Vec<FileError> {
         let error = |(offset, key): (usize, &str)| {
@@ -141,7 +149,12 @@ impl<'d> Section<'d> {
             let what = format!("{} isn't supported by this version yet; take it out", self.full_key(key));
             self.error_at(offset, what)
         };
-        self.keys().into_iter().filter(|(_, key)| !known.contains(key)).map(error).collect()
+        self.keys()
+            .into_iter()
+            .filter(|(_, key)| !known.contains(key))
+            .take(MISTAKES_MAX)
+            .map(error)
+            .collect()
     }
 
     /// An error for each key that isn't in `known`.
@@ -154,12 +167,19 @@ impl<'d> Section<'d> {
     #[must_use]
     pub fn may_be_misspelled(&self, key: &str, known: &[&str]) -> bool {
         let may_mean = |name: &str| nearest(name, known.iter().copied()).is_none_or(|near| near == key);
-        !self.has(key) && self.names().into_iter().any(|name| !known.contains(&name) && may_mean(name))
+        let unknown = || self.names().into_iter().filter(|name| !known.contains(name)).take(MISTAKES_MAX);
+        !self.has(key) && unknown().any(may_mean)
     }
 
     fn unknown_key(&self, offset: usize, key: &str, known: &[&str]) -> FileError {
         let name = self.full_key(key);
         let what = match nearest(key, known.iter().copied()) {
+            Some(near) if self.has(near) && !self.is_table(near) && !self.is_list_of_tables(near) => {
+                format!(
+                    "unknown key {name}, and {} is there already; keep only that one",
+                    self.full_key(near)
+                )
+            }
             Some(near) => format!("unknown key {name}; did you mean {}?", self.full_key(near)),
             None => format!("unknown key {name}; known here: {}", known.join(", ")),
         };
@@ -289,6 +309,10 @@ impl<'d> Section<'d> {
         self.entry(key).is_some_and(|(_, v)| v.get_ref().is_table())
     }
 
+    fn is_list_of_tables(&self, key: &str) -> bool {
+        self.sections(key).is_ok_and(|sections| !sections.is_empty())
+    }
+
     #[must_use]
     pub fn is_text(&self, key: &str) -> bool {
         self.entry(key).is_some_and(|(_, v)| v.get_ref().is_str())
@@ -297,13 +321,17 @@ impl<'d> Section<'d> {
     /// The line of `key`, or the section's first line if it has no such key.
     #[must_use]
     pub fn line(&self, key: &str) -> usize {
-        line_of(self.text, self.entry(key).map_or(self.start, |(k, _)| k.span().start))
+        line_of(self.line_ends, self.entry(key).map_or(self.start, |(k, _)| k.span().start))
     }
 
     /// An error about the value of `key`. `what` says what is wrong, and what to write instead.
     #[must_use]
     pub fn bad(&self, key: &str, what: impl std::fmt::Display) -> FileError {
-        let what = format!("{}: {what}", self.full_key(key));
+        let value = self.entry(key).and_then(|(_, value)| value.get_ref().as_str());
+        let what = match value.and_then(syntax::in_value) {
+            Some(sign) => format!("{}: {what} ({sign})", self.full_key(key)),
+            None => format!("{}: {what}", self.full_key(key)),
+        };
         FileError::At { file: self.file.to_owned(), line: self.line(key), what }
     }
 
@@ -320,23 +348,26 @@ impl<'d> Section<'d> {
     }
 
     fn wrong_type(&self, key: &str, found: &DeValue<'_>, wanted: &str) -> FileError {
-        self.bad(key, format!("found {}; write {wanted}", found.type_str()))
+        let is_plain = wanted.contains("number") || wanted == "true or false";
+        let quotes = if found.is_str() && is_plain { ", without quotes" } else { "" };
+        self.bad(key, format!("found {}; write {wanted}{quotes}", found.type_str()))
     }
 
     fn entry(&self, key: &str) -> Option<(&'d Spanned<toml::de::DeString<'d>>, &'d Spanned<DeValue<'d>>)> {
-        self.table.iter().find(|(k, _)| k.get_ref() == key)
+        self.table.get_key_value(key)
     }
 
     fn subsection(&self, path: String, start: usize, table: &'d DeTable<'d>) -> Section<'d> {
-        Section { file: self.file, text: self.text, path, start, table }
+        Section { file: self.file, line_ends: self.line_ends, path, start, table }
     }
 
     fn full_key(&self, key: &str) -> String {
-        if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
+        let key = shorten_word(key);
+        if self.path.is_empty() { key.into_owned() } else { format!("{}.{key}", self.path) }
     }
 
     fn error_at(&self, offset: usize, what: String) -> FileError {
-        FileError::At { file: self.file.to_owned(), line: line_of(self.text, offset), what }
+        FileError::At { file: self.file.to_owned(), line: line_of(self.line_ends, offset), what }
     }
 }
 
@@ -409,7 +440,7 @@ mod tests {
             "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
         for bytes in [text.as_bytes().to_vec(), format!("\u{feff}{text}").into_bytes(), utf16] {
             std::fs::write(&path, bytes).unwrap();
-            assert_eq!(read(&path).as_deref(), Ok(text));
+            assert_eq!(read(&path).as_deref(), Ok("name = \"é\"\n"));
         }
         std::fs::write(&path, b"a = 1\nname = \"\xe9\"").unwrap();
         let message = read(&path).unwrap_err().to_string();

@@ -4,6 +4,7 @@ use super::{
     alerting::secret,
     document::{FileError, Section},
     mistakes::Mistakes,
+    wording::not_absolute,
     workload::{COMMAND_SHAPE, KEYS as WORKLOAD_KEYS, command, one_of},
 };
 use cluster_core::ledger::{DockerSpec, Driver, ExecSpec, Pull, Secret, SecretRef};
@@ -143,6 +144,9 @@ fn container_ports(
         Err(_) => true,
     };
     for name in table.names() {
+        if mistakes.is_full() {
+            break;
+        }
         let Some(port) = mistakes.or_default(table.number_in(name, 1..=65_535)) else { continue };
         if !may_have(name) {
             mistakes.add(table.bad(name, "the workload has no port with this name; add it to its ports"));
@@ -157,8 +161,8 @@ fn process(section: &Section<'_>, command: Vec<String>, mistakes: &mut Mistakes)
         mistakes.add(section.bad("command", format!("no argument can hold a zero byte; {COMMAND_SHAPE}")));
     }
     let working_dir = mistakes.or_default(section.text("working_dir"));
-    if working_dir.as_deref().is_some_and(|dir| !dir.starts_with('/')) {
-        mistakes.add(section.bad("working_dir", "the path is relative; begin it with \"/\""));
+    if let Some(dir) = working_dir.as_deref().filter(|dir| !dir.starts_with('/')) {
+        mistakes.add(section.bad("working_dir", not_absolute(dir)));
     }
     let [user, group] = ["user", "group"].map(|key| {
         let name = mistakes.or_default(section.text(key));

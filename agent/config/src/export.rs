@@ -4,9 +4,9 @@ use super::{
     alerting::setting,
     document::{FileError, Section},
     names::check_name,
+    wording::nearest,
     workload::{one_of, time},
 };
-use holdfast_common::nearest::nearest;
 use holdfast_export::{
     Export, ExportType, Records, TYPES,
     export::{TIMEOUT, TIMEOUT_MS},

@@ -22,6 +22,8 @@ mod recovery;
 pub mod scenario;
 mod scheduling;
 mod size;
+mod syntax;
+mod wording;
 pub mod workload;
 pub mod workload_message;
 
@@ -32,6 +34,7 @@ pub use agent::{
 pub use document::{FileError, read, read_from};
 pub use layers::{ConfigError, FlagValue, Origin};
 pub use scheduling::check_schedule;
+pub use wording::shorten;
 
 use std::path::{Path, PathBuf};
 

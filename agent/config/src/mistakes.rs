@@ -4,6 +4,9 @@
 use crate::document::{FileError, Section};
 use std::collections::BTreeSet;
 
+/// Reading ends after this many mistakes. Each takes time, as similar names are searched for it.
+pub(crate) const MISTAKES_MAX: usize = 200;
+
 #[derive(Debug, Default)]
 pub(crate) struct Mistakes {
     all: Vec<FileError>,
@@ -19,6 +22,10 @@ impl Mistakes {
 
     pub fn count(&self) -> usize {
         self.all.len()
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.all.len() >= MISTAKES_MAX
     }
 
     pub fn add(&mut self, mistake: FileError) {
@@ -37,6 +44,9 @@ impl Mistakes {
 
     /// Records the unknown keys of a section.
     pub fn only(&mut self, section: &Section<'_>, known: &[&str]) {
+        if self.is_full() {
+            return;
+        }
         let unknown = section.unknown(known);
         if !unknown.is_empty() {
             self.misspelled.insert(section.line(""));

@@ -1,7 +1,7 @@
 //! Reads checked values from the merged settings.
 
 use super::layers::{self, ConfigError, Origin, Setting, Value};
-use holdfast_common::nearest::nearest;
+use crate::wording::{nearest, shorten};
 use std::{fmt::Display, path::PathBuf};
 
 /// The merged settings. Errors name the origin of a value.
@@ -46,12 +46,12 @@ impl<'s> Reader<'s> {
     }
 
     pub fn refuse(&self, key: &'static str, what: impl Display) -> ConfigError {
-        ConfigError::Value { origin: self.origin(key), what: what.to_string() }
+        ConfigError::Value { origin: self.origin(key), what: shorten(&what.to_string()).into_owned() }
     }
 
     /// For settings that this host can't fulfil now.
     pub fn unready(&self, key: &'static str, what: impl Display) -> ConfigError {
-        ConfigError::Host { origin: self.origin(key), what: what.to_string() }
+        ConfigError::Host { origin: self.origin(key), what: shorten(&what.to_string()).into_owned() }
     }
 
     pub fn origin(&self, key: &'static str) -> Origin {

@@ -2,24 +2,30 @@
 //!
 //! The agent finds the nodes. Here only the form is checked.
 
-use super::{document::FileError, duration::milliseconds};
-use holdfast_common::nearest::nearest;
+use super::{document::FileError, duration::milliseconds, syntax, wording::nearest};
 use holdfast_proto::v1::{Fault, FaultKind};
 
 const STATES: [(&str, FaultKind); 3] =
     [("lost", FaultKind::Lost), ("drained", FaultKind::Drained), ("back", FaultKind::Back)];
+/// No node or zone has a longer name.
+const NAME_BYTES: usize = 256;
 const FORM: &str = "write a line like \"node web-2 lost\", \"zone a lost\" or \"after 30s node web-2 back\"";
 
 /// Parses the text. `file` is named in errors.
 pub fn faults(file: &str, text: &str) -> Result<Vec<Fault>, FileError> {
     let mut faults = Vec::new();
-    for (at, line) in text.lines().enumerate() {
-        let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
+    for (at, line) in text.replace("\r\n", "\n").split(['\n', '\r']).enumerate() {
+        let words: Vec<&str> =
+            line.split(['#', '＃']).next().unwrap_or_default().split_whitespace().collect();
         if words.is_empty() {
             continue;
         }
         let refused = |what| FileError::At { file: file.to_owned(), line: at + 1, what };
-        let fault = fault(&words).map_err(refused)?;
+        let with_sign = |what: String| match syntax::in_value(&words.join(" ")) {
+            Some(sign) => format!("{what} ({sign})"),
+            None => what,
+        };
+        let fault = fault(&words).map_err(with_sign).map_err(refused)?;
         faults.push(Fault { line: u32::try_from(at + 1).unwrap_or(u32::MAX), ..fault });
     }
     if faults.is_empty() {
@@ -35,6 +41,15 @@ fn fault(words: &[&str]) -> Result<Fault, String> {
         words => (0, words),
     };
     let [what, name, state] = words else { return Err(format!("it isn't understood; {FORM}")) };
+    if name.len() > NAME_BYTES {
+        return Err(format!("the name has {} bytes; {FORM}", name.len()));
+    }
+    if *what == "node" && syntax::in_value(name).is_some() {
+        return Err(format!(
+            "no node can be called \"{}\"; type its name again, without quotes",
+            name.escape_debug()
+        ));
+    }
     let known = STATES.iter().find(|(word, _)| word == state);
     let Some((_, kind)) = known else {
         let state = state.escape_debug();
@@ -81,6 +96,11 @@ mod tests {
             ("node web-2 dead", "f:1: \"dead\" isn't a state; known are lost, drained and back"),
             ("node web-2 lsot", "f:1: \"lsot\" isn't a state; did you mean \"lost\"?"),
             ("after 30 node web-2 lost", "f:1: \"30\" isn't a duration"),
+            ("node a lost # a\rnode b", "f:2: it isn't understood"),
+            (
+                "node web–2 lost",
+                "f:1: no node can be called \"web–2\"; type its name again, without quotes (its –",
+            ),
             ("# nothing", "f:1: no fault is given"),
         ] {
             let found = faults("f", text).unwrap_err().to_string();

@@ -11,23 +11,22 @@ use super::{
     duration::milliseconds,
     hooks::{data, hooks},
     mistakes::Mistakes,
-    names::check_name,
     recovery::{RecoveryContext, recovery},
     scheduling::{placement, resources, schedule, update},
+    wording::nearest,
     workload_message::to_wire,
 };
 use cluster_core::{
     ledger::{Driver, Kind, MetricsSpec, WorkloadSpec},
-    limits::DRAIN_WAIT_MAX_MS,
+    limits::{DRAIN_WAIT_MAX_MS, NAME_BYTES, PORTS_MAX},
 };
+use holdfast_common::limits::SPECS_PER_APPLY;
 use holdfast_proto::v1;
 use std::collections::BTreeMap;
 
 const MOST_REPLICAS: u32 = 1_000;
 const DEFAULT_PRIORITY: u32 = 50;
 pub(super) const LONGEST_WAIT_MS: u64 = 31 * 86_400_000;
-/// No further workload is read after this many mistakes, as finding the line of each one takes time.
-const MISTAKES_MAX: usize = 1_000;
 
 /// All workloads of one file, in its order, as a message has them.
 ///
@@ -54,17 +53,65 @@ fn read(file: &str, text: &str) -> Result<Vec<WorkloadSpec>, Vec<FileError>> {
     }
     let mut specs = Vec::new();
     if let Some(workloads) = mistakes.or_default(root.section("workload")) {
-        for name in workloads.names() {
-            if mistakes.count() >= MISTAKES_MAX {
+        let names = workloads.names();
+        if let Some(surplus) = names.get(SPECS_PER_APPLY) {
+            let (file, line) = (file.to_owned(), workloads.line(surplus));
+            return Err(vec![FileError::At { file, line, what: too_many(names.len()) }]);
+        }
+        for name in names {
+            if mistakes.is_full() {
                 break;
             }
-            mistakes.value(check_name(name).map_err(|why| workloads.bad(name, why)));
-            if let Some(section) = mistakes.or_default(workloads.section(name)) {
-                specs.push(workload(name, &section, &mut mistakes));
+            let Some(section) = mistakes.or_default(workloads.section(name)) else { continue };
+            if let Some(meant) = dotted_name(name, &section) {
+                mistakes.add(workloads.bad(name, not_a_name(&meant)));
+                continue;
             }
+            if !is_name(name) || name.starts_with('-') {
+                mistakes.add(workloads.bad(name, not_a_name(name)));
+            }
+            specs.push(workload(name, &section, &mut mistakes));
         }
     }
     if mistakes.count() == 0 { Ok(specs) } else { Err(mistakes.all()) }
+}
+
+/// The error for more workloads than one request may have.
+#[must_use]
+pub fn too_many(count: usize) -> String {
+    format!(
+        "there are {count} workloads, and at most {SPECS_PER_APPLY} can be applied at once; divide them among several \
+         files, and apply each with a command of its own, without --prune"
+    )
+}
+
+/// The ledger's rule for the names of workloads and ports. They are part of names in DNS.
+fn is_name(name: &str) -> bool {
+    (1..=NAME_BYTES).contains(&name.len()) && name.chars().all(is_in_names)
+}
+
+const fn is_in_names(c: char) -> bool {
+    c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-'
+}
+
+/// Suggests a name that is accepted.
+fn not_a_name(name: &str) -> String {
+    let lower = name.to_ascii_lowercase();
+    let parts: Vec<&str> =
+        lower.split(|c| !is_in_names(c) || c == '-').filter(|part| !part.is_empty()).collect();
+    let like = Some(parts.join("-")).filter(|like| is_name(like)).unwrap_or_else(|| "web-1".to_owned());
+    format!(
+        "\"{}\" can't be a name; use 1 to {NAME_BYTES} of a-z, 0-9 and \"-\", like \"{like}\"",
+        name.escape_debug()
+    )
+}
+
+/// The name in a heading like `[workload.shop.example]`, which TOML reads as a table in a table.
+fn dotted_name(name: &str, section: &Section<'_>) -> Option<String> {
+    let [inner] = section.names()[..] else { return None };
+    let table = section.section(inner).ok()??;
+    let is_workload = ["exec", "systemd", "docker"].iter().any(|key| table.is_table(key));
+    (is_workload && !KEYS.contains(&inner)).then(|| format!("{name}.{inner}"))
 }
 
 const KINDS: [(&str, Kind); 5] = [
@@ -197,7 +244,16 @@ fn replicas(kind: Option<Kind>, section: &Section<'_>, mistakes: &mut Mistakes) 
 fn ports(section: &Section<'_>, mistakes: &mut Mistakes) -> BTreeMap<String, u16> {
     let mut ports = BTreeMap::new();
     let Some(table) = mistakes.or_default(section.section("ports")) else { return ports };
-    for name in table.names() {
+    let names = table.names();
+    if names.len() > PORTS_MAX {
+        let what = format!("there are {} of them; at most {PORTS_MAX} are allowed", names.len());
+        mistakes.add(section.bad("ports", what));
+        return ports;
+    }
+    for name in names {
+        if !is_name(name) {
+            mistakes.add(table.bad(name, not_a_name(name)));
+        }
         let Some(port) = mistakes.or_default(table.number_in(name, 0..=65_535)) else { continue };
         let port = u16::try_from(port).expect("within the range");
         if let Some((other, _)) = ports.iter().find(|(_, taken)| port != 0 && **taken == port) {
@@ -254,7 +310,7 @@ pub(super) fn one_of<T: Copy>(
         let what = format!("\"{quoted}\" isn't supported by this version yet; write {}", words());
         return Err(section.bad(key, what));
     }
-    let hint = match holdfast_common::nearest::nearest(&word, known.iter().map(|(k, _)| *k)) {
+    let hint = match nearest(&word, known.iter().map(|(k, _)| *k)) {
         Some(near) => format!("did you mean \"{near}\"?"),
         None => format!("write {}", words()),
     };

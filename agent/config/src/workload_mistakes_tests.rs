@@ -103,3 +103,36 @@ fn a_missing_key_is_shown_beside_other_mistakes() {
     let text = "[workload.a]\nprioriti = 1\n[workload.b]\nkind = \"cron\"\nschedule = \"x\"\ntimezone = \"y\"\nexec = {}";
     assert_eq!(lines_with_errors(text), [1, 2, 5, 6, 7]);
 }
+
+#[test]
+fn a_suggested_name_is_accepted() {
+    for (name, like) in [
+        ("\"My App\"", "my-app"),
+        ("web_1", "web-1"),
+        ("shop.example", "shop-example"),
+        ("\"网站\"", "web-1"),
+    ] {
+        let file = |name: &str| format!("[workload.{name}]\nexec.command = [\"a\"]");
+        let error = parse("w.toml", &file(name)).unwrap_err().to_string();
+        assert!(error.ends_with(&format!("like \"{like}\"")), "{error}");
+        parse("w.toml", &file(like)).unwrap();
+    }
+}
+
+#[test]
+fn very_large_files_cause_few_and_short_errors() {
+    let lines =
+        |line: &str| (0..3_000).map(|n| line.replace('@', &n.to_string())).collect::<Vec<_>>().join("\n");
+    let long = "x".repeat(100_000);
+    for (text, most) in [
+        (lines("[workload.w@]"), 1),
+        (format!("[workload.a]\nexec.command = [\"a\"]\n{}", lines("ports.p@ = @")), 1),
+        (format!("[workload.{long}]\n{}", lines("key@ = 1")), 210),
+        (format!("[workload.a]\nkind = \"{long}\"\n{long} = 1"), 3),
+    ] {
+        let errors = parse_all("w.toml", &text).unwrap_err();
+        assert!(errors.len() <= most && errors.iter().all(|error| error.to_string().len() < 1_100));
+    }
+    let channels = crate::alerting::parse("a.toml", &lines("[channel.c@]\nfailover = \"d@\""));
+    assert!(channels.unwrap_err().to_string().contains("there are 3000 of them"));
+}

@@ -36,7 +36,7 @@ pub(super) fn read(section: &Section<'_>, default_zone: Option<&str>, mistakes: 
     let Some(spec) = found else {
         let names: Vec<&str> = types.iter().map(|(name, _)| *name).collect();
         let what = format!("has no type; add type = \"webhook\", or another of: {}", names.join(", "));
-        mistakes.missing(section, what);
+        mistakes.missing(section, dotted_name(section).unwrap_or(what));
         return unusable();
     };
     let before = mistakes.count();
@@ -69,6 +69,13 @@ pub(super) fn read(section: &Section<'_>, default_zone: Option<&str>, mistakes: 
     channel
 }
 
+/// The error for a heading like `[channel.ops.mail]`, which TOML reads as a table in a table.
+fn dotted_name(section: &Section<'_>) -> Option<String> {
+    let [inner] = section.names()[..] else { return None };
+    let what = "has a dot in its name; put the whole name in quotes, like [channel.\"ops.mail\"]";
+    section.section(inner).ok()??.has("type").then(|| what.to_owned())
+}
+
 /// The `timezone` of a channel, or of the whole file.
 pub(super) fn timezone(section: &Section<'_>) -> Result<Option<String>, FileError> {
     let name = section.text(TIMEZONE.name)?;
@@ -93,7 +100,10 @@ pub(super) fn failovers(
     let next = |name: &str| channels.get(name).and_then(|channel| channel.failover.as_deref());
     for (name, section) in sections {
         let Some(to) = next(name) else { continue };
-        mistakes.or_default(check_exists(section, "failover", "channel", to, channels.keys()));
+        if to != *name {
+            let others = channels.keys().filter(|other| other != name);
+            mistakes.or_default(check_exists(section, "failover", "channel", to, others));
+        }
         let mut way = vec![*name];
         while let Some(to) = next(way[way.len() - 1]) {
             if to == *name {
@@ -168,7 +178,7 @@ pub(crate) fn secret(section: &Section<'_>, key: &str) -> Result<Option<SecretRe
     place.only(&["file", "env"], &[])?;
     match (place.text("file")?, place.text("env")?) {
         (Some(file), None) if file.starts_with('/') => Ok(Some(SecretRef::File(file))),
-        (Some(_), None) => Err(place.bad("file", "the path is relative; begin it with \"/\"")),
+        (Some(file), None) => Err(place.bad("file", crate::wording::not_absolute(&file))),
         (None, Some(env)) if !env.is_empty() && !env.contains(['=', '\0']) => Ok(Some(SecretRef::Env(env))),
         (None, Some(_)) => Err(place.bad("env", "give a variable's name")),
         _ => Err(section.bad(key, "write { file = \"/path\" } or { env = \"NAME\" }, but not both")),

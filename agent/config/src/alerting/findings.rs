@@ -3,12 +3,16 @@
 //!
 //! The modules that read the parts of the file report its errors.
 
-use super::super::document::{Document, FileError, Section};
+use super::super::{
+    document::{Document, FileError, Section},
+    wording::shorten,
+};
 use cluster_core::{
     ledger::{AlertingConfig, Channel, SecretRef, Setting},
     time::WallTime,
 };
 use holdfast_notify::{channel::TYPES, settings::Shape};
+use holdfast_program::{command, file};
 use serde::Serialize;
 use std::{
     collections::BTreeSet,
@@ -56,6 +60,14 @@ fn odd_parts(
 ) -> Result<Vec<(usize, Finding)>, FileError> {
     let root = document.root();
     let mut found = Found { file, lines: Vec::new() };
+    if super::has_nothing(config) {
+        let what = "the file configures nothing, so applying it would remove every channel, route and rule";
+        found.add(
+            1,
+            what,
+            "add [channel.NAME] and [[route]], or run `holdfast alert apply --empty` if that is meant",
+        );
+    }
     found.unused_channels(&root, config)?;
     found.unreached_routes(&root, config)?;
     found.unused_schedules(&root, config)?;
@@ -84,6 +96,7 @@ fn mistake(error: FileError) -> (usize, Finding) {
         |place: String, what: &str, fix: &str| Finding { place, what: what.to_owned(), fix: fix.to_owned() };
     match error {
         FileError::At { file, line, what } => {
+            let what = shorten(&what);
             let (what, fix) = what.rsplit_once("; ").unwrap_or((&what, "correct it"));
             (line, finding(format!("{file}:{line}"), what, fix))
         }
@@ -91,7 +104,7 @@ fn mistake(error: FileError) -> (usize, Finding) {
             (0, finding(file, &cause, "give the path of a readable file"))
         }
         FileError::TooLong { file } => {
-            (0, finding(file, "the file is too long", "split it into several files"))
+            (0, finding(file, "the file is too long", "check that it is the right file, or shorten it"))
         }
     }
 }
@@ -104,7 +117,14 @@ struct Found<'f> {
 impl Found<'_> {
     fn add(&mut self, line: usize, what: impl Into<String>, fix: impl Into<String>) {
         let place = format!("{}:{line}", self.file);
-        self.lines.push((line, Finding { place, what: what.into(), fix: fix.into() }));
+        self.lines.push((
+            line,
+            Finding {
+                place,
+                what: shorten(&what.into()).into_owned(),
+                fix: shorten(&fix.into()).into_owned(),
+            },
+        ));
     }
 
     fn unused_channels(&mut self, root: &Section<'_>, config: &AlertingConfig) -> Result<(), FileError> {
@@ -212,9 +232,17 @@ impl Found<'_> {
             match channel.settings.get(field.name) {
                 Some(Setting::Secret(secret)) => self.secret(line, &of, secret, host),
                 Some(Setting::Text(path)) if field.name == "ca" => self.file(line, &of, path),
-                Some(Setting::Texts(command)) if field.name == "command" && field.shape == Shape::Texts => {
-                    let program = command.first().map(String::as_str).unwrap_or_default();
-                    if let Err(why) = find_program(program, (host.variable)("PATH")) {
+                Some(Setting::Texts(words)) if field.name == "command" && field.shape == Shape::Texts => {
+                    let program = words.first().map(String::as_str).unwrap_or_default();
+                    let file_fault =
+                        || file::fault(Path::new(program), Path::new("/")).filter(|fault| fault.certain);
+                    let mistake = command::mistake(words).or_else(|| {
+                        program.starts_with('/').then(file_fault).flatten().map(|fault| fault.text)
+                    });
+                    if let Some(mistake) = mistake {
+                        let (what, fix) = split_advice(&mistake);
+                        self.add(line, format!("{of}: {what}"), fix);
+                    } else if let Err(why) = find_program(program, (host.variable)("PATH")) {
                         let what = format!("{of}: {why}");
                         self.add(
                             line,
@@ -261,6 +289,14 @@ impl Found<'_> {
         let fix = format!("create it {EVERY_LEADER}, readable only by the agent");
         self.add(line, format!("{of}: {why}"), fix);
     }
+}
+
+/// Divides a sentence of `holdfast_program` into the mistake and the advice.
+fn split_advice(sentence: &str) -> (&str, &str) {
+    sentence.split_once(": write ").map_or_else(
+        || sentence.rsplit_once(": ").unwrap_or((sentence, "correct it")),
+        |(what, _)| (what, &sentence[what.len() + 2..]),
+    )
 }
 
 fn readable_by_all(path: &str) -> bool {

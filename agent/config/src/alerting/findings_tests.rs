@@ -120,8 +120,9 @@ fn missing_files_variables_and_programs_are_found() {
     is(&found(&exec(&at("program"))), &[]);
     for (program, message) in [
         (at("none"), format!("there is no program {missing} on this host")),
-        (at("shut"), format!("{} can't be run: it isn't an executable file", at("shut"))),
-        (here.clone(), format!("{here} can't be run: it isn't an executable file")),
+        (at("shut"), format!("\"{}\" isn't executable", at("shut"))),
+        (here.clone(), format!("\"{here}\" is a directory")),
+        ("ring --all".into(), "all of \"ring --all\" is taken as the program's name".to_owned()),
         (
             "no-such-program".into(),
             "there is no program no-such-program in this environment's PATH".to_owned(),

@@ -21,8 +21,9 @@ pub(crate) use self::channel::{secret, setting};
 use self::message::to_wire;
 use super::{
     document::{Document, FileError, Section},
-    mistakes::Mistakes,
+    mistakes::{MISTAKES_MAX, Mistakes},
     names::check_name,
+    wording::nearest,
 };
 use cluster_core::{
     ledger::AlertingConfig,
@@ -31,7 +32,6 @@ use cluster_core::{
         VALUE_BYTES,
     },
 };
-use holdfast_common::nearest::nearest;
 use holdfast_notify::link::check_base;
 use holdfast_proto::v1::ApplyAlertingRequest;
 
@@ -48,6 +48,27 @@ const KEYS: [&str; 11] = [
     "timezone",
     "false_alarms_per_week",
 ];
+
+/// The parts of which a file has several, and how many.
+const COUNTED: [(&str, usize); 6] = [
+    ("channel", CHANNELS_MAX),
+    ("schedule", ALERTING_PARTS_MAX),
+    ("route", ROUTES_MAX),
+    ("inhibit", ALERTING_PARTS_MAX),
+    ("maintenance", ALERTING_PARTS_MAX),
+    ("rule", ALERTING_PARTS_MAX),
+];
+
+/// Whether a file configures nothing, so that applying it only removes what there is.
+#[must_use]
+pub fn is_empty(file: &str, text: &str) -> bool {
+    Document::parse(file, text).and_then(|document| read(&document)).is_ok_and(|config| has_nothing(&config))
+}
+
+/// Without a channel, routes have no effect.
+fn has_nothing(config: &AlertingConfig) -> bool {
+    *config == AlertingConfig { routes: config.routes.clone(), ..AlertingConfig::default() }
+}
 
 /// Reads a whole file. The caller sets `request_id`.
 pub fn parse(file: &str, text: &str) -> Result<ApplyAlertingRequest, FileError> {
@@ -74,6 +95,9 @@ fn read_all(document: &Document<'_>) -> Result<AlertingConfig, Vec<FileError>> {
 
 fn parts(root: &Section<'_>, mistakes: &mut Mistakes) -> AlertingConfig {
     mistakes.only(root, &KEYS);
+    if mistakes.is_full() || has_far_too_many(root, mistakes) {
+        return AlertingConfig::default();
+    }
     let mut config = AlertingConfig {
         runbooks: mistakes.or_default(link(root, "runbooks")),
         ack_url: mistakes.or_default(ack_url(root)),
@@ -111,11 +135,31 @@ fn parts(root: &Section<'_>, mistakes: &mut Mistakes) -> AlertingConfig {
     config
 }
 
+/// Records the parts of which there are more than twice too many. Then none is read: parts are compared with each other.
+fn has_far_too_many(root: &Section<'_>, mistakes: &mut Mistakes) -> bool {
+    let before = mistakes.count();
+    for (key, max) in COUNTED {
+        let count = |key| match root.section(key) {
+            Ok(Some(table)) => table.names().len(),
+            _ => root.sections(key).map_or(0, |sections| sections.len()),
+        };
+        let count: usize = spellings(root, key).into_iter().map(count).sum();
+        if count > 2 * max {
+            mistakes.or_default(check_count(root, key, count, max));
+        }
+    }
+    mistakes.count() > before
+}
+
 /// The spellings of `key` in this file. A misspelled key like `chanel` is an error, and its content is still read.
 fn spellings<'d>(root: &Section<'d>, key: &str) -> Vec<&'d str> {
     let is_meant =
         |name: &str| !KEYS.contains(&name) && nearest(name, KEYS.into_iter()).is_some_and(|near| near == key);
-    root.names().into_iter().filter(|name| *name == key || is_meant(name)).collect()
+    let names = root.names().into_iter().enumerate();
+    names
+        .filter(|(at, name)| *name == key || *at < MISTAKES_MAX && is_meant(name))
+        .map(|(_, name)| name)
+        .collect()
 }
 
 /// The tables in `key`, whose names are chosen by the user.
@@ -167,7 +211,9 @@ fn check_exists<'k>(
     }
     let hint = match nearest(name, known.map(String::as_str)) {
         Some(near) => format!("did you mean \"{near}\"?"),
-        None => format!("add [{what}.{}], or remove it", name.escape_debug()),
+        None if check_name(name).is_err() => format!("name a {what} of this file, or remove it"),
+        None if name.contains('.') => format!("add [{what}.\"{name}\"], or remove it"),
+        None => format!("add [{what}.{name}], or remove it"),
     };
     let what = format!("there is no {what} \"{}\" in this file; {hint}", name.escape_debug());
     Err(section.bad(key, what))
@@ -181,6 +227,9 @@ fn channels(section: &Section<'_>, config: &AlertingConfig, mistakes: &mut Mista
         mistakes.missing(section, "has no channels; add channels = [\"NAME\"]");
     }
     for name in &named {
+        if mistakes.is_full() {
+            break;
+        }
         mistakes.or_default(check_exists(section, "channels", "channel", name, config.channels.keys()));
     }
     mistakes.or_default(check_count(section, "channels", named.len(), CHANNELS_MAX));

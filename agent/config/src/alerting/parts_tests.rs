@@ -228,7 +228,10 @@ fn invalid_routes_and_inhibitions_are_refused() {
             "a.toml:5: route.group_by: \"\" can't be a label; names have 1 to 63 bytes",
         ),
         (route("repeat = \"0s\""), "a.toml:5: route.repeat: \"0s\" is out of range; use 1000ms to 2678400s"),
-        (route("continue = \"yes\""), "a.toml:5: route.continue: found string; write true or false"),
+        (
+            route("continue = \"yes\""),
+            "a.toml:5: route.continue: found string; write true or false, without quotes",
+        ),
         (
             route("schedule = \"offce\"\n[schedule.office]\ntimezone = \"UTC\""),
             "a.toml:5: route.schedule: there is no schedule \"offce\" in this file; did you mean \"office\"?",

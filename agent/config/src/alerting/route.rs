@@ -46,7 +46,11 @@ pub(super) fn read(section: &Section<'_>, config: &AlertingConfig, mistakes: &mu
         repeat_ms: mistakes.or_default(repeat),
         go_on: mistakes.or_default(section.boolean("continue")).unwrap_or(false),
         schedule: mistakes.or_default(schedule_of(section, config)),
-        escalations: escalations.iter().map(|e| escalation(e, config, mistakes)).collect(),
+        escalations: escalations
+            .iter()
+            .take(ESCALATIONS_MAX)
+            .map(|e| escalation(e, config, mistakes))
+            .collect(),
     }
 }
 

@@ -79,6 +79,9 @@ pub(super) fn combined(
         for (key, others) in [("any_of", any_of), ("except", except)] {
             mistakes.or_default(check_count(section, key, others.len(), ALERTING_PARTS_MAX));
             for other in others {
+                if mistakes.is_full() {
+                    return;
+                }
                 mistakes.or_default(check_exists(section, key, "schedule", other, schedules.keys()));
                 if schedules.get(other).is_some_and(Schedule::is_combined) {
                     let what = format!(
