@@ -11,10 +11,11 @@ use super::{
     text::{NOTHING, RenderContext, Tone, ago, count, or_dash, word},
 };
 use clap::Subcommand;
+use holdfast_config::alerting;
 use holdfast_notify::subject;
 use holdfast_proto::v1::{
-    Alert, AlertStatus, ApplyAlertingResponse, ListAlertsRequest, Notification, NotificationState,
-    PlanAction, PlanAlertingRequest, TestChannelRequest,
+    Alert, AlertStatus, ApplyAlertingRequest, ApplyAlertingResponse, ListAlertsRequest, Notification,
+    NotificationState, PlanAction, PlanAlertingRequest, TestChannelRequest,
 };
 use std::{
     collections::BTreeMap,
@@ -28,11 +29,14 @@ pub enum AlertCommand {
     /// Replace the whole alerting configuration with the file
     Apply {
         /// The file, or - for standard input
-        #[arg(value_name = "FILE")]
-        file: PathBuf,
+        #[arg(value_name = "FILE", required_unless_present = "empty")]
+        file: Option<PathBuf>,
         /// Only show which parts would change
         #[arg(long)]
         dry_run: bool,
+        /// Accept a file that configures nothing, or no file: this removes every channel, route and rule
+        #[arg(long)]
+        empty: bool,
     },
     /// Check an alerting file for mistakes: exits 1 if there are any. If an agent answers, also warn of rules that
     /// can't fire
@@ -103,7 +107,9 @@ pub async fn run(session: &Session, command: AlertCommand) -> Result<u8, CliErro
             .await?;
             session.answer_list("alerts", &alerts, |alerts| list(alerts, session.view))?;
         }
-        AlertCommand::Apply { file, dry_run } => apply(session, &file, dry_run).await?,
+        AlertCommand::Apply { file, dry_run, empty } => {
+            apply(session, file.as_deref(), dry_run, empty).await?
+        }
         AlertCommand::Check { file } => return check::run(session, &file).await,
         AlertCommand::Preview { channel, failure } => preview::run(session, channel, failure).await?,
         AlertCommand::Import { file, out } => return import::run(session, &file, out.as_deref()),
@@ -139,8 +145,11 @@ pub async fn run(session: &Session, command: AlertCommand) -> Result<u8, CliErro
     Ok(0)
 }
 
-async fn apply(session: &Session, file: &Path, dry_run: bool) -> Result<(), CliError> {
-    let mut request = holdfast_config::alerting::parse(&input_files::name(file), &read_configuration(file)?)?;
+async fn apply(session: &Session, file: Option<&Path>, dry_run: bool, empty: bool) -> Result<(), CliError> {
+    let mut request = match file {
+        Some(file) => read_configuration(file, empty)?,
+        None => alerting::parse("", "")?,
+    };
     let client = session.connect().await?;
     let answer = if dry_run {
         // A method of its own: an older agent would ignore a field, and apply the file.
@@ -153,14 +162,16 @@ async fn apply(session: &Session, file: &Path, dry_run: bool) -> Result<(), CliE
     session.answer(&answer, |answer| apply_summary(answer) + &apply_changes(answer, dry_run))
 }
 
-/// Empty standard input is refused: the program that should write it may have failed, and all alerting would end.
-fn read_configuration(file: &Path) -> Result<String, CliError> {
-    let text = input_files::read(file)?;
-    if input_files::is_standard_input(file) && text.trim().is_empty() {
-        let what = "standard input is empty, so nothing was applied; an empty file removes the configuration";
-        return Err(CliError::InvalidFiles(what.into()));
+/// An empty file is refused: the program that should write it may have failed, and all alerting would end.
+fn read_configuration(file: &Path, may_be_empty: bool) -> Result<ApplyAlertingRequest, CliError> {
+    let (name, text) = (input_files::name(file), input_files::read(file)?);
+    if !may_be_empty && alerting::is_empty(&name, &text) {
+        return Err(CliError::InvalidFiles(format!(
+            "{name} configures nothing, so nothing was applied; to remove every channel, route and rule, run \
+             `holdfast alert apply --empty`"
+        )));
     }
-    Ok(text)
+    Ok(alerting::parse(&name, &text)?)
 }
 
 fn apply_changes(answer: &ApplyAlertingResponse, dry_run: bool) -> String {
@@ -317,6 +328,27 @@ mod tests {
     use prost_types::Timestamp;
 
     const VIEW: RenderContext = RenderContext { now_ms: 60_000, color: false };
+
+    #[test]
+    fn a_file_that_configures_nothing_needs_the_flag() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("a.toml");
+        for text in [
+            "",
+            "\u{feff}",
+            " \r\n",
+            "# [channel.a]",
+            "[channel]",
+            "timezone = \"UTC\"",
+            "[[route]]\nchannels = []",
+        ] {
+            std::fs::write(&file, text).unwrap();
+            assert!(read_configuration(&file, false).unwrap_err().to_string().contains("--empty"), "{text}");
+            read_configuration(&file, true).unwrap();
+        }
+        std::fs::write(&file, "[channel.a]\ntype = \"console\"").unwrap();
+        read_configuration(&file, false).unwrap();
+    }
 
     #[test]
     fn equal_summaries_get_the_labels_that_differ() {

@@ -123,6 +123,8 @@ mod tests {
         let file = directory.path().join("a.toml");
         assert_eq!(run(&session, &file).await.unwrap(), 2);
         std::fs::write(&file, "").unwrap();
+        assert_eq!(run(&session, &file).await.unwrap(), 1);
+        std::fs::write(&file, "[channel.a]\ntype = \"console\"\n[[route]]\nchannels = [\"a\"]").unwrap();
         assert_eq!(run(&session, &file).await.unwrap(), 0);
         std::fs::write(&file, "[channel.a]\ntype = \"console\"").unwrap();
         assert_eq!(run(&session, &file).await.unwrap(), 1);

@@ -42,6 +42,11 @@ pub fn run(session: &Session, file: &Path, out: Option<&Path>) -> Result<u8, Cli
     let directory = absolute.parent().unwrap_or(Path::new("/"));
     let secrets = if out.is_some() { Secrets::Written } else { Secrets::LeftOut };
     let translation = translate(&shown, directory, &text, secrets)?;
+    if holdfast_config::alerting::is_empty(&shown, &translation.text) {
+        eprintln!(
+            "Warning: no receiver of {shown} became a channel, so `holdfast alert apply` refuses the result"
+        );
+    }
     if let Some(out) = out {
         let failed = |error: io::Error| {
             CliError::Failed(format!("{}: {error}; choose another file with --out", out.display()))
