@@ -75,6 +75,7 @@ mod workload_state;
 mod workload_stop;
 mod workload_text;
 mod workload_wait;
+mod workload_warnings;
 
 pub use args::{AgentArgs, DemoArgs, JoinArgs};
 pub use error::CliError;

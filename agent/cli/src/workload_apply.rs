@@ -54,6 +54,7 @@ pub async fn apply(session: &Session, args: ApplyArgs) -> Result<u8, CliError> {
         let what = format!("--if-version is for one workload, but the files have {}", specs.len());
         return Err(CliError::Usage(what));
     }
+    workload_files::warn_of_commands(&specs);
     let client = session.connect().await?;
     let prune = if pruning.prune { Prune::new(all(&client).await?, &specs) } else { Prune::default() };
     if !prune.is_empty() {

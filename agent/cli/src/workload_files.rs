@@ -1,8 +1,18 @@
 //! Reads the files of `holdfast workload apply`, and reports the mistakes of all of them together.
 
-use super::{error::CliError, input_files, text::or_dash};
+use super::{
+    error::CliError,
+    input_files,
+    text::{clean, or_dash},
+    workload_warnings,
+};
 use crate::client::CliClient;
-use holdfast_config::{FileError, workload::parse_all, workload_message::from_wire};
+use holdfast_common::limits::SPECS_PER_APPLY;
+use holdfast_config::{
+    FileError,
+    workload::{parse_all, too_many},
+    workload_message::from_wire,
+};
 use holdfast_proto::v1::{GetWorkloadRequest, WorkloadSpec};
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -31,6 +41,14 @@ fn has_new_settings(spec: &WorkloadSpec) -> bool {
     from_wire(spec).is_ok_and(|spec| !spec.is_of_level_2())
 }
 
+/// Warns of commands that probably don't do what is meant.
+pub fn warn_of_commands(specs: &[WorkloadSpec]) {
+    let specs = specs.iter().filter_map(|spec| from_wire(spec).ok());
+    for warning in specs.flat_map(|spec| workload_warnings::of(&spec)).take(SHOWN_MAX) {
+        eprintln!("Warning: {}", clean(&warning));
+    }
+}
+
 /// Reads files, directories and standard input.
 pub fn read_all(arguments: &[PathBuf]) -> Result<Vec<WorkloadSpec>, CliError> {
     if arguments.iter().filter(|path| input_files::is_standard_input(path)).count() > 1 {
@@ -56,6 +74,9 @@ pub fn read_all(arguments: &[PathBuf]) -> Result<Vec<WorkloadSpec>, CliError> {
                 mistakes.extend(errors.iter().map(FileError::to_string));
             }
         }
+    }
+    if specs.len() > SPECS_PER_APPLY {
+        mistakes.push(too_many(specs.len()));
     }
     match &mistakes[..] {
         [] => Ok(specs),
