@@ -140,7 +140,7 @@ fn unreadable(file: &Path, error: &std::io::Error) -> CliError {
 
 fn read_rules(own: Option<&Path>) -> Result<Rules, CliError> {
     let Some(file) = own else { return Ok(Rules::built_in()) };
-    let text = std::fs::read_to_string(file).map_err(|error| unreadable(file, &error))?;
+    let text = holdfast_common::text_file::read(file).map_err(|error| unreadable(file, &error))?;
     let wrong = |error: holdfast_logs::known::Error| CliError::Failed(format!("{}: {error}", file.display()));
     Rules::parse_before_built_in(&text).map_err(wrong)
 }

@@ -1,6 +1,9 @@
-//! The encodings of logs: UTF-8, and UTF-16 with or without a byte order mark.
+//! The encodings of logs and tables: UTF-8, UTF-16 with or without a byte order mark, and the code pages of
+//! [`code_page`].
 
 use std::{borrow::Cow, mem};
+
+use crate::code_page::{self, CodePage};
 
 /// The bytes by which an encoding is recognised.
 pub const SAMPLE_BYTES: usize = 512;
@@ -8,6 +11,8 @@ pub const SAMPLE_BYTES: usize = 512;
 const LEAST_BYTES: usize = 64;
 /// A longer line isn't UTF-16 that looks like UTF-8 by chance. Both bytes of many Chinese characters are ASCII.
 const CHANCE_BYTES: usize = 12;
+/// So much of a line is held back until its end, as the code page is guessed from the whole line.
+const HELD_BYTES: usize = 4096;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Encoding {
@@ -102,12 +107,17 @@ impl Encoding {
         found.map(move |(index, _)| (index + 1) * width)
     }
 
-    /// The text without its byte order mark. Invalid bytes become U+FFFD.
+    /// The text without its byte order mark. A line that should be UTF-8 and isn't is read in its likely code page.
     #[must_use]
     pub fn decode(self, bytes: &[u8]) -> Cow<'_, str> {
+        self.decode_after(bytes, &mut None)
+    }
+
+    /// `taken` is the code page of earlier lines, and is updated.
+    fn decode_after<'b>(self, bytes: &'b [u8], taken: &mut Option<CodePage>) -> Cow<'b, str> {
         let read = match self {
             Self::Utf8 => {
-                return String::from_utf8_lossy(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes));
+                return code_page::decode(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes), taken);
             }
             Self::Utf16Le => u16::from_le_bytes,
             Self::Utf16Be => u16::from_be_bytes,
@@ -116,9 +126,13 @@ impl Encoding {
         char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
     }
 
-    /// The length without a last character that isn't complete.
+    /// The length without a last character that isn't complete, or a last line whose code page isn't known yet.
     fn complete_length(self, bytes: &[u8]) -> usize {
         if self == Self::Utf8 {
+            let line = bytes.rsplit(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();
+            if line.len() < HELD_BYTES && !line.is_ascii() && !line.contains(&0) {
+                return bytes.len() - line.len();
+            }
             let mut last = bytes.len().saturating_sub(3)..bytes.len();
             let is_cut = |at: &usize| {
                 str::from_utf8(&bytes[*at..]).is_err_and(|e| e.valid_up_to() == 0 && e.error_len().is_none())
@@ -129,6 +143,14 @@ impl Encoding {
         let high = even.checked_sub(if self == Self::Utf16Le { 1 } else { 2 });
         if high.is_some_and(|high| (0xd8..0xdc).contains(&bytes[high])) { even - 2 } else { even }
     }
+}
+
+/// Decodes a whole file. Also returns the code page that was guessed, if the file isn't Unicode.
+#[must_use]
+pub fn decode_all(bytes: &[u8]) -> (String, Option<CodePage>) {
+    let mut taken = None;
+    let text = Encoding::detect(bytes).decode_after(bytes, &mut taken).into_owned();
+    (text, taken)
 }
 
 /// Decodes the end of some output, which may begin within a character.
@@ -145,19 +167,26 @@ pub fn decode_tail(bytes: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// Decodes a log in pieces of any size. Bytes that are neither UTF-16 nor UTF-8 are read as Latin-1.
+/// Decodes a log in pieces of any size.
 #[derive(Debug, Default)]
 pub struct Decoder {
     encoding: Option<Encoding>,
     /// The beginning of a character, or of the log while its encoding isn't known.
     pending: Vec<u8>,
+    code_page: Option<CodePage>,
 }
 
 impl Decoder {
     /// For the middle of a log with a known encoding.
     #[must_use]
     pub const fn of(encoding: Encoding) -> Self {
-        Self { encoding: Some(encoding), pending: Vec::new() }
+        Self { encoding: Some(encoding), pending: Vec::new(), code_page: None }
+    }
+
+    /// The code page that was guessed for lines that aren't Unicode.
+    #[must_use]
+    pub const fn code_page(&self) -> Option<CodePage> {
+        self.code_page
     }
 
     /// The text that these bytes complete.
@@ -188,7 +217,7 @@ impl Decoder {
         // The output of a workload may change its encoding, if several programs write it.
         let (mut text, mut rest) = (String::new(), bytes);
         while let Some((encoding, end)) = self.encoding.unwrap_or_default().first_line(rest) {
-            text += &decode_leniently(encoding, &rest[..end]);
+            text += &encoding.decode_after(&rest[..end], &mut self.code_page);
             (self.encoding, rest) = (Some(encoding), &rest[end..]);
         }
         (text + &self.decode_alike(rest, is_last)).into()
@@ -214,27 +243,8 @@ impl Decoder {
         let (complete, rest) =
             bytes.split_at(if is_last { bytes.len() } else { encoding.complete_length(bytes) });
         self.pending = rest.to_vec();
-        decode_leniently(encoding, complete)
+        encoding.decode_after(complete, &mut self.code_page)
     }
-}
-
-fn decode_leniently(encoding: Encoding, bytes: &[u8]) -> Cow<'_, str> {
-    match encoding {
-        Encoding::Utf8 => utf8_or_latin1(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)),
-        utf16 => utf16.decode(bytes),
-    }
-}
-
-fn utf8_or_latin1(bytes: &[u8]) -> Cow<'_, str> {
-    if let Ok(text) = str::from_utf8(bytes) {
-        return text.into();
-    }
-    let mut text = String::with_capacity(bytes.len() + 16);
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.extend(chunk.invalid().iter().map(|&c| char::from(c)));
-    }
-    text.into()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 pub mod addresses;
 pub mod children;
 pub mod clock;
+pub mod code_page;
 pub mod encoding;
 mod error;
 pub mod files;

@@ -1,6 +1,11 @@
 //! Decodes text files that users write: UTF-8 with or without a byte-order mark, and UTF-16 with its mark.
 //!
-//! Any other encoding is an error that names the line: a code page can't be told from another by its bytes.
+//! Any other encoding is an error that names the line: a code page can only be guessed, and a wrong guess would change
+//! a name or a password.
+
+use std::{io, path::Path};
+
+use crate::code_page::CodePage;
 
 /// Why a file isn't readable as text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,6 +21,15 @@ const UTF16_LE_MARK: &[u8] = &[0xff, 0xfe];
 const UTF16_BE_MARK: &[u8] = &[0xfe, 0xff];
 const UTF32_LE_MARK: &[u8] = &[0xff, 0xfe, 0, 0];
 const UTF32_BE_MARK: &[u8] = &[0, 0, 0xfe, 0xff];
+
+/// Reads and decodes a file.
+///
+/// # Errors
+/// The file can't be read, or [`decode`] refuses it. The message then names the line.
+pub fn read(path: &Path) -> io::Result<String> {
+    decode(std::fs::read(path)?)
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("line {}: {error}", error.line)))
+}
 
 /// The text without its byte-order mark.
 ///
@@ -42,7 +56,11 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, EncodingError> {
     let text = String::from_utf8(bytes).map_err(|error| {
         let valid = error.utf8_error().valid_up_to();
         let byte = error.as_bytes()[valid];
-        let what = format!("the byte 0x{byte:02x} isn't text in UTF-8");
+        let what = match CodePage::guess(error.as_bytes()) {
+            CodePage::Gbk => format!("the byte 0x{byte:02x} isn't text in UTF-8: the file looks like GBK"),
+            // This guess is only what is left.
+            CodePage::Windows1252 => format!("the byte 0x{byte:02x} isn't text in UTF-8"),
+        };
         EncodingError { line: line_of(&error.as_bytes()[..valid]), what }
     })?;
     Ok(match text.as_bytes().strip_prefix(UTF8_MARK) {
@@ -97,6 +115,9 @@ mod tests {
         let error = decode(b"a = 1\nname = \"caf\xe9\"\n".to_vec()).unwrap_err();
         assert_eq!(error.line, 2);
         assert_eq!(error.to_string(), "the byte 0xe9 isn't text in UTF-8; save the file as UTF-8");
+        assert!(
+            decode(b"zone = \"\xb1\xb1\xbe\xa9\"".to_vec()).unwrap_err().what.ends_with("looks like GBK")
+        );
         let unmarked = utf16_file(&[], u16::to_le_bytes);
         assert!(decode(unmarked).unwrap_err().what.contains("UTF-16 without a byte-order mark"));
         assert_eq!(decode(b"a\nb\nc\0".to_vec()).unwrap_err().line, 3);

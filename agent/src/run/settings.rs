@@ -37,7 +37,7 @@ pub fn passphrase(config: &AgentConfig) -> Result<Option<String>, AgentError> {
 pub fn log_rules(own: Option<&Path>) -> Result<Rules, AgentError> {
     let Some(path) = own else { return Ok(Rules::built_in()) };
     let wrong = |why: String| AgentError::LogRules { path: path.to_owned(), why };
-    let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
+    let text = holdfast_common::text_file::read(path).map_err(|error| wrong(error.to_string()))?;
     Rules::parse_before_built_in(&text).map_err(|error| wrong(error.to_string()))
 }
 
