@@ -8,6 +8,9 @@ pub const MAX_LINES: usize = 2000;
 /// Bytes of one event. What exceeds them is left out.
 pub const MAX_BYTES: usize = 64 * 1024;
 
+/// Spaces that may pad a message. Four are an indentation.
+const MAX_PADDING: usize = 3;
+
 /// A message with its continuation lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
@@ -83,6 +86,8 @@ pub(crate) struct Follower {
     lines: usize,
     /// Whether its first line has a header and is a warning or an error.
     is_problem: bool,
+    /// The most spaces before a line that begins another event. Some programs pad their messages.
+    padding: usize,
     trace: Trace,
 }
 
@@ -116,6 +121,7 @@ impl Follower {
             None => {
                 self.trace = begin(line);
                 self.is_problem = parsed.has_header() && parsed.level >= Some(Level::Warning);
+                self.padding = padding(line, parsed);
                 self.lines = 1;
             }
         }
@@ -139,6 +145,9 @@ impl Follower {
         }
         if indented {
             let frame = text.starts_with("at ") || text.starts_with("from ");
+            if !frame && self.trace == Trace::None && self.lines == 1 && is_padded(line, self.padding) {
+                return None;
+            }
             return Some(if frame && self.trace == Trace::None { Trace::Frames } else { self.trace });
         }
         match self.trace {
@@ -165,6 +174,30 @@ impl Follower {
         (known.iter().any(|start| text.starts_with(start)) || more || is_numbered_frame(text))
             .then_some(Trace::Frames)
     }
+}
+
+/// How many spaces may stand before the message after this line, which begins an event.
+fn padding(line: &str, parsed: &Line<'_>) -> usize {
+    // Where messages have headers, a line without one is no message.
+    if parsed.has_header() || line.ends_with([':', '{', '[', '(', ',', '\\']) {
+        return 0;
+    }
+    let own = line.len() - line.trim_start_matches(' ').len();
+    own.max(if parsed.level.is_some() { 1 } else { MAX_PADDING })
+}
+
+/// Whether the line is a message after at most `padding` spaces. After several, it must look like no code or setting.
+fn is_padded(line: &str, padding: usize) -> bool {
+    let text = line.trim_start_matches(' ');
+    let spaces = line.len() - text.len();
+    let is_sentence = || {
+        text.starts_with(char::is_alphanumeric)
+            && !text.ends_with([';', '{', '}', ')'])
+            && text.split(' ').nth(2).is_some()
+    };
+    (1..=padding).contains(&spaces)
+        && !text.starts_with(char::is_whitespace)
+        && (spaces == 1 || is_sentence())
 }
 
 fn begin(line: &str) -> Trace {
@@ -326,6 +359,16 @@ next
     #[test]
     fn leaves_other_lines_apart() {
         assert_eq!(join("one\ntwo\n\nthree\n2024-01-02 03:04:05 INFO four\n"), [1, 1, 1, 1, 1]);
+    }
+
+    #[test]
+    fn a_padded_message_is_no_continuation() {
+        assert_eq!(join("ready\n sensor is on\n  12 alarms are set\n one\n"), [1, 1, 1, 1]);
+        assert_eq!(join("settings:\n port is 80\n host is a\nnext\n    its detail is here\n"), [3, 2]);
+        assert_eq!(
+            join("2024-01-02 03:04:05 ERROR bad query\n select 1\nit failed\n at a.B.c(B.java:1)\n"),
+            [2, 2]
+        );
     }
 
     #[test]

@@ -3,8 +3,11 @@
 //! Most variables are found by their characters (see `shape`), so a message whose shape is known takes one look-up.
 //! Words that vary, such as names of users, are found when a shape is new (see `variation`): a word is a variable if
 //! other messages that are equal but for this word have a number or address in its place, or several different words.
+//! Parts that only some messages have are found in the same way (see `optional`). A word that tells of a failure never
+//! joins others in a variable.
 //! Now and then, templates that differ in several words are compared (see `similar`).
 
+mod optional;
 mod similar;
 mod template;
 mod variation;
@@ -22,6 +25,8 @@ use crate::shape::{self, Kind, Parts, Token, VARIABLE};
 const FIRST_COMPARISON: usize = 64;
 /// How many templates with variables found by comparison are kept in mind for new shapes.
 const MAX_GENERAL: usize = 1024;
+/// How many templates with the same difference are kept in mind, until a message shows that it is optional.
+const MAX_VARIANTS: usize = 64;
 
 /// Names a template. Ids aren't used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -207,6 +212,9 @@ impl Miner {
         });
         if let Some(slot) = known {
             self.add_alias(hash, slot);
+            for member in self.variants.remove(&hash).unwrap_or_default() {
+                self.join(member, slot);
+            }
             return slot;
         }
         let slot = self.create(tokens, tail);
@@ -215,7 +223,7 @@ impl Miner {
 
     /// Joins the template with those that differ from it in a way that turns out to vary. Returns where it is then.
     fn generalize(&mut self, mut slot: Slot) -> Slot {
-        // Each round but the last replaces words by a variable.
+        // Each round but the last replaces words by a variable, or drops a part.
         for _ in 0..shape::MAX_TOKENS {
             let Some(template) = self.template(slot) else { break };
             let hash = template.hash;
@@ -247,18 +255,11 @@ impl Miner {
     /// Notes what the template is without a difference. Returns whether enough templates differ in it.
     fn add_variant(&mut self, slot: Slot, variation: Variation, hash: u64) -> bool {
         let members = self.variants.entry(hash).or_default();
-        if !members.contains(&slot) {
+        if members.len() < MAX_VARIANTS && !members.contains(&slot) {
             members.push(slot);
         }
-        let members = &self.variants[&hash];
-        let capitals = members.iter().all(|&member| match variation {
-            Variation::Word(at) => {
-                self.template(member).and_then(|t| t.tokens.get(at)).is_some_and(|t| t.kind == Kind::Capitals)
-            }
-            Variation::Groups | Variation::Phrase(_) => false,
-        });
-        self.template(slot)
-            .is_some_and(|template| members.len() >= variation.needed(&template.tokens, capitals))
+        let tokens = |&slot: &Slot| self.template(slot).map_or(&[][..], |template| &template.tokens);
+        variation.is_shown(tokens(&slot), self.variants[&hash].iter().map(tokens))
     }
 
     /// Makes one template of several, with the given tokens. It has the slot of the oldest one.

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::variation::{needed_values, units};
-use crate::shape::{self, Kind, Token, VARIABLE};
+use super::variation::{is_outcome, needed_values, units};
+use crate::shape::{self, FAILURE, Kind, Token, VARIABLE, has_failure};
 
 /// How many words all templates of a group must share.
 const MIN_WORDS: usize = 3;
@@ -13,20 +13,21 @@ struct Unit<'t> {
     hash: u64,
     kind: Kind,
     first: &'t Token,
+    /// What all templates of a group must have in its place: punctuation, or what it says about the outcome.
+    frame: Option<u64>,
 }
 
 /// Groups of templates that one statement wrote, by their index, each with its common tokens.
 ///
-/// Templates with the same punctuation are split by the position with the fewest different words, until all positions
+/// Templates with the same punctuation and outcome are split by the position with the fewest different words, until all positions
 /// that differ have many. Words that vary stand apart: phrases, such as reasons of errors, tell statements apart.
 /// What stands in quotes or brackets counts as one word.
 pub(super) fn group(templates: &[&[Token]]) -> Vec<(Vec<usize>, Vec<Token>)> {
     let split: Vec<Vec<Unit<'_>>> = templates.iter().map(|tokens| split(tokens)).collect();
     let mut by_frame: BTreeMap<(usize, u64), Vec<usize>> = BTreeMap::new();
     for (index, units) in split.iter().enumerate() {
-        let frame = units.iter().enumerate().fold(0_u64, |frame, (at, unit)| match unit.kind {
-            Kind::Punctuation => frame.wrapping_add(shape::term(unit.hash, at)),
-            _ => frame,
+        let frame = units.iter().enumerate().fold(0_u64, |frame, (at, unit)| {
+            frame.wrapping_add(unit.frame.map_or(0, |hash| shape::term(hash, at)))
         });
         by_frame.entry((units.len(), frame)).or_default().push(index);
     }
@@ -58,8 +59,14 @@ fn split(tokens: &[Token]) -> Vec<Unit<'_>> {
     let units = units(tokens).into_iter().map(|(range, _)| {
         let first = &tokens[range.start];
         match range.len() {
-            1 => Unit { hash: first.hash, kind: first.kind, first },
-            _ => Unit { hash: shape::hash_tokens(&tokens[range]), kind: Kind::Word, first },
+            1 => {
+                let is_fixed = first.kind == Kind::Punctuation || is_outcome(tokens, range.start);
+                Unit { hash: first.hash, kind: first.kind, first, frame: is_fixed.then_some(first.hash) }
+            }
+            _ => {
+                let frame = has_failure(&tokens[range.clone()]).then_some(FAILURE);
+                Unit { hash: shape::hash_tokens(&tokens[range]), kind: Kind::Word, first, frame }
+            }
         }
     });
     units.collect()
@@ -70,9 +77,7 @@ fn common_tokens(tokens: &[Token], positions: &[usize]) -> Vec<Token> {
     let mut common = Vec::with_capacity(tokens.len());
     for (at, (range, _)) in units(tokens).into_iter().enumerate() {
         if positions.contains(&at) {
-            let mut token = tokens[range.start].clone();
-            token.make_variable();
-            common.push(token);
+            common.push(tokens[range.start].to_variable(range.len() > 1 && has_failure(&tokens[range])));
         } else {
             common.extend_from_slice(&tokens[range]);
         }

@@ -1,6 +1,7 @@
 use super::TemplateId;
+use super::variation::is_outcome;
 use crate::Level;
-use crate::shape::{self, Kind, Parts, Token};
+use crate::shape::{self, FAILURE, Kind, Meaning, Parts, Token};
 
 /// How many messages must have the same value before the text shows it.
 const MIN_SAME: u64 = 10;
@@ -114,8 +115,9 @@ impl Template {
     /// Whether a message with these tokens belongs to it.
     pub(super) fn accepts(&self, tokens: &[Token]) -> bool {
         self.tokens.len() == tokens.len()
-            && self.tokens.iter().zip(tokens).all(|(own, token)| match own.kind {
-                Kind::Variable => token.kind != Kind::Punctuation,
+            && self.tokens.iter().zip(tokens).enumerate().all(|(at, (own, token))| match own.kind {
+                Kind::Variable if own.hash == FAILURE => token.meaning == Meaning::Failure,
+                Kind::Variable => token.kind != Kind::Punctuation && !is_outcome(tokens, at),
                 _ => own.hash == token.hash,
             })
     }

@@ -8,13 +8,15 @@ pub(crate) const MAX_MESSAGE: usize = 2048;
 /// How many words, brackets and variables of a message take part.
 pub(crate) const MAX_TOKENS: usize = 128;
 
+mod meaning;
 mod token;
 mod value;
 
-pub(crate) use token::{Hasher, Kind, Parts, Token, VARIABLE, hash_tokens, term};
+pub(crate) use meaning::Meaning;
+pub(crate) use token::{FAILURE, Hasher, Kind, Parts, Token, VARIABLE, has_failure, hash_tokens, term};
 use value::{
-    is_address, is_hex_group, is_host_name, is_literal, is_part_of_date, is_path, is_unit, list_end,
-    query_length,
+    bracketed_address, is_address, is_bound, is_drive, is_file_name, is_hex_group, is_host_name, is_literal,
+    is_part_of_date, is_path, is_unit, list_end, query_length,
 };
 
 const SPACE: u8 = 1;
@@ -65,6 +67,16 @@ pub(crate) fn scan(message: &str, sink: &mut impl Sink) {
         if class & SPACE != 0 {
             previous = c;
             at += 1;
+        } else if matches!(c, b'<' | b'>') && previous == b' ' && is_bound(&bytes[at + 1..]) {
+            run.variable(at, at + 1);
+            previous = c;
+            at += 1;
+        } else if c == b'['
+            && let Some(length) = bracketed_address(&bytes[at..])
+        {
+            run.variable(at, at + length);
+            previous = b']';
+            at += length;
         } else if class & PUNCTUATION != 0 {
             run.punctuation(bytes, at);
             at += 1;
@@ -132,7 +144,7 @@ fn word_end(bytes: &[u8], start: usize) -> (usize, u8) {
 struct Run<'s, S> {
     sink: &'s mut S,
     after_variable: bool,
-    /// Commas and colons after a variable. They are dropped if another variable follows.
+    /// Commas, colons and semicolons after a variable. They are dropped if another variable follows.
     held: [usize; 2],
     held_len: usize,
     tokens: usize,
@@ -140,7 +152,7 @@ struct Run<'s, S> {
 
 impl<S: Sink> Run<'_, S> {
     fn punctuation(&mut self, bytes: &[u8], at: usize) {
-        if self.after_variable && matches!(bytes[at], b',' | b':') && self.held_len < self.held.len() {
+        if self.after_variable && matches!(bytes[at], b',' | b':' | b';') && self.held_len < self.held.len() {
             self.held[self.held_len] = at;
             self.held_len += 1;
             return;
@@ -195,8 +207,9 @@ impl<S: Sink> Run<'_, S> {
             return end;
         }
         if seen & (SLASH | AT) != 0 && (is_path(word) || is_address(word))
-            || seen & DOT != 0 && is_host_name(word)
-            || word.len() <= 3 && self.after_variable && self.held_len == 0 && is_unit(word)
+            || seen & DOT != 0 && (is_host_name(word, &bytes[end..]) || is_file_name(word))
+            || self.after_variable && self.held_len == 0 && is_unit(word, &bytes[end..])
+            || is_drive(word, &bytes[end..])
             || word.len() == 3
                 && word[0].is_ascii_uppercase()
                 && is_part_of_date(word, &bytes[end..], self.after_variable)

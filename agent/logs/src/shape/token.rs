@@ -1,6 +1,6 @@
 //! The words and variables of a message, and their hashes.
 
-use super::{CLASS, MAX_MESSAGE, MAX_TOKENS, PUNCTUATION, Sink, scan};
+use super::{CLASS, MAX_MESSAGE, MAX_TOKENS, Meaning, PUNCTUATION, Sink, scan};
 
 /// Bytes of a variable's value that a template remembers.
 const MAX_VALUE: usize = 64;
@@ -8,12 +8,20 @@ const MAX_VALUE: usize = 64;
 /// Token of a variable, in place of a word's hash.
 pub(crate) const VARIABLE: u64 = 0x9e37_79b9_7f4a_7c15;
 
+/// The same for text that tells of a failure. Its messages stay apart from those with other text.
+pub(crate) const FAILURE: u64 = 0xc2b2_ae3d_27d4_eb4f;
+
 fn fold(a: u64, b: u64) -> u64 {
     let product = u128::from(a) * u128::from(b);
     product as u64 ^ (product >> 64) as u64
 }
 
+/// A plural has the hash of its singular: `1 file`, `2 files`.
 pub(crate) fn hash_word(word: &[u8]) -> u64 {
+    let word = match word {
+        [singular @ .., b's'] if singular.len() > 2 => singular,
+        _ => word,
+    };
     let mut hash = 0x2545_f491_4f6c_dd1d ^ word.len() as u64;
     let mut chunks = word.chunks_exact(8);
     for chunk in &mut chunks {
@@ -61,6 +69,7 @@ pub(crate) struct Token {
     /// `VARIABLE`, or the hash of the word.
     pub hash: u64,
     pub kind: Kind,
+    pub meaning: Meaning,
     /// White space and punctuation before it, then the word, or the value that the variable had first.
     text: Box<str>,
     /// Where the word begins in `text`.
@@ -80,7 +89,9 @@ pub(crate) enum Kind {
 
 impl Token {
     pub fn new(kind: Kind, hash: u64, gap: &str, word: &str, varies: bool) -> Token {
-        Token { hash, kind, text: [gap, word].concat().into(), start: gap.len() as u32, varies }
+        let meaning =
+            if matches!(kind, Kind::Word | Kind::Capitals) { Meaning::of(word) } else { Meaning::Unknown };
+        Token { hash, kind, meaning, text: [gap, word].concat().into(), start: gap.len() as u32, varies }
     }
 
     pub fn gap(&self) -> &str {
@@ -95,13 +106,25 @@ impl Token {
         matches!(self.kind, Kind::Word | Kind::Capitals)
     }
 
-    pub fn make_variable(&mut self) {
-        (self.hash, self.kind, self.varies) = (VARIABLE, Kind::Variable, true);
+    /// Whether it is one of these punctuation marks.
+    pub fn is_any(&self, marks: &[&str]) -> bool {
+        self.kind == Kind::Punctuation && marks.contains(&self.word())
+    }
+
+    /// A variable in its place. `is_failure`: it stands for text that tells of a failure.
+    pub fn to_variable(&self, is_failure: bool) -> Token {
+        let (hash, meaning) =
+            if is_failure { (FAILURE, Meaning::Failure) } else { (VARIABLE, Meaning::Unknown) };
+        Token { hash, kind: Kind::Variable, meaning, varies: true, ..self.clone() }
     }
 }
 
-pub(crate) fn hash_tokens(tokens: &[Token]) -> u64 {
-    tokens.iter().enumerate().fold(0, |hash, (at, token)| hash.wrapping_add(term(token.hash, at)))
+pub(crate) fn has_failure(tokens: &[Token]) -> bool {
+    tokens.iter().any(|token| token.meaning == Meaning::Failure)
+}
+
+pub(crate) fn hash_tokens<'t>(tokens: impl IntoIterator<Item = &'t Token>) -> u64 {
+    tokens.into_iter().enumerate().fold(0, |hash, (at, token)| hash.wrapping_add(term(token.hash, at)))
 }
 
 /// The parts of a message, as kind, hash, start and end.

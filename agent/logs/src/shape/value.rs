@@ -3,6 +3,9 @@
 use super::{CLASS, PUNCTUATION, SPACE};
 use crate::line::timestamp::{is_weekday, month};
 
+/// How far a closing bracket is looked for, in bytes.
+const MAX_BRACKETED: usize = 64;
+
 /// Length of the rest of a URL's query, as in `/list?all=yes&since=2024`.
 pub(super) fn query_length(rest: &[u8]) -> usize {
     rest.iter()
@@ -17,6 +20,14 @@ pub(super) fn is_hex_group(word: &[u8], rest: &[u8], after_group: bool) -> bool 
     word.len() > 1
         && is_hex(word)
         && (after_group || rest.first() == Some(&b':') && next && rest.get(word.len() + 1) == Some(&b':'))
+}
+
+/// Length of an IPv6 address in brackets before a port, as in `[2001:db8::2]:80`.
+pub(super) fn bracketed_address(text: &[u8]) -> Option<usize> {
+    let inner =
+        text.get(1..)?.iter().take(MAX_BRACKETED).position(|&c| !c.is_ascii_hexdigit() && c != b':')?;
+    let (address, rest) = text[1..].split_at(inner);
+    (address.contains(&b':') && matches!(rest, [b']', b':', b'0'..=b'9', ..])).then_some(inner + 2)
 }
 
 pub(super) fn is_path(word: &[u8]) -> bool {
@@ -38,23 +49,57 @@ pub(super) fn list_end(bytes: &[u8], end: usize) -> Option<usize> {
     (list > end).then_some(list)
 }
 
-/// `db1.example.com`, but not `java.lang.String`.
-pub(super) fn is_host_name(word: &[u8]) -> bool {
-    let Some(dot) = word.iter().rposition(|&c| c == b'.') else { return false };
+/// `db.example.com`, or any name with dots before a port, but not `java.lang.String`.
+pub(super) fn is_host_name(word: &[u8], rest: &[u8]) -> bool {
+    let Some((name, domain)) = split_last_label(word) else { return false };
+    let is_package = [&b"com."[..], b"org.", b"java.", b"javax."].iter().any(|start| word.starts_with(start));
+    let is_domain = match domain {
+        b"com" | b"org" | b"net" | b"edu" | b"gov" | b"mil" | b"arpa" | b"internal" | b"local" | b"lan"
+        | b"cloud" => true,
+        b"localdomain" | b"corp" | b"example" | b"biz" => true,
+        b"id" | b"ip" | b"db" | b"ms" | b"kb" | b"mb" => false,
+        // A country. With fewer labels, the word may be the name of a field.
+        [b'a'..=b'z', b'a'..=b'z'] => !is_package && name.contains(&b'.') || is_country(domain),
+        _ => false,
+    };
+    (is_domain
+        || matches!(rest, [b':', b'0'..=b'9', b'0'..=b'9', ..]) && domain.iter().all(u8::is_ascii_lowercase))
+        && name.iter().all(|c| c.is_ascii_lowercase() || matches!(c, b'.' | b'-'))
+}
+
+/// The most used domains of countries that are no words.
+fn is_country(domain: &[u8]) -> bool {
     matches!(
-        &word[dot + 1..],
-        b"com"
-            | b"org"
-            | b"net"
-            | b"edu"
-            | b"gov"
-            | b"mil"
-            | b"arpa"
-            | b"internal"
-            | b"local"
-            | b"lan"
-            | b"cloud"
-    ) && word[..dot].iter().all(|c| c.is_ascii_lowercase() || matches!(c, b'.' | b'-'))
+        domain,
+        b"au" | b"br" | b"ca" | b"ch" | b"cn" | b"de" | b"eu" | b"fr" | b"jp" | b"nl" | b"ru" | b"uk"
+    )
+}
+
+/// `conf/app.yml`, or a name with a usual extension.
+pub(super) fn is_file_name(word: &[u8]) -> bool {
+    split_last_label(word).is_some_and(|(name, extension)| match extension {
+        b"txt" | b"csv" | b"pdf" | b"doc" | b"docx" | b"xlsx" | b"xml" | b"json" | b"yml" | b"yaml"
+        | b"toml" | b"ini" | b"conf" | b"html" | b"css" | b"png" | b"jpg" | b"gif" | b"zip" | b"gz"
+        | b"tar" | b"jar" | b"exe" | b"dll" | b"tmp" | b"dat" | b"log" => true,
+        _ => extension.len() <= 4 && name.iter().any(|c| matches!(c, b'/' | b'\\')),
+    })
+}
+
+/// Splits at the last dot that doesn't end a sentence.
+fn split_last_label(word: &[u8]) -> Option<(&[u8], &[u8])> {
+    let word = word.strip_suffix(b".").unwrap_or(word);
+    let dot = word.iter().rposition(|&c| c == b'.')?;
+    Some((&word[..dot], &word[dot + 1..]))
+}
+
+/// The letter of a path such as `C:\Windows`.
+pub(super) fn is_drive(word: &[u8], rest: &[u8]) -> bool {
+    word.len() == 1 && rest.starts_with(b":\\")
+}
+
+/// Whether the text after `<` or `>` is a number, as in `<1 sec`, and not the content of brackets.
+pub(super) fn is_bound(rest: &[u8]) -> bool {
+    rest.first().is_some_and(u8::is_ascii_digit) && !rest.iter().take(MAX_BRACKETED).any(|&c| c == b'>')
 }
 
 pub(super) fn is_address(word: &[u8]) -> bool {
@@ -70,25 +115,30 @@ pub(super) fn is_literal(word: &[u8]) -> bool {
         )
 }
 
-/// Units vary with the number before them: `900 KB`, `1.2 MB`.
-pub(super) fn is_unit(word: &[u8]) -> bool {
-    matches!(word[0], b'B' | b'K' | b'k' | b'M' | b'G' | b'T' | b'n' | b'u' | b'm' | b's')
-        && matches!(
-            word,
-            b"B" | b"KB"
-                | b"kB"
-                | b"MB"
-                | b"GB"
-                | b"TB"
-                | b"KiB"
-                | b"MiB"
-                | b"GiB"
-                | b"TiB"
-                | b"ns"
-                | b"us"
-                | b"ms"
-                | b"s"
-        )
+/// Units vary with the number before them: `900 bytes`, `1.2 MB`, `2 minutes`. Before `=` the word is a name.
+pub(super) fn is_unit(word: &[u8], rest: &[u8]) -> bool {
+    let word = word.strip_suffix(b".").unwrap_or(word);
+    let is_symbol = matches!(
+        word,
+        b"B" | b"KB"
+            | b"kB"
+            | b"MB"
+            | b"GB"
+            | b"TB"
+            | b"KiB"
+            | b"MiB"
+            | b"GiB"
+            | b"TiB"
+            | b"ns"
+            | b"us"
+            | b"ms"
+            | b"s"
+    );
+    is_symbol
+        || matches!(
+            word.strip_suffix(b"s").unwrap_or(word),
+            b"byte" | b"msec" | b"millisecond" | b"sec" | b"second" | b"min" | b"minute" | b"hour" | b"day"
+        ) && !matches!(rest.first(), Some(b'=' | b':'))
 }
 
 /// Whether the word is the month, the day or the time zone in a date such as `Sun Dec 04 20:32:37 UTC 2005`.
