@@ -56,7 +56,7 @@ pub async fn print(session: &Session, client: &CliClient, args: LogsArgs) -> Res
         selection: Some(selection),
     };
     let mut stream = client.stream_logs(request).await?;
-    let mut plain = args.plain.then(Reader::default);
+    let mut plain = args.plain.then(Reader::verbatim);
     let mut progress = Progress::new(args);
     let mut is_in_line = false;
     while let Some(message) = stream.next().await {

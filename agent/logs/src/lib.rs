@@ -3,7 +3,7 @@
 //!
 //! | module | what it does |
 //! | --- | --- |
-//! | [`Reader`] | divides bytes of any encoding into lines |
+//! | [`Reader`] | divides bytes of any encoding into lines, and exports into their records |
 //! | [`line`] | splits a line into its header and message |
 //! | [`join`] | joins a message and the stack trace after it |
 //! | [`miner`] | finds the templates of messages |
@@ -33,6 +33,7 @@
 mod container;
 mod level;
 mod reader;
+mod records;
 mod shape;
 mod text;
 

@@ -1,25 +1,38 @@
-//! Turns the bytes of a log into lines, whatever its encoding, and wherever a terminal would overwrite a line.
+//! Turns the bytes of a log into lines, whatever its encoding, and wherever a terminal would overwrite a line. Each record
+//! of an export becomes a line, too.
 
 use holdfast_common::encoding::{Decoder, Encoding};
 use holdfast_common::terminal::{LineEnd, Splitter, Steps};
+
+use crate::records::{Format, Records};
 
 /// Takes a log in pieces of any size. Both the agent and an analysis read with it.
 #[derive(Debug, Default)]
 pub struct Reader {
     decoder: Decoder,
+    records: Records,
     splitter: Splitter,
     steps: Steps,
 }
 
 impl Reader {
-    /// For the middle of a log with this encoding. The first piece must begin with a character.
-    pub fn of(encoding: Encoding) -> Reader {
-        Reader { decoder: Decoder::of(encoding), ..Reader::default() }
+    /// For output that is shown: the records of an export stay as they are.
+    pub fn verbatim() -> Reader {
+        Reader { records: Records::verbatim(), ..Reader::default() }
+    }
+
+    /// For the middle of a log that begins with `head`. The first piece must begin with a character.
+    pub fn after(head: &[u8]) -> Reader {
+        let encoding = Encoding::detect(head);
+        let decoder = if encoding == Encoding::Utf8 { Decoder::default() } else { Decoder::of(encoding) };
+        Reader { decoder, records: Records::after(&encoding.decode(head)), ..Reader::default() }
     }
 
     /// Adds the lines that these bytes end to `lines`. Of a progress bar, only the last step is added.
     pub fn read(&mut self, bytes: &[u8], lines: &mut Vec<String>) {
-        self.splitter.push(&self.decoder.push(bytes), &mut |line, end| self.steps.push(line, end, lines));
+        let mut steps = std::mem::take(&mut self.steps);
+        self.read_each(bytes, &mut |line, end| steps.push(line, end, lines));
+        self.steps = steps;
     }
 
     /// Adds what is left at the end of the log to `lines`.
@@ -31,11 +44,23 @@ impl Reader {
 
     /// Like `read`, but passes on every step.
     pub(crate) fn read_each(&mut self, bytes: &[u8], emit: &mut dyn FnMut(&str, LineEnd)) {
-        self.splitter.push(&self.decoder.push(bytes), emit);
+        self.records.push(&self.decoder.push(bytes), &mut |text| self.splitter.push(text, emit));
     }
 
     pub(crate) fn finish_each(&mut self, emit: &mut dyn FnMut(&str, LineEnd)) {
-        self.splitter.push(&self.decoder.finish(), emit);
+        let mut split = |text: &str| self.splitter.push(text, emit);
+        self.records.push(&self.decoder.finish(), &mut split);
+        self.records.finish(&mut split);
         self.splitter.finish(emit);
+    }
+
+    /// The name of the code page that was guessed.
+    pub(crate) fn guessed_encoding(&self) -> Option<&'static str> {
+        self.decoder.code_page().map(holdfast_common::code_page::CodePage::name)
+    }
+
+    /// The kind of export that the log is.
+    pub(crate) fn format(&self) -> Option<Format> {
+        self.records.format
     }
 }

@@ -10,12 +10,13 @@ use std::collections::HashMap;
 
 use holdfast_common::terminal::LineEnd;
 
+pub use crate::records::Format;
 pub use report::{KnownCause, Report, TemplateSummary};
 
 use crate::container::{Assembler, Stored, Stream, Whole};
 use crate::join::Follower;
 use crate::known::Severity;
-use crate::line::trouble;
+use crate::line::{timestamp, trouble};
 use crate::miner::{Limits, Miner, TemplateId};
 use crate::{Level, Line, Reader, Rules, Time, join};
 
@@ -61,6 +62,7 @@ struct State {
     first_at: Option<i64>,
     last_at: Option<i64>,
     assumes_utc: bool,
+    assumes_month_first: bool,
     causes: causes::Causes,
     lines: Vec<u32>,
 }
@@ -87,6 +89,7 @@ impl Analyzer {
             first_at: None,
             last_at: None,
             assumes_utc: false,
+            assumes_month_first: false,
             causes: causes::Causes::default(),
             lines: Vec::new(),
         };
@@ -109,7 +112,11 @@ impl Analyzer {
         let counts_returns = self.counts_returns == Some(true);
         self.reader
             .finish_each(&mut |line, end| self.state.add(line, counts_returns || end == LineEnd::Break));
-        self.state.finish()
+        Report {
+            guessed_encoding: self.reader.guessed_encoding(),
+            format: self.reader.format(),
+            ..self.state.finish()
+        }
     }
 }
 
@@ -151,6 +158,8 @@ impl State {
         } else {
             self.finish_event();
             self.assumes_utc |= matches!(time, Some(Time::Local(_) | Time::Yearless { .. }));
+            self.assumes_month_first |=
+                matches!(time, Some(Time::Local(_))) && timestamp::has_ambiguous_date(text);
             let at = time.and_then(|time| time.millis(self.options.written_at));
             // An exception without a header is about as old as the event before it.
             let at = at.or(self.event_at.filter(|_| line.begins_trace));
@@ -221,6 +230,9 @@ impl State {
             first_at: self.first_at.and_then(report::format_time),
             last_at: self.last_at.and_then(report::format_time),
             assumes_utc: self.assumes_utc,
+            assumes_month_first: self.assumes_month_first,
+            guessed_encoding: None,
+            format: None,
             causes: self.causes.finish(),
             templates: templates
                 .iter()

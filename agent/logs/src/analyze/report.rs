@@ -3,6 +3,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+use super::Format;
 use crate::known::{Cause, Match, Severity};
 use crate::miner::Template;
 use crate::text::{escape, shorten};
@@ -23,6 +24,15 @@ pub struct Report {
     pub last_at: Option<String>,
     /// Whether there are times without a time zone. They are read as UTC.
     pub assumes_utc: bool,
+    /// Whether there are dates such as 01/05/2023. They are read with the month first.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub assumes_month_first: bool,
+    /// The code page in which lines were read that aren't Unicode.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guessed_encoding: Option<&'static str>,
+    /// The kind of export that the file is. Lines are those of its records then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub format: Option<Format>,
     /// Causes of failures, the most severe first.
     pub causes: Vec<KnownCause>,
     /// Sorted by count.
@@ -119,6 +129,22 @@ impl fmt::Display for Report {
         writeln!(f)?;
         if self.assumes_utc {
             writeln!(f, "Times without a time zone are read as UTC.")?;
+        }
+        if self.assumes_month_first {
+            writeln!(f, "Dates such as 01/05/2023 are read with the month first: 5 January.")?;
+        }
+        if let Some(name) = self.guessed_encoding {
+            writeln!(
+                f,
+                "Text that isn't UTF-8 is read as {name}. If it is something else, convert it with iconv."
+            )?;
+        }
+        match self.format {
+            Some(Format::Array) => writeln!(f, "The file is read as a JSON array. Each record is a line.")?,
+            Some(Format::Table) => {
+                writeln!(f, "The file is read as a table. Lines are those of its messages.")?
+            }
+            None => {}
         }
         if !self.causes.is_empty() {
             writeln!(f, "\nKNOWN CAUSES")?;

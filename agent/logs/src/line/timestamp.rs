@@ -91,6 +91,20 @@ pub(crate) fn is_weekday(name: &[u8]) -> bool {
     )
 }
 
+/// Whether a line begins with a date such as `01/05/2023`, which some countries read with the day first.
+pub(crate) fn has_ambiguous_date(line: &str) -> bool {
+    // The time of a line of JSON may follow its message.
+    let line = if line.starts_with('{') { line } else { &line[..line.floor_char_boundary(32)] };
+    line.contains('/')
+        && line.split(|c: char| !c.is_ascii_digit() && c != '/').any(|word| {
+            let mut parts = word.split('/').map(str::parse::<u16>);
+            matches!(
+                (parts.next(), parts.next(), parts.next()),
+                (Some(Ok(first @ 1..=12)), Some(Ok(second @ 1..=12)), Some(Ok(1970..))) if first != second
+            )
+        })
+}
+
 /// Reads a time at the start of `text`. Returns it with its length.
 pub(crate) fn read(text: &[u8]) -> Option<(Time, usize)> {
     let mut r = Reader { text, at: 0 };

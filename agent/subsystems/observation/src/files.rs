@@ -108,12 +108,11 @@ impl Open {
         if length.saturating_sub(READ_MAX) > self.offset {
             (self.offset, self.reader) = (length - READ_MAX, None);
         }
-        let reader = self.reader.get_or_insert_with(|| match Encoding::detect(&self.head) {
-            Encoding::Utf8 => Reader::default(),
-            utf16 => {
+        let reader = self.reader.get_or_insert_with(|| {
+            if Encoding::detect(&self.head) != Encoding::Utf8 {
                 self.offset -= self.offset % 2;
-                Reader::of(utf16)
             }
+            if self.offset == 0 { Reader::default() } else { Reader::after(&self.head) }
         });
         let mut bytes = Vec::new();
         self.file.seek(SeekFrom::Start(self.offset))?;
