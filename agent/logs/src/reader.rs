@@ -1,6 +1,8 @@
 //! Turns the bytes of a log into lines, whatever its encoding, and wherever a terminal would overwrite a line. Each record
 //! of an export becomes a line, too.
 
+use std::borrow::Cow;
+
 use holdfast_common::encoding::{Decoder, Encoding};
 use holdfast_common::terminal::{LineEnd, Splitter, Steps};
 
@@ -13,12 +15,13 @@ pub struct Reader {
     records: Records,
     splitter: Splitter,
     steps: Steps,
+    is_verbatim: bool,
 }
 
 impl Reader {
     /// For output that is shown: the records of an export stay as they are.
     pub fn verbatim() -> Reader {
-        Reader { records: Records::verbatim(), ..Reader::default() }
+        Reader { records: Records::verbatim(), is_verbatim: true, ..Reader::default() }
     }
 
     /// For the middle of a log that begins with `head`. The first piece must begin with a character.
@@ -44,12 +47,13 @@ impl Reader {
 
     /// Like `read`, but passes on every step.
     pub(crate) fn read_each(&mut self, bytes: &[u8], emit: &mut dyn FnMut(&str, LineEnd)) {
-        self.records.push(&self.decoder.push(bytes), &mut |text| self.splitter.push(text, emit));
+        let text = with_plain_spaces(self.decoder.push(bytes), self.is_verbatim);
+        self.records.push(&text, &mut |text| self.splitter.push(text, emit));
     }
 
     pub(crate) fn finish_each(&mut self, emit: &mut dyn FnMut(&str, LineEnd)) {
         let mut split = |text: &str| self.splitter.push(text, emit);
-        self.records.push(&self.decoder.finish(), &mut split);
+        self.records.push(&with_plain_spaces(self.decoder.finish().into(), self.is_verbatim), &mut split);
         self.records.finish(&mut split);
         self.splitter.finish(emit);
     }
@@ -63,4 +67,9 @@ impl Reader {
     pub(crate) fn format(&self) -> Option<Format> {
         self.records.format
     }
+}
+
+/// A log that was copied from a web page has no-break spaces.
+fn with_plain_spaces(text: Cow<'_, str>, is_verbatim: bool) -> Cow<'_, str> {
+    if !is_verbatim && text.contains('\u{a0}') { text.replace('\u{a0}', " ").into() } else { text }
 }

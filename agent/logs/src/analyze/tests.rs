@@ -58,6 +58,7 @@ fn reads_any_encoding() {
     let (unmarked, returns) = (little[2..].to_vec(), TEXT.replace('\n', "\r").into_bytes());
     for (name, file) in [
         ("no mark", unmarked),
+        ("no-break spaces", TEXT.replace(' ', "\u{a0}").into_bytes()),
         ("returns", returns),
         ("mark", with_mark),
         ("Latin-1", latin1),
