@@ -260,3 +260,16 @@ fn a_counter_stays_one_when_summer_time_ends() {
     assert!(found.counter && found.anomalies.is_empty(), "{found}");
     assert!(matches!(&found.notes[..], [note] if note.contains("2023-10-29 02:00 comes twice")), "{found}");
 }
+
+#[test]
+fn a_guessed_encoding_is_named() {
+    let rows = body("%F %T,{v}", ROWS);
+    let headers: [(&[u8], &str, &str); 2] = [
+        (b"\xca\xb1\xbc\xe4,\xb8\xba\xd4\xd8\n", "负载", "GBK"),
+        (b"Zeit,Gr\xf6\xdfe\n", "Größe", "Windows-1252"),
+    ];
+    for (header, column, encoding) in headers {
+        let report = analyze_with(&[header, rows.as_bytes()].concat(), &Options::default()).unwrap();
+        assert!(report.to_string().contains(column) && report.notes[0].contains(encoding), "{report}");
+    }
+}

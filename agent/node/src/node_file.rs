@@ -101,7 +101,7 @@ impl NodeFile {
         };
         if found.cluster != cluster {
             let fix = "to change over, run `holdfast join HOST --token TOKEN`, which asks before this host has to leave \
-                       anything behind; to stay, take out the token, or set cluster back in the configuration";
+                       anything behind; to stay, take `cluster` and the token out of the configuration";
             return foreign(format!("cluster \"{}\"", found.cluster), format!("cluster \"{cluster}\""), fix);
         }
         if found.name != name {
@@ -255,7 +255,7 @@ mod tests {
         let name = file.load_for("n2", "lab").unwrap_err().to_string();
         assert!(name.contains("node \"n1\"") && name.contains("set name back"), "{name}");
         let cluster = file.load_for("n1", "prod").unwrap_err().to_string();
-        assert!(cluster.contains("cluster \"lab\"") && cluster.contains("set cluster back"), "{cluster}");
+        assert!(cluster.contains("cluster \"lab\"") && cluster.contains("holdfast join"), "{cluster}");
     }
 
     #[test]

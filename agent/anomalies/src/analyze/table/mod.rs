@@ -112,8 +112,8 @@ pub(super) struct Table {
 }
 
 pub(super) fn read(bytes: &[u8], options: &Options) -> Result<Table, InputError> {
-    let grid = split(bytes)?;
     let mut notes = Vec::new();
+    let grid = split(bytes, &mut notes)?;
     let mut layout = Layout::of(&grid, &mut notes)?;
     let time_columns = TimeColumns::find(&layout, &Column::sample(&layout), options, &mut notes)?;
     layout.remove_summaries(time_columns.time, &mut notes);
@@ -162,7 +162,7 @@ pub(super) fn read(bytes: &[u8], options: &Options) -> Result<Table, InputError>
     Ok(Table { times, values, series, repeats: timeline.repeats(&groups), column, others, notes })
 }
 
-fn split(bytes: &[u8]) -> Result<Grid, InputError> {
+fn split(bytes: &[u8], notes: &mut Vec<String>) -> Result<Grid, InputError> {
     if bytes.len() > MAX_BYTES || bytes.iter().filter(|byte| **byte == b'\n').count() > MAX_ROWS {
         return Err(InputError::TooLarge);
     }
@@ -172,6 +172,11 @@ fn split(bytes: &[u8]) -> Result<Grid, InputError> {
     let mut decoder = Decoder::default();
     let (text, rest) = (decoder.push(bytes), decoder.finish());
     let text = if rest.is_empty() { text } else { Cow::Owned(text.into_owned() + &rest) };
+    if let Some(name) = decoder.code_page().map(holdfast_common::code_page::CodePage::name) {
+        notes.push(format!(
+            "Text that isn't UTF-8 is read as {name}. If it is something else, convert it with iconv."
+        ));
+    }
     let grid = if json::is_json(&text) { json::read(&text) } else { Grid::read(&text) }?;
     if grid.len() > MAX_ROWS + 1 { Err(InputError::TooLarge) } else { Ok(layout::upright(grid)) }
 }
