@@ -20,7 +20,7 @@ pub fn explain(error: ClientError, own_file: Option<&Path>) -> ClientError {
         Some(Note::Waits(why)) => return ClientError::Waits(clean(&why).into_owned()),
         Some(Note::Failed(why)) => Some(format!("{START_FAILED}: {}", clean(&why))),
         Some(Note::Runs) => None,
-        None => own_file.and_then(mistake_in).map(|mistake| format!("{WRONG_SETTINGS}: {mistake}")),
+        None => own_file.and_then(cause_in),
     };
     match cause {
         Some(cause) => ClientError::NoAnswer { address: address.clone(), cause },
@@ -28,11 +28,22 @@ pub fn explain(error: ClientError, own_file: Option<&Path>) -> ClientError {
     }
 }
 
-/// Other errors may be due to this user's rights, or be mended by the agent's flags.
-fn mistake_in(file: &Path) -> Option<String> {
+/// Why the agent with this file has ended for good.
+fn cause_in(file: &Path) -> Option<String> {
     let context = Context { host_name: "host".into(), ..Context::default() };
-    let error = holdfast_config::load_text(file, &holdfast_config::read(file).ok()?, &context).err()?;
-    (!error.may_pass()).then(|| error.to_string())
+    let config = match holdfast_config::load_text(file, &holdfast_config::read(file).ok()?, &context) {
+        Ok(config) => config,
+        // That may be due to this user's rights.
+        Err(error) if error.may_pass() => return None,
+        Err(error) => return Some(format!("{WRONG_SETTINGS}: {error}")),
+    };
+    let host: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(config.data_dir.join("host.json")).ok()?).ok()?;
+    host.get("original").map(|_| {
+        format!(
+            "{START_FAILED}: this host has a copy of another one's data_dir; run `holdfast join HOST --token TOKEN --name NAME`"
+        )
+    })
 }
 
 #[cfg(test)]
@@ -50,5 +61,8 @@ mod tests {
         assert!(said("").contains("start it with"));
         let text = said("join.seeds = ['http://a']");
         assert!(text.contains("is a URL") && !text.contains("start it with"), "{text}");
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("host.json"), r#"{"original": {}}"#).unwrap();
+        assert!(said(&format!("data_dir = {:?}", dir.path())).contains("a copy of another"));
     }
 }

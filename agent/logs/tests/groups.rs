@@ -2,6 +2,8 @@
 //!
 //! In a file of `groups/`, an empty line separates the messages of one statement from those of the next.
 
+#![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
+
 use std::path::Path;
 
 use holdfast_logs::analyze::{Analyzer, Options};

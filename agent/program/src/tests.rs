@@ -56,7 +56,7 @@ fn a_failed_start_shows_no_arguments_and_no_long_text() {
 
 /// The start of a program for 64 bits that needs a loader.
 fn elf(machine: u16, loader: &str) -> Vec<u8> {
-    let mut bytes = vec![0; 120];
+    let mut bytes = [0; 120];
     bytes[..6].copy_from_slice(b"\x7fELF\x02\x01");
     bytes[18..20].copy_from_slice(&machine.to_le_bytes());
     (bytes[32], bytes[54], bytes[56], bytes[64], bytes[72]) = (64, 56, 1, 3, 120);

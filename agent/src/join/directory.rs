@@ -79,10 +79,12 @@ impl Staging {
         new.map_or(Ok(()), |new| new.save(&self.data_dir)).map_err(failed)
     }
 
-    /// Puts the new node in the place of the former one. Returns where that is kept, if there was one. `settings`: the text
+    /// Puts the new node in the place of the former one. Returns where that is kept, if it had a ledger or a certificate. `settings`: the text
     /// of its file.
     pub fn replace_node(&self, settings: &str) -> Result<Option<PathBuf>, CliError> {
-        let was_node = ["node.json", "certificate"].iter().any(|name| self.data_dir.join(name).exists());
+        let has_files =
+            |name: &&str| self.data_dir.join(name).read_dir().is_ok_and(|mut files| files.next().is_some());
+        let was_node = ["raft", "certificate"].iter().any(has_files);
         let kept = self.data_dir.join(FORMER).join(rfc3339(clock::wall()).replace(':', "-"));
         let moved = || {
             if OF_THE_NODE.iter().any(|name| self.data_dir.join(name).exists()) {

@@ -53,11 +53,11 @@ fn consequence(status: &GetStatusResponse) -> Option<String> {
     let workloads = listed(status.workloads.iter().map(|workload| &workload.name));
     if can_leave(status) {
         Some(format!(
-            "This host belongs to another cluster, {cluster}, with {others}. It leaves that one, and its workloads move there."
+            "This host's node is in cluster {cluster}, with {others}. It leaves, and its workloads move to those hosts."
         ))
     } else if !others.is_empty() {
         Some(format!(
-            "This host belongs to another cluster, {cluster}, with {others}, and can't leave it in order now. What runs here \
+            "This host's node is in cluster {cluster}, with {others}, and can't leave it in order now. What runs here \
              stops, and those hosts lose this one and its vote."
         ))
     } else if !workloads.is_empty() {

@@ -241,7 +241,9 @@ async fn enrol(config: &AgentConfig, node: &StoredIdentity, token: &Token) -> Re
 }
 
 fn name_taken(why: &str) -> CliError {
-    failed(format!("{why}. For another name, add --name NAME here"))
+    failed(format!(
+        "{why}. For another name, add --name NAME here. A node is removed on a host of the cluster"
+    ))
 }
 
 /// Fails if other hosts couldn't reach the agent, or it couldn't listen.

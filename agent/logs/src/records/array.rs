@@ -69,7 +69,7 @@ impl Array {
     }
 
     fn expects_value(&self) -> bool {
-        !self.record.ends_with(['{', '}', '"']) && !(self.depth == 1 && self.record.ends_with(','))
+        !(self.record.ends_with(['{', '}', '"']) || (self.depth == 1 && self.record.ends_with(',')))
             || self.record.len() >= MAX_BYTES
     }
 
