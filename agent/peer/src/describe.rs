@@ -1,8 +1,8 @@
 //! Asks an agent which cluster it belongs to, without joining it.
 
-use crate::calls::{self, DiscoveryMessage, PeerError};
+use crate::calls::{self, AgentDescription, DiscoveryMessage, PeerError};
 use holdfast_transport::{client::Peers, connect_error::ConnectError};
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
@@ -13,6 +13,25 @@ pub enum Undescribed {
     Unreached(ConnectError),
     #[error("{0}")]
     Refused(String),
+}
+
+impl DiscoveryMessage {
+    /// A message that describes its sender, and names neither a cluster nor other agents.
+    #[must_use]
+    pub const fn of(sender: AgentDescription) -> Self {
+        Self {
+            cluster_name: String::new(),
+            cluster: None,
+            sender,
+            founds: false,
+            members: Vec::new(),
+            waiting: Vec::new(),
+            voters: Vec::new(),
+            leader: None,
+            replaced: None,
+            second_addresses: BTreeMap::new(),
+        }
+    }
 }
 
 /// Sends `mine` over a new connection. It has no effect on the other agent if it names no cluster.

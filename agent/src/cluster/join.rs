@@ -100,18 +100,8 @@ pub fn meeting(
     incarnation: Incarnation,
     cluster: Option<ClusterId>,
 ) -> DiscoveryMessage {
-    DiscoveryMessage {
-        cluster_name: identity.cluster_name.clone(),
-        cluster,
-        sender: introduction(identity, incarnation),
-        founds: false,
-        members: Vec::new(),
-        waiting: Vec::new(),
-        voters: Vec::new(),
-        leader: None,
-        replaced: None,
-        second_addresses: BTreeMap::new(),
-    }
+    let unnamed = DiscoveryMessage::of(introduction(identity, incarnation));
+    DiscoveryMessage { cluster_name: identity.cluster_name.clone(), cluster, ..unnamed }
 }
 
 /// The founding event for a met agent without a cluster that may found one. Agents that only join don't count: two

@@ -3,7 +3,7 @@
 //! Seen from inside, a host that has founded a cluster by mistake is healthy. Seeds with the address of a member aren't
 //! asked, so the work of a seed hardly grows with the cluster.
 
-use super::join::{SharedFounding, meeting};
+use super::join::{SharedFounding, introduction};
 use cluster_core::{
     ids::{ClusterId, Incarnation},
     ledger::NodeState,
@@ -147,8 +147,7 @@ impl SeedCheck {
         if is_member {
             return Lead::Home;
         }
-        let mine = meeting(&self.local.identity, self.incarnation, None);
-        let mine = DiscoveryMessage { cluster_name: String::new(), ..mine };
+        let mine = DiscoveryMessage::of(introduction(&self.local.identity, self.incarnation));
         let answer = match describe(peers, seed, &mine).await {
             Ok(answer) => answer,
             Err(error) => return lead_of(&error, peers.tls().is_some_and(Tls::is_managed)),

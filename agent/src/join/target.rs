@@ -22,7 +22,6 @@ use holdfast_peer::{
 };
 use holdfast_transport::{client::Peers, connect_error::ConnectError, resolve::unpin, tls::Tls};
 use std::{
-    collections::BTreeMap,
     net::SocketAddr,
     sync::{Mutex, PoisonError},
     time::Duration,
@@ -202,18 +201,7 @@ fn question(config: &AgentConfig, node: &StoredIdentity) -> DiscoveryMessage {
         session: SessionId(rand::random()),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    DiscoveryMessage {
-        cluster_name: String::new(),
-        cluster: None,
-        sender,
-        founds: false,
-        members: Vec::new(),
-        waiting: Vec::new(),
-        voters: Vec::new(),
-        leader: None,
-        replaced: None,
-        second_addresses: BTreeMap::new(),
-    }
+    DiscoveryMessage::of(sender)
 }
 
 /// Gets a certificate, and saves it in the data directory of `config`.
