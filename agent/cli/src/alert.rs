@@ -8,7 +8,7 @@ use super::{
     session::{Session, pages},
     silence::{self, When},
     table::{Cell, Table},
-    text::{NOTHING, RenderContext, Tone, ago, count, or_dash, word},
+    text::{NOTHING, RenderContext, Tone, ago, clean, count, or_dash, word},
 };
 use clap::Subcommand;
 use holdfast_config::alerting;
@@ -171,7 +171,11 @@ fn read_configuration(file: &Path, may_be_empty: bool) -> Result<ApplyAlertingRe
              `holdfast alert apply --empty`"
         )));
     }
-    Ok(alerting::parse(&name, &text)?)
+    let request = alerting::parse(&name, &text)?;
+    for found in alerting::findings::missing_secret_files(&name, &text) {
+        eprintln!("Warning: {}", clean(&format!("{}: {}; {}", found.place, found.what, found.fix)));
+    }
+    Ok(request)
 }
 
 fn apply_changes(answer: &ApplyAlertingResponse, dry_run: bool) -> String {

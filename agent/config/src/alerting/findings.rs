@@ -24,6 +24,7 @@ use std::{
 
 /// Where a channel's files, variables and programs are needed.
 const EVERY_LEADER: &str = "on every host that may lead";
+const NO_FILE: &str = "there is no file";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
@@ -49,6 +50,14 @@ pub fn findings(file: &str, text: &str, host: &Host<'_>) -> Vec<Finding> {
     // The sort is stable: findings on the same line keep their order.
     lines.sort_by_key(|(line, _)| *line);
     lines.into_iter().map(|(_, finding)| finding).collect()
+}
+
+/// The files with secrets of channels that this host doesn't have. The file's other findings don't stop alerts.
+#[must_use]
+pub fn missing_secret_files(file: &str, text: &str) -> Vec<Finding> {
+    // Variables are the agent's, so those of the caller say nothing.
+    let host = Host { now: WallTime(0), variable: &|_| None };
+    findings(file, text, &host).into_iter().filter(|found| found.what.contains(NO_FILE)).collect()
 }
 
 /// Finds parts that are valid, but surely not meant.
@@ -280,7 +289,7 @@ impl Found<'_> {
         let why = match opened {
             Ok(found) if found.is_file() => return,
             Ok(_) => format!("{path} isn't a file"),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => format!("there is no file {path} on this host"),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => format!("{NO_FILE} {path} on this host"),
             Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {
                 format!("you may not read {path}")
             }

@@ -138,6 +138,14 @@ fn missing_files_variables_and_programs_are_found() {
 }
 
 #[test]
+fn of_all_findings_only_missing_files_are_reported_at_apply() {
+    let text = "[channel.a]\ntype = 'slack'\nurl = { file = '/no/such/url' }\n\
+                [channel.b]\ntype = 'slack'\nurl = { env = 'URL' }\n";
+    let [found] = missing_secret_files("a.toml", text).try_into().unwrap();
+    assert_eq!(found.what, "channel a, url: there is no file /no/such/url on this host");
+}
+
+#[test]
 fn a_mistake_that_apply_would_refuse_is_a_finding() {
     let variable = |_: &str| None;
     let host = Host { now: NOW, variable: &variable };

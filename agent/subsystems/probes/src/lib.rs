@@ -4,6 +4,7 @@
 //! that may hang, such as on a disk or in the resolver, runs in a thread of its own (`thread::run`).
 
 mod address;
+mod channels;
 mod clocks;
 pub mod connect;
 mod connections;
@@ -133,6 +134,7 @@ pub struct NodeProbe {
 
 pub const PROBES: &[NodeProbe] = &[
     address::PROBE,
+    channels::PROBE,
     clocks::PROBE,
     connections::PROBE,
     disk_space::PROBE,
