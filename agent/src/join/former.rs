@@ -6,7 +6,7 @@ use holdfast_cli::CliError;
 use holdfast_common::{clock, limits::LOOP_QUEUE};
 use holdfast_config::AgentConfig;
 use holdfast_node::contacts;
-use holdfast_proto::v1::{GetStatusResponse, NodeState};
+use holdfast_proto::v1::{GetStatusResponse, NodeState, PlanAlertingRequest};
 use holdfast_workload::{
     supervisor::Supervisor,
     units::{disable_all, release_others},
@@ -17,17 +17,31 @@ use tokio::sync::mpsc;
 /// As long as a shutdown of the host waits for workloads.
 const STOP_WITHIN: Duration = Duration::from_secs(600);
 const NAMED_MAX: usize = 5;
+const ALERTING_STAYS: &str = "This host is a cluster of its own, with an alerting configuration. The other cluster \
+                              doesn't get it: apply its file there, if that has none.";
 
 /// Asks, if anything would be lost.
 pub async fn ask(agent: &HostAgent, config: &AgentConfig, is_agreed: bool) -> Result<(), CliError> {
     let consequence = match agent.status(config).await {
-        Some(status) if status.cluster_id.is_some() => consequence(&status),
+        Some(status) if status.cluster_id.is_some() => match consequence(&status) {
+            None if has_alerting(agent, config).await => Some(ALERTING_STAYS.to_owned()),
+            consequence => consequence,
+        },
         _ => consequence_by_files(&config.data_dir),
     };
     match consequence {
         Some(consequence) => super::ask(&consequence, is_agreed).await,
         None => Ok(()),
     }
+}
+
+/// Whether an empty configuration would change anything.
+async fn has_alerting(agent: &HostAgent, config: &AgentConfig) -> bool {
+    let Some(client) = agent.connect(config).await else { return false };
+    let plan = client
+        .plan_alerting(PlanAlertingRequest { configuration: holdfast_config::alerting::parse("", "").ok() })
+        .await;
+    plan.is_ok_and(|plan| plan.result.is_some_and(|result| !result.changes.is_empty()))
 }
 
 fn listed<'a>(names: impl Iterator<Item = &'a String>) -> String {

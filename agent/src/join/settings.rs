@@ -82,7 +82,16 @@ impl Settings {
             flag,
             text,
         }));
-        let config = holdfast_config::load_text(&self.file, &self.text(wanted)?, &context)?;
+        let config = match holdfast_config::load_text(&self.file, &self.text(wanted)?, &context) {
+            Err(error) if self.token.is_none() && error.to_string().contains("there is no [tls]") => {
+                return Err(failed(format!(
+                    "this host needs a certificate of the cluster: run `holdfast token create --role node` there, and add \
+                     --token TOKEN here. For a cluster without certificates, write insecure = true in {}",
+                    self.file.display()
+                )));
+            }
+            loaded => loaded?,
+        };
         if config.tls.is_some() && self.token.is_some() {
             return Err(failed(format!(
                 "{} names certificates in [tls], and the token is of a cluster that makes its own; take [tls] out, or leave \

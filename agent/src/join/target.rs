@@ -218,6 +218,13 @@ async fn enrol(config: &AgentConfig, node: &StoredIdentity, token: &Token) -> Re
         Ok(Err(error)) => return Err(failed(error)),
         Err(_) => {
             let causes = causes.lock().unwrap_or_else(PoisonError::into_inner);
+            if causes.contains("there is no leader") {
+                return Err(failed(format!(
+                    "cluster {} has no leader, so it lets no host in, and nothing was changed. `holdfast status` on one of \
+                     its hosts says why, and what to do",
+                    token.cluster
+                )));
+            }
             return Err(failed(format!(
                 "no agent of cluster {} lets this host in, so nothing was changed: {causes}",
                 token.cluster
@@ -244,8 +251,18 @@ fn check_own_address(config: &AgentConfig) -> Result<(), CliError> {
             cause,
         }));
     }
-    if !listen.grpc.ip().is_loopback() || config.join.seeds.iter().all(|seed| is_loopback(seed)) {
+    let listens_widely = !listen.grpc.ip().is_loopback();
+    if listens_widely && !is_loopback(&listen.advertise)
+        || config.join.seeds.iter().all(|seed| is_loopback(seed))
+    {
         return Ok(());
+    }
+    if listens_widely {
+        return Err(failed(format!(
+            "this agent would announce {}, where other hosts can't reach it; set listen.advertise to this host's address in {}",
+            listen.advertise,
+            file.display()
+        )));
     }
     let fix = match (&config.join.token, &config.tls) {
         (Some(_), _) => "take listen.grpc out of",
