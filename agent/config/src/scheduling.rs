@@ -78,7 +78,10 @@ pub(super) fn schedule(
     if kind.is_some_and(|kind| kind != Kind::Cron) {
         // One error, because the mistake may be the kind.
         let key = ["schedule", "timezone", "missed"].into_iter().find(|key| workload.has(key))?;
-        mistakes.add(workload.bad(key, "only kind = \"cron\" has it; take it out"));
+        mistakes.add(workload.bad(
+            key,
+            "only kind = \"cron\" has it; write that kind, or take it out to run without a schedule",
+        ));
         return None;
     }
     if kind.is_some() && !workload.has("schedule") {

@@ -204,7 +204,10 @@ fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> Workl
 
 fn deadline(kind: Option<Kind>, section: &Section<'_>) -> Result<Option<u64>, FileError> {
     if section.has("deadline") && kind.is_some_and(|kind| !matches!(kind, Kind::Once | Kind::Cron)) {
-        return Err(section.bad("deadline", "only kind = \"once\" and \"cron\" have it; take it out"));
+        return Err(section.bad(
+            "deadline",
+            "only kind = \"once\" and \"cron\" have it; write one of them, or take it out",
+        ));
     }
     time(section, "deadline", 1_000..=LONGEST_WAIT_MS)
 }
@@ -233,7 +236,10 @@ fn replicas(kind: Option<Kind>, section: &Section<'_>, mistakes: &mut Mistakes) 
             mistakes.required(section, "replicas", &KEYS, mistake);
         }
         (Some(_), Some(Some(_))) => {
-            mistakes.add(section.bad("replicas", "only kind = \"replicas\" has it; take it out"));
+            mistakes.add(section.bad(
+                "replicas",
+                "only kind = \"replicas\" has it; write that kind, or take it out for one instance",
+            ));
         }
         _ => {}
     }

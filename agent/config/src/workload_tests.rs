@@ -97,7 +97,7 @@ fn every_mistake_has_an_error() {
         ),
         (
             "schedule = \"* * * * *\"\nexec.command = [\"a\"]",
-            "w.toml:2: workload.web.schedule: only kind = \"cron\" has it; take it out",
+            "w.toml:2: workload.web.schedule: only kind = \"cron\" has it; write that kind, or take it out to run without a schedule",
         ),
         ("driver = \"docker\"", "w.toml:1: [workload.web] has no image; add docker.image = \"NAME:TAG\""),
         (
@@ -114,7 +114,7 @@ fn every_mistake_has_an_error() {
         ),
         (
             "replicas = 2\nexec.command = [\"a\"]",
-            "w.toml:2: workload.web.replicas: only kind = \"replicas\" has it; take it out",
+            "w.toml:2: workload.web.replicas: only kind = \"replicas\" has it; write that kind, or take it out for one instance",
         ),
         (
             "priority = 101\nexec.command = [\"a\"]",

@@ -115,7 +115,7 @@ impl Condition {
                 let Some(first) = errors.errors.first() else {
                     return Err("it has a syntax error".to_owned());
                 };
-                let what = first.msg.lines().next().unwrap_or_default();
+                let what = plain_words(first.msg.lines().next().unwrap_or_default());
                 let (line, column) = (first.pos.0.max(1), first.pos.1.max(1));
                 return Err(format!("it has a syntax error at line {line}, column {column}: {what}"));
             }
@@ -326,6 +326,18 @@ fn sample() -> Alert {
     }
 }
 
+/// The parser's message, or advice if it stopped at a sign that is typed for another one.
+fn plain_words(message: &str) -> &str {
+    let sign = message.strip_prefix("Syntax error: ").unwrap_or(message);
+    match sign.strip_prefix("token recognition error at: '").and_then(|rest| rest.chars().next()) {
+        Some('=') => "write == to compare",
+        Some('&') => "write && for \"and\"",
+        Some('|') => "write || for \"or\"",
+        Some('‘' | '’' | '“' | '”') => "write straight quotes, like 'NodeDead'",
+        _ => message,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -344,6 +356,19 @@ mod tests {
         assert!(!holds("severity < critical"));
         assert!(!holds("labels.workload == 'db'"), "it has no such label");
         assert!(holds("has(labels.zone) && !has(labels.workload)"));
+    }
+
+    #[test]
+    fn a_sign_that_is_typed_for_another_one_is_named() {
+        for (text, advice) in [
+            ("node.size() > 0 && alert = 'NodeDead'", "write == "),
+            ("node.size() > 0 & true", "write && "),
+            ("node.size() > 0 | true", "write || "),
+            ("node.size() > 0 && alert == ‘NodeDead’", "straight quotes"),
+        ] {
+            let error = Condition::compile(text).err().unwrap();
+            assert!(error.contains(advice), "{text}: {error}");
+        }
     }
 
     #[test]
