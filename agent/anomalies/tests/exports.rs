@@ -161,7 +161,8 @@ fn an_ambiguous_reading_names_the_flag_that_chooses_the_other() {
         let found = report(&text);
         assert_eq!(first(&found), (taken.0, Some(taken.1)), "{text}");
         assert!(found.to_string().contains(flag), "{found}");
-        let chosen = analyze_with(text.as_bytes(), &options).unwrap();
+        let mut chosen = analyze_with(text.as_bytes(), &options).unwrap();
+        chosen.notes.retain(|note| !note.contains("too few values"));
         assert_eq!((first(&chosen), chosen.notes), ((other.0, Some(other.1)), vec![]), "{text}");
     }
 }
@@ -270,6 +271,6 @@ fn a_guessed_encoding_is_named() {
     ];
     for (header, column, encoding) in headers {
         let report = analyze_with(&[header, rows.as_bytes()].concat(), &Options::default()).unwrap();
-        assert!(report.to_string().contains(column) && report.notes[0].contains(encoding), "{report}");
+        assert!(report.column.as_deref() == Some(column) && report.notes[0].contains(encoding), "{report}");
     }
 }

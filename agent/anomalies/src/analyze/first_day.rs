@@ -9,8 +9,8 @@ const FAR: f64 = 12.0;
 const MOST: f64 = 0.05;
 /// Outliers in more groups than this are usual in a series that otherwise rests.
 const GROUPS: usize = 2;
-/// With fewer values nothing is said.
-const VALUES: usize = 30;
+/// A series with fewer values isn't judged.
+pub(super) const VALUES: usize = 30;
 /// The rarity of what is just far enough: worth a look.
 const RARITY: f64 = 3.0;
 

@@ -1,8 +1,10 @@
 //! Finds the anomalies of a table of times and values: `holdfast analyze metrics FILE`.
 
 mod counter;
+mod coverage;
 mod first_day;
 mod level;
+mod noise;
 mod options;
 mod report;
 mod summer_time;
@@ -13,6 +15,7 @@ pub use report::{Anomaly, Point, Report, Series, Time};
 pub use table::{InputError, MAX_BYTES, MAX_ROWS};
 
 use crate::{Detector, Score, Settings};
+use coverage::Coverage;
 use table::Table;
 
 /// A time in ms, its value if it has one, and the detector's answer.
@@ -34,6 +37,7 @@ pub fn analyze_with(bytes: &[u8], options: &Options) -> Result<Report, InputErro
     let points = times.iter().zip(&values).map(point).collect();
     let mut report = Report { column, others, notes, points, ..Report::default() };
     let (has_several, mut repeated_hour) = (series.len() > 1, None);
+    let mut coverage = Coverage::default();
     for (number, (name, mut rows)) in (0..).zip(series) {
         // Rows of the same time stay in the order of the table, whose first row may be the newest.
         if rows.first().map(|row| times[*row]) > rows.last().map(|row| times[*row]) {
@@ -48,6 +52,11 @@ pub fn analyze_with(bytes: &[u8], options: &Options) -> Result<Report, InputErro
         let elapsed = unfolded.as_ref().map_or(&written, |unfolded| &unfolded.times);
         let own: Vec<Option<f64>> = rows.iter().map(|row| values[*row]).collect();
         let (order, found) = judge(&written, elapsed, &own);
+        coverage.add(
+            has_several.then_some(name.as_str()),
+            order.iter().map(|place| (written[*place], own[*place])),
+            &found,
+        );
         for (place, scored) in order.into_iter().zip(&found.points) {
             let point = &mut report.points[rows[place]];
             (point.score, point.series) = (scored.score, has_several.then_some(number));
@@ -74,6 +83,8 @@ pub fn analyze_with(bytes: &[u8], options: &Options) -> Result<Report, InputErro
             times.len()
         ));
     }
+    report.notes.extend(coverage.notes());
+    report.judged = coverage.judged;
     Ok(report)
 }
 
@@ -95,7 +106,7 @@ fn judge(times: &[i64], elapsed: &[i64], values: &[Option<f64>]) -> (Vec<usize>,
     };
     let mut scored: Vec<Row> = rows.iter().map(score).collect();
     let learnt = first_day::judge(&mut scored);
-    let mut report = Report::new(scored.into_iter(), is_counter);
+    let mut report = Report::new(&scored, is_counter);
     // The scores of rows only rest on those before them.
     report.points[..learnt].iter_mut().for_each(|point| point.score = 0.0);
     (rows.into_iter().map(|(place, _)| place).collect(), report)

@@ -1,13 +1,14 @@
 //! What `analyze` found, as JSON and as text.
 
-use crate::{Kind, Score, median::median};
+use super::{Row, noise::Noise};
+use crate::{Kind, median::median};
 use jiff::Timestamp;
 use jiff::fmt::temporal::DateTimePrinter;
 use serde::{Serialize, Serializer};
 use std::fmt::{self, Display, Formatter};
 
 /// The score from which on a row begins an anomaly.
-const MIN_SCORE: f64 = 0.5;
+pub(super) const MIN_SCORE: f64 = 0.5;
 
 /// Anomalies with less time between them are one.
 const MERGE_MS: i64 = 3 * 3_600_000;
@@ -87,7 +88,7 @@ pub struct Report {
     pub column: Option<String>,
     /// Other columns with numbers.
     pub others: Vec<String>,
-    /// Which reading was taken where the table has several, and how to choose another.
+    /// Which reading was taken where the table has several, and how to choose another. Also what couldn't be judged.
     pub notes: Vec<String>,
     /// Empty if the table is one series.
     pub series: Vec<Series>,
@@ -97,12 +98,15 @@ pub struct Report {
     /// Every row in its order.
     pub points: Vec<Point>,
     pub anomalies: Vec<Anomaly>,
+    /// How many values each series has that is long enough to judge.
+    #[serde(skip)]
+    pub(super) judged: Vec<usize>,
 }
 
 impl Report {
-    pub(super) fn new(scored: impl Iterator<Item = (i64, Option<f64>, Score)>, counter: bool) -> Report {
+    pub(super) fn new(scored: &[Row], counter: bool) -> Report {
         let mut report = Report { counter, ..Report::default() };
-        for (at_ms, value, score) in scored {
+        for &(at_ms, value, score) in scored {
             let at = Time(at_ms);
             report.points.push(Point { at, value, score: score.score, series: None });
             if let (Some(kind), Some(value), Some(expected)) = (score.kind, score.value, score.expected) {
@@ -121,6 +125,10 @@ impl Report {
                     summary,
                 });
             }
+        }
+        if !report.anomalies.is_empty() {
+            let noise = Noise::of(scored);
+            report.anomalies.retain(|anomaly| !noise.explains(anomaly));
         }
         for anomaly in &mut report.anomalies {
             match anomaly.kind {
@@ -247,12 +255,16 @@ impl Display for Report {
             writeln!(f, "{note}")?;
         }
         if self.anomalies.is_empty() {
+            // The notes say why nothing was judged.
+            if self.judged.is_empty() {
+                return Ok(());
+            }
             let series = if self.series.is_empty() {
                 String::new()
             } else {
-                format!(" of {} series", self.series.len())
+                format!(" of {} series", self.judged.len())
             };
-            return writeln!(f, "No anomalies in {} values{series}.", self.points.len());
+            return writeln!(f, "No anomalies in {} values{series}.", self.judged.iter().sum::<usize>());
         }
         if self.series.iter().any(|series| series.counter != self.counter) {
             writeln!(f, "Some series are counters, so their growth is judged.")?;

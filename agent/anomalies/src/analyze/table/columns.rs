@@ -55,7 +55,7 @@ impl<'g> Column<'g> {
     }
 
     pub(super) fn decimal(&self) -> Option<Decimal> {
-        self.cells.iter().find_map(|cell| number::decimal_of(cell)).filter(|_| self.has_numbers())
+        number::usual_decimal(&self.cells).filter(|_| self.has_numbers())
     }
 
     fn varies(&self) -> bool {

@@ -10,6 +10,7 @@ mod json;
 mod layout;
 mod names;
 mod number;
+mod order;
 mod series;
 mod time;
 mod unit;
@@ -155,7 +156,7 @@ pub(super) fn read(bytes: &[u8], options: &Options) -> Result<Table, InputError>
     let series = groups.series(&layout)?;
     let decimal = candidates.iter().find_map(|column| columns[*column].decimal());
     let around = Surroundings { locale, is_comma_separated: grid.separator == b',', decimal };
-    let values = read_values(&layout.cells(value), &series, around, options, &mut notes);
+    let values = read_values(&layout, value, &series, around, options, &mut notes);
     let values = values.map_err(|error| error.locate(&layout))?;
     let others: Vec<String> = candidates.iter().map(|column| layout.label(*column)).collect();
     let column = (layout.header.is_some() || !others.is_empty()).then(|| layout.label(value));
@@ -231,13 +232,15 @@ fn group(
 }
 
 fn read_values(
-    cells: &[&str],
+    layout: &Layout<'_>,
+    column: usize,
     series: &[(String, Vec<usize>)],
     around: Surroundings,
     options: &Options,
     notes: &mut Vec<String>,
 ) -> Result<Vec<Option<f64>>, CellError> {
-    let decimal = options.decimal.map_or_else(|| number::choose_decimal(cells, around, notes), Ok)?;
+    let (cells, line) = (&layout.cells(column), |row: usize| layout.rows[row].line);
+    let decimal = options.decimal.map_or_else(|| number::choose_decimal(cells, line, around, notes), Ok)?;
     let mut values = number::read_column(cells, decimal, options.decimal.is_some(), notes)?;
     if values.iter().all(Option::is_none) {
         notes.push("The column with the values is empty.".to_owned());

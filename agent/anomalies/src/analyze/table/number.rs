@@ -25,6 +25,8 @@ const MISSING: [&str; 16] = [
 ];
 /// A longer text after a number isn't a unit.
 const MAX_UNIT_BYTES: usize = 16;
+/// Cells that show their decimal sign may be strays if each has more ambiguous cells than this against it.
+const AMBIGUOUS_PER_STRAY: usize = 20;
 
 pub(super) fn is_missing(text: &str) -> bool {
     MISSING.iter().any(|missing| text.eq_ignore_ascii_case(missing)) || is_spreadsheet_error(text)
@@ -133,8 +135,22 @@ impl Decimal {
 }
 
 /// The decimal sign that this cell shows for sure.
-pub(super) fn decimal_of(cell: &str) -> Option<Decimal> {
+fn decimal_of(cell: &str) -> Option<Decimal> {
     Decimal::of(&split(cell).0).filter(|_| is_number(cell))
+}
+
+/// Whether the cell is a number with either decimal sign: `1,234`.
+fn is_ambiguous(cell: &str) -> bool {
+    cell.contains([',', '.']) && Decimal::of(&split(cell).0).is_none() && is_number(cell)
+}
+
+/// The decimal sign that most cells show. `None` if the cells that show one may be strays.
+pub(super) fn usual_decimal(cells: &[&str]) -> Option<Decimal> {
+    let count = |decimal| (cells.iter().filter(|cell| decimal_of(cell) == Some(decimal)).count(), decimal);
+    let (shown, decimal) =
+        [Decimal::Comma, Decimal::Point].map(count).into_iter().max_by_key(|(shown, _)| *shown)?;
+    let ambiguous = cells.iter().filter(|cell| is_ambiguous(cell)).count();
+    (shown > 0 && shown * AMBIGUOUS_PER_STRAY >= ambiguous).then_some(decimal)
 }
 
 /// What the rest of the table says about numbers such as `1,234`.
@@ -146,47 +162,64 @@ pub(super) struct Surroundings {
     pub decimal: Option<Decimal>,
 }
 
-/// The decimal sign for the cells that don't show theirs.
+/// The decimal sign for the cells that don't show theirs. `line` gives the line of a row.
 pub(super) fn choose_decimal(
     cells: &[&str],
+    line: impl Fn(usize) -> u32,
     around: Surroundings,
     notes: &mut Vec<String>,
 ) -> Result<Decimal, CellError> {
-    let is_open =
-        |cell: &&str| cell.contains([',', '.']) && Decimal::of(&split(cell).0).is_none() && is_number(cell);
-    let Some(row) = cells.iter().position(is_open) else { return Ok(Decimal::Point) };
+    let Some(row) = cells.iter().position(|cell| is_ambiguous(cell)) else { return Ok(Decimal::Point) };
     let (digits, shown) = (split(cells[row]).0, quoted(cells[row]));
-    let example = |decimal| cells.iter().find(|cell| decimal_of(cell) == Some(decimal));
-    match (example(Decimal::Point), example(Decimal::Comma)) {
+    let example = |decimal| cells.iter().position(|cell| decimal_of(cell) == Some(decimal));
+    let stray = match (example(Decimal::Point), example(Decimal::Comma)) {
         (Some(point), Some(comma)) => {
-            let (point, comma) = (quoted(point), quoted(comma));
+            let (point, comma) = (quoted(cells[point]), quoted(cells[comma]));
             let cause = format!(
                 "{shown} is ambiguous, as the column has both {point} and {comma}: use one decimal sign in all rows"
             );
             return Err(CellError { row, cause });
         }
-        (Some(_), None) => return Ok(Decimal::Point),
-        (None, Some(_)) => return Ok(Decimal::Comma),
-        (None, None) => {}
+        (Some(row), None) => Some((row, Decimal::Point)),
+        (None, Some(row)) => Some((row, Decimal::Comma)),
+        (None, None) => None,
+    };
+    if let Some(decimal) = usual_decimal(cells) {
+        return Ok(decimal);
     }
     let written = if digits.contains(',') { Decimal::Comma } else { Decimal::Point };
     let is_plain =
         written == Decimal::Point && !matches!(around.locale, Locale::Continental | Locale::Semicolons);
     // 987 beside 1,012.
-    let has_hundreds =
-        cells.iter().any(|cell| split(cell).0.parse::<u16>().is_ok_and(|n| (100..1000).contains(&n)));
-    let decimal = match around.decimal {
-        Some(decimal) if decimal == written => return Ok(decimal),
-        Some(decimal) => decimal,
-        None if is_plain && (around.is_comma_separated || !has_hundreds) => return Ok(Decimal::Point),
-        None if has_hundreds => written.other(),
-        None if around.locale == Locale::Continental => Decimal::Comma,
-        None if around.is_comma_separated => Decimal::Point,
-        None => written,
+    let hundreds =
+        cells.iter().filter(|cell| split(cell).0.parse::<u16>().is_ok_and(|n| (100..1000).contains(&n)));
+    let has_hundreds = hundreds.count() > usize::from(stray.is_some());
+    let (likely, is_sure) = match around.decimal {
+        Some(decimal) => (decimal, decimal == written),
+        None if is_plain && (around.is_comma_separated || !has_hundreds) => (Decimal::Point, true),
+        None if has_hundreds => (written.other(), false),
+        None if around.locale == Locale::Continental => (Decimal::Comma, false),
+        None if around.is_comma_separated => (Decimal::Point, false),
+        None => (written, false),
+    };
+    let (decimal, reason) = match stray {
+        None if is_sure => return Ok(likely),
+        None => (likely, String::new()),
+        Some((_, own)) if own == likely => return Ok(likely),
+        Some((row, own)) => (
+            // Only the other values of the column outweigh a cell that shows its sign.
+            if has_hundreds && own == written { likely } else { own },
+            format!(
+                " Line {} has {}, but hardly any other row shows a decimal {}.",
+                line(row),
+                quoted(cells[row]),
+                own.name()
+            ),
+        ),
     };
     let value = |decimal: Decimal| decimal.parse(&digits).unwrap_or_default();
     notes.push(format!(
-        "The decimal sign is ambiguous: {shown} is read as {}. --decimal {} reads {}.",
+        "The decimal sign is ambiguous: {shown} is read as {}. --decimal {} reads {}.{reason}",
         value(decimal),
         decimal.other().name(),
         value(decimal.other())
@@ -264,7 +297,7 @@ mod tests {
         let locale = if is_comma_separated { Locale::Unknown } else { Locale::Semicolons };
         let around = Surroundings { locale, is_comma_separated, decimal: None };
         let read = || {
-            let decimal = choose_decimal(cells, around, &mut Vec::new())?;
+            let decimal = choose_decimal(cells, |_| 0, around, &mut Vec::new())?;
             let mut values = read_column(cells, decimal, false, &mut Vec::new())?;
             unify_units(cells, &(0..cells.len()).collect::<Vec<_>>(), &mut values)?;
             Ok(values.into_iter().flatten().collect())

@@ -1,16 +1,16 @@
 //! Reads a column of times. Of several readings, it takes the one that is plausible for the whole column.
 
 use super::date::{self, DAY_MS, HOUR_MS, Parts};
-use super::{CellError, Locale, number, quoted};
+use super::{CellError, Locale, number, order, quoted};
 use crate::analyze::{DateOrder, Decimal, Options, TimeUnit};
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
 use std::ops::Range;
 
 /// The years 1990 to 2099. A number is only taken for a time within them.
 const PLAUSIBLE_MS: Range<i64> = 631_152_000_000..4_102_444_800_000;
-/// The years 2010 to 2039. They are likelier than others for a year of two digits.
-const RECENT_MS: Range<i64> = 1_262_304_000_000..2_208_988_800_000;
 const DECADE_MS: u64 = 3652 * DAY_MS.unsigned_abs();
+/// So many cells tell how a column writes its times.
+const SAMPLE_CELLS: usize = 51;
 /// The number that spreadsheets have for 1970-01-01.
 const EXCEL_1970: f64 = 25_569.0;
 const EPOCH_UNITS: [TimeUnit; 4] =
@@ -95,7 +95,7 @@ fn compact(cell: &str) -> Option<i64> {
     [0, 2, 4, 6, 9].contains(&clock.len()).then_some(midnight + clock_ms)
 }
 
-fn iso(cell: &str) -> Option<i64> {
+pub(super) fn iso(cell: &str) -> Option<i64> {
     // Digits alone may be any number.
     if !cell.contains('-') {
         return None;
@@ -116,12 +116,12 @@ pub(super) fn read_column(
     options: &Options,
     notes: &mut Vec<String>,
 ) -> Result<Vec<i64>, CellError> {
+    let add_clock = |row: usize, at: Option<i64>| {
+        Some(at? + clocks.map_or(0, |clocks| clocks[row]))
+            .filter(|at| Timestamp::from_millisecond(*at).is_ok())
+    };
     let read = |parse: &dyn Fn(&str) -> Option<i64>| -> Result<Vec<i64>, usize> {
-        let at = |(row, cell): (usize, &&str)| {
-            let at = parse(cell).map(|at| at + clocks.map_or(0, |clocks| clocks[row]));
-            at.filter(|at| Timestamp::from_millisecond(*at).is_ok()).ok_or(row)
-        };
-        cells.iter().enumerate().map(at).collect()
+        cells.iter().enumerate().map(|(row, cell)| add_clock(row, parse(cell)).ok_or(row)).collect()
     };
     let first = cells.first().copied().unwrap_or_default();
     if first.contains("E+") && first.len() <= "1.68290E+09".len() && cells.get(1..3) == Some(&[first; 2]) {
@@ -131,9 +131,10 @@ pub(super) fn read_column(
         );
         return Err(CellError { row: 0, cause });
     }
-    let times = match (Form::of(first).map(|(form, _)| form), options.time_unit) {
+    let times = match (usual_form(cells), options.time_unit) {
         (Some(Form::Text), _) => {
-            read_dates(cells, |order| read(&|cell| text(cell, order)), locale, options, notes)
+            let time = |order, row: usize| add_clock(row, text(cells[row], order));
+            Ok(order::read_dates(cells, time, locale, options, notes)?)
         }
         (_, Some(unit)) => read(&|cell| count(cell, unit)),
         // Seconds since 1970 may look like a compact date by chance.
@@ -165,6 +166,15 @@ pub(super) fn read_column(
     Ok(times)
 }
 
+/// The form of most of the first cells, or else that of the first one.
+fn usual_form(cells: &[&str]) -> Option<Form> {
+    let forms: Vec<Option<Form>> =
+        cells.iter().take(SAMPLE_CELLS).map(|cell| Some(Form::of(cell)?.0)).collect();
+    let is_usual =
+        |form: &Form| forms.iter().filter(|other| **other == Some(*form)).count() * 2 > forms.len();
+    forms.iter().flatten().copied().find(is_usual).or(*forms.first()?)
+}
+
 /// Reads numbers that are too small for dates as seconds.
 fn read_elapsed(cells: &[&str], notes: &mut Vec<String>) -> Result<Vec<i64>, usize> {
     let seconds = |cell: &str| count(cell, TimeUnit::Seconds).filter(|at| *at < PLAUSIBLE_MS.start);
@@ -178,7 +188,7 @@ fn read_elapsed(cells: &[&str], notes: &mut Vec<String>) -> Result<Vec<i64>, usi
     times
 }
 
-fn cause(cell: &str, row: usize, options: &Options) -> String {
+pub(super) fn cause(cell: &str, row: usize, options: &Options) -> String {
     let shown = quoted(cell);
     if cell.is_empty() {
         return "the time is empty: fill it in, or delete the row".to_owned();
@@ -199,113 +209,8 @@ fn cause(cell: &str, row: usize, options: &Options) -> String {
     }
 }
 
-/// The times in one order of day, month and year.
-struct Reading {
-    order: DateOrder,
-    times: Vec<i64>,
-    /// How many steps go against the direction of the table.
-    disorder: usize,
-    /// Whether a step is much longer than the usual one.
-    has_gaps: bool,
-    span: i64,
-}
-
-impl Reading {
-    fn new(order: DateOrder, times: Vec<i64>) -> Self {
-        let rises = times.windows(2).filter(|pair| pair[0] < pair[1]).count();
-        let falls = times.windows(2).filter(|pair| pair[0] > pair[1]).count();
-        let mut sorted = times.clone();
-        sorted.sort_unstable();
-        sorted.dedup();
-        let mut steps: Vec<i64> = sorted.windows(2).map(|pair| pair[1] - pair[0]).collect();
-        steps.sort_unstable();
-        // Only a gap of days can come from a wrong order. So can days that are read as years.
-        let has_gaps = steps
-            .last()
-            .is_some_and(|longest| *longest > (2 * steps[steps.len() / 2] + 7 * DAY_MS).min(364 * DAY_MS));
-        Self { order, times, disorder: rises.min(falls), has_gaps, span: steps.iter().sum() }
-    }
-
-    /// What speaks against this reading.
-    fn flaws(&self) -> (bool, usize) {
-        (self.has_gaps, self.disorder)
-    }
-}
-
-/// Reads the dates in each order, and chooses. The error is the first row that no order gets past.
-fn read_dates(
-    cells: &[&str],
-    read: impl Fn(DateOrder) -> Result<Vec<i64>, usize>,
-    locale: Locale,
-    options: &Options,
-    notes: &mut Vec<String>,
-) -> Result<Vec<i64>, usize> {
-    let open = |(row, cell): (usize, &&str)| {
-        let parts = iso(cell).is_none().then(|| Parts::of(cell))??;
-        parts.needs_order().then_some((row, parts))
-    };
-    let (None, Some((row, parts))) = (options.date_order, cells.iter().enumerate().find_map(open)) else {
-        return read(options.date_order.unwrap_or(DateOrder::Ymd));
-    };
-    let (mut readings, mut furthest) = (Vec::new(), 0);
-    for order in DateOrder::ALL {
-        match read(order) {
-            Ok(times) => readings.push(Reading::new(order, times)),
-            Err(row) => furthest = furthest.max(row),
-        }
-    }
-    let (custom, is_sure) = custom(&parts, locale);
-    let likely = custom.unwrap_or(DateOrder::Mdy);
-    // Dates without times may be days as well as months, so the shorter span says less than the custom.
-    let follows_custom =
-        is_sure || custom.is_some() && readings.iter().all(|reading| is_daily(&reading.times));
-    readings.sort_by_key(|reading| {
-        let is_unusual = reading.order != likely;
-        let is_remote = !is_sure && !RECENT_MS.contains(&reading.times[0]);
-        (reading.flaws(), is_remote, follows_custom && is_unusual, reading.span, is_unusual)
-    });
-    let mut readings = readings.into_iter();
-    let best = readings.next().ok_or(furthest)?;
-    let is_rival = |other: &Reading| {
-        let is_unheard_of =
-            other.order == DateOrder::Ymd && other.span > best.span || is_sure && best.order == likely;
-        other.times != best.times && !is_unheard_of && (best.has_gaps || other.flaws() == best.flaws())
-    };
-    let rivals: Vec<Reading> = readings.filter(is_rival).collect();
-    if let Some(rival) = rivals.first() {
-        let row = (row..cells.len()).find(|row| best.times[*row] != rival.times[*row]).unwrap_or(row);
-        let other = |rival: &Reading| {
-            format!(" --date-order {} reads {}.", rival.order.name(), day(rival.times[row]))
-        };
-        let others: String = rivals.iter().map(other).collect();
-        notes.push(format!(
-            "The order of day and month is ambiguous: {} is read as {}.{others}",
-            quoted(cells[row]),
-            day(best.times[row])
-        ));
-    }
-    Ok(best.times)
-}
-
-fn is_daily(times: &[i64]) -> bool {
-    times.iter().all(|at| (at - times[0]) % DAY_MS == 0)
-}
-
-/// The order that is usual for dates and tables like this one, and whether there are hardly any exceptions.
-fn custom(date: &Parts, locale: Locale) -> (Option<DateOrder>, bool) {
-    match (locale, date.separator) {
-        (Locale::Perfmon, _) => (Some(DateOrder::Mdy), true),
-        (_, Some('年' | '년')) => (Some(DateOrder::Ymd), true),
-        (Locale::EastAsian, _) => (Some(DateOrder::Ymd), false),
-        (_, Some('.')) => (Some(DateOrder::Dmy), true),
-        (Locale::Semicolons, _) if date.is_pm.is_some() => (Some(DateOrder::Mdy), false),
-        (Locale::Continental | Locale::Semicolons, _) | (_, Some('-')) => (Some(DateOrder::Dmy), false),
-        _ => (None, false),
-    }
-}
-
 /// `1 May 2023`.
-fn day(at_ms: i64) -> String {
+pub(super) fn day(at_ms: i64) -> String {
     Timestamp::from_millisecond(at_ms).map(|at| at.strftime("%-d %B %Y").to_string()).unwrap_or_default()
 }
 
