@@ -95,6 +95,9 @@ fn feed(file: &Path, analyzer: &mut Analyzer) -> Result<(), CliError> {
     {
         if std::mem::take(&mut is_first) {
             refuse_compressed(&piece, file)?;
+            if let Some(cause) = holdfast_logs::analyze::describe_binary(&piece) {
+                return Err(CliError::Failed(format!("{} {cause}", file.display())));
+            }
         }
         analyzer.read(&piece);
         piece.clear();

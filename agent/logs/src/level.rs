@@ -56,6 +56,58 @@ impl Level {
         })
     }
 
+    /// Reads the level in a column of an export: also the names of Zabbix, and those of Windows in other languages.
+    pub(crate) fn parse_exported(name: &str) -> Option<Level> {
+        Level::parse(name).or_else(|| {
+            Some(match &*name.to_lowercase() {
+                "ausführlich" | "commentaires" | "detallado" | "подробно" | "详细" | "詳細" => {
+                    Level::Trace
+                }
+                "informationen" | "informations" | "información" | "informazioni" | "informações"
+                | "informatie" | "informacje" | "сведения" | "信息" | "情報" | "정보" | "not classified"
+                | "audit success" | "successaudit" => Level::Info,
+                "warnung"
+                | "avertissement"
+                | "advertencia"
+                | "avviso"
+                | "aviso"
+                | "waarschuwing"
+                | "ostrzeżenie"
+                | "предупреждение"
+                | "警告"
+                | "경고"
+                | "audit failure"
+                | "failureaudit" => Level::Warning,
+                "fehler" | "erreur" | "errore" | "erro" | "fout" | "błędy" | "błąd" | "ошибка" | "错误"
+                | "エラー" | "오류" | "average" | "high" => Level::Error,
+                "kritisch"
+                | "critique"
+                | "crítico"
+                | "critico"
+                | "kritiek"
+                | "krytyczne"
+                | "критический"
+                | "关键"
+                | "重大"
+                | "위험"
+                | "disaster" => Level::Critical,
+                _ => return None,
+            })
+        })
+    }
+
+    /// The number in `Level` of an event of Windows.
+    pub(crate) fn from_windows(number: u64) -> Option<Level> {
+        Some(match number {
+            1 => Level::Critical,
+            2 => Level::Error,
+            3 => Level::Warning,
+            0 | 4 => Level::Info,
+            5 => Level::Trace,
+            _ => return None,
+        })
+    }
+
     /// The severity in the priority that precedes a syslog message, as in `<13>`.
     pub fn from_syslog(priority: u32) -> Level {
         match priority % 8 {

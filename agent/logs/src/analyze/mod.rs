@@ -3,7 +3,9 @@
 //! Memory depends on the limits of [`Miner`](crate::Miner), not on the size of the file. Only the ids of all lines, if
 //! asked for, take four bytes a line.
 
+mod binary;
 mod causes;
+mod date_order;
 mod report;
 
 use std::collections::HashMap;
@@ -11,12 +13,13 @@ use std::collections::HashMap;
 use holdfast_common::terminal::LineEnd;
 
 pub use crate::records::Format;
+pub use binary::describe_binary;
 pub use report::{KnownCause, Report, TemplateSummary};
 
 use crate::container::{Assembler, Stored, Stream, Whole};
 use crate::join::Follower;
 use crate::known::Severity;
-use crate::line::{timestamp, trouble};
+use crate::line::trouble;
 use crate::miner::{Limits, Miner, TemplateId};
 use crate::{Level, Line, Reader, Rules, Time, join};
 
@@ -63,6 +66,7 @@ struct State {
     last_at: Option<i64>,
     assumes_utc: bool,
     assumes_month_first: bool,
+    date_order: date_order::DateOrder,
     causes: causes::Causes,
     lines: Vec<u32>,
 }
@@ -90,6 +94,7 @@ impl Analyzer {
             last_at: None,
             assumes_utc: false,
             assumes_month_first: false,
+            date_order: date_order::DateOrder::default(),
             causes: causes::Causes::default(),
             lines: Vec::new(),
         };
@@ -131,6 +136,20 @@ const UNNAMED: u32 = u32::MAX - 2;
 impl State {
     /// `ends_line`: false for text that is overwritten. It is analysed, too, but lines keep the numbers that editors show.
     fn add(&mut self, text: &str, ends_line: bool) {
+        if !self.date_order.hold(text, ends_line) {
+            self.add_held();
+            self.add_line(text, ends_line);
+        }
+    }
+
+    /// Adds the lines that waited for the order of day and month.
+    fn add_held(&mut self) {
+        for (text, ends_line) in self.date_order.release() {
+            self.add_line(&text, ends_line);
+        }
+    }
+
+    fn add_line(&mut self, text: &str, ends_line: bool) {
         self.line_count += 1;
         let added = self.assembler.add(text);
         if self.options.lines && ends_line {
@@ -158,9 +177,9 @@ impl State {
         } else {
             self.finish_event();
             self.assumes_utc |= matches!(time, Some(Time::Local(_) | Time::Yearless { .. }));
-            self.assumes_month_first |=
-                matches!(time, Some(Time::Local(_))) && timestamp::has_ambiguous_date(text);
-            let at = time.and_then(|time| time.millis(self.options.written_at));
+            let ordered = time.map(|time| self.date_order.apply(text, time));
+            self.assumes_month_first |= ordered.is_some_and(|(_, is_assumed)| is_assumed);
+            let at = ordered.and_then(|(time, _)| time.millis(self.options.written_at));
             // An exception without a header is about as old as the event before it.
             let at = at.or(self.event_at.filter(|_| line.begins_trace));
             self.event.clear();
@@ -216,6 +235,7 @@ impl State {
     }
 
     fn finish(mut self) -> Report {
+        self.add_held();
         while let Some(whole) = self.assembler.take_begun() {
             self.add_whole(&whole);
         }

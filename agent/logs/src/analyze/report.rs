@@ -24,7 +24,7 @@ pub struct Report {
     pub last_at: Option<String>,
     /// Whether there are times without a time zone. They are read as UTC.
     pub assumes_utc: bool,
-    /// Whether there are dates such as 01/05/2023. They are read with the month first.
+    /// Whether there are dates such as 01/05/2023 whose order no other date proves. They are read with the month first.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub assumes_month_first: bool,
     /// The code page in which lines were read that aren't Unicode.
@@ -141,6 +141,7 @@ impl fmt::Display for Report {
         }
         match self.format {
             Some(Format::Array) => writeln!(f, "The file is read as a JSON array. Each record is a line.")?,
+            Some(Format::Objects) => writeln!(f, "The file is read as JSON objects. Each record is a line.")?,
             Some(Format::Table) => {
                 writeln!(f, "The file is read as a table. Lines are those of its messages.")?
             }

@@ -208,3 +208,12 @@ fn the_text_form_says_that_times_are_read_as_utc() {
         assert_eq!(report.to_string().contains("are read as UTC"), expected, "{time}");
     }
 }
+
+#[test]
+fn a_binary_file_is_described() {
+    assert!(super::describe_binary(b"PK\x03\x04\x14\0").unwrap().contains("save the sheet as CSV"));
+    assert!(super::describe_binary(&(1..=255).cycle().take(2000).collect::<Vec<u8>>()).is_some());
+    for text in [&b""[..], b"\0\0\0\0\0\0ready\n", b"8=FIX\x019=5\x0135=0\x01", b"\xff\xfe\x10\x04\n\0"] {
+        assert_eq!(super::describe_binary(text), None);
+    }
+}

@@ -43,6 +43,8 @@ pub(super) fn parse(text: &str) -> Line<'_> {
     } else if timed && is_number {
         // A message that begins with a large number.
         return Line { message: before.into(), ..Line::default() };
+    } else if timed {
+        line.level = line.level.or_else(|| level_after_names(rest));
     }
     line.message = rest.trim_start().into();
     line
@@ -232,6 +234,17 @@ fn read_syslog<'a>(rest: &mut &'a str, line: &mut Line<'a>, named: bool) -> bool
 fn stated_level(message: &str) -> Option<Level> {
     let word = first_word(message).trim_matches(['[', ']', '<', '>', '(', ')', ':']);
     word.bytes().all(|c| c.is_ascii_uppercase()).then(|| Level::parse(word)).flatten()
+}
+
+/// The level in `billing worker-1 [ERROR] message`. Plain words may be a message, so all of it stays in the message.
+fn level_after_names(text: &str) -> Option<Level> {
+    let is_name = |word: &&str| !word.contains(['"', '\'', '=']);
+    text.split_ascii_whitespace().take(MAX_WORDS).take_while(is_name).find_map(|word| {
+        let name = word.trim_end_matches(':').strip_prefix('[')?.strip_suffix(']')?;
+        // In lower case, `[config]` and `[log]` name a part of the program.
+        let is_plain = name.eq_ignore_ascii_case("info") || name.bytes().all(|c| c.is_ascii_uppercase());
+        Level::parse(name).filter(|&level| is_plain || level != Level::Info)
+    })
 }
 
 /// Splits `program[pid]: message`. A version may follow the name of the program.

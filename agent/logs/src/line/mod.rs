@@ -1,7 +1,7 @@
 //! Recognises what stands before the message of a log line, without configuration.
 
 mod header;
-mod structured;
+pub(crate) mod structured;
 pub(crate) mod timestamp;
 pub(crate) mod trouble;
 

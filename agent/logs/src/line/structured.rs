@@ -19,12 +19,16 @@ pub(super) fn parse(text: &str) -> Option<Line<'_>> {
 
 /// What a field of a structured line says, by its usual names.
 #[derive(Clone, Copy, PartialEq)]
-enum Field {
+pub(crate) enum Field {
     Message,
     /// Counts without a message only: a template of it, or a field that other loggers use for something else.
     OtherMessage,
     Time,
+    /// The time of an event of Windows, whose levels have their own numbers.
+    WindowsTime,
     Level,
+    /// `LevelDisplayName` or `EntryType` of Windows. It counts before `Level`.
+    WindowsLevel,
     /// 0 to 7, as in syslog.
     Priority,
     Error,
@@ -40,7 +44,7 @@ enum Field {
 /// The longest name of a field, in bytes.
 const MAX_FIELD: usize = 20;
 
-fn field(name: &str) -> Option<Field> {
+pub(crate) fn field(name: &str) -> Option<Field> {
     // Only the journal writes it so. Elsewhere, a priority may be that of an order.
     if name == "PRIORITY" {
         return Some(Field::Priority);
@@ -65,6 +69,8 @@ fn field(name: &str) -> Option<Field> {
         | b"__realtime_timestamp" => Field::Time,
         b"level" | b"severity" | b"lvl" | b"log.level" | b"loglevel" | b"levelname" | b"@level" | b"@l"
         | b"severity_text" | b"severitytext" => Field::Level,
+        b"timecreated" | b"timegenerated" => Field::WindowsTime,
+        b"leveldisplayname" | b"entrytype" => Field::WindowsLevel,
         b"error" | b"err" | b"exception" | b"error.message" | b"@x" => Field::Error,
         b"logger" | b"component" | b"module" | b"logger_name" | b"name" | b"caller" | b"target"
         | b"sourcecontext" => Field::Component,
@@ -174,6 +180,7 @@ fn from_json(text: &str) -> Option<Line<'_>> {
     let Object(fields) = serde_json::from_str(text).ok()?;
     let mut line = Line::default();
     let mut seen = Seen::default();
+    let windows_level = windows_level(&fields);
     for (field, value) in fields {
         match value {
             Value::Text(text) => set(&mut line, &mut seen, field, text),
@@ -181,7 +188,28 @@ fn from_json(text: &str) -> Option<Line<'_>> {
             Value::Other => {}
         }
     }
+    line.level = windows_level.or(line.level);
     finish(line, seen)
+}
+
+/// The level of an event of Windows, as PowerShell writes it.
+fn windows_level(fields: &[(Field, Value<'_>)]) -> Option<Level> {
+    let find = |wanted| fields.iter().find(|(field, _)| *field == wanted).map(|(_, value)| value);
+    let is_windows = find(Field::WindowsTime).is_some();
+    let named = match find(Field::WindowsLevel) {
+        Some(Value::Text(name)) => Level::parse_exported(name),
+        // The numbers of `EntryType`. 8 and 16 are audits that succeeded and failed.
+        Some(Value::Number(number)) if is_windows => Some(match *number as u64 {
+            1 => Level::Error,
+            2 | 16 => Level::Warning,
+            _ => Level::Info,
+        }),
+        _ => None,
+    };
+    named.or_else(|| match find(Field::Level) {
+        Some(Value::Number(number)) if is_windows => Level::from_windows(*number as u64),
+        _ => None,
+    })
 }
 
 #[derive(Default)]
@@ -198,7 +226,12 @@ fn set<'a>(line: &mut Line<'a>, seen: &mut Seen<'a>, field: Field, text: Cow<'a,
         Field::OtherMessage => seen.other_message = Some(text),
         Field::Error => seen.error = Some(text),
         Field::Log => seen.log = Some(text),
-        Field::Time => line.time = timestamp::read(text.as_bytes()).map(|(time, _)| time).or(line.time),
+        Field::Time | Field::WindowsTime => {
+            // .NET writes `/Date(1709510400000)/`.
+            let text = text.strip_prefix("/Date(").unwrap_or(&text);
+            line.time = timestamp::read(text.as_bytes()).map(|(time, _)| time).or(line.time);
+        }
+        Field::WindowsLevel => {}
         Field::Level => line.level = Level::parse(&text).or(line.level),
         Field::Priority => line.level = text.parse().ok().map(Level::from_syslog).or(line.level),
         Field::Component => line.component = Some(text),
@@ -211,7 +244,7 @@ fn set<'a>(line: &mut Line<'a>, seen: &mut Seen<'a>, field: Field, text: Cow<'a,
 
 fn set_number(line: &mut Line<'_>, field: Field, number: f64) {
     match field {
-        Field::Time => {
+        Field::Time | Field::WindowsTime => {
             let scale = match number {
                 1e9..4e9 => 1e3,
                 1e12..4e12 => 1.0,

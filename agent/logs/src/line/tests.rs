@@ -300,3 +300,10 @@ fn reads_json_and_logfmt_after_a_prefix() {
     let quoted = Line::parse(r#"2024-01-02T03:04:05Z INFO received: {"level":"error","msg":"no space"}"#);
     assert_eq!(quoted.level, Some(Level::Info));
 }
+
+#[test]
+fn a_level_in_brackets_may_follow_plain_names() {
+    let line = Line::parse("2024-03-05 10:00:00 billing worker-1 [ERROR] invoice lost");
+    assert_eq!((line.level, &*line.message), (Some(Level::Error), "billing worker-1 [ERROR] invoice lost"));
+    assert_eq!(Line::parse("2024-03-05 10:00:00 reading section [config] now").level, None);
+}

@@ -91,18 +91,49 @@ pub(crate) fn is_weekday(name: &[u8]) -> bool {
     )
 }
 
-/// Whether a line begins with a date such as `01/05/2023`, which some countries read with the day first.
-pub(crate) fn has_ambiguous_date(line: &str) -> bool {
-    // The time of a line of JSON may follow its message.
-    let line = if line.starts_with('{') { line } else { &line[..line.floor_char_boundary(32)] };
-    line.contains('/')
-        && line.split(|c: char| !c.is_ascii_digit() && c != '/').any(|word| {
-            let mut parts = word.split('/').map(str::parse::<u16>);
-            matches!(
-                (parts.next(), parts.next(), parts.next()),
-                (Some(Ok(first @ 1..=12)), Some(Ok(second @ 1..=12)), Some(Ok(1970..))) if first != second
-            )
+/// A date such as `01/05/2023` or `01-05-2023`, which some countries write with the day first.
+#[derive(Clone, Copy)]
+pub(crate) struct ShortDate {
+    pub first: u8,
+    pub second: u8,
+    year: i64,
+}
+
+impl ShortDate {
+    /// Bytes of a plain line in which its date stands.
+    const MAX_OFFSET: usize = 80;
+
+    /// The dates that may be the time of a line.
+    pub fn all(line: &str) -> impl Iterator<Item = ShortDate> {
+        // The time of a line of JSON may follow its message.
+        let line =
+            if line.starts_with('{') { line } else { &line[..line.floor_char_boundary(Self::MAX_OFFSET)] };
+        let words = line.split(|c: char| !c.is_ascii_digit() && c != '/' && c != '-');
+        words.filter(|word| word.len() >= "1/1/1970".len()).filter_map(|word| {
+            let mut parts = word.split(['/', '-']);
+            let (first, second) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+            Some(ShortDate { first, second, year: parts.next()?.parse().ok().filter(|&year| year >= 1970)? })
         })
+    }
+
+    /// The date from which the time of a line was read.
+    pub fn of(line: &str, time: Time) -> Option<ShortDate> {
+        let (at, zone) = match time {
+            Time::Local(at) => (at, 0),
+            Time::Utc(at) => (at, DAY * 15 / 24),
+            _ => return None,
+        };
+        ShortDate::all(line).find(|&ShortDate { first, second, year }| {
+            let day = date(year, first, second).or_else(|| date(year, second, first));
+            day.is_some_and(|day| (day - zone..day + DAY + zone).contains(&at))
+        })
+    }
+
+    /// Milliseconds to add if the day is first. `None` if the date has one reading only.
+    pub fn day_first_shift(self) -> Option<i64> {
+        let shift = date(self.year, self.second, self.first)? - date(self.year, self.first, self.second)?;
+        (shift != 0).then_some(shift)
+    }
 }
 
 /// Reads a time at the start of `text`. Returns it with its length.

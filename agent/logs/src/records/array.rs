@@ -1,11 +1,21 @@
-//! A JSON array of records, on one line or on many. Each record becomes a line.
+//! A JSON array of records, or a sequence of objects, on one line or on many. Each record becomes a line.
 
-use serde_json::Value;
-
-use super::MAX_BYTES;
+use super::{MAX_BYTES, object};
 
 /// Bytes of white space and brackets before the first record's first name.
 const MAX_BEGINNING: usize = 256;
+/// Bytes of a list within an object at which its items are passed on, before the object ends.
+const MAX_LIST: usize = MAX_BYTES / 4;
+
+/// Whether the text begins an indented object. `None` if that isn't known yet.
+pub(super) fn begins_object(text: &str) -> Option<bool> {
+    if text.len() >= MAX_BEGINNING {
+        return Some(false);
+    }
+    let Some(rest) = text.trim_ascii_start().strip_prefix('{') else { return Some(false) };
+    let first = rest.trim_ascii_start().chars().next()?;
+    Some(first == '"' && rest.starts_with(['\n', '\r']))
+}
 
 /// Whether the text begins an array of objects, or one with a string on each line. `None` if that isn't known yet.
 pub(super) fn begins(text: &str) -> Option<bool> {
@@ -19,11 +29,21 @@ pub(super) fn begins(text: &str) -> Option<bool> {
     }
 }
 
-/// Takes the text after the opening bracket.
+/// An open array within a record, by positions in the record's text.
+#[derive(Debug)]
+struct List {
+    depth: usize,
+    start: usize,
+    /// The end of the last complete item.
+    end: usize,
+}
+
+/// Takes the text after the opening bracket, or from the first object on.
 #[derive(Debug, Default)]
 pub(super) struct Array {
     record: String,
     depth: usize,
+    lists: Vec<List>,
     is_in_string: bool,
     is_escaped: bool,
 }
@@ -48,8 +68,18 @@ impl Array {
                 ',' if self.depth == 0 => continue,
                 ']' if self.depth == 0 => return Some(&text[at + 1..]),
                 _ if self.depth == 0 => return Some(&text[at..]),
-                '[' => self.depth += 1,
-                '}' | ']' => self.depth -= 1,
+                '[' => {
+                    self.depth += 1;
+                    let start = self.record.len() + 1;
+                    if start < MAX_BYTES {
+                        self.lists.push(List { depth: self.depth, start, end: start });
+                    }
+                }
+                '}' | ']' => {
+                    self.lists.pop_if(|list| list.depth == self.depth);
+                    self.depth -= 1;
+                }
+                ',' if self.end_item(emit) => continue,
                 ':' | ',' => {}
                 // Only numbers, `true`, `false` and `null` stand outside of strings, and never in place of a name.
                 _ if (c.is_ascii_alphanumeric() || ".+-".contains(c)) && self.expects_value() => {}
@@ -68,6 +98,20 @@ impl Array {
         None
     }
 
+    /// Notes the end of an item of a list. Returns whether the items so far were passed on, to keep the record short.
+    fn end_item(&mut self, emit: &mut dyn FnMut(&str)) -> bool {
+        let Some(list) = self.lists.last_mut().filter(|list| list.depth == self.depth) else { return false };
+        list.end = self.record.len();
+        let items = &self.record[list.start..];
+        if items.len() < MAX_LIST || !items.starts_with(['{', '[', '"']) {
+            return false;
+        }
+        object::emit_items(items, emit);
+        self.record.truncate(list.start);
+        list.end = list.start;
+        true
+    }
+
     fn expects_value(&self) -> bool {
         !(self.record.ends_with(['{', '}', '"']) || (self.depth == 1 && self.record.ends_with(',')))
             || self.record.len() >= MAX_BYTES
@@ -75,26 +119,17 @@ impl Array {
 
     /// Passes on the record so far.
     pub fn finish(&mut self, emit: &mut dyn FnMut(&str)) {
-        let record = std::mem::take(self).record;
-        if !record.is_empty() {
-            emit(unwrap(&record).as_deref().unwrap_or(&record));
-            emit("\n");
+        let Array { record, lists, .. } = std::mem::take(self);
+        // Of an object that is cut off, the complete records count.
+        let mut rest = 0;
+        for list in lists.iter().filter(|list| list.end > list.start) {
+            if record[list.start..].starts_with(['{', '[']) {
+                object::emit_items(&record[list.start..list.end], emit);
+                rest = list.end;
+            }
+        }
+        if rest < record.len() {
+            object::emit_text(&record[rest..], emit);
         }
     }
-}
-
-/// The line within a record: a string, the document of a hit of Elasticsearch, or the `line` of Loki.
-fn unwrap(record: &str) -> Option<String> {
-    if !record.starts_with('"') && !record.contains("\"_source\":") && !record.contains("\"line\":\"") {
-        return None;
-    }
-    let value: Value = serde_json::from_str(record).ok()?;
-    if let Some(source) = value.get("_source") {
-        return Some(source.to_string());
-    }
-    if ["message", "msg"].iter().any(|name| value.get(name).is_some()) {
-        return None;
-    }
-    let line = value.get("line").unwrap_or(&value).as_str()?.trim_end();
-    Some(super::table::line(value.get("timestamp").and_then(Value::as_str), None, line))
 }

@@ -1,8 +1,10 @@
-//! Turns the exports of log systems into lines: a JSON array of records, or a table (CSV) with a column of messages.
+//! Turns the exports of log systems into lines: JSON with records, or a table (CSV) with a column of messages.
 //!
 //! Both are recognised by their beginning. Other text is passed on as it is, and so is what follows an export.
 
 mod array;
+mod columns;
+mod object;
 mod table;
 
 use std::mem;
@@ -21,6 +23,9 @@ const MAX_PREAMBLE: usize = 8;
 pub enum Format {
     #[serde(rename = "json_array")]
     Array,
+    /// Objects that are indented, or that wrap the records.
+    #[serde(rename = "json_objects")]
+    Objects,
     #[serde(rename = "csv")]
     Table,
 }
@@ -43,6 +48,8 @@ pub(crate) struct Records {
     preamble: usize,
     /// Whether one of them is no comment. An array after it is a part of a message.
     has_text: bool,
+    /// A line that is a header if the next line is a row of a log.
+    header: Option<String>,
 }
 
 impl Default for Records {
@@ -53,7 +60,7 @@ impl Default for Records {
 
 impl Records {
     fn new(state: State) -> Records {
-        Records { state, format: None, preamble: 0, has_text: false }
+        Records { state, format: None, preamble: 0, has_text: false, header: None }
     }
 
     /// Passes all text on as it is.
@@ -63,7 +70,11 @@ impl Records {
 
     /// For the middle of a log that begins with `head`.
     pub fn after(head: &str) -> Records {
-        let table = head.split_once(['\n', '\r']).and_then(|(header, _)| Table::with_header(header));
+        let mut lines =
+            head.split(['\n', '\r']).filter(|line| !line.is_empty() && !line.starts_with("#TYPE "));
+        let table = lines.next().filter(|_| head.contains(['\n', '\r'])).and_then(|header| {
+            Table::with_header(header).or_else(|| Table::with_first_row(header, lines.next()?))
+        });
         Records::new(table.map_or(State::Lines, State::Table))
     }
 
@@ -87,6 +98,11 @@ impl Records {
     }
 
     pub fn finish(&mut self, emit: &mut dyn FnMut(&str)) {
+        // The last line may have no end.
+        self.recognise_table(emit);
+        if matches!(&self.state, State::Unknown(begun) if !self.has_text && object::is_wrapper(begun, true)) {
+            self.read_as(State::Array(Array::default()), Format::Objects, emit);
+        }
         match &mut self.state {
             State::Unknown(begun) => emit(&mem::take(begun)),
             State::Lines => {}
@@ -95,11 +111,45 @@ impl Records {
         }
     }
 
+    /// Leaves the state `Unknown`, and reads the text so far in the new state.
+    fn read_as(&mut self, state: State, format: Format, emit: &mut dyn FnMut(&str)) {
+        self.format = Some(format);
+        if let State::Unknown(begun) = mem::replace(&mut self.state, state) {
+            self.push(&begun, emit);
+        }
+    }
+
+    /// Returns whether the text so far is the first row under `header`. If it isn't, passes on `header` as text.
+    fn recognise_table(&mut self, emit: &mut dyn FnMut(&str)) -> bool {
+        let (State::Unknown(begun), Some(header)) = (&self.state, self.header.take()) else { return false };
+        let Some(table) = Table::with_first_row(header.trim_end(), begun.trim_end_matches(['\n', '\r']))
+        else {
+            emit(&header);
+            return false;
+        };
+        self.read_as(State::Table(table), Format::Table, emit);
+        true
+    }
+
     /// Leaves the state `Unknown` if the text so far shows its format.
     fn recognise(&mut self, emit: &mut dyn FnMut(&str)) {
         let State::Unknown(begun) = &mut self.state else { return };
         let is_line = begun.ends_with(['\n', '\r']);
         let fits = begun.len() < MAX_BYTES;
+        if let Some(header) = &mut self.header {
+            if begun == "\n" && header.ends_with('\r') {
+                header.push_str(&mem::take(begun));
+            } else if (is_line || !fits) && !self.recognise_table(emit) {
+                self.recognise(emit);
+            }
+            return;
+        }
+        if !self.has_text {
+            let Some(is_indented) = array::begins_object(begun) else { return };
+            if is_indented || (is_line || !fits) && object::is_wrapper(begun, is_line) {
+                return self.read_as(State::Array(Array::default()), Format::Objects, emit);
+            }
+        }
         match if self.has_text { Some(false) } else { array::begins(begun) } {
             Some(true) => {
                 let mut array = Array::default();
@@ -127,7 +177,12 @@ impl Records {
                 } else if is_line && self.preamble < MAX_PREAMBLE {
                     self.preamble += 1;
                     self.has_text |= !["#", "//", "```"].iter().any(|mark| begun.starts_with(mark));
-                    emit(&mem::take(begun));
+                    let line = mem::take(begun);
+                    if table::header_separator(line.trim_end()).is_some() {
+                        self.header = Some(line);
+                    } else {
+                        emit(&line);
+                    }
                 } else {
                     emit(begun);
                     self.state = State::Lines;

@@ -95,3 +95,100 @@ fn a_table_is_followed_from_its_middle() {
     let line = crate::Line::parse(&read[0]);
     assert_eq!((&*line.message, line.level, &*read[1]), ("lost", Some(crate::Level::Error), "\tat a"));
 }
+
+/// Checks that the text holds one information at midnight of 14 March 2024, and one error five minutes later.
+#[track_caller]
+fn assert_two_events(text: &str) {
+    for piece in [1, 1000] {
+        let report = analyze(text, piece);
+        let found: Vec<_> = report.templates.iter().map(|t| (&*t.template, t.count, t.level)).collect();
+        let expected =
+            [("all is well", 1, Some(crate::Level::Info)), ("disk lost", 1, Some(crate::Level::Error))];
+        assert_eq!(found, expected, "{text}");
+        assert!(report.first_at.unwrap().starts_with("2024-03-14T00:00:00"), "{text}");
+        assert!(report.last_at.unwrap().starts_with("2024-03-14T00:05:00"), "{text}");
+    }
+}
+
+#[test]
+fn records_are_found_within_objects() {
+    use serde_json::json;
+    let a = json!({ "time": "2024-03-14T00:00:00Z", "level": "info", "message": "all is well" });
+    let b = json!({ "time": "2024-03-14T00:05:00Z", "level": "error", "message": "disk lost" });
+    assert_two_events(&format!("{a:#}\n{b:#}\n"));
+    for wrapper in [
+        json!({ "took": 3, "hits": { "hits": [{ "_source": a }, { "_source": b }] } }),
+        json!({ "message": "ok", "logs": [a, b] }),
+        json!({ "data": { "result": [
+            { "stream": { "level": "info" }, "values": [["1710374400000000000", "INFO all is well"]] },
+            { "stream": {}, "values": [["1710374700000000000", "ERROR disk lost"]] }] } }),
+        json!({ "events": [{ "timestamp": 1_710_374_400_000_u64, "message": "INFO all is well" },
+            { "timestamp": 1_710_374_700_000_u64, "message": "ERROR disk lost\n" }] }),
+        json!({ "Records": [{ "eventTime": a["time"], "eventName": "all is well" },
+            { "eventTime": b["time"], "eventName": "disk", "errorCode": "lost" }] }),
+    ] {
+        assert_two_events(&wrapper.to_string());
+        assert_two_events(&format!("{wrapper:#}\n"));
+    }
+    let record = json!({ "level": "info", "msg": "sent", "events": [a] }).to_string();
+    assert_eq!(lines(Reader::default(), &record), [record]);
+}
+
+#[test]
+fn an_object_may_be_larger_than_a_record_or_cut_off() {
+    let wrapper = serde_json::json!({ "hits": { "hits": vec![serde_json::json!({ "_source": { "msg": "ready" } }); 12_000] } });
+    let text = wrapper.to_string();
+    for (text, count) in
+        [(&*text, 12_000), (&format!("{wrapper:#}"), 12_000), (&text[..text.len() - 9], 11_999)]
+    {
+        assert_eq!(
+            lines(Reader::default(), text).iter().filter(|line| *line == "{\"msg\":\"ready\"}").count(),
+            count
+        );
+    }
+}
+
+#[test]
+fn events_of_windows_and_zabbix_have_levels_and_times() {
+    for text in [
+        r#"[{"LevelDisplayName":"Informationen","Level":4,"TimeCreated":"\/Date(1710374400000)\/","Message":"all is well"},
+            {"Level":2,"LevelDisplayName":null,"TimeCreated":"/Date(1710374700000)/","Message":"disk lost"}]"#,
+        r#"[{"EntryType":4,"TimeGenerated":"/Date(1710374400000)/","Message":"all is well"},
+            {"EntryType":1,"TimeGenerated":"/Date(1710374700000)/","Message":"disk lost"}]"#,
+        "#TYPE Event\r\nMessage,Level,TimeCreated,LevelDisplayName\r\n\
+         \"all is well\r\nmore\",4,3/14/2024 12:00:00 AM,Information\r\ndisk lost,2,3/14/2024 12:05:00 AM,Error\r\n",
+        "Level,Date and Time,Source\r\nInformation,3/14/2024 12:00:00 AM,App,\"all is well\r\n\r\nmore\"\r\n\
+         Error,3/14/2024 12:05:00 AM,App,disk lost\r\n",
+        "Ebene\tDatum und Uhrzeit\tQuelle\nInformationen\t14.03.2024 00:00:00\tApp\tall is well\n\nmore\n\
+         Fehler\t14.03.2024 00:05:00\tApp\tdisk lost",
+        "Severity,Time,Host,Problem\nInformation,2024-03-14 00:00:00,a,all is well\nHigh,2024-03-14 00:05:00,a,disk lost\n",
+        "Tag;Zeit;Text;Art\n14.03.2024;00:00:00;all is well;INFO\n14.03.2024;00:05:00;disk lost;ERROR\n",
+    ] {
+        assert_two_events(text);
+    }
+}
+
+#[test]
+fn an_unclosed_quote_ends_at_the_next_row() {
+    for message in ["disk lost", "\"disk lost\""] {
+        assert_two_events(&format!(
+            "time,level,message\n2024-03-14 00:00:00,info,\"all is well\n2024-03-14 00:05:00,error,{message}\n"
+        ));
+    }
+}
+
+#[test]
+fn one_date_proves_the_order_of_all() {
+    for (dates, first) in
+        [(["04/03/2024", "14/03/2024"], "2024-03-04"), (["04/03/2024", "04/14/2024"], "2024-04-03")]
+    {
+        let [a, b] = dates;
+        for text in [
+            format!("time,message\n{a} 10:00:00,ready\n{b} 10:00:00,ready\n"),
+            format!("{b} 10:00:00 ready\n{a} 10:00:00 ready\n"),
+        ] {
+            let report = analyze(&text, 7);
+            assert!(report.first_at.unwrap().starts_with(first) && !report.assumes_month_first, "{text}");
+        }
+    }
+}
