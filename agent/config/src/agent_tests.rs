@@ -178,7 +178,7 @@ fn every_mistake_in_the_file_has_an_error() {
         (
             "listen.grpc = \"10.0.0.1:7400\"",
             "F:1: listen.grpc: 10.0.0.1:7400 can be reached from other hosts, and there is no [tls]: run \
-             `holdfast ca init` on the first host of a new cluster, join an existing one with --token, or set tls.ca, \
+             `holdfast ca init` on the first host of a new cluster, join an existing one with `holdfast join`, or set tls.ca, \
              tls.cert and tls.key; insecure = true does without",
         ),
         (
