@@ -70,7 +70,7 @@ pub async fn run(session: &Session, command: AnalyzeCommand) -> Result<u8, CliEr
             // What exceeds the limit is refused, so one byte more is enough.
             let read = open(&file)?.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes);
             read.map_err(|error| unreadable(&file, &error))?;
-            refuse_compressed(&bytes, &file)?;
+            refuse_binary(&bytes, &file)?;
             let options = tables::Options { column, time_column, series, date_order, time_unit, decimal };
             let report = tables::analyze_with(&bytes, &options);
             let report = report.map_err(|error| CliError::Failed(format!("{}: {error}", file.display())))?;
@@ -94,10 +94,7 @@ fn feed(file: &Path, analyzer: &mut Analyzer) -> Result<(), CliError> {
         > 0
     {
         if std::mem::take(&mut is_first) {
-            refuse_compressed(&piece, file)?;
-            if let Some(cause) = holdfast_logs::analyze::describe_binary(&piece) {
-                return Err(CliError::Failed(format!("{} {cause}", file.display())));
-            }
+            refuse_binary(&piece, file)?;
         }
         analyzer.read(&piece);
         piece.clear();
@@ -125,16 +122,18 @@ fn written_at(file: &Path) -> i64 {
 }
 
 /// Refuses what isn't text, and says how to make it text.
-fn refuse_compressed(begin: &[u8], file: &Path) -> Result<(), CliError> {
+fn refuse_binary(begin: &[u8], file: &Path) -> Result<(), CliError> {
     const FORMATS: [(&[u8], &str); 4] = [
         (&[0x1f, 0x8b], "zcat"),
         (&[0xfd, b'7', b'z', b'X', b'Z'], "xzcat"),
         (&[0x28, 0xb5, 0x2f, 0xfd], "zstdcat"),
         (b"BZh", "bzcat"),
     ];
-    let Some((_, tool)) = FORMATS.iter().find(|(magic, _)| begin.starts_with(magic)) else { return Ok(()) };
     let name = file.display();
-    Err(CliError::Failed(format!("{name} is compressed: use `{tool} {name} | holdfast analyze … -`")))
+    let tool = FORMATS.iter().find(|(magic, _)| begin.starts_with(magic)).map(|(_, tool)| tool);
+    let cause = tool.map(|tool| format!("is compressed: use `{tool} {name} | holdfast analyze … -`"));
+    let cause = cause.or_else(|| holdfast_logs::analyze::describe_binary(begin).map(str::to_owned));
+    cause.map_or(Ok(()), |cause| Err(CliError::Failed(format!("{name} {cause}"))))
 }
 
 fn unreadable(file: &Path, error: &std::io::Error) -> CliError {

@@ -43,7 +43,7 @@ use reader::Reader;
 pub use web::Web;
 
 /// The usual port of agents.
-const PORT: u16 = 7400;
+pub const PORT: u16 = 7400;
 /// The maximum number of labels. Every agent keeps the labels of all nodes.
 const LABELS: usize = 64;
 /// The maximum number of seeds. One that can be reached is enough.

@@ -28,7 +28,7 @@ pub mod workload;
 pub mod workload_message;
 
 pub use agent::{
-    AddressChoice, AgentConfig, Context, DnsListen, Join, LastResort, Listen, Network, PassphraseError,
+    AddressChoice, AgentConfig, Context, DnsListen, Join, LastResort, Listen, Network, PORT, PassphraseError,
     exports_in, fencing_in, load, load_from, load_text, passphrase_in, save_earlier, with_port,
 };
 pub use document::{FileError, read, read_from};

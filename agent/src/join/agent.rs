@@ -8,7 +8,7 @@ use holdfast_common::{
     lock::DirLock,
     start_note::{self, Note},
 };
-use holdfast_config::{AGENT_FILE, AgentConfig, Context, with_port};
+use holdfast_config::{AGENT_FILE, AgentConfig, Context, PORT, with_port};
 use holdfast_proto::v1::{GetStatusRequest, GetStatusResponse, NodeState};
 use holdfast_transport::tls::Tls;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
@@ -25,7 +25,6 @@ use std::{
 pub const START_ANEW: Signal = Signal::USR1;
 
 const UNIT: &str = "holdfast.service";
-const USUAL_PORT: u16 = 7_400;
 const ENDS_WITHIN: Duration = Duration::from_secs(20);
 const JOINS_WITHIN: Duration = Duration::from_secs(40);
 const ASK_AGAIN: Duration = Duration::from_millis(100);
@@ -46,7 +45,7 @@ impl HostAgent {
         let of_file = holdfast_config::local_agent(&file).ok().flatten().and_then(|local| local.grpc);
         let of_variable = std::env::var("HOLDFAST_ADDR").ok().filter(|_| named.is_none());
         let port = |address: String| with_port(&address).rsplit_once(':')?.1.parse().ok();
-        let port = of_variable.and_then(port).or_else(|| of_file.and_then(port)).unwrap_or(USUAL_PORT);
+        let port = of_variable.and_then(port).or_else(|| of_file.and_then(port)).unwrap_or(PORT);
         let host_name = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let mut agent = Self {
             file,

@@ -17,8 +17,8 @@ use tokio::sync::mpsc;
 /// As long as a shutdown of the host waits for workloads.
 const STOP_WITHIN: Duration = Duration::from_secs(600);
 const NAMED_MAX: usize = 5;
-const ALERTING_STAYS: &str = "This host is a cluster of its own, with an alerting configuration. The other cluster \
-                              doesn't get it: apply its file there, if that has none.";
+const ALERTING_STAYS: &str = "This host is a cluster of its own, with an alerting configuration. That isn't \
+                              carried over: apply the alerting file in the other cluster, unless it has its own.";
 
 /// Asks, if anything would be lost.
 pub async fn ask(agent: &HostAgent, config: &AgentConfig, is_agreed: bool) -> Result<(), CliError> {

@@ -85,6 +85,27 @@ fn a_cluster_of_its_own_is_reported_and_given_up_only_with_consent() {
 }
 
 #[test]
+fn an_alerting_configuration_is_given_up_only_with_consent() {
+    let (first, mut second) = (Host::first(""), Host::new());
+    second.start("name = 'n2'");
+    second.until_healthy();
+    let alerts = "[channel.c]\ntype = 'exec'\ncommand = ['/bin/true']\n[[route]]\nchannels = ['c']\n";
+    fs::write(second.path("alerts.toml"), alerts).unwrap();
+    assert_eq!(second.command(&["alert", "apply", &second.file("alerts.toml")]).0, 0);
+    let (code, said) = second.join(&first, &[]);
+    assert!(code == 64 && said.contains("with an alerting configuration"), "{said}");
+}
+
+#[test]
+fn a_host_that_listens_for_others_is_asked_for_a_token() {
+    let (host, seed) = (Host::new(), Host::new());
+    let settings = format!("data_dir = {:?}\nlisten.grpc = '0.0.0.0:{}'", host.file("data"), host.port);
+    fs::write(host.path("agent.toml"), settings).unwrap();
+    let (code, said) = host.join(&seed, &[]);
+    assert!(code == 1 && said.contains("--token TOKEN") && !said.contains("ca init"), "{said}");
+}
+
+#[test]
 fn a_host_that_waits_for_a_wrong_seed_says_so_and_joins_another_one() {
     let ((first, token), mut second, nobody) = (Host::with_authority(), Host::new(), Host::new());
     second.start(&format!("name = 'n1'\njoin = {{ seeds = [{:?}], token = {token:?} }}", nobody.address()));

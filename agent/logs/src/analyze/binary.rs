@@ -16,8 +16,8 @@ const FORMATS: [(&[u8], &str); 9] = [
     (b"ElfFile\0", "is an event log of Windows (.evtx): save it as CSV in the Event Viewer"),
     (b"LPKSHHRH", "is a journal of systemd: use `journalctl --file FILE | holdfast analyze logs -`"),
     (b"SQLite format 3\0", "is an SQLite database: export its table as CSV"),
-    (b"%PDF-", "is a PDF document: export the log as text, CSV or JSON"),
-    (b"\x7fELF", "is a program or a core dump: name a log file"),
+    (b"%PDF-", "is a PDF document: export it as text, CSV or JSON"),
+    (b"\x7fELF", "is a program or a core dump: name a text file"),
 ];
 
 /// Why a file that begins with `head` can't be analysed, and what to do. The text follows the name of the file.
@@ -37,5 +37,5 @@ pub fn describe_binary(head: &[u8]) -> Option<&'static str> {
         .filter(is_control)
         .fold((0, 0u32), |(count, kinds), c| (count + 1, kinds | 1 << u32::from(c)));
     (kinds.count_ones() > MAX_CONTROL_KINDS && count * 25 > text.chars().filter(|&c| c != '\0').count())
-        .then_some("is a binary file: export the log as text, CSV or JSON")
+        .then_some("is a binary file: export it as text, CSV or JSON")
 }

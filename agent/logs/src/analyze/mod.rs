@@ -1,7 +1,7 @@
 //! Summarises a log file: its templates, and the known causes of failures in it.
 //!
 //! Memory depends on the limits of [`Miner`](crate::Miner), not on the size of the file. Only the ids of all lines, if
-//! asked for, take four bytes a line.
+//! asked for, take four bytes a line. Up to 32 MiB of lines wait until a date shows the order of day and month.
 
 mod binary;
 mod causes;
