@@ -10,6 +10,7 @@ pub mod availability;
 mod calendar;
 pub mod cron;
 pub mod cut_detector;
+pub mod database;
 pub mod diagnosis;
 pub mod fencing;
 pub mod founding;

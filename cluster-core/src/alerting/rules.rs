@@ -8,6 +8,7 @@
 
 mod addresses;
 mod data;
+mod databases;
 mod jobs;
 mod outage;
 mod troubles;
@@ -77,7 +78,7 @@ pub const BACKUPS_MISSED: u32 = 2;
 pub const QUARANTINED_FOR: Duration = Duration::from_mins(1);
 
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
-pub const BUILT_IN: [&str; 27] = [
+pub const BUILT_IN: [&str; 31] = [
     "NodeDead",
     "LeaseLost",
     "AgentDown",
@@ -94,6 +95,10 @@ pub const BUILT_IN: [&str; 27] = [
     "LedgerBackupOverdue",
     "DataLeft",
     "DataWaits",
+    "DatabaseDown",
+    "NoStandby",
+    "StandbyBehind",
+    "DatabaseLogKept",
     "BrakeEngaged",
     "NodeSick",
     "NodeSuspect",
@@ -187,6 +192,7 @@ impl Rules {
         evaluation.updates();
         evaluation.overdue_runs();
         evaluation.addresses();
+        evaluation.databases();
         evaluation.backups();
         evaluation.ledger_backup();
         evaluation.data();

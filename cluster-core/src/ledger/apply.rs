@@ -185,6 +185,7 @@ impl Ledger {
             Body::SnapshotsGone { workload, index } => self.snapshots_gone(entry, workload, *index),
             Body::StoreTakenOver { cluster } => self.store_taken_over(entry, *cluster),
             Body::AgentStops { node, session } => self.agent_stops(entry, *node, *session),
+            Body::RoleChanged { name, change } => self.role_changed(entry, name, change),
             Body::NodeStops { node } => self.node_stops(entry, *node),
             Body::InstanceReported { node, workload, index, generation, instance, report } => {
                 self.instance_reported(entry, *node, workload, *index, *generation, *instance, report)

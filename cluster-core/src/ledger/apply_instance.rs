@@ -74,6 +74,7 @@ impl Ledger {
                 format!("generation {generation} of {workload} {index} on {on} {message}"),
             ));
         }
+        self.note_end_of_primary(reported, report);
         match report {
             Report::Starting => self.apply_starting(reported),
             Report::Running { pid, started_at, unconfined } => {
@@ -108,6 +109,7 @@ impl Ledger {
             Report::PortsChosen { ports } => self.apply_ports_chosen(reported, ports),
             Report::Finished => self.apply_finished(entry, reported),
             Report::Addresses { statuses } => self.apply_addresses(entry, reported, statuses),
+            Report::Server(report) => return self.apply_server(entry, reported, report),
         }
         Ok(Reply::Done)
     }
@@ -121,7 +123,9 @@ impl Ledger {
     ) -> bool {
         let Some(placement) = self.placement_mut(reported) else { return false };
         let stopping = placement.state == InstanceState::Stopping;
-        placement.instance = reported.instance;
+        if core::mem::replace(&mut placement.instance, reported.instance) != reported.instance {
+            placement.server = None;
+        }
         change(placement);
         if stopping {
             placement.state = InstanceState::Stopping;

@@ -86,7 +86,13 @@ impl Workload {
             return self.gaps.iter().skip(added).copied().collect();
         }
         let mut best_first: Vec<u32> = self.indexes().collect();
-        best_first.sort_by_cached_key(|index| (Reverse(self.condition(*index)), *index));
+        // The primary of a database stays, and then the standby that confirms.
+        let rank = |index: &u32| {
+            let (roles, node) = (self.roles.as_ref()?, self.slots.get(index)?.pinned?);
+            let is_primary = roles.primary.as_ref().is_some_and(|primary| primary.node == node);
+            (is_primary || roles.confirming.node() == Some(node)).then_some(is_primary)
+        };
+        best_first.sort_by_cached_key(|index| (Reverse(rank(index)), Reverse(self.condition(*index)), *index));
         let staying: BTreeSet<u32> = best_first.into_iter().take(new.replicas as usize).collect();
         let highest = staying.last().copied().unwrap_or_default();
         (0..highest).filter(|index| !staying.contains(index)).collect()

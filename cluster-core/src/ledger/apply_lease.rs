@@ -163,7 +163,8 @@ impl Ledger {
                 is_exclusive: self.has_level(3) && self.workloads[name].spec_of(p).is_exclusive(),
             })
             .collect();
-        self.revocations.insert(epoch, Revocation::new(id, (entry.at, entry.now), held.clone()));
+        let all = held.iter().cloned().chain(self.primaries_under(epoch)).collect();
+        self.revocations.insert(epoch, Revocation::new(id, (entry.at, entry.now), all));
         for lost in &held {
             self.end_placement(entry, lost, death);
         }
@@ -183,7 +184,7 @@ impl Ledger {
         let placed = workload.slots.get(&held.index).and_then(|slot| slot.placement.as_ref());
         let path = placed.and_then(|placement| workload.data_path(placement));
         let wanted = workload.wants(held.index);
-        let daemon = workload.spec.kind == Kind::Daemon;
+        let stays_with_node = workload.spec.kind == Kind::Daemon || workload.spec.database.is_some();
         let (level_2, level_3) = (self.level >= 2, self.level >= 3);
         let window_ms = workload.spec.restart_window_ms();
         let Some(slot) = workload.slots.get_mut(&held.index) else { return };
@@ -196,7 +197,7 @@ impl Ledger {
         if level_2 {
             slot.home = Some(placement.node);
         }
-        if daemon {
+        if stays_with_node {
             // It isn't needed elsewhere, and starts again with its node. The node's failure covers it.
             slot.last = InstanceState::Pending;
             let failure = slot.failure;

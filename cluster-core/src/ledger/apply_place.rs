@@ -50,6 +50,7 @@ impl Ledger {
         };
         let (index, version, node, epoch) = (*index, *version, *node, *epoch);
         self.check_slot(name, index, version)?;
+        self.check_copy(name, index, node)?;
         let has_data = self.check_data(name, index, node)?;
         self.check_node(node, epoch, has_data)?;
         self.check_away(name, index, epoch)?;
@@ -68,11 +69,15 @@ impl Ledger {
             if self.has_level(2) { self.assign_ports(name, node, generation)? } else { Default::default() };
         self.generation = generation;
         let runs_there = self.unit_runs(name, node);
+        let is_database = self.workloads[name].spec.database.is_some();
         self.count_attempt(entry, name, index);
         let slot = self.workloads.get_mut(name).and_then(|w| w.slots.get_mut(&index));
         let slot = slot.expect("check_slot found it");
         (slot.moving, slot.preparation, slot.was_killed) = (None, None, false);
         slot.restored |= restore;
+        if is_database {
+            slot.pinned = Some(node);
+        }
         let restore = slot.restoring.take().or_else(|| restore.then_some(Restoring::Newest));
         let restore = restore.or_else(|| (runs_there && slot.home.is_none()).then_some(Restoring::Keep));
         slot.placement = Some(Placement {
@@ -98,6 +103,7 @@ impl Ledger {
             kept_through: 0,
             finished_at: None,
             addresses: Vec::new(),
+            server: None,
         });
         if let Some(drained) = self.nodes.get_mut(&node).filter(|node| node.scheduling == Scheduling::Drained)
         {
@@ -160,6 +166,16 @@ impl Ledger {
             RejectionReason::NotSafe,
             format!("{other} may still run on {}", self.node_name(away.placement.node)),
         ))
+    }
+
+    /// Checks that a server of a database stays with its data, and that no node gets two.
+    fn check_copy(&self, name: &str, index: u32, node: NodeId) -> Result<(), Rejection> {
+        let workload = &self.workloads[name];
+        let pinned = workload.slots.get(&index).and_then(|slot| slot.pinned).filter(|_| workload.spec.database.is_some());
+        if pinned.map_or_else(|| workload.has_copy_on(node), |pinned| pinned != node) {
+            return Err(reject(RejectionReason::DataElsewhere, format!("{name} {index} belongs on another node")));
+        }
+        Ok(())
     }
 
     /// Checks that no newer data is elsewhere. Returns whether the newest data is on this node, and only there.
@@ -239,6 +255,10 @@ impl Ledger {
                 RejectionReason::Invalid,
                 format!("{name} runs once on each node, so it can't move"),
             ));
+        }
+        if workload.spec.database.is_some() {
+            let message = format!("the servers of {name} stay with their data; `holdfast workload switch {name}` changes its primary");
+            return Err(reject(RejectionReason::Invalid, message));
         }
         let is_last_attempt =
             |slot: &Slot| slot.placement.is_some() && !slot.run.may_repeat(&workload.spec.recovery);

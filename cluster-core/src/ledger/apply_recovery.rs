@@ -80,7 +80,8 @@ impl Ledger {
         self.block(entry, LeaseEpoch(entry.at.index), &ids, |_| true);
         if self.has_level(3) && !lost_minority {
             self.block(entry, LeaseEpoch::long(entry.at.index), &ids, |spec| spec.lease() == LeaseKind::Long);
-            self.revoke_leases_of_survivors(entry);
+            let primaries = self.doubt_roles(&ids);
+            self.revoke_leases_of_survivors(entry, &primaries);
         }
         for id in ids {
             let Some(lost) = self.nodes.get_mut(&id) else { continue };
@@ -104,7 +105,7 @@ impl Ledger {
 
     /// Ends the leases of the nodes that are left. Otherwise the new voter would renew them, and an instance that is paused
     /// or waits for its lease would go on, although the lost voters may have moved it.
-    fn revoke_leases_of_survivors(&mut self, entry: &Entry<'_>) {
+    fn revoke_leases_of_survivors(&mut self, entry: &Entry<'_>, primaries: &BTreeSet<NodeId>) {
         let left = self.nodes.iter().filter(|(_, node)| node.state == NodeState::Alive);
         let left: Vec<_> = left.map(|(id, node)| (*id, node.epoch, node.long_epoch)).collect();
         for (id, short, long) in left {
@@ -113,7 +114,7 @@ impl Ledger {
             if self.placements_on(id).any(|(_, _, placement)| placement.epoch == long && long.is_long()) {
                 self.revoke_long(entry, id, long, &death);
             }
-            if self.placements_on(id).any(|(_, _, placement)| placement.epoch == short && short.is_short()) {
+            if primaries.contains(&id) || self.placements_on(id).any(|(_, _, placement)| placement.epoch == short && short.is_short()) {
                 self.revoke(entry, id, &death);
             }
         }

@@ -39,6 +39,7 @@ impl Ledger {
         }
         self.remove_free_slots(entry, name);
         self.adopt_retired_data(name);
+        self.fit_database(name);
         self.evict_unwanted_away(name, "fewer replicas");
     }
 

@@ -109,6 +109,7 @@ impl Ledger {
         }
         let (version, spec) = (found.version, found.spec.as_deref().expect("it differs").clone());
         // The leader's rollback isn't refused. The hosts find out if two workloads have one address then.
+        self.check_database(&spec)?;
         if failed.is_none() {
             self.check_addresses(core::slice::from_ref(&spec))?;
         }

@@ -45,6 +45,7 @@ impl Ledger {
             if !names.insert(name) {
                 return Err(reject(RejectionReason::Invalid, format!("workload {name} is there twice")));
             }
+            self.check_database(spec)?;
             let Some(known) = self.workloads.get(name) else { continue };
             if known.spec.kind != spec.kind {
                 let message = format!(
@@ -352,5 +353,6 @@ impl WorkloadSpec {
             + texts
             + checks.sum::<usize>()
             + self.addresses.len() * ADDRESS_BYTES
+            + self.database.as_ref().map_or(0, |database| database.bytes())
     }
 }

@@ -412,6 +412,11 @@ pub enum Body {
     StoreTakenOver {
         cluster: ClusterId,
     },
+    /// Feature level 3.
+    RoleChanged {
+        name: String,
+        change: super::state_database::RoleChange,
+    },
     /// The host of the node shuts down. Feature level 3.
     NodeStops {
         node: NodeId,

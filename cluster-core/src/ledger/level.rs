@@ -136,6 +136,7 @@ impl Body {
             | Self::SnapshotsGone { .. }
             | Self::StoreTakenOver { .. }
             | Self::NodeStops { .. }
+            | Self::RoleChanged { .. }
             | Self::AgentStops { .. }
             | Self::ActionRecorded { .. }
             | Self::InstanceReported {
@@ -148,6 +149,7 @@ impl Body {
                     | Report::PortsChosen { .. }
                     | Report::Finished
                     | Report::Addresses { .. }
+                    | Report::Server(_)
                     | Report::SnapshotFound { .. },
                 ..
             } => 3,

@@ -26,6 +26,7 @@ impl Body {
             | Self::AgentStops { node, .. }
             | Self::Prepared { node, .. } => AllowedProposer::Node(*node),
 
+            Self::RoleChanged { change, .. } if change.is_of_leader() => AllowedProposer::Leader,
             Self::Founded { .. }
             | Self::VotersChanged { .. }
             | Self::LeaderElected { .. }
@@ -81,6 +82,7 @@ impl Body {
             | Self::WorkloadRestarted { .. }
             | Self::WorkloadRolledBack { .. }
             | Self::WorkloadMoved { .. }
+            | Self::RoleChanged { .. }
             | Self::BackupOrdered { .. }
             | Self::LossAccepted(_)
             | Self::DataDiscarded { .. }

@@ -1,7 +1,7 @@
 //! What a node reports about an instance that is or was placed on it.
 
 use super::{
-    state_address::AddressStatus, state_backup::Snapshot, state_diagnosis::LastWords, state_workload::Exit,
+    state_address::AddressStatus, state_backup::Snapshot, state_database::ServerReport, state_diagnosis::LastWords, state_workload::Exit,
 };
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
@@ -101,4 +101,6 @@ pub enum Report {
     Addresses {
         statuses: Vec<AddressStatus>,
     },
+    /// What the server of a database says of itself. Replaces the last such report. Feature level 3.
+    Server(Box<ServerReport>),
 }

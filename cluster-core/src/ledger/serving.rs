@@ -8,7 +8,7 @@ use super::{
     state_address::{AddressProblem, AddressStatus, Hardware},
     state_workload::{Placement, Workload},
 };
-use crate::{ids::NodeId, time::WallTime};
+use crate::{database::Database, ids::NodeId, time::WallTime};
 use core::net::IpAddr;
 use std::collections::BTreeSet;
 
@@ -55,9 +55,33 @@ impl Workload {
 
 impl Ledger {
     /// The instances of a workload that clients may be sent to, by index. Those on a host that shuts down count only if
-    /// there are no others.
+    /// there are no others. Of a database, only the primary serves.
     #[must_use]
     pub fn serving<'l>(&self, workload: &'l Workload) -> Vec<Serving<'l>> {
+        let Some(database) = Database::of(self, workload) else { return self.serving_instances(workload) };
+        let primary = database.leading().map(|(primary, _)| (primary.node, primary.since));
+        let placed = workload.slots.iter().filter_map(|(index, slot)| Some((*index, slot.placement.as_ref()?)));
+        let serving = |(index, placement): (u32, &'l Placement)| {
+            primary.filter(|(node, _)| *node == placement.node).map(|(_, since)| Serving { index, placement, since })
+        };
+        placed.filter_map(serving).collect()
+    }
+
+    /// The standbys of a database that readers may be sent to. The primary, if there are none.
+    #[must_use]
+    pub fn serving_readers<'l>(&self, workload: &'l Workload) -> Vec<Serving<'l>> {
+        let Some(database) = Database::of(self, workload) else { return Vec::new() };
+        let mut standbys = self.serving_instances(workload);
+        // Without a primary, none is known to be behind.
+        let old = database.roles.primary.as_ref().map(|old| old.node);
+        standbys.retain(|one| match database.leading() {
+            Some(_) => database.streams(one.placement.node),
+            None => Some(one.placement.node) != old,
+        });
+        if standbys.is_empty() { self.serving(workload) } else { standbys }
+    }
+
+    fn serving_instances<'l>(&self, workload: &'l Workload) -> Vec<Serving<'l>> {
         let wanted = workload.slots.iter().filter(|(index, _)| workload.wants(**index));
         let mut serving: Vec<Serving<'l>> = wanted
             .filter_map(|(index, slot)| {

@@ -147,6 +147,8 @@ pub enum EventType {
     DataLeft,
     /// A host has taken an address of a workload, or reports a problem with it. From feature level 3 on.
     AddressChanged,
+    /// From feature level 3 on.
+    RoleChanged,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

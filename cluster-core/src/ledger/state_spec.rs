@@ -7,6 +7,7 @@ use super::{
     state::is_default,
     state_address::AddressSpec,
     state_check::{CheckSpec, Probe},
+    state_database::DatabaseSpec,
     state_recovery::{MoveAfter, RecoverySpec, Restore},
 };
 use crate::lease::{LONG_LEASE, LeaseKind};
@@ -82,6 +83,9 @@ pub struct WorkloadSpec {
     /// How long an instance goes on serving after it has left addresses, names and lists. See `drain_wait`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drain_wait_ms: Option<u64>,
+    /// Set if its replicas are the servers of a database.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub database: Option<Box<DatabaseSpec>>,
 }
 
 /// How long a host must be lost before an instance with data starts elsewhere. Servers take minutes to boot.
@@ -124,6 +128,7 @@ impl WorkloadSpec {
             deadline_ms: None,
             addresses: Vec::new(),
             drain_wait_ms: None,
+            database: None,
         }
     }
 
@@ -153,6 +158,7 @@ impl WorkloadSpec {
             && self.deadline_ms.is_none()
             && self.addresses.is_empty()
             && self.drain_wait_ms.is_none()
+            && self.database.is_none()
             && self.exec.group.is_none()
             && !self.checks.iter().any(|check| matches!(check.probe, Probe::HttpHost { .. }))
             && !matches!(&self.driver, Driver::Docker(docker) if docker.ignore_healthcheck)
@@ -214,12 +220,18 @@ impl WorkloadSpec {
     #[must_use]
     pub fn needs_new_instance(&self, new: &Self) -> bool {
         self.needs_new_place(new)
+            || self.server() != new.server()
             || self.exec != new.exec
             || self.hooks != new.hooks
             || self.data.as_ref().map(|data| &data.path) != new.data.as_ref().map(|data| &data.path)
             || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms
             // A wrong check would end all replicas at the same time.
             || (self.kind == Kind::Replicas && self.checks != new.checks)
+    }
+
+    /// What the server of a database is started with.
+    fn server(&self) -> Option<(u32, &str)> {
+        self.database.as_ref().map(|database| (database.version, database.path.as_str()))
     }
 
     /// Whether `new` runs another program, or the same one in another way. A job runs again then.
@@ -241,6 +253,7 @@ impl WorkloadSpec {
         // The resources of a unit only choose its node.
         let has_limits = !matches!(self.driver, Driver::Systemd { .. });
         self.changes_program(new)
+            || self.server() != new.server()
             || self.ports != new.ports
             || (has_limits && self.resources != new.resources)
             || self.data.as_ref().map(|data| &data.path) != new.data.as_ref().map(|data| &data.path)
@@ -281,7 +294,7 @@ impl WorkloadSpec {
     #[must_use]
     pub fn drain_wait(&self, others_serve: bool) -> Duration {
         let is_listed = !self.ports.is_empty() || !self.addresses.is_empty();
-        let usual = if others_serve && is_listed && !self.runs_once() { DRAIN_WAIT_MS } else { 0 };
+        let usual = if others_serve && is_listed && !self.runs_once() && self.database.is_none() { DRAIN_WAIT_MS } else { 0 };
         Duration::from_millis(self.drain_wait_ms.unwrap_or(usual))
     }
 

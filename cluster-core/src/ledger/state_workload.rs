@@ -5,6 +5,7 @@ use super::{
     state_address::{AddressStatus, LastHolder},
     state_backup::{BackupStatus, DataRole, LeftData, LossAccepted, NewestData, Restoring},
     state_check::CheckResult,
+    state_database::{Roles, ServerReport},
     state_diagnosis::LastWords,
     state_run::{OverdueRun, Run},
     state_spec::WorkloadSpec,
@@ -59,6 +60,9 @@ pub struct Workload {
     pub overdue: Option<OverdueRun>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_holders: Vec<LastHolder>,
+    /// Set for a database.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub roles: Option<Box<Roles>>,
 }
 
 impl Workload {
@@ -83,6 +87,7 @@ impl Workload {
             gaps: BTreeSet::new(),
             overdue: None,
             last_holders: Vec::new(),
+            roles: None,
         }
     }
 }
@@ -145,7 +150,7 @@ pub struct Slot {
     /// When an operator's order (apply, start, restart, drain) last made it start. Zero: never, or at feature level 1.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ordered_at: WallTime,
-    /// The node whose instance this is, if the workload runs once on each node.
+    /// The node whose instance this is, if the workload runs once on each node, or is a database.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pinned: Option<NodeId>,
     /// The node on which it ran last.
@@ -287,6 +292,9 @@ pub struct Placement {
     /// What its host has reported about the addresses of the workload.
     #[serde(default, skip_serializing_if = "is_default")]
     pub addresses: Vec<AddressStatus>,
+    /// What the server of a database has reported since its start.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub server: Option<Box<ServerReport>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -102,6 +102,7 @@ pub(super) fn spec(spec: &WorkloadSpec, lease_ms: u64, level: u16, span: impl Fn
     check_exec(spec)?;
     validate_runtime::check(spec)?;
     apply_address::check(spec)?;
+    super::validate_database::check(spec)?;
     check_checks(spec)?;
     let recovery = &spec.recovery;
     ensure(recovery.backoff_min_ms <= recovery.backoff_max_ms, || {
@@ -152,7 +153,7 @@ fn check_checks(spec: &WorkloadSpec) -> Checked {
 fn check_exec(spec: &WorkloadSpec) -> Checked {
     let (name, exec) = (&spec.name, &spec.exec);
     let has_program = exec.command.first().is_some_and(|program| !program.is_empty());
-    ensure(has_program || spec.driver != Driver::Exec, || {
+    ensure(has_program || spec.driver != Driver::Exec || spec.database.is_some(), || {
         format!("workload {name}: its command is empty; name a program")
     })?;
     let strings = exec.command.iter().chain(&exec.user).chain(&exec.working_dir);

@@ -38,10 +38,12 @@ pub enum Mark {
     Daemon,
     /// It has addresses.
     Addressed,
+    /// Its replicas are the servers of a database.
+    Database,
 }
 
 impl Mark {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Unsettled,
         Self::Scheduled,
         Self::Data,
@@ -49,6 +51,7 @@ impl Mark {
         Self::Overdue,
         Self::Daemon,
         Self::Addressed,
+        Self::Database,
     ];
 
     fn is_of(self, workload: &Workload) -> bool {
@@ -60,6 +63,7 @@ impl Mark {
             Self::Overdue => workload.overdue.is_some(),
             Self::Daemon => workload.spec.kind == Kind::Daemon,
             Self::Addressed => !workload.spec.addresses.is_empty(),
+            Self::Database => workload.spec.database.is_some(),
         }
     }
 }
@@ -371,6 +375,7 @@ impl Workload {
                     && placement.state == InstanceState::Running
                     && placement.generation > self.restart_through
                     && self.spec.deadline_ms.is_none()
+                    && placement.server.as_ref().is_none_or(|server| !server.needs_restart)
                     && (self.spec.kind == Kind::Cron || !self.is_outdated(placement))
             }
             None => slot.idle || !self.wants(index),

@@ -6,6 +6,7 @@ use super::{
     slot_needs::{self, BeforeMove, Ready},
 };
 use crate::{
+    database::Database,
     ids::Generation,
     ledger::{Body, Workload},
 };
@@ -28,6 +29,10 @@ impl Round<'_, '_> {
         missing: &mut Missing,
     ) {
         let name = &workload.spec.name;
+        let node = workload.slots.get(&index).and_then(|slot| slot.pinned);
+        if Database::of(self.view.ledger, workload).zip(node).is_some_and(|(database, node)| !database.may_end(node)) {
+            return;
+        }
         let under_way = self.changes_under_way(name, index);
         let away = missing.away.get_or_insert_with(|| slot_needs::away(self.choices, workload));
         if !slot_needs::may_disturb(self.choices, workload, index, under_way.difference(away).count(), away)

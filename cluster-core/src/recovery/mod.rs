@@ -12,6 +12,7 @@
 mod away;
 mod choices;
 pub mod circuit_breaker;
+mod databases;
 mod deadlines;
 mod evictions;
 #[cfg(test)]
@@ -133,6 +134,8 @@ enum Wait {
     Run(WallTime),
     /// At this time an operator limited how long a drain waits for this job.
     Job(Generation, WallTime),
+    /// A change of the roles of the database that was created at this time, in this generation of its primary.
+    Role(WallTime, Generation, (u8, u64)),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -216,6 +219,7 @@ enum Key {
     Prepare(String, u32, u64),
     Backup(String, u32),
     AcceptLoss(String, u32),
+    Role(String, (u8, u64)),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -287,6 +291,7 @@ impl Recovery {
         for (name, body) in self.runs.step(self.calendar.at(now, view.ledger.clock), view.ledger) {
             round.propose(Key::Run(name), body);
         }
+        round.decide_databases();
         round.open_node_failures();
         round.decide_updates();
         round.decide_deadlines();

@@ -173,7 +173,7 @@ pub fn choose(
     // A unit of systemd may have run somewhere, which differs between instances.
     let is_uniform = pinned.is_none()
         && place == DataPlace::Anywhere
-        && found.is_some_and(|w| w.spec.data.is_none())
+        && found.is_some_and(|w| w.spec.data.is_none() && w.spec.database.is_none())
         && found.is_some_and(|w| !matches!(w.spec.driver, Driver::Systemd { .. }));
     if let Some(why) = loads.refused(workload).filter(|_| is_uniform) {
         return Err(why);
@@ -261,7 +261,8 @@ fn describe(
         Reason::OtherNode => "the instance belongs to another node".to_owned(),
         Reason::WithoutData => "its newest data is on another node".to_owned(),
         Reason::PathTaken => {
-            let path = workload.spec.data.as_ref().map_or("", |data| &data.path);
+            let path = workload.spec.data.as_ref().map(|data| &data.path);
+            let path = path.or(workload.spec.database.as_ref().map(|database| &database.path)).map_or("", |path| path);
             format!("another instance there has {path}, or a directory inside or around it, as data.path")
         }
         Reason::Require => {
@@ -359,6 +360,7 @@ pub fn needs(spec: &WorkloadSpec) -> Vec<String> {
         Driver::Systemd { unit } => needs.extend(["systemd".to_owned(), format!("systemd:{unit}")]),
         Driver::Docker(_) => needs.push("docker".to_owned()),
     }
+    needs.extend(spec.database.iter().map(|database| format!("postgresql:{}", database.version)));
     if spec.data.is_some() {
         needs.push("backup".to_owned());
     }
@@ -399,6 +401,8 @@ fn why_not(
         Some(Reason::Witness)
     } else if slot.and_then(|slot| slot.pinned).is_some_and(|pinned| pinned != id) {
         Some(Reason::OtherNode)
+    } else if slot.is_some_and(|slot| slot.pinned.is_none()) && workload.is_some_and(|w| w.has_copy_on(id)) {
+        Some(Reason::PathTaken)
     } else if !has_data && *place != DataPlace::Anywhere {
         Some(Reason::WithoutData)
     } else if node.stops {

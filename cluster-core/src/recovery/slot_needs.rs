@@ -163,9 +163,10 @@ pub fn is_move(slot: &Slot) -> bool {
 }
 
 /// Whether the instance can't run because its only node is away or drained. That needs no other node and no alert.
-fn waits_for_its_node(ledger: &Ledger, slot: &Slot) -> bool {
+fn waits_for_its_node(ledger: &Ledger, workload: &Workload, slot: &Slot) -> bool {
     let pinned = slot.pinned.and_then(|id| ledger.nodes.get(&id));
-    pinned.is_some_and(|node| !placement::is_candidate(node))
+    let is_needed = || matches!(ledger.data_place(workload, slot), DataPlace::Only(_));
+    pinned.is_some_and(|node| !(placement::is_candidate(node) || (node.state == NodeState::Alive && is_needed())))
 }
 
 /// Whether a planned eviction may happen now. It waits until enough other instances of the workload serve, and until
@@ -405,6 +406,8 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
         evict("restarted by an operator".to_owned())
     } else if slot.moving.is_some_and(|order| order.from == placement.node) {
         evict("moved by an operator".to_owned())
+    } else if placement.server.as_ref().is_some_and(|server| server.needs_restart) {
+        evict("restarted for a new setting".to_owned())
     } else if may_keep(ledger, workload, placement) {
         Need::Keep { generation: placement.generation }
     } else if workload.spec.kind != Kind::Cron && workload.is_outdated(placement) {
@@ -455,7 +458,7 @@ pub fn given_up_at(failure: &Failure) -> WallTime {
 
 fn unplaced(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot) -> Need {
     let is_unwanted = slot.idle || places::is_excluded(ledger, workload, slot);
-    if !workload.wants(index) || is_unwanted || waits_for_its_node(ledger, slot) {
+    if !workload.wants(index) || is_unwanted || waits_for_its_node(ledger, workload, slot) {
         return Need::Nothing;
     }
     if ledger.counts_attempts(workload) {

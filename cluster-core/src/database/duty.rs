@@ -1,0 +1,134 @@
+//! What each server of a database does. Its agent passes that on whenever it changes.
+
+use super::Database;
+use crate::{
+    ids::{Generation, InstanceId, LeaseEpoch, NodeId},
+    ledger::{DATABASE_PORT, DataMark, DatabaseSpec, Fork, Loss},
+};
+use serde::{Deserialize, Serialize};
+
+/// A server outlives the agent that started it, so this format is stable.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Orders {
+    pub spec: DatabaseSpec,
+    pub me: NodeId,
+    /// The other nodes with a copy.
+    pub others: Vec<NodeId>,
+    /// The addresses of all nodes, as `HOST:PORT`. Clients and standbys may log in from them.
+    pub hosts: Vec<String>,
+    pub secret: String,
+    pub duty: Duty,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Duty {
+    /// Run as a standby, and change nothing.
+    Wait,
+    /// Receive nothing more from the primary of this generation, and report the position.
+    Hold { after: Generation },
+    Lead(Lead),
+    /// Stop as the primary, after everything was sent to the standbys.
+    StepDown { generation: Generation },
+    Follow(Source),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lead {
+    pub generation: Generation,
+    /// The server's guard must watch this lease before the first write.
+    pub epoch: LeaseEpoch,
+    /// An empty directory gets a new database.
+    pub may_create: bool,
+    pub round: u64,
+    /// The standby that each commit waits for.
+    pub confirmer: Option<NodeId>,
+}
+
+/// The primary, as its standbys need to know it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    pub generation: Generation,
+    pub system: u64,
+    /// That of its agent, as `HOST:PORT`.
+    pub address: String,
+    pub port: u16,
+    pub can_rewind: bool,
+    pub forks: Vec<Fork>,
+    /// An operator's order to make a new copy. Zero: none.
+    pub rebuild: u64,
+}
+
+/// How a server's data becomes that of a standby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way {
+    Follow,
+    /// It can follow if its records end at this position or before. Otherwise the later ones are taken back.
+    FollowUpTo(u64, Loss),
+    /// A new copy replaces it.
+    Copy,
+}
+
+impl Source {
+    /// Two generations that went on from the same one may have the same numbers for different records. So data of a
+    /// generation from which this one doesn't descend is never rewound.
+    #[must_use]
+    pub fn way_from(&self, data: Option<DataMark>) -> Way {
+        let Some(data) = data.filter(|data| data.system == self.system) else { return Way::Copy };
+        if data.generation == self.generation {
+            return Way::Follow;
+        }
+        let fork = self.forks.iter().find(|fork| fork.generation == data.generation);
+        fork.map_or(Way::Copy, |fork| Way::FollowUpTo(fork.position, fork.loss))
+    }
+}
+
+impl Database<'_> {
+    /// The orders for this run of the server on `me`.
+    #[must_use]
+    pub fn orders(&self, me: NodeId, instance: InstanceId) -> Orders {
+        let addresses = self.ledger.nodes.values().flat_map(|node| [&node.profile.address, &node.profile.second_address]);
+        Orders {
+            spec: self.spec.clone(),
+            me,
+            others: self.nodes().filter(|node| *node != me).collect(),
+            hosts: addresses.filter(|address| !address.is_empty()).cloned().collect(),
+            secret: self.roles.secret.clone(),
+            duty: self.duty(me, instance),
+        }
+    }
+
+    #[must_use]
+    pub fn duty(&self, me: NodeId, instance: InstanceId) -> Duty {
+        let Some(primary) = self.primary() else { return Duty::Hold { after: self.generation() } };
+        let generation = primary.generation;
+        if primary.node != me {
+            return self.source(me).map_or(Duty::Wait, Duty::Follow);
+        }
+        match (primary.instance == instance, primary.steps_down) {
+            (false, _) => Duty::Wait,
+            (true, true) => Duty::StepDown { generation },
+            (true, false) => Duty::Lead(Lead {
+                generation,
+                epoch: primary.epoch,
+                may_create: self.roles.system.is_none() && self.spec.from.is_none(),
+                round: self.roles.round,
+                confirmer: self.roles.confirming.node(),
+            }),
+        }
+    }
+
+    fn source(&self, me: NodeId) -> Option<Source> {
+        let (primary, leading) = self.leading()?;
+        // A copy that is rebuilt must not be the one that has every commit.
+        let rebuild = self.roles.rebuilds.get(&me).filter(|_| self.roles.confirming.node() != Some(me));
+        Some(Source {
+            generation: primary.generation,
+            system: self.roles.system?,
+            address: self.ledger.nodes.get(&primary.node)?.profile.address.clone(),
+            port: *self.server(primary.node)?.placement.ports.get(DATABASE_PORT)?,
+            can_rewind: leading.is_source,
+            forks: self.roles.forks.clone(),
+            rebuild: rebuild.copied().unwrap_or_default(),
+        })
+    }
+}

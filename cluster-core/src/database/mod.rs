@@ -1,0 +1,114 @@
+//! Databases with standbys: one server is the primary, one standby confirms each commit, and only a server that has every
+//! confirmed commit is promoted. docs/adr/0020-databases.md has the argument.
+//!
+//! Everything here is computed from the ledger. `duty` says what each server does, `succession` who may be promoted,
+//! `steps` what the leader writes next, and `troubles` what people are told.
+
+pub mod duty;
+pub mod steps;
+pub mod succession;
+#[cfg(test)]
+mod tests;
+pub mod troubles;
+
+use crate::{
+    ids::{Generation, NodeId},
+    ledger::{
+        Confirming, DatabaseSpec, InstanceState, Leading, Ledger, Placement, Primary, Roles, ServerReport,
+        ServerState, Workload,
+    },
+};
+
+/// A workload that is a database.
+#[derive(Clone, Copy, Debug)]
+pub struct Database<'l> {
+    pub ledger: &'l Ledger,
+    pub workload: &'l Workload,
+    pub spec: &'l DatabaseSpec,
+    pub roles: &'l Roles,
+}
+
+/// A server that is placed.
+#[derive(Clone, Copy, Debug)]
+pub struct Server<'l> {
+    pub index: u32,
+    pub node: NodeId,
+    pub placement: &'l Placement,
+}
+
+impl<'l> Server<'l> {
+    /// Its last report, if it runs and isn't asked to end.
+    #[must_use]
+    pub fn report(&self) -> Option<&'l ServerReport> {
+        let runs = self.placement.state == InstanceState::Running && self.placement.evicted.is_none();
+        self.placement.server.as_deref().filter(|_| runs)
+    }
+}
+
+impl<'l> Database<'l> {
+    #[must_use]
+    pub fn of(ledger: &'l Ledger, workload: &'l Workload) -> Option<Self> {
+        Some(Self { ledger, workload, spec: workload.spec.database.as_deref()?, roles: workload.roles.as_deref()? })
+    }
+
+    #[must_use]
+    pub fn named(ledger: &'l Ledger, name: &str) -> Option<Self> {
+        Self::of(ledger, ledger.workloads.get(name)?)
+    }
+
+    #[must_use]
+    pub fn name(&self) -> &'l str {
+        &self.workload.spec.name
+    }
+
+    pub fn servers(&self) -> impl Iterator<Item = Server<'l>> + use<'l> {
+        self.workload.slots.iter().filter_map(|(index, slot)| {
+            slot.placement.as_ref().map(|placement| Server { index: *index, node: placement.node, placement })
+        })
+    }
+
+    #[must_use]
+    pub fn server(&self, node: NodeId) -> Option<Server<'l>> {
+        self.servers().find(|server| server.node == node)
+    }
+
+    /// The nodes that have a copy or get one, also those that are lost.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<'l> {
+        self.workload.slots.values().filter_map(|slot| slot.pinned)
+    }
+
+    /// That of the newest primary. Zero before the first one.
+    #[must_use]
+    pub fn generation(&self) -> Generation {
+        self.roles.primary.as_ref().map(|primary| primary.generation).unwrap_or_default()
+    }
+
+    /// The primary, while its role lasts. A role that is over never begins again.
+    #[must_use]
+    pub fn primary(&self) -> Option<&'l Primary> {
+        let lasts = |primary: &&Primary| !primary.has_ended && self.ledger.is_current(primary.node, primary.epoch);
+        self.roles.primary.as_ref().filter(lasts)
+    }
+
+    /// The primary, once it accepts writes.
+    #[must_use]
+    pub fn leading(&self) -> Option<(&'l Primary, &'l Leading)> {
+        self.primary().and_then(|primary| Some((primary, primary.leading.as_ref()?)))
+    }
+
+    /// Whether the server on this node follows the present primary, as both say.
+    #[must_use]
+    pub fn streams(&self, node: NodeId) -> bool {
+        let Some((primary, leading)) = self.leading() else { return false };
+        let follows = ServerState::Follows { generation: primary.generation, streams: true };
+        leading.standbys.get(&node).is_some_and(|standby| standby.streams)
+            && self.server(node).and_then(|server| server.report()).is_some_and(|report| report.state == follows)
+    }
+
+    /// Whether the database can't go on without the data on this node, or not at once.
+    #[must_use]
+    pub fn needs(&self, node: NodeId) -> bool {
+        self.roles.primary.as_ref().is_some_and(|primary| primary.node == node)
+            || (self.primary().is_none() && self.roles.confirming == Confirming::Standby(node))
+    }
+}

@@ -1,0 +1,184 @@
+//! What the leader writes next about a database, and when a planned change may end one of its servers.
+
+use super::{Database, succession::Held};
+use crate::{
+    ids::NodeId,
+    ledger::{AgentState, Confirming, Lose, Loss, MOVE_AFTER, NodeState, Primary, RoleChange, Slot, Switch},
+    recovery::{
+        Heard, LiveView,
+        placement::{is_candidate, needs},
+        places::{fulfils, is_excluded},
+        slot_needs::{Need, need},
+    },
+    time::WallTime,
+};
+use core::time::Duration;
+
+/// How long commits wait for a standby before the primary goes on alone.
+pub const ALONE_AFTER: Duration = Duration::from_secs(5);
+/// How long a promotion waits for the position of a server that would be better.
+const REPORTS_WITHIN: Duration = Duration::from_secs(1);
+/// How long a promotion that may lose commits waits for the last primary, while its host is there.
+const RESTARTS_WITHIN: Duration = Duration::from_secs(30);
+/// How long the first promotion waits for servers that find no node.
+const PLACED_WITHIN: Duration = Duration::from_secs(5);
+/// A switch is given up if its standby hasn't caught up by then.
+const SWITCH_WITHIN: Duration = Duration::from_secs(30);
+
+/// A change that is written once it has been the next one for `after`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Step {
+    pub change: RoleChange,
+    pub after: Duration,
+    /// When this wait began, if the ledger knows it.
+    pub since: Option<WallTime>,
+}
+
+const fn now(change: RoleChange) -> Step {
+    after(Duration::ZERO, change)
+}
+
+const fn after(after: Duration, change: RoleChange) -> Step {
+    Step { change, after, since: None }
+}
+
+impl Database<'_> {
+    /// The changes that are due now or later. They don't depend on each other.
+    #[must_use]
+    pub fn steps(&self, live: &LiveView) -> Vec<Step> {
+        if self.workload.desired() == 0 {
+            return Vec::new();
+        }
+        let mut steps: Vec<Step> = self.workload.slots.iter().filter_map(|(index, slot)| self.release(*index, slot)).collect();
+        match self.leading() {
+            None => steps.extend(self.promotion()),
+            // A change of the record would only forbid a promotion, unless the primary carries it out.
+            Some((primary, _)) if primary.steps_down || !self.is_reached(live, primary.node) => {}
+            Some((primary, _)) => steps.extend(self.confirmation().into_iter().chain(self.switch(primary))),
+        }
+        steps
+    }
+
+    fn is_reached(&self, live: &LiveView, node: NodeId) -> bool {
+        matches!(live.heard.get(&node), Some(Heard::Alive | Heard::Sick))
+            && !live.silent.contains(&node)
+            && self.ledger.nodes.get(&node).is_some_and(|node| node.agent.state == AgentState::Up)
+    }
+
+    fn promotion(&self) -> Option<Step> {
+        let successors = self.successors();
+        let wanted = self.roles.switch.map(|switch| switch.to);
+        let is_wanted = |(held, loss): &&(Held<'_>, Loss)| Some(held.server.node) == wanted && *loss == Loss::Nothing;
+        let (held, loss) = successors.iter().find(is_wanted).or(successors.first()).filter(|_| self.has_no_writer())?;
+        let (node, instance) = (held.server.node, held.server.placement.instance);
+        if !self.ledger.is_back(node) {
+            return None;
+        }
+        let all = self.held();
+        let is_awaited = |node: NodeId| self.ledger.is_back(node) && all.iter().all(|held| held.server.node != node);
+        let old = self.roles.primary.as_ref().map(|old| old.node);
+        let pause = match loss {
+            _ if old.is_none() && self.servers().count() < self.workload.indexes().count() => PLACED_WITHIN,
+            Loss::Seconds if old.is_some_and(is_awaited) => RESTARTS_WITHIN,
+            Loss::Seconds if self.nodes().any(is_awaited) => REPORTS_WITHIN,
+            _ if wanted.is_some_and(is_awaited) => REPORTS_WITHIN,
+            _ => Duration::ZERO,
+        };
+        Some(after(pause, RoleChange::Promoted { after: self.generation(), node, instance }))
+    }
+
+    /// Whether a planned change is to end the server on this node.
+    fn is_to_end(&self, node: NodeId) -> bool {
+        self.server(node).is_some_and(|server| matches!(need(self.ledger, self.workload, server.index), Need::Evict { .. }))
+    }
+
+    /// Whether this standby could confirm commits, or take over, now.
+    #[must_use]
+    pub fn is_fit(&self, node: NodeId) -> bool {
+        self.streams(node) && self.ledger.is_back(node) && !self.roles.rebuilds.contains_key(&node)
+    }
+
+    /// The standby that is best for confirming and taking over. One in another zone survives the loss of the primary's.
+    #[must_use]
+    pub fn best_standby(&self) -> Option<NodeId> {
+        let (primary, leading) = self.leading()?;
+        let zone = |node: NodeId| self.ledger.nodes.get(&node).map(|node| &node.profile.zone);
+        self.nodes().filter(|node| self.is_fit(*node)).min_by_key(|node| {
+            let is_wanted = self.roles.switch.is_some_and(|switch| switch.to == *node);
+            let is_present = self.roles.confirming.node() == Some(*node);
+            let lag_ms = leading.standbys.get(node).map(|standby| standby.lag_ms);
+            (!is_wanted, self.is_to_end(*node), !is_present, zone(*node) == zone(primary.node), lag_ms)
+        })
+    }
+
+    fn confirmation(&self) -> Option<Step> {
+        let (present, round) = (self.roles.confirming.node(), self.roles.round);
+        let node = self.best_standby().filter(|_| self.spec.lose == Lose::Nothing);
+        let change = RoleChange::ConfirmerChosen { round, node };
+        if node == present {
+            return None;
+        }
+        if node.is_some() || self.spec.lose == Lose::Seconds {
+            return Some(now(change));
+        }
+        let is_planned = present.is_some_and(|present| {
+            let ends = self.server(present).is_some_and(|server| server.placement.evicted.is_some());
+            ends || self.roles.rebuilds.contains_key(&present) || self.nodes().all(|node| node != present)
+        });
+        match (is_planned, self.spec.strict) {
+            (true, _) => Some(now(change)),
+            // Commits wait in any case, so the lost standby still has all of them.
+            (false, true) => None,
+            (false, false) => Some(after(ALONE_AFTER, change)),
+        }
+    }
+
+    fn switch(&self, primary: &Primary) -> Option<Step> {
+        let Some(Switch { to, since }) = self.roles.switch else {
+            let to = self.best_standby().filter(|to| self.is_to_end(primary.node) && !self.is_to_end(*to))?;
+            // A server that is to restart for a new setting does so after all standbys.
+            let is_last = self.nodes().all(|node| node == primary.node || !self.is_to_end(node));
+            let must_leave = self.ledger.nodes.get(&primary.node).is_some_and(|node| node.scheduling.is_drained());
+            return (is_last || must_leave).then_some(now(RoleChange::SwitchOrdered { to: Some(to) }));
+        };
+        let is_ready = self.spec.lose == Lose::Seconds || self.roles.confirming == Confirming::Standby(to);
+        Some(match is_ready && self.is_fit(to) {
+            true => now(RoleChange::SwitchBegun { generation: primary.generation }),
+            false => Step { change: RoleChange::SwitchGivenUp, after: SWITCH_WITHIN, since: Some(since) },
+        })
+    }
+
+    /// Whether a planned change may end the server on this node now. If not, a step prepares that.
+    #[must_use]
+    pub fn may_end(&self, node: NodeId) -> bool {
+        let host = self.ledger.nodes.get(&node);
+        let has_other = || self.nodes().any(|other| other != node && self.is_fit(other));
+        if !self.needs(node) {
+            let is_switching = self.roles.switch.is_some_and(|switch| switch.to == node);
+            return !(is_switching || (self.roles.confirming.node() == Some(node) && has_other()));
+        }
+        if host.is_some_and(|host| host.stops) {
+            return !has_other();
+        }
+        // The only server has to restart in its place.
+        self.workload.indexes().count() == 1 && host.is_some_and(|host| !host.scheduling.is_drained())
+    }
+
+    /// Gives up the copy on a node that is gone, or that has been away for long while another node could have one.
+    fn release(&self, index: u32, slot: &Slot) -> Option<Step> {
+        let pinned = slot.pinned.filter(|_| slot.placement.is_none() && self.workload.wants(index))?;
+        let change = RoleChange::SlotReleased { index };
+        let node = self.ledger.nodes.get(&pinned).filter(|node| node.state != NodeState::Left);
+        let Some(node) = node.filter(|_| !is_excluded(self.ledger, self.workload, slot)) else {
+            return (!self.needs(pinned)).then_some(now(change));
+        };
+        let (spec, needed) = (&self.workload.spec, needs(&self.workload.spec));
+        let mut spare = self.ledger.nodes.iter().filter(|(id, node)| is_candidate(node) && self.nodes().all(|has| has != **id));
+        let has_spare = spare.any(|(_, node)| {
+            fulfils(&spec.placement.require, node) && needed.iter().all(|need| !node.profile.lacks.contains_key(need))
+        });
+        let since = Some(node.changed_at.max(slot.ordered_at));
+        let is_due = has_spare && !is_candidate(node) && self.leading().is_some();
+        is_due.then_some(Step { change, after: MOVE_AFTER, since })
+    }
+}

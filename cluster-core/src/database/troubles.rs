@@ -1,0 +1,101 @@
+//! What people must know of a database, for `status` and for alerts.
+
+use super::Database;
+use crate::{
+    ids::{Generation, NodeId},
+    ledger::{Confirming, Lose, ServerState},
+    text::{Text, catalogue::alerts},
+    time::span,
+};
+
+/// A standby whose readers see older data is behind.
+const BEHIND_MS: u64 = 30_000;
+/// The primary keeps at least this much for a standby before that is reported.
+const KEPT_BYTES: u64 = 1 << 30;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// No server accepts writes.
+    Down,
+    /// No standby has the newest commits.
+    NoStandby,
+    /// A standby doesn't follow, or only late.
+    Behind,
+    /// The primary's disk fills for a standby.
+    LogKept,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trouble {
+    pub kind: Kind,
+    /// The standby that it is about.
+    pub node: Option<NodeId>,
+    pub text: Text,
+}
+
+impl Database<'_> {
+    #[must_use]
+    pub fn troubles(&self) -> Vec<Trouble> {
+        if self.workload.desired() == 0 {
+            return Vec::new();
+        }
+        let Some((primary, leading)) = self.leading() else {
+            return vec![Trouble { kind: Kind::Down, node: None, text: self.why_down() }];
+        };
+        let (name, on) = (self.name(), self.ledger.node_name(primary.node));
+        let has_standby = match self.spec.lose {
+            Lose::Nothing => matches!(self.roles.confirming, Confirming::Standby(node) if self.streams(node)),
+            Lose::Seconds => self.nodes().any(|node| self.streams(node)),
+        };
+        let mut troubles = Vec::new();
+        if !has_standby && self.workload.desired() > 1 {
+            let waits = self.spec.strict || self.roles.confirming != Confirming::Nobody;
+            let text = if waits { alerts::COMMITS_WAIT } else { alerts::PRIMARY_ALONE }.with(&[&name, &on]);
+            troubles.push(Trouble { kind: Kind::NoStandby, node: None, text });
+        }
+        for node in self.nodes().filter(|node| *node != primary.node) {
+            let (standby, at) = (leading.standbys.get(&node).copied().unwrap_or_default(), self.ledger.node_name(node));
+            let mut add = |kind, text| troubles.push(Trouble { kind, node: Some(node), text });
+            if standby.kept_bytes >= KEPT_BYTES {
+                add(Kind::LogKept, alerts::LOG_KEPT.with(&[&name, &on, &(standby.kept_bytes >> 30).to_string(), &at]));
+            }
+            let Some(report) = self.server(node).and_then(|server| server.report()) else { continue };
+            match report.state {
+                _ if !report.trouble.is_empty() => add(Kind::Behind, alerts::STANDBY_FAILS.with(&[&name, &at, &report.trouble])),
+                ServerState::Copies { .. } | ServerState::Rewinds | ServerState::Starting => {}
+                _ if standby.lag_ms >= BEHIND_MS => add(Kind::Behind, alerts::STANDBY_BEHIND.with(&[&name, &at, &span(standby.lag_ms)])),
+                _ if !self.streams(node) => add(Kind::Behind, alerts::STANDBY_SILENT.with(&[&name, &at])),
+                _ => {}
+            }
+        }
+        troubles
+    }
+
+    fn why_down(&self) -> Text {
+        let (name, held) = (self.name(), self.held());
+        let named = |node: NodeId| self.ledger.node_name(node);
+        let next = self.primary().map(|primary| primary.node);
+        if let Some(next) = next.or_else(|| self.successors().first().map(|(held, _)| held.server.node)) {
+            let why = if self.primary().is_some() || self.has_no_writer() { alerts::PROMOTING } else { alerts::AWAITS_OLD_PRIMARY };
+            return why.with(&[&name, &named(next)]);
+        }
+        let has_copy = held.iter().any(|held| self.has_data(held));
+        if let Some(old) = self.roles.primary.as_ref().filter(|_| self.roles.system.is_some() && !self.roles.is_in_doubt) {
+            let standby = match self.roles.confirming {
+                Confirming::Standby(standby) => Some(named(standby)),
+                Confirming::Nobody | Confirming::Next(_) => None,
+            };
+            let complete: Vec<String> = [named(old.node)].into_iter().chain(standby).collect();
+            return if has_copy { alerts::AWAITS_DATA_OR_CONSENT } else { alerts::AWAITS_DATA }.with(&[&name, &complete.join(", ")]);
+        }
+        let foreign = held.iter().find(|held| held.data.is_some_and(|data| data.generation == Generation(0)));
+        let is_reported = !held.is_empty() && held.len() == self.servers().count();
+        match (&self.spec.from, foreign) {
+            _ if !is_reported => alerts::SERVERS_START.with(&[&name]),
+            _ if has_copy => alerts::NEWEST_UNKNOWN.with(&[&name]),
+            (Some(from), _) => alerts::NOTHING_TO_TAKE_OVER.with(&[&name, from, &self.spec.path]),
+            (None, Some(foreign)) => alerts::FOREIGN_DATA.with(&[&name, &named(foreign.server.node), &self.spec.path]),
+            (None, None) => alerts::SERVERS_START.with(&[&name]),
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! Databases with standbys in the replicated state: what a file asks for, who has which role, and what the servers
+//! report. From feature level 3 on. The rules are in `crate::database`.
+
+use super::{state::is_default, state_spec::Secret};
+use crate::{
+    ids::{Generation, InstanceId, LeaseEpoch, NodeId},
+    time::WallTime,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The name of a database's port in `WorkloadSpec::ports`.
+pub const DATABASE_PORT: &str = "postgresql";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseSpec {
+    /// The major version.
+    pub version: u32,
+    pub lose: Lose,
+    /// Commits wait while no standby confirms them.
+    pub strict: bool,
+    /// The data directory on each host.
+    pub path: String,
+    /// The node whose existing database is taken over.
+    pub from: Option<String>,
+    /// The password of each user.
+    pub users: BTreeMap<String, Secret>,
+    /// The owner of each database.
+    pub databases: BTreeMap<String, String>,
+    /// Networks from which users may log in, beside the subnets of the hosts.
+    pub allow: Vec<String>,
+    /// Settings of the server, by their own names.
+    pub settings: BTreeMap<String, String>,
+}
+
+/// What the loss of the primary's host may cost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Lose {
+    #[default]
+    Nothing,
+    /// Commits wait for no standby.
+    Seconds,
+}
+
+/// The roles of a database's servers. A server's data stays with its node, so servers are named by their nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Roles {
+    /// Identifies the data of this database. `None` until a primary has served.
+    pub system: Option<u64>,
+    /// The password with which standbys log in. The first primary makes it.
+    pub secret: String,
+    /// The newest primary, also after its end.
+    pub primary: Option<Primary>,
+    pub confirming: Confirming,
+    /// Increases with each change of `confirming` that the primary must carry out.
+    pub round: u64,
+    /// The generations from which the present one descends, the oldest first.
+    pub forks: Vec<Fork>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub switch: Option<Switch>,
+    /// An operator accepts a loss for the next promotion.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub consent: Option<Consent>,
+    /// The servers that are to make a new copy, with the id of each order.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rebuilds: BTreeMap<NodeId, u64>,
+    /// Voters that were lost may have changed the roles. Only an operator can choose the next primary.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_in_doubt: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Primary {
+    pub node: NodeId,
+    /// The role ends with this run of the server.
+    pub instance: InstanceId,
+    pub generation: Generation,
+    /// The role ends with this lease.
+    pub epoch: LeaseEpoch,
+    pub since: WallTime,
+    /// Its last report. `None` until it accepts writes.
+    pub leading: Option<Leading>,
+    /// It is to stop, for a planned switch.
+    pub steps_down: bool,
+    /// Its node has confirmed that it accepts no writes any more.
+    pub has_ended: bool,
+    /// Where its last record begins, if it has stopped in order.
+    pub stopped_at: Option<u64>,
+}
+
+/// Which standby has every confirmed commit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Confirming {
+    /// None. Only the primary's host may continue.
+    #[default]
+    Nobody,
+    /// As `Nobody`, until commits wait for this standby and it has caught up.
+    Next(NodeId),
+    Standby(NodeId),
+}
+
+impl Confirming {
+    /// The standby that commits are to wait for.
+    #[must_use]
+    pub const fn node(self) -> Option<NodeId> {
+        match self {
+            Self::Nobody => None,
+            Self::Next(node) | Self::Standby(node) => Some(node),
+        }
+    }
+}
+
+/// The next generation went on from this position of `generation`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fork {
+    pub generation: Generation,
+    pub position: u64,
+    pub loss: Loss,
+}
+
+/// What may be missing after a promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Loss {
+    Nothing,
+    /// The last commits, as the file allows.
+    Seconds,
+    /// Any number of commits. An operator has accepted that.
+    Accepted,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Switch {
+    pub to: NodeId,
+    pub since: WallTime,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Consent {
+    pub to: NodeId,
+}
+
+/// What a server says of itself. It is reported when it changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerReport {
+    pub state: ServerState,
+    /// `None`: its directory is empty.
+    pub data: Option<DataMark>,
+    /// A setting waits for a restart.
+    pub needs_restart: bool,
+    /// The last order for a new copy that it has carried out.
+    pub rebuilt: u64,
+    /// Why it can't do what it should. Empty if it can.
+    pub trouble: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataMark {
+    pub system: u64,
+    /// The newest generation of which it may have records. Zero: Holdfast hasn't run this data.
+    pub generation: Generation,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServerState {
+    #[default]
+    Starting,
+    /// It receives nothing more from the primary of generation `after`, and its records end at `position`.
+    Holds { after: Generation, position: u64 },
+    Copies { percent: u32 },
+    /// It takes back records that the primary doesn't have.
+    Rewinds,
+    Follows { generation: Generation, streams: bool },
+    Leads { generation: Generation, leading: Leading },
+    /// It was the primary of this generation, and has stopped.
+    SteppedDown { generation: Generation, stopped_at: Option<u64> },
+}
+
+/// What a primary says of its role.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leading {
+    /// The newest round that is in force, and whose standby has every commit.
+    pub round: u64,
+    /// Other servers can be rewound from it.
+    pub is_source: bool,
+    pub standbys: BTreeMap<NodeId, Standby>,
+    /// Set only while the ledger has none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub secret: String,
+}
+
+/// A standby, as its primary sees it. The numbers are rounded, and zero while they are small.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standby {
+    /// It has caught up, and stores what it is sent.
+    pub streams: bool,
+    /// How long ago the oldest commit was that its readers don't see yet.
+    pub lag_ms: u64,
+    /// The records that the primary keeps for it.
+    pub kept_bytes: u64,
+}
+
+/// A change of a database's roles.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RoleChange {
+    /// The server on `node` becomes the primary after that of generation `after`.
+    Promoted { after: Generation, node: NodeId, instance: InstanceId },
+    /// Commits are to wait for this standby, or for none. `round` is the present one.
+    ConfirmerChosen { round: u64, node: Option<NodeId> },
+    /// `None`: to the standby that is best for it.
+    SwitchOrdered { to: Option<NodeId> },
+    SwitchBegun { generation: Generation },
+    SwitchGivenUp,
+    /// The slot may be placed on another node.
+    SlotReleased { index: u32 },
+    RebuildOrdered { node: NodeId },
+    /// `None`: the server that has most is promoted.
+    LossAccepted { to: Option<NodeId> },
+}
+
+impl RoleChange {
+    /// Whether only the leader decides it.
+    #[must_use]
+    pub const fn is_of_leader(&self) -> bool {
+        !matches!(self, Self::SwitchOrdered { .. } | Self::RebuildOrdered { .. } | Self::LossAccepted { .. })
+    }
+}
