@@ -61,6 +61,8 @@ pub enum Input {
     Checked(Checked),
     /// The data of an instance on this node has a new snapshot, an attempt failed, or an instance started from data.
     DataNews(DataNews),
+    /// The server of a database on this node has changed its state.
+    ServerNews(Box<holdfast_workload::databases::ServerNews>),
     /// A keeper answered a probe.
     Probed(Probed),
     /// A stream that carried Raft messages from a leader ended, either the current leader or an earlier one.

@@ -39,6 +39,7 @@ fn main() -> ExitCode {
         "docker-client" => return holdfast_docker::run(),
         "docker-prepare" => return holdfast_docker::prepare(),
         "data" => return holdfast_backup::main(word(2)),
+        holdfast_database::protocol::COMMAND => return holdfast_database::main(),
         holdfast_guard::guard::check::COMMAND => return holdfast_guard::guard::check::main(),
         freezer::COMMAND => return freezer::main(word(2)),
         holdfast_guard::address::protocol::COMMAND => {

@@ -46,7 +46,7 @@ changes! {
         DiscardDataRequest DrainNodeRequest EndSilenceRequest MigrateWorkloadRequest RemoveNodeRequest
         ReplaceAuthorityRequest RestartWorkloadRequest RestoreWorkloadRequest RollbackWorkloadRequest
         StartWorkloadRequest StopWorkloadRequest TakeOverSnapshotsRequest UnacknowledgeFailureRequest
-        UndrainNodeRequest;
+        UndrainNodeRequest SwitchPrimaryRequest RebuildStandbyRequest PromoteStandbyRequest;
 }
 
 /// Gives the call and the message the same id, and notes what the message asks for. The message's own id is preferred.

@@ -15,6 +15,7 @@ mod backups;
 mod call;
 mod change;
 mod cluster;
+mod databases;
 mod diagnostics;
 pub mod errors;
 mod failure;

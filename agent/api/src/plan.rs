@@ -71,6 +71,11 @@ pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
         if !ledger.nodes.values().filter(may_run).any(|node| fulfils(require, node)) {
             change.notes.push(format!("no node fulfils placement.require: {require}"));
         }
+        let hosts = ledger.nodes.values().filter(|node| node.state != NodeState::Left).count();
+        if hosts == 2 && workload.spec.database.is_some() {
+            let note = "with two hosts, the loss of either stops all writes until `holdfast raft recover`: add a third host, or a witness";
+            change.notes.push(note.to_owned());
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use crate::{
     action::{is_started, update_unless},
     backups,
     call::Call,
-    errors,
+    databases, errors,
     leader::{Api, client},
     logs, moves, page, plan, plan_hosts,
     read::Reading,
@@ -154,6 +154,42 @@ impl WorkloadService for WorkloadApi {
             Ok(v1::MigrateWorkloadResponse { workload: Some(self.show(&name)?) })
         };
         let forward = |channel, request| async move { at(channel).migrate_workload(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn switch_primary(
+        &self,
+        request: Request<v1::SwitchPrimaryRequest>,
+    ) -> Result<Response<v1::SwitchPrimaryResponse>, Status> {
+        let handle = async |call: Call, message: v1::SwitchPrimaryRequest| {
+            let action = databases::switch(&self.0, &call, &message).await?.into();
+            Ok(v1::SwitchPrimaryResponse { workload: Some(self.show(&message.name)?), action })
+        };
+        let forward = |channel, request| async move { at(channel).switch_primary(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn rebuild_standby(
+        &self,
+        request: Request<v1::RebuildStandbyRequest>,
+    ) -> Result<Response<v1::RebuildStandbyResponse>, Status> {
+        let handle = async |call: Call, message: v1::RebuildStandbyRequest| {
+            databases::rebuild(&self.0, &call, &message).await?;
+            Ok(v1::RebuildStandbyResponse { workload: Some(self.show(&message.name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).rebuild_standby(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn promote_standby(
+        &self,
+        request: Request<v1::PromoteStandbyRequest>,
+    ) -> Result<Response<v1::PromoteStandbyResponse>, Status> {
+        let handle = async |call: Call, message: v1::PromoteStandbyRequest| {
+            databases::promote(&self.0, &call, &message).await?;
+            Ok(v1::PromoteStandbyResponse { workload: Some(self.show(&message.name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).promote_standby(request).await };
         self.0.change(request, forward, handle).await
     }
 

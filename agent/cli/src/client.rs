@@ -272,6 +272,9 @@ impl CliClient {
         start_workload(StartWorkloadRequest) -> StartWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         delete_workload(DeleteWorkloadRequest) -> DeleteWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         rollback_workload(RollbackWorkloadRequest) -> RollbackWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        switch_primary(SwitchPrimaryRequest) -> SwitchPrimaryResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        rebuild_standby(RebuildStandbyRequest) -> RebuildStandbyResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        promote_standby(PromoteStandbyRequest) -> PromoteStandbyResponse by WorkloadServiceClient within REQUEST_LIMIT;
         migrate_workload(MigrateWorkloadRequest) -> MigrateWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         backup_workload(BackupWorkloadRequest) -> BackupWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         restore_workload(RestoreWorkloadRequest) -> RestoreWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;

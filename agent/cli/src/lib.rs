@@ -66,6 +66,7 @@ mod workload;
 mod workload_addresses;
 mod workload_apply;
 mod workload_changes;
+mod workload_database;
 mod workload_files;
 mod workload_logs;
 mod workload_move;

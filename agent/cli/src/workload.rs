@@ -6,6 +6,7 @@ use super::{
     session::{Session, pages},
     text::or_dash,
     workload_apply::{self, ApplyArgs},
+    workload_database::{self, PromoteArgs, RebuildArgs, SwitchArgs},
     workload_logs::{self, LogsArgs},
     workload_move::{self, MigrateArgs},
     workload_state,
@@ -46,6 +47,12 @@ pub enum WorkloadCommand {
     Restart { workload: String },
     /// Move the instances to other nodes, one at a time
     Migrate(MigrateArgs),
+    /// Make a standby of a database its primary, without a loss, and wait until it accepts writes
+    Switch(SwitchArgs),
+    /// Make a standby of a database copy the primary's data anew
+    Rebuild(RebuildArgs),
+    /// Let a database go on with a server that may lack confirmed commits
+    Promote(PromoteArgs),
     /// The versions that were applied
     History { workload: String },
     /// Go back to an earlier version
@@ -95,6 +102,7 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
                 let missing = workload_state::missing(w, &nodes).map_or_else(String::new, |text| text + "\n");
                 let place = match w.kind() {
                     WorkloadKind::Daemon => "each stays on its node",
+                    _ if w.database.is_some() => "the primary is switched before its turn",
                     _ => "each may move to another node",
                 };
                 format!("{} is restarting, one instance at a time; {place}.\n{missing}", or_dash(&w.name))
@@ -106,6 +114,9 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
             session.changed(&workload, action, text)?;
         }
         WorkloadCommand::Migrate(args) => return workload_move::migrate(session, &client, args).await,
+        WorkloadCommand::Switch(args) => workload_database::switch(session, &client, args).await?,
+        WorkloadCommand::Rebuild(args) => workload_database::rebuild(session, &client, args).await?,
+        WorkloadCommand::Promote(args) => workload_database::promote(session, &client, args).await?,
         WorkloadCommand::History { workload } => {
             let answer = client.get_workload(GetWorkloadRequest { name: workload }).await?;
             let versions = answer.workload.unwrap_or_default().versions;

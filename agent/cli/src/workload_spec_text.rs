@@ -30,7 +30,9 @@ pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
             lines.push(("Volumes", or_dash(&docker.volumes.join(" "))));
         }
     }
-    if let Some(exec) = spec.exec.as_ref().filter(|_| spec.systemd.is_none()) {
+    if let Some(database) = &spec.postgresql {
+        super::workload_database::describe(database, lines);
+    } else if let Some(exec) = spec.exec.as_ref().filter(|_| spec.systemd.is_none()) {
         lines.push(("Command", or_dash(&exec.command.join(" "))));
         let secrets = exec.secrets.iter().map(|(name, from)| match &from.source {
             Some(Source::File(path)) => format!("{name} (from {path})"),
@@ -72,7 +74,7 @@ pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
     if let Some(ms) = spec.deadline_ms {
         lines.push(("Deadline", format!("{} for a run, with all of its attempts", span(ms))));
     }
-    let Some(recovery) = &spec.recovery else { return };
+    let Some(recovery) = spec.recovery.as_ref().filter(|_| spec.postgresql.is_none()) else { return };
     if matches!(spec.kind(), WorkloadKind::Once | WorkloadKind::Cron) {
         lines.push(("Recovery", job_recovery(spec, recovery)));
     } else {

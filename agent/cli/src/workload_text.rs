@@ -4,7 +4,7 @@ use super::{
     backup_left, json,
     table::{Cell, Table, field_lines},
     text::{NOTHING, RenderContext, Tone, absolute, ago, count, or_dash, span, word},
-    workload_addresses,
+    workload_addresses, workload_database,
     workload_spec_text::describe,
 };
 use holdfast_proto::v1::{
@@ -41,8 +41,16 @@ fn instances(workload: &Workload, view: RenderContext) -> String {
         return "stopped by an operator".into();
     }
     let single = !matches!(workload.kind(), WorkloadKind::Replicas | WorkloadKind::Daemon);
-    let mut shown: Vec<String> =
-        workload.instances.iter().take(NAMED_INSTANCES).map(|i| instance(i, single, view)).collect();
+    let with_role = |one: &Instance| {
+        let node = one.node.as_deref().filter(|_| one.state() == InstanceState::Running);
+        let role = workload
+            .database
+            .as_ref()
+            .zip(node)
+            .and_then(|(database, node)| workload_database::role_on(database, node));
+        instance(one, single, view) + &role.map(|role| format!(" ({role})")).unwrap_or_default()
+    };
+    let mut shown: Vec<String> = workload.instances.iter().take(NAMED_INSTANCES).map(with_role).collect();
     if workload.instances.len() > NAMED_INSTANCES {
         shown.push(format!("and {} more", workload.instances.len() - NAMED_INSTANCES));
     }
@@ -130,6 +138,10 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         describe(spec, &mut lines);
     }
     let mut out = field_lines(&lines);
+    if let Some(database) = &workload.database {
+        out.push('\n');
+        out.push_str(&workload_database::servers(database, view));
+    }
     let mut table =
         Table::new(&["INDEX", "NODE", "STATE", "PID", "GENERATION", "STARTED", "RESTARTS", "NOTE"]);
     for instance in &workload.instances {

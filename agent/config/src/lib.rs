@@ -8,6 +8,7 @@ pub mod alerting;
 pub mod alertmanager;
 mod check;
 pub mod convert;
+mod database;
 mod document;
 mod driver;
 pub mod duration;

@@ -6,6 +6,7 @@
 use super::{
     address::addresses,
     check::{check_url, checks},
+    database,
     document::{Document, FileError, Section},
     driver::driver,
     duration::milliseconds,
@@ -110,7 +111,7 @@ fn not_a_name(name: &str) -> String {
 fn dotted_name(name: &str, section: &Section<'_>) -> Option<String> {
     let [inner] = section.names()[..] else { return None };
     let table = section.section(inner).ok()??;
-    let is_workload = ["exec", "systemd", "docker"].iter().any(|key| table.is_table(key));
+    let is_workload = ["exec", "systemd", "docker", database::KEY].iter().any(|key| table.is_table(key));
     (is_workload && !KEYS.contains(&inner)).then(|| format!("{name}.{inner}"))
 }
 
@@ -122,7 +123,7 @@ const KINDS: [(&str, Kind); 5] = [
     ("cron", Kind::Cron),
 ];
 
-pub(super) const KEYS: [&str; 22] = [
+pub(super) const KEYS: [&str; 23] = [
     "kind",
     "replicas",
     "priority",
@@ -145,12 +146,28 @@ pub(super) const KEYS: [&str; 22] = [
     "data",
     "hooks",
     "metrics",
+    database::KEY,
 ];
 
 /// After a mistake the result is of no use.
 fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> WorkloadSpec {
     for unknown in section.unknown(&KEYS) {
         mistakes.add(unknown);
+    }
+    if section.has(database::KEY) {
+        let mut spec = WorkloadSpec {
+            priority: mistakes.or_default(priority(section)),
+            checks: checks(section, mistakes),
+            resources: resources(section, mistakes),
+            placement: placement(section, mistakes),
+            update: update(section, mistakes),
+            hooks: hooks(section, mistakes),
+            metrics: metrics(section, mistakes),
+            addresses: addresses(section, mistakes),
+            ..WorkloadSpec::new(name, Kind::Replicas, &[])
+        };
+        database::complete(&mut spec, section, mistakes);
+        return spec;
     }
     // `None`: it isn't known which kind is meant.
     let kind = mistakes
@@ -199,6 +216,7 @@ fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> Workl
         deadline_ms: mistakes.or_default(deadline(kind, section)),
         addresses: addresses(section, mistakes),
         drain_wait_ms: mistakes.or_default(time(section, "drain_wait", 0..=DRAIN_WAIT_MAX_MS)),
+        database: None,
     }
 }
 

@@ -4,9 +4,9 @@ use crate::convert::{
     FromWire, InvalidValue, ToWire, convert_enum, convert_oneof, convert_struct, or_default,
 };
 use cluster_core::ledger::{
-    AddressSpec, BackupSpec, CheckSpec, CronSchedule, DataSpec, DockerSpec, Driver, ExecSpec, Hook, Hooks,
-    KeepLonger, Kind, MetricsSpec, MoveAfter, PlacementSpec, Probe, Pull, RecoverySpec, Resources, Restore,
-    Secret, Spread, StopSignal, UpdateSpec, WorkloadSpec,
+    AddressSpec, BackupSpec, CheckSpec, CronSchedule, DataSpec, DatabaseSpec, DockerSpec, Driver, ExecSpec,
+    Hook, Hooks, KeepLonger, Kind, Lose, MetricsSpec, MoveAfter, PlacementSpec, Probe, Pull, RecoverySpec,
+    Resources, Restore, Secret, Spread, StopSignal, UpdateSpec, WorkloadSpec,
 };
 use holdfast_proto::v1::{self, StepAction, secret_source::Source};
 use std::collections::BTreeMap;
@@ -52,8 +52,12 @@ convert_struct! {
         addresses,
         drain_wait_ms,
     }
-    read { driver = read_driver(message)? }
+    read {
+        driver = read_driver(message)?,
+        database = message.postgresql.as_ref().map(DatabaseSpec::from_wire).transpose()?.map(Box::new),
+    }
     write {
+        postgresql = spec.database.as_deref().map(ToWire::to_wire),
         systemd = match &spec.driver {
             Driver::Systemd { unit } => Some(v1::SystemdSpec { unit: unit.clone() }),
             Driver::Exec | Driver::Docker(_) => None,
@@ -65,6 +69,8 @@ convert_struct! {
 convert_enum! { Kind <=> WorkloadKind { Singleton, Replicas, Daemon, Once, Cron } else Err(InvalidValue::Kind) }
 convert_enum! { Pull <=> PullPolicy { Missing, Always, Never } else Ok(Self::Missing) }
 convert_enum! { Spread <=> Spread { Node, Zone } else Ok(Self::Node) }
+convert_enum! { Lose <=> DatabaseLoss { Nothing, Seconds } else Ok(Self::Nothing) }
+convert_struct! { DatabaseSpec <=> PostgresqlSpec { version, lose, strict, path, from, users, databases, allow, settings } }
 convert_oneof! { Secret <=> SecretSource.source: Source { File, Env } }
 convert_struct! { ExecSpec <=> ExecSpec { command, user, working_dir, env, secrets, group } }
 convert_struct! { Resources <=> ResourceSpec { cpu_millis, memory_bytes, tasks, open_files } }
@@ -177,7 +183,7 @@ fn read_driver(message: &v1::WorkloadSpec) -> Result<Driver, InvalidValue> {
 }
 
 fn read_exec(message: &v1::WorkloadSpec) -> Result<ExecSpec, InvalidValue> {
-    if read_driver(message)? == Driver::Exec && message.exec.is_none() {
+    if read_driver(message)? == Driver::Exec && message.exec.is_none() && message.postgresql.is_none() {
         return Err(InvalidValue::NoExec);
     }
     or_default(message.exec.as_ref())

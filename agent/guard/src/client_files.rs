@@ -95,7 +95,7 @@ impl ClientFiles {
         self.read(STOP)
     }
 
-    /// Written by the client.
+    /// Written by the client. For a database, the agent writes it.
     pub fn write_status(&self, status: &Status) -> io::Result<()> {
         self.write(STATUS, status)
     }
@@ -113,6 +113,12 @@ impl ClientFiles {
     #[must_use]
     pub fn readiness_counts(&self) -> bool {
         self.0.join(COUNTS).exists()
+    }
+
+    /// Where the process around a database's server listens.
+    #[must_use]
+    pub fn socket(&self) -> PathBuf {
+        self.0.join("server.sock")
     }
 
     pub fn remove(&self) -> io::Result<()> {

@@ -18,6 +18,7 @@ pub mod logs;
 pub mod memory;
 pub mod outside;
 pub mod page;
+pub mod role_lease;
 pub mod spec;
 pub mod state;
 pub mod sys;

@@ -70,6 +70,9 @@ pub struct GuardSpec {
     /// processes, and for the instances that an agent of an earlier release started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_method: Option<StopMethod>,
+    /// The workload starts without a lease, and asks for one when it needs it. See `role_lease`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub asks_for_lease: bool,
 }
 
 /// How a workload is asked to end.
@@ -216,6 +219,12 @@ impl GuardSpec {
             Secret::File(_) => None,
         });
         secrets.chain(steps.flat_map(|step| &step.inherit))
+    }
+
+    /// The lease of its start, if the workload is paused without it.
+    #[must_use]
+    pub fn pauses_without(&self) -> Option<LeaseEpoch> {
+        (self.freeze_for_ms > 0 && !self.asks_for_lease).then_some(self.epoch)
     }
 
     /// The variables by which a workload knows its instance.
@@ -386,6 +395,7 @@ pub(crate) mod tests {
             ends_with: None,
             group: None,
             stop_method: None,
+            asks_for_lease: false,
         }
     }
 

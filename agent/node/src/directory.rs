@@ -4,7 +4,7 @@
 use crate::snapshot::{ClusterSnapshot, LiveState};
 use cluster_core::{
     ids::NodeId,
-    ledger::{Ledger, NodeProfile, Workload},
+    ledger::{Ledger, NodeProfile, Serving, Workload},
 };
 use std::{
     collections::BTreeMap,
@@ -38,12 +38,22 @@ impl<'a> Directory<'a> {
     /// The instances that serve, by index. Those on hosts that are suspected are left out.
     #[must_use]
     pub fn endpoints(&self, workload: &'a Workload) -> Vec<Endpoint<'a>> {
+        self.reachable(workload, self.ledger.serving(workload))
+    }
+
+    /// The same for clients of a database that only read.
+    #[must_use]
+    pub fn readers(&self, workload: &'a Workload) -> Vec<Endpoint<'a>> {
+        self.reachable(workload, self.ledger.serving_readers(workload))
+    }
+
+    fn reachable(&self, workload: &'a Workload, serving: Vec<Serving<'a>>) -> Vec<Endpoint<'a>> {
         let is_up = |node: NodeId, index: u32| match node == self.me {
             true => !self.live.not_serving.contains(&(workload.spec.name.clone(), index)),
             false => self.live.members.get(&node).is_none_or(|member| member.state == LiveState::Alive),
         };
-        let serving = self.ledger.serving(workload).into_iter();
         serving
+            .into_iter()
             .filter(|one| is_up(one.placement.node, one.index))
             .filter_map(|one| {
                 let (node, ports) = (one.placement.node, workload.ports_of(one.placement));

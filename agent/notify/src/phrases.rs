@@ -79,6 +79,11 @@ const ZH: Phrases = Phrases {
         ("JobFailed", "任务失败"),
         ("JobOverdue", "任务逾期"),
         ("AddressTrouble", "地址故障"),
+        ("DatabaseDown", "数据库不可写"),
+        ("NoStandby", "数据库没有备库"),
+        ("StandbyBehind", "备库落后"),
+        ("DatabaseLogKept", "数据库日志积压"),
+        ("DatabaseTrouble", "数据库服务器故障"),
         ("Test", "测试"),
     ],
 };

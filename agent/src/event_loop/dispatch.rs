@@ -72,6 +72,7 @@ impl EventLoop {
             }
             Input::Checked(checked) => self.instances.checked(now, checked),
             Input::DataNews(news) => self.instances.data_news(news),
+            Input::ServerNews(news) => self.instances.server_news(now, *news),
             Input::Report(sent) => self.leadership.receive_report(now, *sent, signals),
             Input::Account(voter, account) => {
                 self.leadership.step(now, leadership::Event::Account { at: now, voter, account }, signals);

@@ -3,7 +3,8 @@
 use super::{Instances, Key};
 use cluster_core::{
     address::{Role, Standing},
-    ids::{Generation, InstanceId, NodeId},
+    database::Database,
+    ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     ledger::{AddressSpec, AddressStatus, Hardware, Ledger, Report, Workload},
     time::Instant,
 };
@@ -24,15 +25,27 @@ pub(super) struct WantedAddress {
     address: AddressSpec,
     standing: Standing,
     predecessors: BTreeSet<Hardware>,
+    /// The primary of a database has the address under the lease of its role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    role: Option<(InstanceId, Generation, LeaseEpoch)>,
 }
 
 impl WantedAddress {
     pub fn all(ledger: &Ledger, workload: &Workload, me: NodeId) -> Vec<Self> {
+        let primary = Database::of(ledger, workload)
+            .and_then(|database| database.leading())
+            .map(|(primary, _)| primary);
+        let role = primary
+            .filter(|primary| primary.node == me)
+            .map(|primary| (primary.instance, primary.generation, primary.epoch));
+        if workload.spec.database.is_some() && role.is_none() {
+            return Vec::new();
+        }
         let wanted = |address: &AddressSpec| {
             let candidates = ledger.address_candidates(workload, address.ip);
             let rank = candidates.iter().position(|node| *node == me).unwrap_or(candidates.len().max(1));
             let standing = match u32::try_from(rank).unwrap_or(u32::MAX) {
-                _ if workload.spec.runs_once() => Standing::Sole,
+                _ if workload.spec.runs_once() || role.is_some() => Standing::Sole,
                 0 => Standing::Owner,
                 rank => Standing::Standby(rank),
             };
@@ -40,6 +53,7 @@ impl WantedAddress {
                 address: address.clone(),
                 standing,
                 predecessors: ledger.address_predecessors(workload, address.ip),
+                role,
             }
         };
         workload.spec.addresses.iter().map(wanted).collect()
@@ -78,7 +92,11 @@ impl Instances {
         let slot = self.slots.get(key).filter(|slot| slot.is_guarded());
         let Some(live) = slot.and_then(|slot| slot.live_placement()) else { return Vec::new() };
         let is_confirmed = self.leaderless_since.is_none();
-        let order = |WantedAddress { address, standing, predecessors }: &WantedAddress| {
+        let order = |WantedAddress { address, standing, predecessors, role }: &WantedAddress| {
+            let (owner, generation, epoch) = role.unwrap_or((instance, live.generation, live.epoch));
+            if owner != instance || self.servers.has_stepped_down(instance) {
+                return None;
+            }
             let is_probed = address.is_probed();
             let standing = match standing {
                 // A singleton may listen on its address, and closes its connections from it.
@@ -93,8 +111,8 @@ impl Instances {
                 workload: key.0.clone(),
                 address: address.clone(),
                 role: Role { standing, is_confirmed, is_probed, predecessors: predecessors.clone() },
-                generation: live.generation,
-                epoch: live.epoch,
+                generation,
+                epoch,
                 guard: self.supervisor.started(instance).and_then(|state| state.guard),
             })
         };
@@ -104,7 +122,7 @@ impl Instances {
     /// Whether the addresses that a singleton may listen on are set, or are known to be unavailable.
     pub(super) fn has_addresses(&self, key: &Key) -> bool {
         let all = self.wanted.get(key).into_iter().flat_map(|wanted| &wanted.addresses);
-        all.filter(|wanted| wanted.standing == Standing::Sole).all(|wanted| {
+        all.filter(|wanted| wanted.standing == Standing::Sole && wanted.role.is_none()).all(|wanted| {
             let statuses = self.addresses.statuses(&key.0).unwrap_or_default();
             statuses
                 .iter()

@@ -78,6 +78,7 @@ impl Instances {
         let slots = &self.slots;
         self.restarts.retain(|key, _| slots.contains_key(key));
         self.cut_off.retain(|key| slots.contains_key(key));
+        self.order_servers(now, ledger);
         self.update_care();
     }
 
@@ -182,6 +183,9 @@ impl Instances {
         // The owner of an address also changes with the nodes.
         let waits =
             !self.unidentified.is_empty() || !self.awaited.is_empty() || !self.reported_addresses.is_empty();
+        // So does the role of a database's server.
+        let waits =
+            waits || (seen != self.seen && self.wanted.values().any(|wanted| wanted.spec.database.is_some()));
         let changed = seen.filter(|_| now < self.apply_all_at && !waits);
         if let Some(mut changed) = changed.and_then(|seen| ledger.workloads.changed_since(seen)) {
             let me = self.identity.node;

@@ -7,6 +7,7 @@
 mod addresses;
 mod care;
 mod causes;
+mod databases;
 mod desired;
 mod ended;
 mod exits;
@@ -76,6 +77,7 @@ pub struct Parts {
     pub reports: mpsc::Sender<Body>,
     pub checks: HealthChecks,
     pub addresses: Addresses,
+    pub databases: holdfast_workload::databases::Databases,
     pub backups: Backups,
     pub preparations: Preparations,
     pub unsaved: UnsavedData,
@@ -201,6 +203,7 @@ pub struct Instances {
     addresses: Addresses,
     reported_addresses: BTreeMap<Key, addresses::Reported>,
     sent_addresses: addresses::Sent,
+    servers: databases::Servers,
 }
 
 impl Instances {
@@ -263,6 +266,7 @@ impl Instances {
             addresses: parts.addresses,
             reported_addresses: BTreeMap::new(),
             sent_addresses: BTreeMap::new(),
+            servers: databases::Servers::new(parts.databases),
         };
         for found in adopted {
             this.adopt(now, found);
@@ -285,7 +289,7 @@ impl Instances {
                 // It keeps its addresses until a check fails.
                 self.serving.note_healthy(spec.instance);
                 self.outside.insert(spec.instance, spec.outside.clone());
-                self.may_pause.extend((spec.freeze_for_ms > 0).then_some((spec.instance, spec.epoch)));
+                self.may_pause.extend(spec.pauses_without().map(|epoch| (spec.instance, epoch)));
                 let placement = Placement {
                     generation: spec.generation,
                     epoch: spec.epoch,
@@ -429,6 +433,8 @@ impl Instances {
                 }
                 self.running.insert(instance, started_at);
                 self.pids.insert(instance, pid);
+                // The server of a database waits for its orders.
+                self.seen = self.seen.filter(|_| !self.is_database(instance));
                 if let Some(key) = self.of_instance.get(&instance).cloned() {
                     self.step(now, key, Event::GuardStarted { instance, pid, started_at });
                 }

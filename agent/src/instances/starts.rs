@@ -79,7 +79,7 @@ impl Instances {
                 let spec = self.guard_spec(wanted, key.1, instance, placement);
                 if let Ok(spec) = &spec {
                     self.outside.insert(instance, spec.outside.clone());
-                    self.may_pause.extend((spec.freeze_for_ms > 0).then_some((instance, spec.epoch)));
+                    self.may_pause.extend(spec.pauses_without().map(|epoch| (instance, epoch)));
                     let path = wanted.data.as_ref().map(|data| data.path.clone());
                     self.data_paths.extend(path.map(|path| (instance, path)));
                 }
@@ -137,6 +137,7 @@ impl Instances {
             ends_with: self.dev.then(std::process::id),
             group: spec.exec.group.clone().filter(|_| is_process),
             stop_method: is_process.then(|| StopMethod::of(&spec.recovery)),
+            asks_for_lease: false,
         };
         let host = DriverHost {
             exe: self.exe.clone(),

@@ -9,6 +9,7 @@ use holdfast_workload::{
     abilities::{self, Abilities},
     addresses::{self, Addresses},
     backups::Backups,
+    databases::Databases,
     exported::Scrapes,
     health_checks::HealthChecks,
     preparations::Preparations,
@@ -42,6 +43,8 @@ pub fn start(
     let (checked, check_results) = mpsc::channel(LOOP_QUEUE);
     let (data_news, results) = mpsc::channel(LOOP_QUEUE);
     base.relay(tasks, results, Input::DataNews);
+    let (server_news, results) = mpsc::channel(LOOP_QUEUE);
+    base.relay(tasks, results, |news| Input::ServerNews(Box::new(news)));
     let (exe, node) = (local.exe.clone(), local.identity.name.clone());
     let (addresses, task) = Addresses::new(addresses::Setup { exe, guards: guards.to_owned(), node });
     tasks.spawn(task);
@@ -54,6 +57,7 @@ pub fn start(
         dev,
         checks: HealthChecks::new(checked, observer.latencies),
         addresses,
+        databases: Databases::new(server_news),
         backups: Backups::new(local.exe.clone(), data_news),
         preparations: Preparations::new(local.exe.clone(), reports.clone()),
         unsaved: UnsavedData::new(local.exe.clone(), reports.clone()),

@@ -206,6 +206,7 @@ impl Rig {
             ends_with: None,
             group: None,
             stop_method: Some(StopMethod::default()),
+            asks_for_lease: false,
         }
     }
 

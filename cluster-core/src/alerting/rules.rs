@@ -78,7 +78,7 @@ pub const BACKUPS_MISSED: u32 = 2;
 pub const QUARANTINED_FOR: Duration = Duration::from_mins(1);
 
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
-pub const BUILT_IN: [&str; 31] = [
+pub const BUILT_IN: [&str; 32] = [
     "NodeDead",
     "LeaseLost",
     "AgentDown",
@@ -99,6 +99,7 @@ pub const BUILT_IN: [&str; 31] = [
     "NoStandby",
     "StandbyBehind",
     "DatabaseLogKept",
+    "DatabaseTrouble",
     "BrakeEngaged",
     "NodeSick",
     "NodeSuspect",

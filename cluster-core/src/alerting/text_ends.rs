@@ -65,7 +65,9 @@ pub(super) fn ended(ledger: &Ledger, alert: &Alert) -> Text {
         }
         "AddressTrouble" => ends::ADDRESS_WORKS.with(&[&label("address"), &label("workload")]),
         "DatabaseDown" => ends::DATABASE_WRITES.with(&[&label("workload")]),
-        "NoStandby" | "StandbyBehind" | "DatabaseLogKept" => ends::STANDBYS_WELL.with(&[&label("workload")]),
+        "NoStandby" | "StandbyBehind" | "DatabaseLogKept" | "DatabaseTrouble" => {
+            ends::SERVERS_WELL.with(&[&label("workload")])
+        }
         "BackupOverdue" => ends::NEW_SNAPSHOT.with(&[&label("workload")]),
         "LedgerBackupOverdue" => ends::NEW_LEDGER_BACKUP.text(),
         "DataLeft" => ends::DATA_BACK.with(&[&label("workload")]),

@@ -25,10 +25,14 @@ pub enum Duty {
     /// Run as a standby, and change nothing.
     Wait,
     /// Receive nothing more from the primary of this generation, and report the position.
-    Hold { after: Generation },
+    Hold {
+        after: Generation,
+    },
     Lead(Lead),
     /// Stop as the primary, after everything was sent to the standbys.
-    StepDown { generation: Generation },
+    StepDown {
+        generation: Generation,
+    },
     Follow(Source),
 }
 
@@ -77,8 +81,10 @@ impl Source {
         if data.generation == self.generation {
             return Way::Follow;
         }
-        let fork = self.forks.iter().find(|fork| fork.generation == data.generation);
-        fork.map_or(Way::Copy, |fork| Way::FollowUpTo(fork.position, fork.loss))
+        // A later generation may have gone on from an earlier position, if a loss was accepted.
+        let forks = self.forks.iter().skip_while(|fork| fork.generation != data.generation);
+        let first = forks.map(|fork| (fork.position, fork.loss)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+        first.map_or(Way::Copy, |(position, loss)| Way::FollowUpTo(position, loss))
     }
 }
 
@@ -86,7 +92,8 @@ impl Database<'_> {
     /// The orders for this run of the server on `me`.
     #[must_use]
     pub fn orders(&self, me: NodeId, instance: InstanceId) -> Orders {
-        let addresses = self.ledger.nodes.values().flat_map(|node| [&node.profile.address, &node.profile.second_address]);
+        let addresses =
+            self.ledger.nodes.values().flat_map(|node| [&node.profile.address, &node.profile.second_address]);
         Orders {
             spec: self.spec.clone(),
             me,

@@ -48,7 +48,12 @@ impl<'l> Server<'l> {
 impl<'l> Database<'l> {
     #[must_use]
     pub fn of(ledger: &'l Ledger, workload: &'l Workload) -> Option<Self> {
-        Some(Self { ledger, workload, spec: workload.spec.database.as_deref()?, roles: workload.roles.as_deref()? })
+        Some(Self {
+            ledger,
+            workload,
+            spec: workload.spec.database.as_deref()?,
+            roles: workload.roles.as_deref()?,
+        })
     }
 
     #[must_use]
@@ -86,7 +91,8 @@ impl<'l> Database<'l> {
     /// The primary, while its role lasts. A role that is over never begins again.
     #[must_use]
     pub fn primary(&self) -> Option<&'l Primary> {
-        let lasts = |primary: &&Primary| !primary.has_ended && self.ledger.is_current(primary.node, primary.epoch);
+        let lasts =
+            |primary: &&Primary| !primary.has_ended && self.ledger.is_current(primary.node, primary.epoch);
         self.roles.primary.as_ref().filter(lasts)
     }
 
@@ -102,7 +108,10 @@ impl<'l> Database<'l> {
         let Some((primary, leading)) = self.leading() else { return false };
         let follows = ServerState::Follows { generation: primary.generation, streams: true };
         leading.standbys.get(&node).is_some_and(|standby| standby.streams)
-            && self.server(node).and_then(|server| server.report()).is_some_and(|report| report.state == follows)
+            && self
+                .server(node)
+                .and_then(|server| server.report())
+                .is_some_and(|report| report.state == follows)
     }
 
     /// Whether the database can't go on without the data on this node, or not at once.

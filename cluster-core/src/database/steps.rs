@@ -49,7 +49,8 @@ impl Database<'_> {
         if self.workload.desired() == 0 {
             return Vec::new();
         }
-        let mut steps: Vec<Step> = self.workload.slots.iter().filter_map(|(index, slot)| self.release(*index, slot)).collect();
+        let mut steps: Vec<Step> =
+            self.workload.slots.iter().filter_map(|(index, slot)| self.release(*index, slot)).collect();
         match self.leading() {
             None => steps.extend(self.promotion()),
             // A change of the record would only forbid a promotion, unless the primary carries it out.
@@ -68,14 +69,17 @@ impl Database<'_> {
     fn promotion(&self) -> Option<Step> {
         let successors = self.successors();
         let wanted = self.roles.switch.map(|switch| switch.to);
-        let is_wanted = |(held, loss): &&(Held<'_>, Loss)| Some(held.server.node) == wanted && *loss == Loss::Nothing;
-        let (held, loss) = successors.iter().find(is_wanted).or(successors.first()).filter(|_| self.has_no_writer())?;
+        let is_wanted =
+            |(held, loss): &&(Held<'_>, Loss)| Some(held.server.node) == wanted && *loss == Loss::Nothing;
+        let (held, loss) =
+            successors.iter().find(is_wanted).or(successors.first()).filter(|_| self.has_no_writer())?;
         let (node, instance) = (held.server.node, held.server.placement.instance);
         if !self.ledger.is_back(node) {
             return None;
         }
         let all = self.held();
-        let is_awaited = |node: NodeId| self.ledger.is_back(node) && all.iter().all(|held| held.server.node != node);
+        let is_awaited =
+            |node: NodeId| self.ledger.is_back(node) && all.iter().all(|held| held.server.node != node);
         let old = self.roles.primary.as_ref().map(|old| old.node);
         let pause = match loss {
             _ if old.is_none() && self.servers().count() < self.workload.indexes().count() => PLACED_WITHIN,
@@ -89,7 +93,9 @@ impl Database<'_> {
 
     /// Whether a planned change is to end the server on this node.
     fn is_to_end(&self, node: NodeId) -> bool {
-        self.server(node).is_some_and(|server| matches!(need(self.ledger, self.workload, server.index), Need::Evict { .. }))
+        self.server(node).is_some_and(|server| {
+            matches!(need(self.ledger, self.workload, server.index), Need::Evict { .. })
+        })
     }
 
     /// Whether this standby could confirm commits, or take over, now.
@@ -138,7 +144,8 @@ impl Database<'_> {
             let to = self.best_standby().filter(|to| self.is_to_end(primary.node) && !self.is_to_end(*to))?;
             // A server that is to restart for a new setting does so after all standbys.
             let is_last = self.nodes().all(|node| node == primary.node || !self.is_to_end(node));
-            let must_leave = self.ledger.nodes.get(&primary.node).is_some_and(|node| node.scheduling.is_drained());
+            let must_leave =
+                self.ledger.nodes.get(&primary.node).is_some_and(|node| node.scheduling.is_drained());
             return (is_last || must_leave).then_some(now(RoleChange::SwitchOrdered { to: Some(to) }));
         };
         let is_ready = self.spec.lose == Lose::Seconds || self.roles.confirming == Confirming::Standby(to);
@@ -173,9 +180,14 @@ impl Database<'_> {
             return (!self.needs(pinned)).then_some(now(change));
         };
         let (spec, needed) = (&self.workload.spec, needs(&self.workload.spec));
-        let mut spare = self.ledger.nodes.iter().filter(|(id, node)| is_candidate(node) && self.nodes().all(|has| has != **id));
+        let mut spare = self
+            .ledger
+            .nodes
+            .iter()
+            .filter(|(id, node)| is_candidate(node) && self.nodes().all(|has| has != **id));
         let has_spare = spare.any(|(_, node)| {
-            fulfils(&spec.placement.require, node) && needed.iter().all(|need| !node.profile.lacks.contains_key(need))
+            fulfils(&spec.placement.require, node)
+                && needed.iter().all(|need| !node.profile.lacks.contains_key(need))
         });
         let since = Some(node.changed_at.max(slot.ordered_at));
         let is_due = has_spare && !is_candidate(node) && self.leading().is_some();

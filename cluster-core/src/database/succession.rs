@@ -84,14 +84,16 @@ impl<'l> Database<'l> {
         if data.generation != old.generation {
             // Its promotion ended before it began.
             let parent = self.roles.forks.last().filter(|_| node == old.node && old.leading.is_none())?;
-            return (parent.generation == data.generation && held.position >= parent.position).then_some(Loss::Nothing);
+            return (parent.generation == data.generation && held.position >= parent.position)
+                .then_some(Loss::Nothing);
         }
         let has_last_record = old.stopped_at.is_some_and(|last| held.position > last);
         if node == old.node || self.roles.confirming == Confirming::Standby(node) || has_last_record {
             return Some(Loss::Nothing);
         }
         let standby = old.leading.as_ref()?.standbys.get(&node)?;
-        (self.spec.lose == Lose::Seconds && standby.streams && standby.lag_ms < BEHIND_MS).then_some(Loss::Seconds)
+        (self.spec.lose == Lose::Seconds && standby.streams && standby.lag_ms < BEHIND_MS)
+            .then_some(Loss::Seconds)
     }
 
     /// The first primary of this workload, once all placed servers have said what they have.
@@ -102,7 +104,8 @@ impl<'l> Database<'l> {
         let best = held.first().filter(|_| held.len() == self.servers().count())?;
         if best.generation() != Generation(0) {
             let system = |one: &Held<'_>| one.data.map(|data| data.system).filter(|_| self.has_data(one));
-            let is_whole = held.len() == self.workload.indexes().count() && held.iter().all(|one| system(one) == system(best));
+            let is_whole = held.len() == self.workload.indexes().count()
+                && held.iter().all(|one| system(one) == system(best));
             return is_whole.then_some(best.server.node);
         }
         match &self.spec.from {

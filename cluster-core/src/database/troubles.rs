@@ -23,12 +23,14 @@ pub enum Kind {
     Behind,
     /// The primary's disk fills for a standby.
     LogKept,
+    /// A server can't do a part of what it should.
+    Fails,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
     pub kind: Kind,
-    /// The standby that it is about.
+    /// The server that it is about.
     pub node: Option<NodeId>,
     pub text: Text,
 }
@@ -40,30 +42,37 @@ impl Database<'_> {
             return Vec::new();
         }
         let Some((primary, leading)) = self.leading() else {
-            return vec![Trouble { kind: Kind::Down, node: None, text: self.why_down() }];
+            let down = Trouble { kind: Kind::Down, node: None, text: self.why_down() };
+            return [down].into_iter().chain(self.failing()).collect();
         };
         let (name, on) = (self.name(), self.ledger.node_name(primary.node));
         let has_standby = match self.spec.lose {
             Lose::Nothing => matches!(self.roles.confirming, Confirming::Standby(node) if self.streams(node)),
             Lose::Seconds => self.nodes().any(|node| self.streams(node)),
         };
-        let mut troubles = Vec::new();
+        let mut troubles: Vec<Trouble> = self.failing().collect();
         if !has_standby && self.workload.desired() > 1 {
             let waits = self.spec.strict || self.roles.confirming != Confirming::Nobody;
             let text = if waits { alerts::COMMITS_WAIT } else { alerts::PRIMARY_ALONE }.with(&[&name, &on]);
             troubles.push(Trouble { kind: Kind::NoStandby, node: None, text });
         }
         for node in self.nodes().filter(|node| *node != primary.node) {
-            let (standby, at) = (leading.standbys.get(&node).copied().unwrap_or_default(), self.ledger.node_name(node));
+            let (standby, at) =
+                (leading.standbys.get(&node).copied().unwrap_or_default(), self.ledger.node_name(node));
             let mut add = |kind, text| troubles.push(Trouble { kind, node: Some(node), text });
             if standby.kept_bytes >= KEPT_BYTES {
-                add(Kind::LogKept, alerts::LOG_KEPT.with(&[&name, &on, &(standby.kept_bytes >> 30).to_string(), &at]));
+                add(
+                    Kind::LogKept,
+                    alerts::LOG_KEPT.with(&[&name, &on, &(standby.kept_bytes >> 30).to_string(), &at]),
+                );
             }
             let Some(report) = self.server(node).and_then(|server| server.report()) else { continue };
             match report.state {
-                _ if !report.trouble.is_empty() => add(Kind::Behind, alerts::STANDBY_FAILS.with(&[&name, &at, &report.trouble])),
+                _ if !report.trouble.is_empty() => {}
                 ServerState::Copies { .. } | ServerState::Rewinds | ServerState::Starting => {}
-                _ if standby.lag_ms >= BEHIND_MS => add(Kind::Behind, alerts::STANDBY_BEHIND.with(&[&name, &at, &span(standby.lag_ms)])),
+                _ if standby.lag_ms >= BEHIND_MS => {
+                    add(Kind::Behind, alerts::STANDBY_BEHIND.with(&[&name, &at, &span(standby.lag_ms)]))
+                }
                 _ if !self.streams(node) => add(Kind::Behind, alerts::STANDBY_SILENT.with(&[&name, &at])),
                 _ => {}
             }
@@ -71,22 +80,37 @@ impl Database<'_> {
         troubles
     }
 
+    fn failing(&self) -> impl Iterator<Item = Trouble> {
+        self.servers().filter_map(|server| {
+            let why = &server.report().filter(|report| !report.trouble.is_empty())?.trouble;
+            let text = alerts::SERVER_FAILS.with(&[&self.name(), &self.ledger.node_name(server.node), why]);
+            Some(Trouble { kind: Kind::Fails, node: Some(server.node), text })
+        })
+    }
+
     fn why_down(&self) -> Text {
         let (name, held) = (self.name(), self.held());
         let named = |node: NodeId| self.ledger.node_name(node);
         let next = self.primary().map(|primary| primary.node);
         if let Some(next) = next.or_else(|| self.successors().first().map(|(held, _)| held.server.node)) {
-            let why = if self.primary().is_some() || self.has_no_writer() { alerts::PROMOTING } else { alerts::AWAITS_OLD_PRIMARY };
+            let why = if self.primary().is_some() || self.has_no_writer() {
+                alerts::PROMOTING
+            } else {
+                alerts::AWAITS_OLD_PRIMARY
+            };
             return why.with(&[&name, &named(next)]);
         }
         let has_copy = held.iter().any(|held| self.has_data(held));
-        if let Some(old) = self.roles.primary.as_ref().filter(|_| self.roles.system.is_some() && !self.roles.is_in_doubt) {
+        if let Some(old) =
+            self.roles.primary.as_ref().filter(|_| self.roles.system.is_some() && !self.roles.is_in_doubt)
+        {
             let standby = match self.roles.confirming {
                 Confirming::Standby(standby) => Some(named(standby)),
                 Confirming::Nobody | Confirming::Next(_) => None,
             };
             let complete: Vec<String> = [named(old.node)].into_iter().chain(standby).collect();
-            return if has_copy { alerts::AWAITS_DATA_OR_CONSENT } else { alerts::AWAITS_DATA }.with(&[&name, &complete.join(", ")]);
+            return if has_copy { alerts::AWAITS_DATA_OR_CONSENT } else { alerts::AWAITS_DATA }
+                .with(&[&name, &complete.join(", ")]);
         }
         let foreign = held.iter().find(|held| held.data.is_some_and(|data| data.generation == Generation(0)));
         let is_reported = !held.is_empty() && held.len() == self.servers().count();
@@ -94,7 +118,9 @@ impl Database<'_> {
             _ if !is_reported => alerts::SERVERS_START.with(&[&name]),
             _ if has_copy => alerts::NEWEST_UNKNOWN.with(&[&name]),
             (Some(from), _) => alerts::NOTHING_TO_TAKE_OVER.with(&[&name, from, &self.spec.path]),
-            (None, Some(foreign)) => alerts::FOREIGN_DATA.with(&[&name, &named(foreign.server.node), &self.spec.path]),
+            (None, Some(foreign)) => {
+                alerts::FOREIGN_DATA.with(&[&name, &named(foreign.server.node), &self.spec.path])
+            }
             (None, None) => alerts::SERVERS_START.with(&[&name]),
         }
     }

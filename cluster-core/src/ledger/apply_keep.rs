@@ -92,7 +92,8 @@ impl Workload {
             let is_primary = roles.primary.as_ref().is_some_and(|primary| primary.node == node);
             (is_primary || roles.confirming.node() == Some(node)).then_some(is_primary)
         };
-        best_first.sort_by_cached_key(|index| (Reverse(rank(index)), Reverse(self.condition(*index)), *index));
+        best_first
+            .sort_by_cached_key(|index| (Reverse(rank(index)), Reverse(self.condition(*index)), *index));
         let staying: BTreeSet<u32> = best_first.into_iter().take(new.replicas as usize).collect();
         let highest = staying.last().copied().unwrap_or_default();
         (0..highest).filter(|index| !staying.contains(index)).collect()

@@ -171,9 +171,16 @@ impl Ledger {
     /// Checks that a server of a database stays with its data, and that no node gets two.
     fn check_copy(&self, name: &str, index: u32, node: NodeId) -> Result<(), Rejection> {
         let workload = &self.workloads[name];
-        let pinned = workload.slots.get(&index).and_then(|slot| slot.pinned).filter(|_| workload.spec.database.is_some());
+        let pinned = workload
+            .slots
+            .get(&index)
+            .and_then(|slot| slot.pinned)
+            .filter(|_| workload.spec.database.is_some());
         if pinned.map_or_else(|| workload.has_copy_on(node), |pinned| pinned != node) {
-            return Err(reject(RejectionReason::DataElsewhere, format!("{name} {index} belongs on another node")));
+            return Err(reject(
+                RejectionReason::DataElsewhere,
+                format!("{name} {index} belongs on another node"),
+            ));
         }
         Ok(())
     }
@@ -257,7 +264,9 @@ impl Ledger {
             ));
         }
         if workload.spec.database.is_some() {
-            let message = format!("the servers of {name} stay with their data; `holdfast workload switch {name}` changes its primary");
+            let message = format!(
+                "the servers of {name} stay with their data; `holdfast workload switch {name}` changes its primary"
+            );
             return Err(reject(RejectionReason::Invalid, message));
         }
         let is_last_attempt =

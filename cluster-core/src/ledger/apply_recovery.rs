@@ -114,7 +114,11 @@ impl Ledger {
             if self.placements_on(id).any(|(_, _, placement)| placement.epoch == long && long.is_long()) {
                 self.revoke_long(entry, id, long, &death);
             }
-            if primaries.contains(&id) || self.placements_on(id).any(|(_, _, placement)| placement.epoch == short && short.is_short()) {
+            if primaries.contains(&id)
+                || self
+                    .placements_on(id)
+                    .any(|(_, _, placement)| placement.epoch == short && short.is_short())
+            {
                 self.revoke(entry, id, &death);
             }
         }

@@ -106,6 +106,12 @@ impl Ledger {
         if !self.has_level(3) || slot.placement.is_some() || is_accepted {
             return DataPlace::Anywhere;
         }
+        if let Some(database) = crate::database::Database::of(self, workload) {
+            return slot
+                .pinned
+                .filter(|node| database.needs(*node))
+                .map_or(DataPlace::Anywhere, DataPlace::Only);
+        }
         let Some(data) = &workload.spec.data else { return self.place_without_data(workload, slot) };
         if let Some(drained) = self.find_node_to_return_to(slot) {
             return DataPlace::Only(drained);

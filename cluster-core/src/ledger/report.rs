@@ -1,7 +1,8 @@
 //! What a node reports about an instance that is or was placed on it.
 
 use super::{
-    state_address::AddressStatus, state_backup::Snapshot, state_database::ServerReport, state_diagnosis::LastWords, state_workload::Exit,
+    state_address::AddressStatus, state_backup::Snapshot, state_database::ServerReport,
+    state_diagnosis::LastWords, state_workload::Exit,
 };
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};

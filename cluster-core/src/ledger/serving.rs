@@ -60,9 +60,14 @@ impl Ledger {
     pub fn serving<'l>(&self, workload: &'l Workload) -> Vec<Serving<'l>> {
         let Some(database) = Database::of(self, workload) else { return self.serving_instances(workload) };
         let primary = database.leading().map(|(primary, _)| (primary.node, primary.since));
-        let placed = workload.slots.iter().filter_map(|(index, slot)| Some((*index, slot.placement.as_ref()?)));
+        let placed =
+            workload.slots.iter().filter_map(|(index, slot)| Some((*index, slot.placement.as_ref()?)));
         let serving = |(index, placement): (u32, &'l Placement)| {
-            primary.filter(|(node, _)| *node == placement.node).map(|(_, since)| Serving { index, placement, since })
+            primary.filter(|(node, _)| *node == placement.node).map(|(_, since)| Serving {
+                index,
+                placement,
+                since,
+            })
         };
         placed.filter_map(serving).collect()
     }

@@ -4,6 +4,7 @@
 use super::{state::is_default, state_spec::Secret};
 use crate::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
+    limits::{SENTENCE_BYTES, clip},
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -153,6 +154,18 @@ pub struct ServerReport {
     pub trouble: String,
 }
 
+impl ServerReport {
+    /// As the ledger has it with its placement.
+    #[must_use]
+    pub fn as_stored(&self) -> Self {
+        let mut stored = Self { trouble: clip(&self.trouble, SENTENCE_BYTES), ..self.clone() };
+        if let ServerState::Leads { leading, .. } = &mut stored.state {
+            leading.secret.clear();
+        }
+        stored
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataMark {
     pub system: u64,
@@ -164,15 +177,31 @@ pub struct DataMark {
 pub enum ServerState {
     #[default]
     Starting,
+    /// It runs as a standby, and knows of no primary that it could follow.
+    Waits,
     /// It receives nothing more from the primary of generation `after`, and its records end at `position`.
-    Holds { after: Generation, position: u64 },
-    Copies { percent: u32 },
+    Holds {
+        after: Generation,
+        position: u64,
+    },
+    Copies {
+        percent: u32,
+    },
     /// It takes back records that the primary doesn't have.
     Rewinds,
-    Follows { generation: Generation, streams: bool },
-    Leads { generation: Generation, leading: Leading },
+    Follows {
+        generation: Generation,
+        streams: bool,
+    },
+    Leads {
+        generation: Generation,
+        leading: Leading,
+    },
     /// It was the primary of this generation, and has stopped.
-    SteppedDown { generation: Generation, stopped_at: Option<u64> },
+    SteppedDown {
+        generation: Generation,
+        stopped_at: Option<u64>,
+    },
 }
 
 /// What a primary says of its role.
@@ -203,18 +232,35 @@ pub struct Standby {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RoleChange {
     /// The server on `node` becomes the primary after that of generation `after`.
-    Promoted { after: Generation, node: NodeId, instance: InstanceId },
+    Promoted {
+        after: Generation,
+        node: NodeId,
+        instance: InstanceId,
+    },
     /// Commits are to wait for this standby, or for none. `round` is the present one.
-    ConfirmerChosen { round: u64, node: Option<NodeId> },
+    ConfirmerChosen {
+        round: u64,
+        node: Option<NodeId>,
+    },
     /// `None`: to the standby that is best for it.
-    SwitchOrdered { to: Option<NodeId> },
-    SwitchBegun { generation: Generation },
+    SwitchOrdered {
+        to: Option<NodeId>,
+    },
+    SwitchBegun {
+        generation: Generation,
+    },
     SwitchGivenUp,
     /// The slot may be placed on another node.
-    SlotReleased { index: u32 },
-    RebuildOrdered { node: NodeId },
+    SlotReleased {
+        index: u32,
+    },
+    RebuildOrdered {
+        node: NodeId,
+    },
     /// `None`: the server that has most is promoted.
-    LossAccepted { to: Option<NodeId> },
+    LossAccepted {
+        to: Option<NodeId>,
+    },
 }
 
 impl RoleChange {

@@ -294,7 +294,11 @@ impl WorkloadSpec {
     #[must_use]
     pub fn drain_wait(&self, others_serve: bool) -> Duration {
         let is_listed = !self.ports.is_empty() || !self.addresses.is_empty();
-        let usual = if others_serve && is_listed && !self.runs_once() && self.database.is_none() { DRAIN_WAIT_MS } else { 0 };
+        let usual = if others_serve && is_listed && !self.runs_once() && self.database.is_none() {
+            DRAIN_WAIT_MS
+        } else {
+            0
+        };
         Duration::from_millis(self.drain_wait_ms.unwrap_or(usual))
     }
 

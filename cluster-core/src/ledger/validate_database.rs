@@ -66,10 +66,14 @@ impl DatabaseSpec {
         let is_off = ["off", "false", "no", "0", "local"].contains(&value.to_ascii_lowercase().as_str());
         match key {
             _ if !is_key || key.len() > NAME_BYTES => Some("write the name of a setting in lower case"),
-            _ if value.len() > VALUE_BYTES || value.contains(char::is_control) => Some("its value is too long, or has a control character"),
+            _ if value.len() > VALUE_BYTES || value.contains(char::is_control) => {
+                Some("its value is too long, or has a control character")
+            }
             _ if OWN_SETTINGS.contains(&key) => Some("Holdfast sets this itself; take it out"),
             "wal_level" if value == "minimal" => Some("standbys need \"replica\" or \"logical\""),
-            "fsync" | "full_page_writes" if is_off => Some("a loss of power would damage the data; take it out"),
+            "fsync" | "full_page_writes" if is_off => {
+                Some("a loss of power would damage the data; take it out")
+            }
             "synchronous_commit" if is_off && self.lose == Lose::Nothing => {
                 Some("commits would wait for no standby; write lose = \"seconds\" instead")
             }
@@ -80,7 +84,9 @@ impl DatabaseSpec {
     /// Whether the text is like `10.0.0.0/8`.
     #[must_use]
     pub fn is_network(text: &str) -> bool {
-        let parts = text.split_once('/').and_then(|(ip, bits)| Some((ip.parse::<IpAddr>().ok()?, bits.parse::<u8>().ok()?)));
+        let parts = text
+            .split_once('/')
+            .and_then(|(ip, bits)| Some((ip.parse::<IpAddr>().ok()?, bits.parse::<u8>().ok()?)));
         parts.is_some_and(|(ip, bits)| bits <= if ip.is_ipv4() { 32 } else { 128 })
     }
 
@@ -88,7 +94,10 @@ impl DatabaseSpec {
     pub fn is_path(path: &str) -> bool {
         let names: Vec<&str> = path.split('/').skip(1).collect();
         let is_plain = path.len() <= VALUE_BYTES && !path.contains(char::is_control);
-        path.starts_with('/') && is_plain && names.len() > 1 && names.iter().all(|name| !["", ".", ".."].contains(name))
+        path.starts_with('/')
+            && is_plain
+            && names.len() > 1
+            && names.iter().all(|name| !["", ".", ".."].contains(name))
     }
 
     /// Approximate size in a snapshot.
@@ -101,22 +110,41 @@ impl DatabaseSpec {
 pub(super) fn check(spec: &WorkloadSpec) -> Checked {
     let Some(database) = &spec.database else { return Ok(()) };
     let require = |holds: bool, what: &str| ensure(holds, || format!("workload {}: {what}", spec.name));
-    let is_plain = spec.kind == Kind::Replicas && spec.driver == Driver::Exec && spec.exec.command.is_empty() && spec.data.is_none();
-    require(is_plain && spec.recovery.keep_on_isolation, "a database has replicas, and no command, driver or data of its own")?;
+    let is_plain = spec.kind == Kind::Replicas
+        && spec.driver == Driver::Exec
+        && spec.exec.command.is_empty()
+        && spec.data.is_none();
+    require(
+        is_plain && spec.recovery.keep_on_isolation,
+        "a database has replicas, and no command, driver or data of its own",
+    )?;
     require(spec.replicas <= SERVERS_MAX, &format!("a database has at most {SERVERS_MAX} servers"))?;
     require(DATABASE_VERSIONS.contains(&database.version), "its version isn't one from 13 to 18")?;
-    require(spec.ports.get(DATABASE_PORT).is_some_and(|port| *port != 0), "it needs a fixed port named postgresql")?;
+    require(
+        spec.ports.get(DATABASE_PORT).is_some_and(|port| *port != 0),
+        "it needs a fixed port named postgresql",
+    )?;
     require(DatabaseSpec::is_path(&database.path), "its path isn't that of a directory, from the root")?;
     let may_be_strict = database.lose == Lose::Nothing && spec.replicas > 1;
     require(!database.strict || may_be_strict, "strict needs a standby, and lose = \"nothing\"")?;
-    let counts = [database.users.len(), database.databases.len(), database.allow.len(), database.settings.len()];
-    require(counts.iter().all(|count| *count <= ITEMS_MAX), &format!("a list has more than {ITEMS_MAX} items"))?;
-    require(database.allow.iter().all(|network| DatabaseSpec::is_network(network)), "allow has a text that is no network")?;
+    let counts =
+        [database.users.len(), database.databases.len(), database.allow.len(), database.settings.len()];
+    require(
+        counts.iter().all(|count| *count <= ITEMS_MAX),
+        &format!("a list has more than {ITEMS_MAX} items"),
+    )?;
+    require(
+        database.allow.iter().all(|network| DatabaseSpec::is_network(network)),
+        "allow has a text that is no network",
+    )?;
     for name in database.users.keys().chain(database.databases.keys()).chain(database.databases.values()) {
-        DatabaseSpec::fault_of_name(name).map_or(Ok(()), |fault| require(false, &format!("{}: {fault}", name.escape_debug())))?;
+        DatabaseSpec::fault_of_name(name)
+            .map_or(Ok(()), |fault| require(false, &format!("{}: {fault}", name.escape_debug())))?;
     }
     for (key, value) in &database.settings {
-        database.fault_of_setting(key, value).map_or(Ok(()), |fault| require(false, &format!("{}: {fault}", key.escape_debug())))?;
+        database
+            .fault_of_setting(key, value)
+            .map_or(Ok(()), |fault| require(false, &format!("{}: {fault}", key.escape_debug())))?;
     }
     Ok(())
 }
@@ -129,13 +157,17 @@ impl Ledger {
         let is_same_kind = known.is_none_or(|known| known.spec.database.is_some() == spec.database.is_some());
         require(is_same_kind, "it is of another kind: delete it, wait until it is gone, apply again")?;
         let Some(new) = &spec.database else { return Ok(()) };
-        let has_begun = known.and_then(|known| known.roles.as_ref()).is_some_and(|roles| roles.primary.is_some());
+        let has_begun =
+            known.and_then(|known| known.roles.as_ref()).is_some_and(|roles| roles.primary.is_some());
         match known.and_then(|known| known.spec.database.as_ref()).filter(|_| has_begun) {
             Some(old) => require(
                 (old.version, &old.path) == (new.version, &new.path),
                 "the version and the path of a database can't change; apply a new one under another name",
             ),
-            None => require(new.from.as_ref().is_none_or(|from| self.node_by_name(from).is_some()), "`from` names no node"),
+            None => require(
+                new.from.as_ref().is_none_or(|from| self.node_by_name(from).is_some()),
+                "`from` names no node",
+            ),
         }
     }
 }

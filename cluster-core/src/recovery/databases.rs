@@ -16,7 +16,10 @@ impl Round<'_, '_> {
                 // Without a time of the ledger, only this leader's clock counts.
                 let wait = Wait::Role(workload.created_at, database.generation(), step);
                 if self.has_lasted(wait, since.unwrap_or(ledger.clock), after) {
-                    self.propose(Key::Role(name.to_owned(), step), Body::RoleChanged { name: name.to_owned(), change });
+                    self.propose(
+                        Key::Role(name.to_owned(), step),
+                        Body::RoleChanged { name: name.to_owned(), change },
+                    );
                 }
             }
         }
@@ -32,6 +35,8 @@ const fn identify(change: &RoleChange) -> (u8, u64) {
         RoleChange::SwitchBegun { generation } => (3, generation.0),
         RoleChange::SwitchGivenUp => (4, 0),
         RoleChange::SlotReleased { index } => (5, *index as u64),
-        RoleChange::SwitchOrdered { .. } | RoleChange::RebuildOrdered { .. } | RoleChange::LossAccepted { .. } => (6, 0),
+        RoleChange::SwitchOrdered { .. }
+        | RoleChange::RebuildOrdered { .. }
+        | RoleChange::LossAccepted { .. } => (6, 0),
     }
 }

@@ -30,7 +30,10 @@ impl Round<'_, '_> {
     ) {
         let name = &workload.spec.name;
         let node = workload.slots.get(&index).and_then(|slot| slot.pinned);
-        if Database::of(self.view.ledger, workload).zip(node).is_some_and(|(database, node)| !database.may_end(node)) {
+        if Database::of(self.view.ledger, workload)
+            .zip(node)
+            .is_some_and(|(database, node)| !database.may_end(node))
+        {
             return;
         }
         let under_way = self.changes_under_way(name, index);

@@ -262,7 +262,9 @@ fn describe(
         Reason::WithoutData => "its newest data is on another node".to_owned(),
         Reason::PathTaken => {
             let path = workload.spec.data.as_ref().map(|data| &data.path);
-            let path = path.or(workload.spec.database.as_ref().map(|database| &database.path)).map_or("", |path| path);
+            let path = path
+                .or(workload.spec.database.as_ref().map(|database| &database.path))
+                .map_or("", |path| path);
             format!("another instance there has {path}, or a directory inside or around it, as data.path")
         }
         Reason::Require => {

@@ -166,7 +166,9 @@ pub fn is_move(slot: &Slot) -> bool {
 fn waits_for_its_node(ledger: &Ledger, workload: &Workload, slot: &Slot) -> bool {
     let pinned = slot.pinned.and_then(|id| ledger.nodes.get(&id));
     let is_needed = || matches!(ledger.data_place(workload, slot), DataPlace::Only(_));
-    pinned.is_some_and(|node| !(placement::is_candidate(node) || (node.state == NodeState::Alive && is_needed())))
+    pinned.is_some_and(|node| {
+        !(placement::is_candidate(node) || (node.state == NodeState::Alive && is_needed()))
+    })
 }
 
 /// Whether a planned eviction may happen now. It waits until enough other instances of the workload serve, and until

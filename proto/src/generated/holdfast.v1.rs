@@ -324,6 +324,9 @@ pub struct Workload {
     /// The addresses that this name leads to now.
     #[prost(string, repeated, tag = "19")]
     pub dns_answers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Set if its replicas are the servers of a database.
+    #[prost(message, optional, tag = "20")]
+    pub database: ::core::option::Option<Database>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WorkloadAddress {
@@ -411,6 +414,85 @@ pub struct WorkloadSpec {
     /// workload has ports or addresses and another instance serves, else no time.
     #[prost(uint64, optional, tag = "20")]
     pub drain_wait_ms: ::core::option::Option<u64>,
+    /// Makes its replicas the servers of a database. It then has no command, and a port named `postgresql`.
+    #[prost(message, optional, tag = "21")]
+    pub postgresql: ::core::option::Option<PostgresqlSpec>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PostgresqlSpec {
+    /// The major version, 13 to 18.
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+    #[prost(enumeration = "DatabaseLoss", tag = "2")]
+    pub lose: i32,
+    /// Commits wait while no standby confirms them.
+    #[prost(bool, tag = "3")]
+    pub strict: bool,
+    /// The data directory on each host.
+    #[prost(string, tag = "4")]
+    pub path: ::prost::alloc::string::String,
+    /// The node whose existing database is taken over.
+    #[prost(string, optional, tag = "5")]
+    pub from: ::core::option::Option<::prost::alloc::string::String>,
+    /// The password of each user.
+    #[prost(btree_map = "string, message", tag = "6")]
+    pub users: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        SecretSource,
+    >,
+    /// The owner of each database.
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub databases: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Networks from which users may log in, beside the subnets of the hosts.
+    #[prost(string, repeated, tag = "8")]
+    pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Settings of the server, by their own names.
+    #[prost(btree_map = "string, string", tag = "9")]
+    pub settings: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Database {
+    /// The node whose server accepts writes.
+    #[prost(string, optional, tag = "1")]
+    pub primary: ::core::option::Option<::prost::alloc::string::String>,
+    /// Increases with each promotion. Zero before the first one.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// The node whose standby has every confirmed commit.
+    #[prost(string, optional, tag = "3")]
+    pub confirming: ::core::option::Option<::prost::alloc::string::String>,
+    /// The node that a planned switch goes to.
+    #[prost(string, optional, tag = "4")]
+    pub switching_to: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "5")]
+    pub servers: ::prost::alloc::vec::Vec<DatabaseServer>,
+    /// What people must know, a sentence each.
+    #[prost(string, repeated, tag = "6")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DatabaseServer {
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(enumeration = "ServerRole", tag = "2")]
+    pub role: i32,
+    /// How old the newest data is that a standby's readers see. Rounded down, and zero below 4 s.
+    #[prost(uint64, optional, tag = "3")]
+    pub lag_ms: ::core::option::Option<u64>,
+    #[prost(uint32, optional, tag = "4")]
+    pub copied_percent: ::core::option::Option<u32>,
+    /// An operator has ordered a new copy that isn't done.
+    #[prost(bool, tag = "5")]
+    pub rebuilding: bool,
+    /// It is restarted soon for a new setting.
+    #[prost(bool, tag = "6")]
+    pub needs_restart: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddressSpec {
@@ -1271,6 +1353,84 @@ impl VersionState {
         }
     }
 }
+/// What the loss of the primary's host may cost. Unspecified: nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DatabaseLoss {
+    Unspecified = 0,
+    Nothing = 1,
+    Seconds = 2,
+}
+impl DatabaseLoss {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DATABASE_LOSS_UNSPECIFIED",
+            Self::Nothing => "DATABASE_LOSS_NOTHING",
+            Self::Seconds => "DATABASE_LOSS_SECONDS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DATABASE_LOSS_UNSPECIFIED" => Some(Self::Unspecified),
+            "DATABASE_LOSS_NOTHING" => Some(Self::Nothing),
+            "DATABASE_LOSS_SECONDS" => Some(Self::Seconds),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ServerRole {
+    Unspecified = 0,
+    Primary = 1,
+    /// It receives the primary's records.
+    Standby = 2,
+    /// It runs, and has no primary to follow, or no connection to it.
+    Waiting = 3,
+    Starting = 4,
+    Copying = 5,
+    /// It takes back records that the primary doesn't have.
+    Rewinding = 6,
+    /// It doesn't run. Its data stays on its node.
+    Absent = 7,
+}
+impl ServerRole {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SERVER_ROLE_UNSPECIFIED",
+            Self::Primary => "SERVER_ROLE_PRIMARY",
+            Self::Standby => "SERVER_ROLE_STANDBY",
+            Self::Waiting => "SERVER_ROLE_WAITING",
+            Self::Starting => "SERVER_ROLE_STARTING",
+            Self::Copying => "SERVER_ROLE_COPYING",
+            Self::Rewinding => "SERVER_ROLE_REWINDING",
+            Self::Absent => "SERVER_ROLE_ABSENT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SERVER_ROLE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SERVER_ROLE_PRIMARY" => Some(Self::Primary),
+            "SERVER_ROLE_STANDBY" => Some(Self::Standby),
+            "SERVER_ROLE_WAITING" => Some(Self::Waiting),
+            "SERVER_ROLE_STARTING" => Some(Self::Starting),
+            "SERVER_ROLE_COPYING" => Some(Self::Copying),
+            "SERVER_ROLE_REWINDING" => Some(Self::Rewinding),
+            "SERVER_ROLE_ABSENT" => Some(Self::Absent),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum PullPolicy {
@@ -1587,6 +1747,8 @@ pub enum EventType {
     DataLeft = 22,
     /// A host has taken an address of a workload, or reports a problem with it.
     AddressChanged = 23,
+    /// A database has another primary, or another standby confirms its commits.
+    RoleChanged = 24,
 }
 impl EventType {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1619,6 +1781,7 @@ impl EventType {
             Self::Audit => "EVENT_TYPE_AUDIT",
             Self::DataLeft => "EVENT_TYPE_DATA_LEFT",
             Self::AddressChanged => "EVENT_TYPE_ADDRESS_CHANGED",
+            Self::RoleChanged => "EVENT_TYPE_ROLE_CHANGED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1648,6 +1811,7 @@ impl EventType {
             "EVENT_TYPE_AUDIT" => Some(Self::Audit),
             "EVENT_TYPE_DATA_LEFT" => Some(Self::DataLeft),
             "EVENT_TYPE_ADDRESS_CHANGED" => Some(Self::AddressChanged),
+            "EVENT_TYPE_ROLE_CHANGED" => Some(Self::RoleChanged),
             _ => None,
         }
     }
@@ -1793,6 +1957,50 @@ pub struct MigrateWorkloadRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MigrateWorkloadResponse {
+    #[prost(message, optional, tag = "1")]
+    pub workload: ::core::option::Option<Workload>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SwitchPrimaryRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Name or id of a node. Empty: the leader chooses.
+    #[prost(string, tag = "2")]
+    pub to: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SwitchPrimaryResponse {
+    #[prost(message, optional, tag = "1")]
+    pub workload: ::core::option::Option<Workload>,
+    #[prost(enumeration = "PlanAction", tag = "2")]
+    pub action: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RebuildStandbyRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Name or id.
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RebuildStandbyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub workload: ::core::option::Option<Workload>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteStandbyRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Name or id of a node. Empty: the one whose server has most.
+    #[prost(string, tag = "2")]
+    pub to: ::prost::alloc::string::String,
+    /// Must be set.
+    #[prost(bool, tag = "3")]
+    pub accept_loss: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PromoteStandbyResponse {
     #[prost(message, optional, tag = "1")]
     pub workload: ::core::option::Option<Workload>,
 }
@@ -2363,6 +2571,85 @@ pub mod workload_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// Makes a standby of a database its primary, without a loss. Returns once the switch is ordered.
+        pub async fn switch_primary(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SwitchPrimaryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SwitchPrimaryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/SwitchPrimary",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "SwitchPrimary"));
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
+        /// Makes a standby of a database copy the primary's data anew.
+        pub async fn rebuild_standby(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RebuildStandbyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RebuildStandbyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/RebuildStandby",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.v1.WorkloadService", "RebuildStandby"),
+                );
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
+        /// Lets a database without a primary go on with a server that may lack confirmed commits.
+        pub async fn promote_standby(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PromoteStandbyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteStandbyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/PromoteStandby",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.v1.WorkloadService", "PromoteStandby"),
+                );
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
         /// The snapshots of an instance's data, the newest first.
         pub async fn list_backups(
             &mut self,
@@ -2627,6 +2914,30 @@ pub mod workload_service_server {
             request: tonic::Request<super::MigrateWorkloadRequest>,
         ) -> std::result::Result<
             tonic::Response<super::MigrateWorkloadResponse>,
+            tonic::Status,
+        >;
+        /// Makes a standby of a database its primary, without a loss. Returns once the switch is ordered.
+        async fn switch_primary(
+            &self,
+            request: tonic::Request<super::SwitchPrimaryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SwitchPrimaryResponse>,
+            tonic::Status,
+        >;
+        /// Makes a standby of a database copy the primary's data anew.
+        async fn rebuild_standby(
+            &self,
+            request: tonic::Request<super::RebuildStandbyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RebuildStandbyResponse>,
+            tonic::Status,
+        >;
+        /// Lets a database without a primary go on with a server that may lack confirmed commits.
+        async fn promote_standby(
+            &self,
+            request: tonic::Request<super::PromoteStandbyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteStandbyResponse>,
             tonic::Status,
         >;
         /// The snapshots of an instance's data, the newest first.
@@ -3163,6 +3474,144 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MigrateWorkloadSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/SwitchPrimary" => {
+                    #[allow(non_camel_case_types)]
+                    struct SwitchPrimarySvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::SwitchPrimaryRequest>
+                    for SwitchPrimarySvc<T> {
+                        type Response = super::SwitchPrimaryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SwitchPrimaryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::switch_primary(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SwitchPrimarySvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/RebuildStandby" => {
+                    #[allow(non_camel_case_types)]
+                    struct RebuildStandbySvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::RebuildStandbyRequest>
+                    for RebuildStandbySvc<T> {
+                        type Response = super::RebuildStandbyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RebuildStandbyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::rebuild_standby(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RebuildStandbySvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/PromoteStandby" => {
+                    #[allow(non_camel_case_types)]
+                    struct PromoteStandbySvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::PromoteStandbyRequest>
+                    for PromoteStandbySvc<T> {
+                        type Response = super::PromoteStandbyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PromoteStandbyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::promote_standby(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PromoteStandbySvc(inner);
                         let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

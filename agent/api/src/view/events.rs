@@ -69,6 +69,7 @@ fn kind(kind: EventType) -> v1::EventType {
         EventType::NodeConfirmedOff => v1::EventType::NodeConfirmedOff,
         EventType::DataLeft => v1::EventType::DataLeft,
         EventType::AddressChanged => v1::EventType::AddressChanged,
+        EventType::RoleChanged => v1::EventType::RoleChanged,
         EventType::NodeFenceFailed => v1::EventType::NodeFenceFailed,
         EventType::SafeToStart => v1::EventType::SafeToStart,
         EventType::FailureOpened => v1::EventType::FailureOpened,

@@ -9,6 +9,7 @@ mod availability;
 mod away;
 mod checks;
 mod data;
+mod databases;
 mod events;
 mod failures;
 pub mod forecasts;

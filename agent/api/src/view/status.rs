@@ -108,6 +108,7 @@ impl ApiView<'_> {
         self.check_voters(&mut verdict);
         self.check_workloads(workloads, &mut verdict);
         self.check_addresses(&mut verdict);
+        self.database_reasons().into_iter().for_each(|(health, text)| verdict.add(health, text));
         self.check_stops(workloads, &mut verdict);
         self.check_backups(workloads, &mut verdict);
         self.check_left_data(&mut verdict);

@@ -101,6 +101,7 @@ impl ApiView<'_> {
             deleted: workload.deleted,
             away: self.away_instances(name),
             addresses: self.addresses(workload),
+            database: self.database(workload),
             ..v1::Workload::default()
         }
     }

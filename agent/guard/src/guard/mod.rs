@@ -34,6 +34,7 @@ mod watch;
 
 use super::{
     page,
+    role_lease::Requests,
     spec::GuardSpec,
     state::{Lock, Phase, State, StateError},
     sys::ProcessId,
@@ -51,6 +52,8 @@ use std::{io::Write as _, os::fd::OwnedFd, path::Path, process::ExitCode, thread
 use steps::Steps;
 use tree::Tree;
 use watch::{Signals, Watch};
+
+pub use secrets::read_one as read_secret;
 
 /// Why an instance ended that the kernel killed at its limit of memory. The limit follows.
 pub const EXCEEDED_MEMORY: &str = "it used more than its limit of";
@@ -172,12 +175,13 @@ fn run_workload(
     tree.outside = outside;
     state.init = tree.init().map(ProcessId::of).transpose()?;
     state.confinement = Some(tree.confinement(missing));
+    let requests = spec.asks_for_lease.then(Requests::new).transpose()?;
     let written = recorder.order(state).and_then(|()| recorder.await_answers(|| !watch.is_over()));
     let before = &mut steps.before_start;
     let started = written
         .map_err(StartFailed::from)
         .and_then(|()| steps::run_before_start(before, &mut tree, &mut output, &mut watch, &mut signals))
-        .and_then(|()| tree.start(&plan, &output, &mut watch));
+        .and_then(|()| tree.start(&plan, requests.as_ref().map(Requests::workload_fd), &output, &mut watch));
     output.close_write_end();
     let workload = match started {
         Ok(pid) => pid,
@@ -191,7 +195,10 @@ fn run_workload(
             return if lease_over { Ok((killed, Vec::new())) } else { Err(e) };
         }
     };
+    signals.requests = requests.as_ref().map_or(-1, Requests::own_fd);
     let mut run = Run {
+        dir,
+        requests,
         spec: &spec,
         watch,
         signals,
@@ -241,6 +248,8 @@ fn await_lease(dir: &Path, spec: &GuardSpec, watch: &mut Watch) -> Result<(), St
 
 /// A workload that was started, until its process tree is empty.
 struct Run<'a> {
+    dir: &'a Path,
+    requests: Option<Requests>,
     spec: &'a GuardSpec,
     watch: Watch,
     signals: Signals,
@@ -271,6 +280,9 @@ impl Run<'_> {
             self.signals.wait(&self.output, self.max_wait());
             self.pause_if_due();
             self.check_lease();
+            if let Some(requests) = &mut self.requests {
+                requests.serve(|epoch| self.watch.change(self.dir, self.spec, epoch, pause::RESUME_ROOM));
+            }
             self.handle_signals();
             let recorded = self.recorder.answer();
             self.check_recorder(recorded);

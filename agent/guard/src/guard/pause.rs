@@ -12,7 +12,7 @@ use std::{thread, time::Duration};
 /// How long before the kill timer the guard begins to freeze. Its loop runs at least twice in this time.
 const FREEZE_BEFORE: Duration = Duration::from_millis(150);
 /// The least time that a new deadline must leave. With less, the workload would be frozen again at once.
-const RESUME_ROOM: Duration = Duration::from_millis(300);
+pub(super) const RESUME_ROOM: Duration = Duration::from_millis(300);
 /// How long after the end of the pause the timer kills a guard that hasn't ended the workload by itself.
 const KILL_TIMER_AFTER: Duration = Duration::from_secs(1);
 /// How often the page is read during a pause. Clients wait for the workload then.
@@ -41,7 +41,13 @@ impl Run<'_> {
             return;
         }
         let goes_on = match self.freeze() {
-            Freeze::Done => self.await_renewal(),
+            Freeze::Done => {
+                // A request waits until after the pause, and must not end each wait in it.
+                let requests = std::mem::replace(&mut self.signals.requests, -1);
+                let is_renewed = self.await_renewal();
+                self.signals.requests = requests;
+                is_renewed
+            }
             Freeze::Needless => true,
             Freeze::Failed => false,
         };

@@ -144,8 +144,14 @@ impl Tree {
     }
 
     /// Starts the workload; returns its host pid once its program runs.
-    pub fn start(&mut self, plan: &Plan, output: &Output, watch: &mut Watch) -> Result<u32, StartFailed> {
-        let (pid, failure) = self.fork(plan, output.write_fd(), self.free_pid)?;
+    pub fn start(
+        &mut self,
+        plan: &Plan,
+        input: Option<RawFd>,
+        output: &Output,
+        watch: &mut Watch,
+    ) -> Result<u32, StartFailed> {
+        let (pid, failure) = self.fork(plan, input, output.write_fd(), self.free_pid)?;
         self.workload = Some(pid);
         match await_exec(&failure, watch)? {
             None => Ok(pid.cast_unsigned()),
@@ -156,7 +162,7 @@ impl Tree {
     /// Starts the process of a step, and doesn't wait for its program. Once it has ended, the returned pipe says
     /// whether its program ran.
     pub fn start_step(&mut self, plan: &Plan, output: RawFd) -> io::Result<OwnedFd> {
-        let (pid, failure) = self.fork(plan, output, None)?;
+        let (pid, failure) = self.fork(plan, None, output, None)?;
         self.step = Some(StepProcess { pid, exit: None });
         Ok(failure)
     }
@@ -178,6 +184,7 @@ impl Tree {
     fn fork(
         &self,
         plan: &Plan,
+        input: Option<RawFd>,
         output: RawFd,
         wanted: Option<libc::pid_t>,
     ) -> io::Result<(libc::pid_t, OwnedFd)> {
@@ -187,7 +194,7 @@ impl Tree {
         let null = fs::OpenOptions::new().read(true).open("/dev/null")?;
         let job = child::Job {
             plan,
-            stdin: null.as_raw_fd(),
+            stdin: input.unwrap_or(null.as_raw_fd()),
             output,
             failure: failure_write.as_raw_fd(),
             cgroup_procs: procs.iter().map(AsRawFd::as_raw_fd).collect(),

@@ -14,7 +14,7 @@ use crate::{
 use cluster_core::{ids::LeaseEpoch, time::Instant};
 use std::{
     io, mem,
-    os::fd::{AsRawFd, FromRawFd, OwnedFd},
+    os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd},
     path::Path,
     ptr,
     time::Duration,
@@ -98,6 +98,27 @@ impl Watch {
         self.evaluate(Path::new("")).and_then(|_| self.evaluate(Path::new(""))).unwrap_or(Verdict::Over)
     }
 
+    /// Begins to watch this lease if it leaves `room`, or ends watching one. A lease that is watched isn't exchanged for
+    /// another. Returns the epoch that is watched.
+    pub fn change(&mut self, dir: &Path, spec: &GuardSpec, epoch: LeaseEpoch, room: Duration) -> LeaseEpoch {
+        let lease = |epoch| Lease::new(epoch, spec.boot, Duration::from_millis(spec.lease_ms));
+        if epoch == LeaseEpoch::NONE {
+            self.disarm();
+            (self.epoch, self.lease, self.page, self.timer.armed) = (epoch, lease(epoch), None, None);
+        } else if self.epoch == LeaseEpoch::NONE
+            && let Ok(page) = PageReader::open(dir, epoch)
+            && let Ok(content) = page.read()
+            && let Some(lease) = lease(epoch).renewed(holdfast_common::clock::now(), &content, room)
+        {
+            (self.epoch, self.lease, self.page) = (epoch, lease, Some(page));
+            // The first check arms the timer. The second one finds out if this process was stopped before that.
+            if self.is_over() || self.is_over() {
+                return LeaseEpoch::NONE;
+            }
+        }
+        self.epoch
+    }
+
     pub fn within_grace(&self, grace: Duration) -> bool {
         self.lease.within_grace(holdfast_common::clock::now(), grace)
     }
@@ -159,6 +180,8 @@ pub struct Signals {
     /// As in the specification, until the agent sets other values.
     pub stop_method: Option<StopMethod>,
     pub stop_timeout: Duration,
+    /// Also ends a wait when it can be read. Negative: none.
+    pub requests: RawFd,
 }
 
 impl Signals {
@@ -178,6 +201,7 @@ impl Signals {
                 fd: OwnedFd::from_raw_fd(fd),
                 stop_method: spec.stop_method,
                 stop_timeout: Duration::from_millis(spec.stop_timeout_ms),
+                requests: -1,
             })
         }
     }
@@ -186,11 +210,11 @@ impl Signals {
     pub fn wait(&self, output: &Output, max_wait: Duration) {
         let interest = |fd| libc::pollfd { fd, events: libc::POLLIN, revents: 0 };
         let [first, second] = output.interest();
-        let mut fds = [interest(self.fd.as_raw_fd()), first, second];
+        let mut fds = [interest(self.fd.as_raw_fd()), interest(self.requests), first, second];
         // Rounded up, so that the loop doesn't spin during the last millisecond.
         let ms = i32::try_from(max_wait.as_micros().div_ceil(1_000)).unwrap_or(i32::MAX);
-        // SAFETY: three pollfds that live through the call. The result is ignored, because the loop checks everything.
-        unsafe { libc::poll(fds.as_mut_ptr(), 3, ms) };
+        // SAFETY: four pollfds that live through the call. The result is ignored, because the loop checks everything.
+        unsafe { libc::poll(fds.as_mut_ptr(), 4, ms) };
     }
 
     /// Reads the pending signals. Returns the time-out of the stop, if the guard must stop.

@@ -98,6 +98,21 @@ pub static WITH_PATTERN: &[Translation] = translations! {
     ADDRESS_COMMAND_FAILED "{1} 的地址 {0} 的命令在 {2} 上失败：{3}"
     ADDRESS_PORT_FAILED "{2} 无法为 {1} 的地址 {0} 打开端口：{3}"
     ADDRESS_ADVICE "客户端可能无法访问 {0}。`holdfast doctor` 会从每台主机探测其地址。"
+    PROMOTING "数据库 {0} 暂不接受写入，直到 {1} 成为主库"
+    AWAITS_OLD_PRIMARY "数据库 {0} 暂不接受写入：确认原主库已停止后，由 {1} 接管"
+    AWAITS_DATA "数据库 {0} 暂不接受写入：正在等待拥有全部提交的服务器（位于 {1}）"
+    AWAITS_DATA_OR_CONSENT "数据库 {0} 暂不接受写入：正在等待拥有全部提交的服务器（位于 {1}）。如可放弃最后的提交，请运行 `holdfast workload promote {0} --accept-loss`"
+    SERVERS_START "数据库 {0} 暂不接受写入，直到它的服务器全部启动"
+    NEWEST_UNKNOWN "数据库 {0} 暂不接受写入：不在线的某个副本可能才是最新的。要用现有的最佳副本继续，请运行 `holdfast workload promote {0} --accept-loss`"
+    NOTHING_TO_TAKE_OVER "数据库 {0} 无法启动：{1} 的 {2} 中没有数据库；请更正 `from` 或 `path`"
+    FOREIGN_DATA "数据库 {0} 无法启动：{1} 的 {2} 中已有数据库；请用 `from` 指明要接管的主机，或另选 `path`"
+    COMMITS_WAIT "数据库 {0} 没有备库确认提交，提交正在 {1} 上等待"
+    PRIMARY_ALONE "数据库 {0} 没有正在同步的备库：最新的提交只在 {1} 上"
+    LOG_KEPT "数据库 {0} 在 {1} 上的主库为 {3} 上的备库保留了 {2} GiB 日志"
+    SERVER_FAILS "数据库 {0} 在 {1} 上的服务器出现问题：{2}"
+    STANDBY_BEHIND "数据库 {0} 在 {1} 上的备库落后 {2}"
+    STANDBY_SILENT "数据库 {0} 在 {1} 上的备库没有跟随主库"
+    DATABASE_ADVICE "`holdfast workload show {0}` 显示各服务器的角色，`holdfast workload logs {0} --all` 显示它们的日志。"
 };
 
 pub static BY_ID_ONLY: &[Translation] = translations! {

@@ -42,6 +42,8 @@ pub static WITH_PATTERN: &[Translation] = translations! {
     NO_RUN_OVERDUE "{0} 已没有逾期的运行"
     JOB_WAITS_NO_LONGER "任务 {0} 不再等待节点"
     ADDRESS_WORKS "{1} 的地址 {0} 已无需处理"
+    DATABASE_WRITES "数据库 {0} 已恢复写入，或已无需运行"
+    SERVERS_WELL "数据库 {0} 的服务器已无需处理"
 };
 
 pub static BY_ID_ONLY: &[Translation] = translations! {

@@ -122,6 +122,10 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             // An admin has applied the earlier version.
             ("RollbackWorkload", Needs::Role(Operator)),
             ("MigrateWorkload", Needs::Role(Operator)),
+            ("SwitchPrimary", Needs::Role(Operator)),
+            ("RebuildStandby", Needs::Role(Operator)),
+            // Gives up confirmed commits.
+            ("PromoteStandby", Needs::Role(Admin)),
             ("ListBackups", Needs::Role(Viewer)),
             ("BackupWorkload", Needs::Role(Operator)),
             // Replaces the data that is there.

@@ -28,6 +28,7 @@ const fn class(kind: EventType) -> (&'static str, &'static str, Level, &'static 
         EventType::InstanceStarted => ("process", "start", Info, "instance-started"),
         EventType::DataLeft => ("database", "change", Error, "data-left"),
         EventType::AddressChanged => ("network", "info", Info, "address-changed"),
+        EventType::RoleChanged => ("database", "change", Info, "role-changed"),
         EventType::InstanceExited => ("process", "end", Notice, "instance-exited"),
         EventType::LeaseRevoked => ("host", "change", Warning, "lease-revoked"),
         EventType::SafeToStart => ("host", "info", Info, "safe-to-start"),

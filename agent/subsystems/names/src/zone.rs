@@ -82,7 +82,9 @@ impl<'a> Lookup<'a> {
                 true
             }
             [name] => {
-                let Some(workload) = ledger.workloads.get(name) else { return name == NODES };
+                let Some(workload) = ledger.workloads.get(name) else {
+                    return name == NODES || self.add_readers(name);
+                };
                 self.add_workload(workload);
                 true
             }
@@ -132,6 +134,19 @@ impl<'a> Lookup<'a> {
         } else {
             self.add_addresses(self.directory.addresses(workload));
         }
+    }
+
+    /// Returns whether this is the name of a database's standbys.
+    fn add_readers(&mut self, name: &str) -> bool {
+        let workload = name.strip_suffix("-ro").and_then(|name| self.directory.ledger.workloads.get(name));
+        let Some(workload) = workload.filter(|workload| workload.spec.database.is_some()) else {
+            return false;
+        };
+        if self.asks_for_addresses() {
+            let endpoints = self.directory.readers(workload);
+            self.add_hosts(&endpoints.iter().map(|one| (one.node, one.host)).collect::<Vec<_>>());
+        }
+        true
     }
 
     /// If the name of none of the hosts can be looked up, an empty answer would wrongly say that nothing serves.

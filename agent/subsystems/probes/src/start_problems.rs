@@ -36,7 +36,9 @@ fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
     if spec.driver == Driver::Exec {
         search.check_identity();
         search.check_working_dir();
-        search.check_program("exec.command", &spec.exec.command, true);
+        if spec.database.is_none() {
+            search.check_program("exec.command", &spec.exec.command, true);
+        }
     }
     search.check_secrets();
     search.check_addresses();

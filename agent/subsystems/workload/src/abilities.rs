@@ -3,7 +3,7 @@
 use crate::units::{self, ADOPTED_WITHIN, Named, Place};
 use cluster_core::{
     ids::{NodeId, SessionId},
-    ledger::{Ledger, Resources},
+    ledger::{Ledger, Mark, Resources},
     limits::{SENTENCE_BYTES, clip},
 };
 use holdfast_docker::{CgroupDriver, Engine};
@@ -92,7 +92,9 @@ async fn examine(
         }
         let examined = found.borrow().units.keys().cloned().collect();
         let newest = engine.borrow_and_update().clone();
-        let abilities = measure(&units, &examined, newest).await;
+        let mut abilities = measure(&units, &examined, newest).await;
+        let versions = local.read(database_versions);
+        abilities.lacks.extend(missing_databases(versions.clone()).await);
         let has_slices = abilities.docker.as_ref().is_some_and(|e| e.cgroup_driver == CgroupDriver::Systemd);
         if !stops_first && !abilities.lacks.contains_key("systemd") {
             stops_first = units::stop_agent_first().await;
@@ -113,12 +115,32 @@ async fn examine(
         for _ in 0..pause.as_secs() / SEARCH_EVERY.as_secs() {
             tokio::time::sleep(SEARCH_EVERY).await;
             let now = named();
-            if now != units || engine.has_changed().unwrap_or(false) {
+            if now != units
+                || local.read(database_versions) != versions
+                || engine.has_changed().unwrap_or(false)
+            {
                 units = now;
                 break;
             }
         }
     }
+}
+
+/// The versions of PostgreSQL that workloads need.
+fn database_versions(ledger: &Ledger) -> BTreeSet<u32> {
+    let databases =
+        ledger.workloads.marked(Mark::Database).filter_map(|(_, workload)| workload.spec.database.as_ref());
+    databases.map(|database| database.version).collect()
+}
+
+/// Versions that no workload needs are left out, so that the ledger doesn't have six sentences for each node.
+async fn missing_databases(versions: BTreeSet<u32>) -> Vec<(String, String)> {
+    let missing = |version| {
+        Some((format!("postgresql:{version}"), holdfast_database::postgresql::programs(version).err()?))
+    };
+    tokio::task::spawn_blocking(move || versions.into_iter().filter_map(missing).collect())
+        .await
+        .unwrap_or_default()
 }
 
 /// This node, once it has joined with this start of the agent.

@@ -5,8 +5,9 @@
 use crate::{abilities::Abilities, units};
 use cluster_core::{
     ids::{InstanceId, LeaseEpoch},
-    ledger::{Driver, Hook, Resources, Restoring, STOP_TIMEOUT_MS, WorkloadSpec},
+    ledger::{DATABASE_PORT, Driver, Hook, Resources, Restoring, STOP_TIMEOUT_MS, WorkloadSpec},
 };
+use holdfast_database::protocol;
 use holdfast_guard::{
     client_files::{ClientFiles, UNLIMITED_MS},
     spec::{GuardSpec, Step, Steps},
@@ -50,7 +51,7 @@ pub fn waits_for(spec: &WorkloadSpec) -> Option<String> {
     match &spec.driver {
         Driver::Docker(_) if spec.is_service() => Some(holdfast_docker::WAITS_FOR.to_owned()),
         Driver::Systemd { unit } if spec.is_service() => Some(holdfast_systemd::waits_for(unit)),
-        _ => None,
+        _ => spec.database.as_ref().map(|_| crate::databases::WAITS_FOR.to_owned()),
     }
 }
 
@@ -69,7 +70,7 @@ pub fn complete(
     guard.steps = steps(spec);
     let mut prepare = Vec::new();
     match &spec.driver {
-        Driver::Exec => {}
+        Driver::Exec => database(guard, spec, ports, host)?,
         Driver::Docker(_) => prepare.push(docker(guard, spec, ports, host)?),
         Driver::Systemd { unit } => systemd(guard, spec, unit, host)?,
     }
@@ -207,6 +208,31 @@ fn systemd(guard: &mut GuardSpec, spec: &WorkloadSpec, unit: &str, host: &Driver
     let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
     run_client(guard, host, holdfast_systemd::CLIENT_COMMAND, holdfast_systemd::ENVIRONMENT, text);
     guard.outside = vec![path.clone()];
+    Ok(())
+}
+
+/// Does nothing unless the workload is a database.
+fn database(
+    guard: &mut GuardSpec,
+    spec: &WorkloadSpec,
+    ports: &BTreeMap<String, u16>,
+    host: &DriverHost,
+) -> Result<(), String> {
+    let Some(database) = &spec.database else { return Ok(()) };
+    let settings = protocol::Settings {
+        workload: spec.name.clone(),
+        version: database.version,
+        path: database.path.clone().into(),
+        port: ports.get(DATABASE_PORT).copied().ok_or("it has no port")?,
+        takes_over: database.from.as_ref() == Some(&guard.node),
+        socket: client_files(guard.instance, spec).ok_or("/run/holdfast can't be written")?.socket(),
+    };
+    guard.command = vec![host.exe.display().to_string(), protocol::COMMAND.to_owned()];
+    guard.env.insert(
+        protocol::VARIABLE.to_owned(),
+        serde_json::to_string(&settings).map_err(|error| error.to_string())?,
+    );
+    (guard.asks_for_lease, guard.freeze_for_ms) = (true, spec.freeze_for_ms());
     Ok(())
 }
 

@@ -8,6 +8,7 @@ pub mod addresses;
 pub mod backups;
 mod child;
 pub mod data;
+pub mod databases;
 pub mod deleted_logs;
 pub mod drivers;
 pub mod exec_check;

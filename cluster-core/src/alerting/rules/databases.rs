@@ -14,7 +14,9 @@ use core::time::Duration;
 impl Evaluation<'_> {
     pub(super) fn databases(&mut self) {
         let ledger = self.view.ledger;
-        for database in ledger.workloads.marked(Mark::Database).filter_map(|(_, workload)| Database::of(ledger, workload)) {
+        for database in
+            ledger.workloads.marked(Mark::Database).filter_map(|(_, workload)| Database::of(ledger, workload))
+        {
             let workload = database.name();
             for Trouble { kind, node, text } in database.troubles() {
                 // A promotion, a restart and a short absence of a standby are over sooner.
@@ -24,6 +26,7 @@ impl Evaluation<'_> {
                     Kind::NoStandby => ("NoStandby", Severity::Warning, 10),
                     Kind::Behind => ("StandbyBehind", Severity::Warning, 60),
                     Kind::LogKept => ("DatabaseLogKept", Severity::Warning, 60),
+                    Kind::Fails => ("DatabaseTrouble", Severity::Warning, 60),
                 };
                 let node = node.map(|node| ledger.node_name(node));
                 let key = format!("{name}/{workload}/{}", node.as_deref().unwrap_or_default());
@@ -31,9 +34,13 @@ impl Evaluation<'_> {
                 let is_new = kind == Kind::NoStandby && database.roles.round <= 1;
                 if !is_new && self.holds_for(&key, Duration::from_secs(seconds), None) {
                     let labels = [("workload", Some(workload.to_owned())), ("node", node)].into_iter();
-                    let labels = labels.filter_map(|(label, value)| Some((label.to_owned(), value?))).collect();
+                    let labels =
+                        labels.filter_map(|(label, value)| Some((label.to_owned(), value?))).collect();
                     let description = vec![alerts::DATABASE_ADVICE.with(&[&workload])];
-                    self.drafts.push((key, Draft { name, severity, failure: None, labels, summary: text, description }));
+                    self.drafts.push((
+                        key,
+                        Draft { name, severity, failure: None, labels, summary: text, description },
+                    ));
                 }
             }
         }

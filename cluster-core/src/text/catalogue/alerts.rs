@@ -130,7 +130,7 @@ templates! {
     210 COMMITS_WAIT "no standby of the database {0} confirms commits, so they wait on {1}"
     211 PRIMARY_ALONE "the database {0} has no standby that follows: its newest commits are only on {1}"
     212 LOG_KEPT "the primary of the database {0} on {1} keeps {2} GiB of its log for the standby on {3}"
-    213 STANDBY_FAILS "the standby of the database {0} on {1} can't follow: {2}"
+    213 SERVER_FAILS "the server of the database {0} on {1} has a problem: {2}"
     214 STANDBY_BEHIND "the standby of the database {0} on {1} is {2} behind"
     215 STANDBY_SILENT "the standby of the database {0} on {1} doesn't follow its primary"
     216 DATABASE_ADVICE "`holdfast workload show {0}` has the role of each server, and `holdfast workload logs {0} --all` their messages."

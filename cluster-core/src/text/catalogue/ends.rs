@@ -44,5 +44,5 @@ templates! {
     340 JOB_WAITS_NO_LONGER "the job {0} no longer waits for a node"
     341 ADDRESS_WORKS "the address {0} of {1} needs no attention any more"
     342 DATABASE_WRITES "the database {0} accepts writes again, or isn't to run"
-    343 STANDBYS_WELL "the standbys of the database {0} need no attention any more"
+    343 SERVERS_WELL "the servers of the database {0} need no attention any more"
 }

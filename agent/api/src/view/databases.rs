@@ -1,0 +1,76 @@
+//! The roles of a database's servers, and what `status` says of them.
+
+use super::ApiView;
+use cluster_core::{
+    database::{Database, troubles::Kind},
+    ids::NodeId,
+    ledger::{Confirming, Mark, ServerState, Workload},
+};
+use holdfast_proto::v1::{self, ServerRole};
+
+impl ApiView<'_> {
+    pub(super) fn database(&self, workload: &Workload) -> Option<v1::Database> {
+        let (database, name) = (Database::of(self.ledger, workload)?, |node| self.ledger.node_name(node));
+        let confirming =
+            if let Confirming::Standby(node) = database.roles.confirming { Some(node) } else { None };
+        Some(v1::Database {
+            primary: database.leading().map(|(primary, _)| name(primary.node)),
+            generation: database.generation().0,
+            confirming: confirming.map(name),
+            switching_to: database.roles.switch.map(|switch| name(switch.to)),
+            servers: database.nodes().map(|node| server(&database, node)).collect(),
+            problems: database.troubles().iter().map(|trouble| trouble.text.to_string()).collect(),
+        })
+    }
+
+    pub(super) fn database_reasons(&self) -> Vec<(v1::Health, String)> {
+        let databases = self
+            .ledger
+            .workloads
+            .marked(Mark::Database)
+            .filter_map(|(_, workload)| Database::of(self.ledger, workload));
+        let mut reasons = Vec::new();
+        for database in databases {
+            for trouble in database.troubles() {
+                let is_new = database.roles.system.is_none();
+                let health = if trouble.kind == Kind::Down && !is_new {
+                    v1::Health::Critical
+                } else {
+                    v1::Health::Degraded
+                };
+                reasons.push((health, sentence(&trouble.text.to_string())));
+            }
+        }
+        reasons
+    }
+}
+
+fn sentence(text: &str) -> String {
+    let (first, rest) = text.split_at_checked(1).unwrap_or(("", text));
+    format!("{}{rest}.", first.to_uppercase())
+}
+
+fn server(database: &Database<'_>, node: NodeId) -> v1::DatabaseServer {
+    let (report, leading) = (database.server(node).and_then(|server| server.report()), database.leading());
+    let role = match report.map(|report| &report.state) {
+        _ if leading.is_some_and(|(primary, _)| primary.node == node) => ServerRole::Primary,
+        _ if database.streams(node) => ServerRole::Standby,
+        None if database.server(node).is_none() => ServerRole::Absent,
+        None | Some(ServerState::Starting) => ServerRole::Starting,
+        Some(ServerState::Copies { .. }) => ServerRole::Copying,
+        Some(ServerState::Rewinds) => ServerRole::Rewinding,
+        Some(_) => ServerRole::Waiting,
+    };
+    let standby =
+        leading.and_then(|(_, leading)| leading.standbys.get(&node)).filter(|_| role == ServerRole::Standby);
+    v1::DatabaseServer {
+        node: database.ledger.node_name(node),
+        role: role.into(),
+        lag_ms: standby.map(|standby| standby.lag_ms),
+        copied_percent: report.and_then(|report| {
+            if let ServerState::Copies { percent } = report.state { Some(percent) } else { None }
+        }),
+        rebuilding: database.roles.rebuilds.contains_key(&node),
+        needs_restart: report.is_some_and(|report| report.needs_restart),
+    }
+}

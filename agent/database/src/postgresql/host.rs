@@ -1,0 +1,124 @@
+//! Where PostgreSQL is on this host, and what root prepares for it.
+
+use super::distribution;
+use crate::{engine::Fallible, protocol::Settings};
+use holdfast_common::user::{self, User};
+use std::{
+    fs, io,
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown},
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+pub const USER: &str = "postgres";
+pub const SOCKETS: &str = "/run/postgresql";
+
+/// The directory with the programs of this major version.
+///
+/// # Errors
+/// A sentence: why this host can't run it.
+pub fn programs(version: u32) -> Fallible<PathBuf> {
+    let known = [
+        format!("/usr/lib/postgresql/{version}/bin"),
+        format!("/usr/pgsql-{version}/bin"),
+        format!("/usr/lib/postgresql{version}/bin"),
+    ];
+    // Distributions with one version have it in /usr/bin.
+    let is_only_one = || {
+        let output = Command::new("/usr/bin/postgres").arg("--version").output();
+        output.is_ok_and(|output| {
+            String::from_utf8_lossy(&output.stdout).contains(&format!("(PostgreSQL) {version}."))
+        })
+    };
+    let found = known.into_iter().map(PathBuf::from).find(|dir| dir.join("postgres").exists());
+    let Some(dir) = found.or_else(|| is_only_one().then(|| "/usr/bin".into())) else {
+        return Err(format!(
+            "PostgreSQL {version} isn't installed: install the package postgresql-{version}"
+        ));
+    };
+    if !rustix::process::geteuid().is_root() {
+        return Err("the agent must run as root to run PostgreSQL".to_owned());
+    }
+    User::find(USER).map(|_| dir).ok_or_else(|| format!("there is no user {USER}: create it"))
+}
+
+pub struct Host {
+    programs: PathBuf,
+    user: User,
+    pub workload: String,
+    pub port: u16,
+    /// The data directory.
+    pub path: PathBuf,
+    /// Beside it: a copy that is being made, and data that was replaced.
+    pub aside: PathBuf,
+    /// In memory, so that a role can change although the disk is full.
+    pub run: PathBuf,
+}
+
+impl Host {
+    /// Afterwards this process runs as the database's user.
+    pub fn prepare(settings: &Settings) -> Fallible<Self> {
+        let (programs, path) = (programs(settings.version)?, settings.path.clone());
+        let user = User::find(USER).ok_or("the user of PostgreSQL is gone")?;
+        let distributed = distribution::make_way(settings)?;
+        let aside = PathBuf::from(format!("{}.holdfast", path.display()));
+        let run = Path::new(SOCKETS).join(format!("holdfast-{}", settings.port));
+        // Debian's units give this directory to the user, so nothing in it is made as root.
+        for (dir, mode) in [(Path::new(SOCKETS), 0o775), (&path, 0o700), (&aside, 0o700)] {
+            create_for(&user, dir, mode).map_err(|error| format!("{}: {error}", dir.display()))?;
+        }
+        user.switch().map_err(|error| format!("can't become {USER}: {error}"))?;
+        // SAFETY: numbers only. The change of user has cleared this signal.
+        unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&run);
+        made.map_err(|error| format!("{USER} can't create {}: {error}", run.display()))?;
+        distributed.map_or(Ok(()), |files| files.carry_over(&path))?;
+        Ok(Self {
+            programs,
+            user,
+            workload: settings.workload.clone(),
+            port: settings.port,
+            path,
+            aside,
+            run,
+        })
+    }
+
+    pub fn config_file(&self) -> PathBuf {
+        self.run.join("postgresql.conf")
+    }
+
+    pub fn password_file(&self) -> PathBuf {
+        self.run.join("pgpass")
+    }
+
+    /// A program of PostgreSQL, with messages in English.
+    pub fn command(&self, program: &str) -> Command {
+        let env = [("LANG", "C.UTF-8"), ("LC_MESSAGES", "C"), ("HOME", &self.user.home)];
+        let env = env.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        user::command(&self.programs.join(program).to_string_lossy(), &[], None, &env)
+    }
+}
+
+/// Creates a directory of the user. One that exists changes its owner only if it is empty.
+fn create_for(user: &User, dir: &Path, mode: u32) -> io::Result<()> {
+    for parent in
+        dir.ancestors().skip(1).collect::<Vec<_>>().into_iter().rev().filter(|parent| !parent.exists())
+    {
+        fs::create_dir(parent)?;
+        fs::set_permissions(parent, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
+    }
+    if !dir.exists() {
+        fs::create_dir(dir)?;
+    }
+    if dir.metadata()?.uid() == user.uid {
+        return Ok(());
+    }
+    if dir.is_symlink() || dir.read_dir()?.next().is_some() {
+        return Err(io::Error::other(format!(
+            "it isn't empty, and doesn't belong to {USER}; name a new directory in it as `path`"
+        )));
+    }
+    fs::set_permissions(dir, std::os::unix::fs::PermissionsExt::from_mode(mode))?;
+    chown(dir, Some(user.uid), Some(user.gid))
+}

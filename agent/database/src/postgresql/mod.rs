@@ -1,0 +1,250 @@
+//! PostgreSQL 13 to 18, from the packages of a distribution.
+
+mod accounts;
+mod distribution;
+mod files;
+mod host;
+mod primary;
+mod process;
+mod session;
+mod settings;
+mod standby;
+mod transfer;
+
+pub use host::programs;
+
+use crate::{
+    engine::{Engine, Fallible, Following, Progress, Transfer},
+    protocol::{Message, Settings},
+};
+use cluster_core::{
+    database::duty::{Lead, Source},
+    ids::{Generation, NodeId},
+    ledger::{DataMark, Leading},
+};
+use files::DataDir;
+use host::Host;
+use process::Process;
+use session::{Row, Session};
+use settings::{Config, Part};
+use std::time::{Duration, Instant};
+
+/// The pause after a standby has ended by itself.
+const START_AGAIN: Duration = Duration::from_secs(3);
+/// How often files and settings are compared with what they should be.
+const REVIEW_EVERY: Duration = Duration::from_secs(2);
+/// A server that takes longer to stop is ended at once, and recovers at its next start.
+const STOP_WITHIN: Duration = Duration::from_secs(30);
+/// A primary that isn't reached for this long has a problem.
+const SILENT_FOR: Duration = Duration::from_secs(10);
+
+/// The name of a standby's connection, and of its slot.
+fn name_of(node: NodeId) -> String {
+    format!("holdfast_{node}")
+}
+
+pub struct Postgresql {
+    host: Host,
+    dir: DataDir,
+    config: Config,
+    message: Option<Message>,
+    server: Option<Process>,
+    session: Option<Session>,
+    /// When the server last ended by itself, and why.
+    ended: Option<(Instant, String)>,
+    reviewed_at: Option<Instant>,
+    needs_restart: bool,
+    standby: standby::State,
+    primary: primary::State,
+    job: Option<transfer::Job>,
+}
+
+impl Postgresql {
+    /// Prepares the host as root, and then makes this process one of the database's user.
+    pub(crate) fn open(settings: &Settings) -> Fallible<Self> {
+        let host = Host::prepare(settings)?;
+        Ok(Self {
+            dir: DataDir::open(&host)?,
+            config: Config::default(),
+            host,
+            message: None,
+            server: None,
+            session: None,
+            ended: None,
+            reviewed_at: None,
+            needs_restart: false,
+            standby: standby::State::default(),
+            primary: primary::State::default(),
+            job: None,
+        })
+    }
+
+    /// Notes that the server has ended by itself.
+    fn reap(&mut self) {
+        if let Some(end) = self.server.as_mut().and_then(Process::end) {
+            self.ended = Some((Instant::now(), format!("PostgreSQL {}", end.describe())));
+            (self.server, self.session) = (None, None);
+        }
+    }
+
+    fn start(&mut self) -> Fallible<()> {
+        self.dir.clear_way()?;
+        let floors = if self.config.part.is_standby() {
+            self.dir.control(&self.host)?.settings
+        } else {
+            Default::default()
+        };
+        self.config.floors = floors;
+        self.dir.set_standby(self.config.part.is_standby())?;
+        self.config.write(&self.host, &self.dir, self.message.as_ref())?;
+        let mut command = self.host.command("postgres");
+        command
+            .arg("-D")
+            .arg(&self.host.path)
+            .arg("-c")
+            .arg(format!("config_file={}", self.host.config_file().display()));
+        self.server = Some(Process::start(command)?);
+        (self.standby, self.needs_restart, self.reviewed_at) =
+            (standby::State::default(), false, Some(Instant::now()));
+        Ok(())
+    }
+
+    /// Runs the server with the settings of this part. Returns whether it answers.
+    fn run_as(&mut self, part: Part) -> Fallible<bool> {
+        self.reap();
+        let is_due = self.reviewed_at.is_none_or(|at| at.elapsed() >= REVIEW_EVERY);
+        let is_new = std::mem::replace(&mut self.config.part, part) != self.config.part;
+        if self.server.is_none() {
+            if let Some((_, why)) = self.ended.as_ref().filter(|(at, _)| at.elapsed() < START_AGAIN) {
+                return Err(why.clone());
+            }
+            self.start()?;
+        } else if is_new || is_due {
+            self.review(is_new)?;
+        }
+        if self.session.is_none() {
+            self.session = Session::open(&self.host).ok();
+        }
+        match &self.ended {
+            Some((_, why)) if self.session.is_none() => return Err(why.clone()),
+            _ => self.ended = None,
+        }
+        Ok(self.session.is_some())
+    }
+
+    fn review(&mut self, is_urgent: bool) -> Fallible<()> {
+        // After an error it is tried again at once.
+        self.reviewed_at = None;
+        if !is_urgent && self.config.is_raised {
+            self.config.floors = self.dir.control(&self.host)?.settings;
+        }
+        if self.config.write(&self.host, &self.dir, self.message.as_ref())? {
+            self.config.is_unread = true;
+        }
+        // A server that has only just begun doesn't handle the signal yet.
+        if self.session.is_some() && std::mem::take(&mut self.config.is_unread) {
+            self.reload();
+        } else if self.session.is_some() && !is_urgent {
+            self.needs_restart = !self.query("select 1 from pg_settings where pending_restart")?.is_empty();
+        }
+        self.reviewed_at = (!self.config.is_unread).then(Instant::now);
+        Ok(())
+    }
+
+    fn reload(&self) {
+        self.server.iter().for_each(|server| server.signal(libc::SIGHUP));
+    }
+
+    fn query(&mut self, sql: &str) -> Fallible<Vec<Row>> {
+        let rows = self.session.as_mut().ok_or("PostgreSQL doesn't answer")?.query(sql);
+        self.session.take_if(|session| session.is_broken());
+        rows
+    }
+}
+
+impl Engine for Postgresql {
+    fn configure(&mut self, message: &Message) {
+        self.config.choose(&self.host, &message.orders.spec.settings);
+        (self.message, self.reviewed_at) = (Some(message.clone()), None);
+    }
+
+    fn data(&self) -> Option<DataMark> {
+        self.dir.mark
+    }
+
+    fn mark(&mut self, generation: Generation) -> Fallible<()> {
+        self.dir.set_generation(generation)
+    }
+
+    fn create(&mut self) -> Fallible<()> {
+        transfer::create(&self.host, &mut self.dir)
+    }
+
+    fn stand_by(&mut self) -> Fallible<bool> {
+        let part = if self.config.part.is_standby() { self.config.part.clone() } else { Part::Holds };
+        self.run_as(part)
+    }
+
+    fn hold(&mut self) -> Fallible<Option<u64>> {
+        self.final_position()
+    }
+
+    fn follow(&mut self, source: &Source) -> Fallible<Following> {
+        self.stream_from(source)
+    }
+
+    fn lead(&mut self, lead: &Lead) -> Fallible<Option<Leading>> {
+        let state = self.advance_primary(lead);
+        if matches!(state, Ok(Some(_))) {
+            self.primary.answered_at = Some(Instant::now());
+        }
+        match (state, self.primary.answered_at) {
+            (Err(_), Some(at)) if at.elapsed() < SILENT_FOR => Ok(None),
+            (Ok(None), Some(at)) if at.elapsed() >= SILENT_FOR => Err("PostgreSQL doesn't answer".to_owned()),
+            (state, _) => state,
+        }
+    }
+
+    fn crash(&mut self) -> Option<String> {
+        let runs = self.server.is_some();
+        self.reap();
+        self.ended.as_ref().filter(|_| runs && self.server.is_none()).map(|(_, why)| why.clone())
+    }
+
+    fn stop(&mut self) -> Option<u64> {
+        let was_primary = std::mem::take(&mut self.primary).is_promoted;
+        // Clients are served meanwhile, and the stop has little left to write.
+        if was_primary && let Ok(mut session) = Session::open(&self.host) {
+            let _slow = session.within(STOP_WITHIN / 2).query("checkpoint");
+        }
+        (self.session, self.config.part, self.needs_restart) = (None, Part::Holds, false);
+        self.server.take()?.stop(STOP_WITHIN);
+        was_primary.then(|| self.dir.control(&self.host).ok()?.stopped_at).flatten()
+    }
+
+    fn begin(&mut self, transfer: Transfer, source: &Source) -> Fallible<()> {
+        self.begin_transfer(transfer, source)
+    }
+
+    fn progress(&mut self) -> Progress {
+        self.advance_transfer().unwrap_or_else(Progress::Failed)
+    }
+
+    fn cancel(&mut self) {
+        if self.job.take().is_some() {
+            self.dir.discard_copy();
+        }
+    }
+
+    fn needs_restart(&self) -> bool {
+        self.needs_restart
+    }
+
+    fn trouble(&self) -> Option<String> {
+        self.config
+            .refused
+            .clone()
+            .or_else(|| self.primary.trouble.clone())
+            .or_else(|| self.standby.trouble.clone())
+    }
+}

@@ -1,0 +1,212 @@
+//! The order of a role's steps, with a database that only notes them.
+
+use super::*;
+use cluster_core::{
+    database::duty::Orders,
+    ids::NodeId,
+    ledger::{DataMark, Fork, Leading},
+};
+use std::{cell::RefCell, rc::Rc};
+
+type Notes = Rc<RefCell<Vec<String>>>;
+type Lease = Box<dyn FnMut(LeaseEpoch) -> Fallible<bool>>;
+
+/// The guard refuses this lease.
+const EXPIRED: LeaseEpoch = LeaseEpoch(13);
+
+struct Noting {
+    notes: Notes,
+    generation: Generation,
+    position: u64,
+    rewinds: bool,
+    transfer: Option<(Transfer, Generation)>,
+}
+
+impl Noting {
+    fn note(&self, text: impl Into<String>) {
+        self.notes.borrow_mut().push(text.into());
+    }
+}
+
+impl Engine for Noting {
+    fn configure(&mut self, _: &Message) {}
+
+    fn data(&self) -> Option<DataMark> {
+        Some(DataMark { system: 1, generation: self.generation })
+    }
+
+    fn mark(&mut self, generation: Generation) -> Fallible<()> {
+        if std::mem::replace(&mut self.generation, generation) != generation {
+            self.note(format!("mark {generation}"));
+        }
+        Ok(())
+    }
+
+    fn create(&mut self) -> Fallible<()> {
+        Err("it has data".into())
+    }
+
+    fn stand_by(&mut self) -> Fallible<bool> {
+        self.note("stand by");
+        Ok(true)
+    }
+
+    fn hold(&mut self) -> Fallible<Option<u64>> {
+        self.note("hold");
+        Ok(Some(self.position))
+    }
+
+    fn follow(&mut self, _: &Source) -> Fallible<Following> {
+        self.note("follow");
+        Ok(Following::Streams)
+    }
+
+    fn lead(&mut self, _: &Lead) -> Fallible<Option<Leading>> {
+        self.note("lead");
+        Ok(Some(Leading::default()))
+    }
+
+    fn crash(&mut self) -> Option<String> {
+        None
+    }
+
+    fn stop(&mut self) -> Option<u64> {
+        self.note("stop");
+        Some(self.position)
+    }
+
+    fn begin(&mut self, transfer: Transfer, source: &Source) -> Fallible<()> {
+        self.note(format!("{transfer:?}"));
+        self.transfer = Some((transfer, source.generation));
+        Ok(())
+    }
+
+    fn progress(&mut self) -> Progress {
+        match self.transfer.take().unwrap() {
+            (Transfer::Rewind { .. }, _) if !self.rewinds => {
+                return Progress::Failed("no rewind required".into());
+            }
+            (_, generation) => self.generation = generation,
+        }
+        Progress::Done
+    }
+
+    fn cancel(&mut self) {}
+
+    fn needs_restart(&self) -> bool {
+        false
+    }
+
+    fn trouble(&self) -> Option<String> {
+        None
+    }
+}
+
+fn server(generation: u64, position: u64) -> Role<Noting, Lease> {
+    let notes = Notes::default();
+    let engine = Noting {
+        notes: notes.clone(),
+        generation: Generation(generation),
+        position,
+        rewinds: true,
+        transfer: None,
+    };
+    let lease = move |epoch: LeaseEpoch| {
+        notes.borrow_mut().push(format!("lease {}", epoch.0));
+        Ok(epoch != EXPIRED)
+    };
+    Role::new(engine, Box::new(lease))
+}
+
+/// What the server does in one step with this duty.
+fn does(role: &mut Role<Noting, Lease>, duty: Duty) -> String {
+    let orders = Orders {
+        spec: Default::default(),
+        me: NodeId(1),
+        others: vec![],
+        hosts: vec![],
+        secret: String::new(),
+        duty,
+    };
+    role.order(Message { orders, passwords: Default::default() });
+    role.step().unwrap();
+    role.engine.notes.take().join(", ")
+}
+
+fn lead(generation: u64, epoch: LeaseEpoch) -> Duty {
+    Duty::Lead(Lead {
+        generation: Generation(generation),
+        epoch,
+        may_create: false,
+        round: 0,
+        confirmer: None,
+    })
+}
+
+/// The primary of generation 8, which went on from position 100 of generation 5.
+fn follow(loss: Loss) -> Duty {
+    let forks = vec![Fork { generation: Generation(5), position: 100, loss }];
+    Duty::Follow(Source {
+        generation: Generation(8),
+        system: 1,
+        address: String::new(),
+        port: 1,
+        can_rewind: true,
+        forks,
+        rebuild: 0,
+    })
+}
+
+#[test]
+fn the_lease_is_watched_from_before_the_promotion_until_after_the_stop() {
+    let mut role = server(5, 100);
+    assert_eq!(does(&mut role, Duty::Wait), "stand by", "a server starts as a standby");
+    assert_eq!(does(&mut role, lead(8, EXPIRED)), "lease 13");
+    assert_eq!(does(&mut role, lead(9, LeaseEpoch(7))), "lease 7, mark 9, lead");
+    assert_eq!(does(&mut role, Duty::StepDown { generation: Generation(9) }), "stop, lease 0");
+    assert_eq!(
+        role.report.state,
+        ServerState::SteppedDown { generation: Generation(9), stopped_at: Some(100) }
+    );
+}
+
+#[test]
+fn an_old_order_neither_revives_a_generation_nor_ends_a_newer_one() {
+    let mut role = server(8, 100);
+    assert_eq!(does(&mut role, Duty::Hold { after: Generation(8) }), "hold");
+    assert_eq!(does(&mut role, follow(Loss::Nothing)), "hold");
+    assert_eq!(does(&mut role, lead(8, LeaseEpoch(7))), "hold");
+    does(&mut role, lead(9, LeaseEpoch(7)));
+    assert_eq!(does(&mut role, Duty::Hold { after: Generation(8) }), "lead");
+}
+
+#[test]
+fn records_beyond_the_fork_are_taken_back_and_kept_if_they_may_have_been_confirmed() {
+    assert_eq!(does(&mut server(5, 100), follow(Loss::Nothing)), "hold, mark 8, follow");
+    assert_eq!(does(&mut server(5, 101), follow(Loss::Nothing)), "hold, Rewind { keeps_records_from: None }");
+    assert_eq!(
+        does(&mut server(5, 101), follow(Loss::Seconds)),
+        "hold, Rewind { keeps_records_from: Some(100) }"
+    );
+    assert_eq!(does(&mut server(5, 101), follow(Loss::Accepted)), "hold, Copy { keeps_data: true }");
+    assert_eq!(
+        does(&mut server(6, 50), follow(Loss::Nothing)),
+        "Copy { keeps_data: true }",
+        "it is of another branch"
+    );
+}
+
+#[test]
+fn a_rewind_that_fails_is_followed_by_a_copy() {
+    let mut role = server(5, 101);
+    role.engine.rewinds = false;
+    does(&mut role, follow(Loss::Nothing));
+    assert_eq!(does(&mut role, follow(Loss::Nothing)), "hold, Copy { keeps_data: false }");
+    assert_eq!(does(&mut role, follow(Loss::Nothing)), "follow");
+}
+
+#[test]
+fn data_that_holdfast_has_not_run_is_not_started() {
+    let mut role = server(0, 100);
+    assert_eq!(does(&mut role, Duty::Wait) + &does(&mut role, Duty::Hold { after: Generation(0) }), "");
+}

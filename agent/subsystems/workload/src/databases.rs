@@ -1,0 +1,143 @@
+//! The agent's connections to the servers of databases on this host: it sends each its orders, and receives its reports.
+
+use cluster_core::{
+    database::duty::Orders,
+    ids::InstanceId,
+    ledger::{ServerReport, ServerState},
+};
+use holdfast_database::protocol::Message;
+use holdfast_guard::{
+    client_files::{ClientFiles, Readiness, Status},
+    guard::read_secret,
+};
+use std::{collections::BTreeMap, io, time::Duration};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
+    net::{UnixStream, unix::OwnedWriteHalf},
+    sync::{mpsc, watch},
+    time::Instant,
+};
+use tokio_util::task::AbortOnDropHandle;
+
+pub const WAITS_FOR: &str = "the server doesn't lead or follow yet";
+const CONNECT_AGAIN: Duration = Duration::from_millis(20);
+/// So that a password can be changed in its file.
+const PASSWORDS_EVERY: Duration = Duration::from_secs(10);
+/// A file on a disk that hangs must not delay a change of the role.
+const PASSWORDS_WITHIN: Duration = Duration::from_millis(500);
+
+pub struct ServerNews {
+    pub instance: InstanceId,
+    pub report: ServerReport,
+}
+
+struct Link {
+    orders: watch::Sender<Option<Orders>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+pub struct Databases {
+    links: BTreeMap<InstanceId, Link>,
+    news: mpsc::Sender<ServerNews>,
+}
+
+impl Databases {
+    #[must_use]
+    pub const fn new(news: mpsc::Sender<ServerNews>) -> Self {
+        Self { links: BTreeMap::new(), news }
+    }
+
+    pub fn order(&mut self, instance: InstanceId, orders: Orders) {
+        let link = self.links.entry(instance).or_insert_with(|| {
+            let (orders, to_send) = watch::channel(None);
+            Link {
+                orders,
+                _task: AbortOnDropHandle::new(tokio::spawn(keep_connected(
+                    instance,
+                    to_send,
+                    self.news.clone(),
+                ))),
+            }
+        });
+        if link.orders.borrow().as_ref() != Some(&orders) {
+            link.orders.send_replace(Some(orders));
+        }
+    }
+
+    pub fn retain(&mut self, exists: impl Fn(InstanceId) -> bool) {
+        self.links.retain(|instance, _| exists(*instance));
+    }
+}
+
+async fn keep_connected(
+    instance: InstanceId,
+    mut orders: watch::Receiver<Option<Orders>>,
+    news: mpsc::Sender<ServerNews>,
+) {
+    let files = ClientFiles::of(instance);
+    loop {
+        if let Ok(server) = UnixStream::connect(files.socket()).await {
+            let (reports, writer) = server.into_split();
+            let receive = async {
+                let mut lines = BufReader::new(reports).lines();
+                while let Some(line) = lines.next_line().await? {
+                    let report: ServerReport = serde_json::from_str(&line)?;
+                    note_readiness(&files, &report);
+                    let _stopping = news.send(ServerNews { instance, report }).await;
+                }
+                io::Result::Ok(())
+            };
+            let ended = tokio::select! {
+                biased;
+                ended = receive => ended,
+                ended = send(writer, &mut orders) => ended,
+            };
+            tracing::debug!(%instance, ?ended, "the connection to a database's server has ended");
+        }
+        tokio::time::sleep(CONNECT_AGAIN).await;
+    }
+}
+
+/// A server is ready from its first time as the primary, or as a standby that has caught up. What goes wrong later is no
+/// reason to restart it.
+fn note_readiness(files: &ClientFiles, report: &ServerReport) {
+    if matches!(report.state, ServerState::Leads { .. } | ServerState::Follows { streams: true, .. })
+        && files.status().is_none()
+    {
+        let status = Status {
+            readiness: Readiness::Ready,
+            output: "the server has its role".to_owned(),
+            stop_timeout_ms: None,
+        };
+        if let Err(error) = files.write_status(&status) {
+            tracing::warn!(%error, "can't note that a database's server is ready");
+        }
+    }
+}
+
+async fn send(mut server: OwnedWriteHalf, orders: &mut watch::Receiver<Option<Orders>>) -> io::Result<()> {
+    let (mut sent, mut reading) = (None::<Message>, None);
+    loop {
+        let newest = orders.borrow_and_update().clone();
+        if let Some(orders) = newest {
+            let users = orders.spec.users.clone();
+            let read =
+                move || users.iter().map(|(user, secret)| (user.clone(), read_secret(secret))).collect();
+            let task = reading.get_or_insert_with(|| tokio::task::spawn_blocking(read));
+            let passwords = match tokio::time::timeout(PASSWORDS_WITHIN, task).await {
+                Ok(passwords) => reading.take().and(passwords.ok()),
+                Err(_) => None,
+            };
+            let passwords = passwords.or_else(|| Some(sent.as_ref()?.passwords.clone())).unwrap_or_default();
+            let message = Message { orders, passwords };
+            if sent.as_ref() != Some(&message) {
+                server.write_all(&[serde_json::to_vec(&message)?, vec![b'\n']].concat()).await?;
+                sent = Some(message);
+            }
+        }
+        if let Ok(Err(_)) = tokio::time::timeout_at(Instant::now() + PASSWORDS_EVERY, orders.changed()).await
+        {
+            return Ok(());
+        }
+    }
+}
