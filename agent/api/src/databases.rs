@@ -19,7 +19,7 @@ async fn write(
     api: &Api,
     call: &Call,
     name: &str,
-    change: impl Fn() -> Result<RoleChange, Status>,
+    change: impl Fn() -> Result<RoleChange, Status> + Sync,
 ) -> Result<(), Status> {
     api.write(call, || Ok(Body::RoleChanged { name: name.to_owned(), change: change()? })).await.map(drop)
 }

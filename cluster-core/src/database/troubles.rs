@@ -53,7 +53,7 @@ impl Database<'_> {
         let mut troubles: Vec<Trouble> = self.failing().collect();
         if !has_standby && self.workload.desired() > 1 {
             let waits = self.spec.strict || self.roles.confirming != Confirming::Nobody;
-            let text = if waits { alerts::COMMITS_WAIT } else { alerts::PRIMARY_ALONE }.with(&[&name, &on]);
+            let text = if waits { &alerts::COMMITS_WAIT } else { &alerts::PRIMARY_ALONE }.with(&[&name, &on]);
             troubles.push(Trouble { kind: Kind::NoStandby, node: None, text });
         }
         for node in self.nodes().filter(|node| *node != primary.node) {
@@ -94,9 +94,9 @@ impl Database<'_> {
         let next = self.primary().map(|primary| primary.node);
         if let Some(next) = next.or_else(|| self.successors().first().map(|(held, _)| held.server.node)) {
             let why = if self.primary().is_some() || self.has_no_writer() {
-                alerts::PROMOTING
+                &alerts::PROMOTING
             } else {
-                alerts::AWAITS_OLD_PRIMARY
+                &alerts::AWAITS_OLD_PRIMARY
             };
             return why.with(&[&name, &named(next)]);
         }
@@ -109,7 +109,7 @@ impl Database<'_> {
                 Confirming::Nobody | Confirming::Next(_) => None,
             };
             let complete: Vec<String> = [named(old.node)].into_iter().chain(standby).collect();
-            return if has_copy { alerts::AWAITS_DATA_OR_CONSENT } else { alerts::AWAITS_DATA }
+            return if has_copy { &alerts::AWAITS_DATA_OR_CONSENT } else { &alerts::AWAITS_DATA }
                 .with(&[&name, &complete.join(", ")]);
         }
         let foreign = held.iter().find(|held| held.data.is_some_and(|data| data.generation == Generation(0)));

@@ -151,6 +151,15 @@ impl Host {
         Ok(source)
     }
 
+    /// Like `replace_file`, for a directory that begins empty.
+    pub fn replace_directory(&mut self, path: &str) -> Result<PathBuf, LabError> {
+        let source = self.directory.join(path.trim_start_matches('/').replace('/', "-"));
+        let made = std::fs::create_dir_all(path).and_then(|()| std::fs::create_dir(&source));
+        made.map_err(LabError::io(format!("make {source:?}")))?;
+        self.mounts.push(Mount { option: "--bind", source: source.clone(), at: path.into() });
+        Ok(source)
+    }
+
     /// Mounts an image with a file system for the agents that start from now on. No other host sees it.
     pub fn add_image(&mut self, image: PathBuf, at: PathBuf) {
         self.mounts.push(Mount { option: "-oloop,errors=remount-ro", source: image, at });

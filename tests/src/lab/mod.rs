@@ -9,6 +9,7 @@ pub mod build;
 pub mod certificates;
 pub mod command;
 pub mod cost;
+pub mod database;
 pub mod engine;
 pub mod error;
 pub mod event_watchers;

@@ -26,6 +26,7 @@ const PASSWORDS_EVERY: Duration = Duration::from_secs(10);
 /// A file on a disk that hangs must not delay a change of the role.
 const PASSWORDS_WITHIN: Duration = Duration::from_millis(500);
 
+#[derive(Debug)]
 pub struct ServerNews {
     pub instance: InstanceId,
     pub report: ServerReport,

@@ -7,6 +7,7 @@ mod campaign;
 mod causes;
 mod containers;
 mod data;
+mod databases;
 mod deaf;
 mod detect;
 mod dhcp;
@@ -260,6 +261,51 @@ pub const ALL: &[Scenario] = &[
         namespaces: true,
         peer: Some("dockerd"),
         run: containers::run,
+    },
+    Scenario {
+        name: "database",
+        about: "a database loses its primary, its standby or the network, or is switched: how long writes pause",
+        short: 1,
+        usual: 10,
+        namespaces: true,
+        peer: Some("pg_basebackup"),
+        run: databases::times::run,
+    },
+    Scenario {
+        name: "database-faults",
+        about: "mixed faults under a client that numbers its rows: none is missing, and no two primaries accept a write",
+        short: 5,
+        usual: 50,
+        namespaces: true,
+        peer: Some("pg_basebackup"),
+        run: databases::faults::run,
+    },
+    Scenario {
+        name: "database-lessons",
+        about: "a commit is cancelled, a server is stuck, a standby stops following, a stop hangs, a slot fills",
+        short: 1,
+        usual: 1,
+        namespaces: true,
+        peer: Some("pg_basebackup"),
+        run: databases::lessons::run,
+    },
+    Scenario {
+        name: "database-care",
+        about: "a database is taken over, gets new settings, is rebuilt, drained, promoted with a loss, and given back",
+        short: 1,
+        usual: 1,
+        namespaces: true,
+        peer: Some("pg_basebackup"),
+        run: databases::care::run,
+    },
+    Scenario {
+        name: "versus-patroni",
+        about: "Patroni and Holdfast after the same faults, under the same client",
+        short: 0,
+        usual: 3,
+        namespaces: true,
+        peer: Some("patroni"),
+        run: databases::versus::run,
     },
     Scenario {
         name: "shop",

@@ -1,0 +1,198 @@
+//! Inserts numbered rows, and notes which ones were confirmed. It tries every server all the time, from a place that
+//! reaches all of them, so it finds a second primary wherever that is.
+
+use super::connection::Connection;
+use crate::lab::{LabError, command, wait::wait_until};
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    path::Path,
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+pub const TABLE: &str = "create table numbers (n bigint); alter table numbers owner to lab";
+const WRITE_EVERY: Duration = Duration::from_millis(20);
+const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
+/// Each promotion begins a timeline.
+const TIMELINE: &str = "substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)";
+
+/// A row that a server has accepted.
+#[derive(Clone, Debug)]
+struct Row {
+    number: u64,
+    server: SocketAddr,
+    timeline: String,
+    sent: Instant,
+    accepted: Instant,
+    confirmed: Option<Instant>,
+}
+
+#[derive(Default)]
+struct Shared {
+    next: AtomicU64,
+    has_ended: AtomicBool,
+    rows: Mutex<Vec<Row>>,
+    /// The times of transactions that failed, and failed again at once on a new connection.
+    failed_twice: Mutex<Vec<(SocketAddr, Instant)>>,
+}
+
+pub struct Client {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Client {
+    pub fn start(namespace: &Path, servers: &[SocketAddr]) -> Self {
+        let shared = Arc::<Shared>::default();
+        let start = |server: &SocketAddr| {
+            let (shared, namespace, server) = (shared.clone(), namespace.to_owned(), *server);
+            thread::spawn(move || {
+                command::move_thread(&namespace).expect("the lab has made this namespace");
+                shared.write_to(server);
+            })
+        };
+        Self { threads: servers.iter().map(start).collect(), shared }
+    }
+
+    fn rows(&self) -> MutexGuard<'_, Vec<Row>> {
+        self.shared.rows.lock().expect("no holder panics")
+    }
+
+    /// Waits until a row is confirmed that is sent from now on, to this server or to any. Returns who has confirmed it.
+    pub fn until_it_writes(&self, at: Option<SocketAddr>, within: Duration) -> Result<SocketAddr, LabError> {
+        let began = Instant::now();
+        let is_it =
+            |row: &&Row| row.sent > began && row.confirmed.is_some() && at.is_none_or(|at| at == row.server);
+        wait_until("a confirmed row", within, || {
+            self.rows()
+                .iter()
+                .rev()
+                .take(64)
+                .find(is_it)
+                .map(|row| row.server)
+                .ok_or_else(|| "none".to_owned())
+        })
+    }
+
+    /// The longest time without a confirmation since then, by this server or by any.
+    #[must_use]
+    pub fn longest_pause(&self, since: Instant, at: Option<SocketAddr>) -> Option<Duration> {
+        let rows = self.rows();
+        let times =
+            rows.iter().filter(|row| at.is_none_or(|at| at == row.server)).filter_map(|row| row.confirmed);
+        let mut times: Vec<Instant> = times.filter(|time| *time > since).chain([since]).collect();
+        times.sort_unstable();
+        times.windows(2).map(|pair| pair[1] - pair[0]).max()
+    }
+
+    /// How many transactions have failed at this server since then for a client that retries once.
+    #[must_use]
+    pub fn failed_twice(&self, since: Instant, at: SocketAddr) -> usize {
+        let failed = self.shared.failed_twice.lock().expect("no holder panics");
+        failed.iter().filter(|(server, time)| *server == at && *time > since).count()
+    }
+
+    #[must_use]
+    pub fn confirmed(&self) -> Vec<u64> {
+        self.rows().iter().filter(|row| row.confirmed.is_some()).map(|row| row.number).collect()
+    }
+
+    /// Checks the promises. `read` returns the numbers that the primary has.
+    pub fn check(&self, read: impl FnOnce() -> Result<Vec<String>, LabError>) -> Result<(), LabError> {
+        let (confirmed, mut counts) = (self.confirmed(), BTreeMap::<String, usize>::new());
+        read()?.into_iter().for_each(|number| *counts.entry(number).or_default() += 1);
+        let missing: Vec<_> =
+            confirmed.iter().filter(|number| !counts.contains_key(&number.to_string())).collect();
+        let broken = match (missing.first(), counts.iter().find(|(_, count)| **count > 1)) {
+            (Some(first), _) => {
+                Some(format!("{} confirmed rows are missing, the first is {first}", missing.len()))
+            }
+            (_, Some((number, _))) => Some(format!("row {number} is there twice")),
+            _ => two_primaries(&self.rows()),
+        };
+        broken.map_or(Ok(()), |what| Err(LabError::BrokenPromise(what)))
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.shared.has_ended.store(true, Ordering::Relaxed);
+        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+    }
+}
+
+/// A row that was sent after a newer timeline had accepted one.
+fn two_primaries(rows: &[Row]) -> Option<String> {
+    let mut firsts: BTreeMap<&str, &Row> = BTreeMap::new();
+    for row in rows {
+        let first = firsts.entry(&row.timeline).or_insert(row);
+        *first = if row.accepted < first.accepted { row } else { first };
+    }
+    rows.iter().find_map(|old| {
+        let new = firsts.values().find(|new| new.timeline > old.timeline && new.accepted < old.sent)?;
+        Some(format!("{} has accepted row {} after {} was the primary", old.server, old.number, new.server))
+    })
+}
+
+impl Shared {
+    fn write_to(&self, server: SocketAddr) {
+        let mut connection = None;
+        while !self.has_ended.load(Ordering::Relaxed) {
+            if self.write(server, &mut connection).or_else(|| self.write(server, &mut connection)).is_none() {
+                self.failed_twice.lock().expect("no holder panics").push((server, Instant::now()));
+            }
+            thread::sleep(WRITE_EVERY);
+        }
+    }
+
+    fn write(&self, server: SocketAddr, kept: &mut Option<Connection>) -> Option<()> {
+        let mut connection = kept.take().or_else(|| Connection::open(server, ANSWERS_WITHIN).ok())?;
+        // A standby would write an error to its log each time.
+        if connection.query("select pg_is_in_recovery()").ok()?.values != ["f"] {
+            *kept = Some(connection);
+            return None;
+        }
+        let (number, sent) = (self.next.fetch_add(1, Ordering::Relaxed), Instant::now());
+        let insert = format!("begin; insert into numbers values ({number}) returning {TIMELINE}");
+        let timeline = connection.query(&insert).ok()?.values.pop()?;
+        let accepted = Instant::now();
+        // With a warning, PostgreSQL reports success for a commit that no standby has.
+        let commit = connection.query("commit");
+        let confirmed =
+            commit.is_ok_and(|answer| answer.error.or(answer.warning).is_none()).then(Instant::now);
+        self.rows.lock().expect("no holder panics").push(Row {
+            number,
+            server,
+            timeline,
+            sent,
+            accepted,
+            confirmed,
+        });
+        confirmed.map(|_| *kept = Some(connection))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_on_an_old_timeline_is_found_if_it_began_after_one_on_a_newer() {
+        let origin = Instant::now();
+        let row = |timeline: &str, sent, accepted| Row {
+            number: sent,
+            server: SocketAddr::from(([127, 0, 0, 1], 1)),
+            timeline: timeline.to_owned(),
+            sent: origin + Duration::from_secs(sent),
+            accepted: origin + Duration::from_secs(accepted),
+            confirmed: None,
+        };
+        assert_eq!(two_primaries(&[row("1", 0, 5), row("2", 1, 2)]), None);
+        assert!(two_primaries(&[row("2", 1, 2), row("1", 3, 4)]).unwrap().contains("row 3"));
+    }
+}

@@ -1,0 +1,242 @@
+//! PostgreSQL on the hosts of a lab: what they need for it, the workload `db`, and its state.
+
+pub mod client;
+pub mod connection;
+pub mod patroni;
+
+use super::{Lab, LabError, command, network, process, wait::wait_until};
+use client::Client;
+use serde::Deserialize;
+use std::{
+    fs,
+    net::SocketAddr,
+    os::unix::fs::{PermissionsExt as _, symlink},
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+/// The address of the primary.
+pub const ADDRESS: &str = "10.77.9.101";
+pub const PASSWORD: &str = "it's a password";
+/// For creating or copying a small database, on a busy machine, too.
+pub const WHOLE_WITHIN: Duration = Duration::from_secs(90);
+const PROGRAMS: &str = "/usr/lib/postgresql";
+/// Names another installation than the distribution's: the directory that has `bin`.
+const HOME_VARIABLE: &str = "LAB_POSTGRESQL";
+const TRUST: &str = "host lab lab samenet trust\n";
+
+/// The directory with the programs, and their major version.
+pub fn installation() -> Result<(PathBuf, u32), LabError> {
+    let newest = || fs::read_dir(PROGRAMS).ok()?.flatten().map(|entry| entry.path()).max();
+    let home = std::env::var_os(HOME_VARIABLE).map(PathBuf::from).or_else(newest).unwrap_or_default();
+    let said = command::tool(&[&home.join("bin/postgres").to_string_lossy(), "--version"], None)?;
+    let version = said.split([' ', '.']).find_map(|word| word.parse().ok());
+    Ok((home, version.ok_or_else(|| LabError::Failed(format!("no version in {said}")))?))
+}
+
+#[must_use]
+pub fn server(host: usize) -> SocketAddr {
+    format!("{}:5432", network::address(host)).parse().expect("an address")
+}
+
+#[must_use]
+pub fn service() -> SocketAddr {
+    format!("{ADDRESS}:5432").parse().expect("an address")
+}
+
+/// What `workload show db --json` says of the database.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct State {
+    pub primary: Option<String>,
+    pub generation: u64,
+    pub confirming: Option<String>,
+    pub servers: Vec<Server>,
+    pub problems: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Server {
+    pub node: String,
+    pub role: String,
+    pub needs_restart: bool,
+}
+
+/// The hosts of a database that has all of its servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Roles {
+    pub generation: u64,
+    pub primary: usize,
+    /// The standby that confirms commits, if one does.
+    pub confirming: usize,
+    /// The last of the other standbys, if there is one.
+    pub other: usize,
+}
+
+impl Lab {
+    /// Gives each host its own disk, and its own directories of PostgreSQL. Must be called before the agents start.
+    pub fn install_postgresql(&mut self) -> Result<(), LabError> {
+        let (home, version) = installation()?;
+        self.give_disks()?;
+        // The database doesn't run as root.
+        let opened = fs::set_permissions(self.directory(), fs::Permissions::from_mode(0o755));
+        opened.map_err(LabError::io("open the lab's directory"))?;
+        self.write("password", &format!("{PASSWORD}\n"))?;
+        for host in &mut self.hosts {
+            let mode = |dir: PathBuf, mode| fs::set_permissions(dir, fs::Permissions::from_mode(mode));
+            let shared = [host.replace_directory("/run/postgresql")?, host.replace_directory("/dev/shm")?];
+            shared
+                .into_iter()
+                .try_for_each(|dir| mode(dir, 0o1777))
+                .map_err(LabError::io("open a directory"))?;
+            // Holdfast would disable this machine's own server.
+            host.replace_directory("/etc/postgresql")?;
+            if !home.starts_with(PROGRAMS) {
+                let link = host.replace_directory(PROGRAMS)?.join(version.to_string());
+                symlink(&home, link).map_err(LabError::io("link to PostgreSQL"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the workload `db`. `keys` are further lines of its section `postgresql`.
+    pub fn apply_database(&self, keys: &str) -> Result<(), LabError> {
+        let (path, password) = (self.disk().join("db"), self.directory().join("password"));
+        let text = format!(
+            "[workload.db]\naddress = \"{ADDRESS}\"\n[workload.db.postgresql]\nversion = {}\npath = {path:?}\n\
+             users.lab.password.file = {password:?}\ndatabases.lab.owner = \"lab\"\n{keys}\n",
+            installation()?.1
+        );
+        self.apply(self.running_host(), "db.toml", &text)
+    }
+
+    /// Waits until the database is whole, creates the client's table, and starts the client.
+    pub fn open_database(&self) -> Result<Client, LabError> {
+        self.sql(self.until_whole()?.primary, client::TABLE)?;
+        self.start_client()
+    }
+
+    pub fn start_client(&self) -> Result<Client, LabError> {
+        let hosts = 0..self.hosts.len();
+        for file in
+            hosts.clone().map(|host| self.data_of(host).join("pg_hba.conf")).filter(|file| file.exists())
+        {
+            fs::write(file, format!("local all all trust\n{TRUST}"))
+                .map_err(LabError::io("let the client in"))?;
+        }
+        let client = Client::start(&self.hub(), &hosts.map(server).chain([service()]).collect::<Vec<_>>());
+        client.until_it_writes(Some(service()), WHOLE_WITHIN)?;
+        Ok(client)
+    }
+
+    #[must_use]
+    pub fn hub(&self) -> PathBuf {
+        self.network.as_ref().expect("the scenario uses namespaces").hub()
+    }
+
+    #[must_use]
+    pub fn data_of(&self, host: usize) -> PathBuf {
+        self.disk_of(host).join("db")
+    }
+
+    /// The first host whose agent runs.
+    #[must_use]
+    pub fn running_host(&self) -> usize {
+        self.hosts.iter().position(|host| host.pid().is_some()).unwrap_or_default()
+    }
+
+    pub fn database(&self, asked: usize) -> Result<State, String> {
+        #[derive(Deserialize)]
+        struct Shown {
+            database: State,
+        }
+        let text =
+            self.ask(asked, &["workload", "show", "db", "--json"]).map_err(|error| error.to_string())?;
+        serde_json::from_str::<Shown>(&text)
+            .map(|shown| shown.database)
+            .map_err(|error| format!("{error} in {text}"))
+    }
+
+    pub fn until_database(
+        &self,
+        asked: usize,
+        what: &str,
+        holds: impl Fn(&State) -> bool,
+    ) -> Result<State, LabError> {
+        wait_until(what, WHOLE_WITHIN, || {
+            // Asking takes processor time from what is measured.
+            std::thread::sleep(Duration::from_millis(100));
+            let state = self.database(asked)?;
+            if holds(&state) { Ok(state) } else { Err(format!("{state:?}")) }
+        })
+    }
+
+    /// Waits until the database has a primary that all other servers follow, and no problem.
+    pub fn until_whole(&self) -> Result<Roles, LabError> {
+        let state = self.until_database(self.running_host(), "the database to be whole", |state| {
+            let works = |server: &Server| {
+                ["primary", "standby"].contains(&server.role.as_str()) && !server.needs_restart
+            };
+            state.primary.is_some() && state.problems.is_empty() && state.servers.iter().all(works)
+        })?;
+        let primary = self.number(state.primary.as_deref().unwrap_or_default())?;
+        let mut standbys: Vec<&Server> =
+            state.servers.iter().filter(|server| server.role == "standby").collect();
+        standbys.sort_by_key(|server| Some(&server.node) != state.confirming.as_ref());
+        let host = |server: Option<&&Server>| server.map_or(Ok(primary), |server| self.number(&server.node));
+        Ok(Roles {
+            generation: state.generation,
+            primary,
+            confirming: host(standbys.first())?,
+            other: host(standbys.last())?,
+        })
+    }
+
+    /// Runs statements as the superuser, in the database of the client. Returns the lines of the result.
+    pub fn sql(&self, host: usize, sql: &str) -> Result<Vec<String>, LabError> {
+        let sockets = self.hosts[host].directory.join("run-postgresql");
+        let arguments = ["--host", &sockets.to_string_lossy(), "-qAtX", "--dbname=lab", "--command", sql];
+        Ok(as_postgres("psql", &arguments)?.lines().map(str::to_owned).collect())
+    }
+
+    /// Checks the promises to the client, with the rows on this host.
+    pub fn check_rows(&self, client: &Client, host: usize) -> Result<(), LabError> {
+        client.check(|| self.sql(host, "select n from numbers"))
+    }
+
+    /// The processes on this host with a command line that has this text.
+    #[must_use]
+    pub fn processes(&self, host: usize, text: &str) -> Vec<i32> {
+        let namespace = self.network.as_ref().expect("the scenario uses namespaces").namespace(host);
+        let has_text = |pid: &i32| {
+            fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.contains(text))
+        };
+        process::in_namespace(&namespace).into_iter().filter(has_text).collect()
+    }
+
+    #[must_use]
+    pub fn postmaster(&self, host: usize) -> Option<i32> {
+        self.processes(host, "postgres\0-D\0").into_iter().min()
+    }
+}
+
+/// A program of PostgreSQL, to be run by its user.
+pub fn command_of_postgres(program: &Path) -> Command {
+    let mut command = Command::new("setpriv");
+    command.args(["--reuid=postgres", "--regid=postgres", "--init-groups"]).arg(program).current_dir("/");
+    command
+}
+
+pub fn as_postgres(program: &str, arguments: &[&str]) -> Result<String, LabError> {
+    let mut command = command_of_postgres(&installation()?.0.join("bin").join(program));
+    command.args(arguments);
+    let done = command::output(command, None, WHOLE_WITHIN)?;
+    match done.code {
+        Some(0) => Ok(done.stdout),
+        _ => {
+            Err(LabError::Command { command: format!("{program} {}", arguments.join(" ")), why: done.stderr })
+        }
+    }
+}

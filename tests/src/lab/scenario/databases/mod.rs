@@ -1,0 +1,82 @@
+//! PostgreSQL with standbys, under a client that notes each confirmed row.
+
+pub mod care;
+pub mod faults;
+pub mod lessons;
+pub mod times;
+pub mod versus;
+
+use super::{Plan, SETTLES, in_empty_lab};
+use crate::lab::{
+    Lab, LabError,
+    database::{Roles, WHOLE_WITHIN, client::Client, service},
+    report::{Report, Run},
+};
+
+/// One thing that happens to a database that is whole.
+type Trial = fn(&mut Lab, &Client, Roles, &mut Run) -> Result<(), LabError>;
+
+fn with_database(
+    plan: Plan,
+    keys: &str,
+    body: impl FnOnce(&mut Lab, &Client) -> Result<(), LabError>,
+) -> Result<(), LabError> {
+    in_empty_lab(plan, |lab| {
+        lab.install_postgresql()?;
+        lab.found()?;
+        lab.apply_database(keys)?;
+        let client = lab.open_database()?;
+        body(lab, &client).inspect_err(|_| print_story(lab))
+    })
+}
+
+/// What the cluster says after an error.
+fn print_story(lab: &Lab) {
+    for arguments in [&["workload", "show", "db"][..], &["events"]] {
+        println!("{}", lab.ask(lab.running_host(), arguments).unwrap_or_else(|error| error.to_string()));
+    }
+}
+
+/// Runs a trial unless `--only` names another, mends what it has broken, and checks the rows.
+fn try_out(
+    lab: &mut Lab,
+    client: &Client,
+    report: &mut Report,
+    (name, trial): (&str, Trial),
+) -> Result<(), LabError> {
+    if !name.contains(&report.ask.only) {
+        return Ok(());
+    }
+    let (mut run, roles) = (Run::new(name), lab.until_whole()?);
+    trial(lab, client, roles, &mut run).inspect_err(|_| println!("{name}: {roles:?}"))?;
+    let now = mend(lab, client).inspect_err(|_| println!("after {name}: {roles:?}"))?;
+    lab.check_rows(client, now.primary)?;
+    report.add(run);
+    Ok(())
+}
+
+/// Ends all faults, and waits until the database is whole.
+fn mend(lab: &mut Lab, client: &Client) -> Result<Roles, LabError> {
+    lab.net().heal()?;
+    for host in 0..lab.hosts.len() {
+        if lab.hosts[host].pid().is_none() {
+            lab.power_on(host)?;
+        }
+    }
+    for host in 0..lab.hosts.len() {
+        lab.wait_until_back(host, &lab.hosts[host].name, SETTLES)?;
+    }
+    lab.until_healthy(WHOLE_WITHIN)?;
+    client.until_it_writes(Some(service()), WHOLE_WITHIN)?;
+    lab.until_whole()
+}
+
+/// Cuts all hosts off from each other.
+fn switch_off(lab: &mut Lab) -> Result<(), LabError> {
+    let all: Vec<usize> = (0..lab.hosts.len()).collect();
+    lab.net().drop_between(&all, &all)
+}
+
+fn postmasters(lab: &Lab) -> Vec<Option<i32>> {
+    (0..lab.hosts.len()).map(|host| lab.postmaster(host)).collect()
+}
