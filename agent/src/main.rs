@@ -1,6 +1,7 @@
 //! The `holdfast` binary: passes the command line to `cli`, with the entry points of the processes that only the binary
 //! starts.
 
+use holdfast_database::protocol as database;
 use holdfast::{
     demo, join,
     run::{self, AgentError, End},
@@ -39,7 +40,7 @@ fn main() -> ExitCode {
         "docker-client" => return holdfast_docker::run(),
         "docker-prepare" => return holdfast_docker::prepare(),
         "data" => return holdfast_backup::main(word(2)),
-        holdfast_database::protocol::COMMAND => return holdfast_database::main(),
+        database::COMMAND | database::COPY_COMMAND | database::DROP_COMMAND => return holdfast_database::main(word(1)),
         holdfast_guard::guard::check::COMMAND => return holdfast_guard::guard::check::main(),
         freezer::COMMAND => return freezer::main(word(2)),
         holdfast_guard::address::protocol::COMMAND => {

@@ -3,10 +3,11 @@
 //!
 //! A subject is down from when it was last seen healthy until it was healthy again. Overlapping failures count one by
 //! one, but the time that they share counts once. A subject is observed from when it joined or was applied, without
-//! planned stops. A workload is down while any of its instances is: for replicas that is the strict reading. A zone
-//! adds up the observed time, the down-time and the failures of its nodes.
+//! planned stops. A workload is down while any of its instances is: for replicas that is the strict reading. A database
+//! is down while it has no primary. A zone adds up the observed time, the down-time and the failures of its nodes.
 
 use crate::{
+    database::Database,
     ledger::{Failure, FailureState, Ledger, Node, NodeState, Subject, Workload},
     time::WallTime,
 };
@@ -176,6 +177,13 @@ impl<'a> Outages<'a> {
             let repair_ms = down_ms.saturating_sub(total.closed_down_ms);
             let totals = Totals { failures, down_ms, repairs, repair_ms, observed_ms: 0 };
             folded.entry(Key::of(subject)).or_default().add(totals);
+        }
+        for database in Database::all(ledger) {
+            let (key, known) = (Key::Workload(database.name()), &database.roles.outages);
+            let outage = |(from, to): &(WallTime, Option<WallTime>)| Outage { span: Span::new(*from, to.unwrap_or(now)), closed: false };
+            outages.insert(key, known.spans.iter().map(outage).collect());
+            let (failures, down_ms) = known.folded;
+            folded.insert(key, Totals { failures, down_ms, repairs: failures, repair_ms: down_ms, observed_ms: 0 });
         }
         Self { outages, folded }
     }

@@ -8,6 +8,7 @@ use crate::{
     view::backup,
 };
 use cluster_core::{
+    database::Database,
     ids::Generation,
     ledger::{Ledger, LeftData, Snapshot},
 };
@@ -29,7 +30,10 @@ pub async fn list(
 ) -> Result<v1::ListBackupsResponse, Status> {
     let v1::ListBackupsRequest { name, index } = request;
     let me = api.backend.identity.node;
-    let node = placed_on(api, &name, index)?;
+    let node = match api.backend.read(|ledger| Database::named(ledger, &name).map(|database| database.restoring_server())) {
+        Some(server) => server,
+        None => placed_on(api, &name, index)?,
+    };
     let node = node.or_else(|| api.backend.read(|ledger| last_on(ledger, &name, index))).unwrap_or(me);
     let address = api.live().address_of(node, &api.backend.ledger);
     if let Some(address) = address.filter(|_| node != me && call.hops < MAX_HOPS) {
@@ -40,11 +44,15 @@ pub async fn list(
     let found = api.backend.read(|ledger| {
         let workload = ledger.workloads.get(&name)?;
         let here = Here::from(&api.backend.identity);
-        let settings = data::settings(ledger, workload, &workload.spec, index, Generation(0), here)?;
+        let of_database = Database::of(ledger, workload).and_then(|database| data::of_database(&database, here));
+        let settings = of_database.or_else(|| data::settings(ledger, workload, &workload.spec, index, Generation(0), here))?;
         Some((settings, drivers::store_variables(&workload.spec)))
     });
     let (settings, variables) = found.ok_or_else(|| {
-        let text = format!("workload {name} has no data: its file has no section data");
+        let text = match api.backend.read(|ledger| Database::named(ledger, &name).is_some()) {
+            true => format!("{name} has no snapshots: its file has no section postgresql.backup"),
+            false => format!("workload {name} has no data: its file has no section data"),
+        };
         errors::status(Code::FailedPrecondition, "NO_DATA", text)
     })?;
     let unreadable = |why: &str| {

@@ -127,6 +127,13 @@ impl Client {
     }
 
     /// `to`: a node, or empty for the best one.
+    pub async fn switch(&self, workload: &str, to: &str) -> Result<(), String> {
+        let message = v1::SwitchPrimaryRequest { name: workload.to_owned(), to: to.to_owned() };
+        let request = self.request("/holdfast.v1.WorkloadService/SwitchPrimary", message)?;
+        self.changed(WorkloadApi(self.api.clone()).switch_primary(request).await).await.map(drop)
+    }
+
+    /// `to`: a node, or empty for the best one.
     pub async fn migrate(&self, workload: &str, to: &str) -> Result<(), String> {
         let message = v1::MigrateWorkloadRequest {
             name: workload.to_owned(),

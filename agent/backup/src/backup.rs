@@ -37,7 +37,7 @@ pub fn backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
     let directory = Directory::find(settings)?;
     check_mounted(settings, &directory)?;
     // The hook may write the first file.
-    let may_get_dump = settings.before.is_some() && directory.record().is_some();
+    let may_get_dump = settings.is_dump || (settings.before.is_some() && directory.record().is_some());
     if !may_get_dump && !has_content(&restic, &directory)? {
         return Ok(None);
     }
@@ -47,7 +47,9 @@ pub fn backup(settings: &Settings) -> Result<Option<Snapshot>, DataError> {
     let after = hook::after(settings, &directory);
     let Some(summary) = taken? else { return after.map(|()| None) };
     let (snapshot, all) = finish(&restic, &directory, &summary)?;
-    directory.claim(Record::of(settings))?;
+    if !settings.is_dump {
+        directory.claim(Record::of(settings))?;
+    }
     if let Some(record) = directory.record().filter(|record| record.began_empty) {
         directory.write_record(&Record { began_empty: false, ..record })?;
     }

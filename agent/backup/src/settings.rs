@@ -55,6 +55,9 @@ pub struct Settings {
     /// Runs after each snapshot, also after one that failed.
     #[serde(default)]
     pub after: Option<Hook>,
+    /// The directory has content only between the hooks, and never replaces the data of a start.
+    #[serde(default)]
+    pub is_dump: bool,
     /// The workload's user. It owns a data directory that is created, and runs the hooks.
     #[serde(default)]
     pub user: Option<String>,

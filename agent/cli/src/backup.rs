@@ -118,7 +118,8 @@ async fn wait(client: &CliClient, mut workload: Workload, index: u32) -> Result<
     loop {
         let name = or_dash(&workload.name);
         let failed = |why: &str| CliError::Failed(format!("{name} has no new snapshot: {why}"));
-        let Some(instance) = workload.instances.iter().find(|instance| instance.index == index) else {
+        let is_database = workload.database.is_some();
+        let Some(instance) = workload.instances.iter().find(|instance| is_database || instance.index == index) else {
             return Err(failed("the instance was removed"));
         };
         if instance.backup_ordered_at.is_none() {
@@ -128,7 +129,7 @@ async fn wait(client: &CliClient, mut workload: Workload, index: u32) -> Result<
                 _ => Err(failed("its data directory is still empty")),
             };
         }
-        if instance.node.is_none() && instance.newest_data.is_none() {
+        if instance.node.is_none() && instance.newest_data.is_none() && (!is_database || workload.stopped) {
             return Err(failed("the instance doesn't run any more"));
         }
         tokio::time::sleep(POLL).await;

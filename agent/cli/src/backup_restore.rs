@@ -43,6 +43,8 @@ pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -
             let workload = client.get_workload(request).await?.workload.unwrap_or_default();
             if let Some(instance) = workload.instances.iter().find(|instance| instance.index == index) {
                 let chosen = chosen(client, &workload.name, instance, snapshot.as_deref()).await?;
+                // All servers of a database get it.
+                let instance = if workload.database.is_some() { &Instance::default() } else { instance };
                 eprintln!("{}", replaced(&workload.name, instance, chosen.as_ref()));
             }
         }
@@ -63,6 +65,9 @@ pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -
             )
         })?;
         return Ok(0);
+    }
+    if workload.database.is_some() {
+        return super::workload_database::await_restore(session, client, &workload.name, &which).await.map(|()| 0);
     }
     let (before, ordered_at) = (generation(&workload, index), Instant::now());
     let mut has_begun = false;

@@ -19,12 +19,13 @@ const VALUE_BYTES: usize = 200;
 const HIDDEN: &str = "***";
 
 /// Beginnings of names in the message, and what files have instead.
-const KEYS: [(&str, &str); 7] = [
+const KEYS: [(&str, &str); 8] = [
     ("recovery.restart_", "recovery.restart."),
     ("schedule.cron", "schedule"),
     ("schedule.timezone", "timezone"),
     ("exec.secrets.", "exec.env."),
     ("data.backup.keep_", "data.backup.keep."),
+    ("postgresql.backup.keep_", "postgresql.backup.keep."),
     ("resources.cpu_millis", "resources.cpu"),
     ("resources.memory_bytes", "resources.memory"),
 ];
@@ -196,7 +197,7 @@ fn as_in_files(name: &str, value: Value) -> (String, Value) {
         return (key.to_owned(), duration(ms).into());
     }
     let value = match (key.as_str(), value.as_u64()) {
-        (key, Some(0)) if key.starts_with("resources.") || key.starts_with("data.backup.keep.") => {
+        (key, Some(0)) if key.starts_with("resources.") || key.contains(".backup.keep.") => {
             Value::Null
         }
         ("resources.cpu", Some(millis)) => {

@@ -102,6 +102,15 @@ pub async fn promote(session: &Session, client: &CliClient, args: PromoteArgs) -
     session.changed(&done, PlanAction::Update, |workload| has_primary(workload) + kept)
 }
 
+pub async fn await_restore(session: &Session, client: &CliClient, name: &str, which: &str) -> Result<(), CliError> {
+    let done = wait(client, name, |now| now.restoring_on.is_none()).await?;
+    if let Some(why) = done.database.as_ref().and_then(|database| database.restore_error.as_ref()) {
+        return Err(CliError::Failed(format!("{} keeps its data: {}", or_dash(name), or_dash(why))));
+    }
+    let rest = format!("It has the data of {which}. Each server keeps the replaced data beside its directory.\n");
+    session.answer(&done, |workload| has_primary(workload) + &rest)
+}
+
 fn has_primary(workload: &Workload) -> String {
     let primary =
         workload.database.as_ref().and_then(|database| database.primary.as_deref()).unwrap_or_default();
@@ -120,7 +129,8 @@ async fn wait(
         if is_done(&now) {
             return Ok(workload);
         }
-        let copies = now.servers.iter().any(|server| server.role() == ServerRole::Copying);
+        let downloads = now.servers.iter().any(|server| Some(&server.node) == now.restoring_on.as_ref() && server.role() != ServerRole::Absent);
+        let copies = downloads || now.servers.iter().any(|server| server.role() == ServerRole::Copying);
         if now.servers != seen.servers || copies {
             (seen, since) = (now, Instant::now());
         } else if since.elapsed() >= PATIENCE {
@@ -144,6 +154,8 @@ pub fn role_on(database: &Database, node: &str) -> Option<String> {
 
 pub fn describe(spec: &PostgresqlSpec, lines: &mut Vec<(&str, String)>) {
     lines.push(("Database", format!("PostgreSQL {} in {}", spec.version, or_dash(&spec.path))));
+    lines.extend(spec.image.iter().map(|image| ("Image", or_dash(image))));
+    lines.extend(spec.backup.iter().map(|backup| ("Snapshots", format!("every {} to {}", span(backup.every_ms), or_dash(&backup.to)))));
     let commits = match (spec.lose(), spec.strict) {
         (DatabaseLoss::Seconds, _) => "wait for no standby; a lost primary may lose the last seconds",
         (_, true) => "wait for a standby, also while there is none",
@@ -167,6 +179,7 @@ pub fn servers(database: &Database, view: RenderContext) -> String {
             (database.confirming.as_ref() == node, "confirms each commit"),
             (database.switching_to.as_ref() == node, "becomes the primary"),
             (server.rebuilding, "is to make a new copy"),
+            (database.restoring_on.as_ref() == node, "restores a snapshot"),
             (server.needs_restart, "is to restart for a new setting"),
         ];
         let notes: Vec<&str> = notes.into_iter().filter_map(|(holds, note)| holds.then_some(note)).collect();

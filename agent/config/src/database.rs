@@ -13,7 +13,7 @@ use cluster_core::ledger::{
 use std::collections::BTreeMap;
 
 pub(super) const KEY: &str = "postgresql";
-const KEYS: [&str; 11] = [
+const KEYS: [&str; 13] = [
     "version",
     "replicas",
     "lose",
@@ -25,6 +25,8 @@ const KEYS: [&str; 11] = [
     "databases",
     "allow",
     "settings",
+    "image",
+    "backup",
 ];
 /// The keys of a workload that a database can have beside its section.
 const BESIDE: [&str; 9] =
@@ -44,7 +46,7 @@ pub(super) fn complete(spec: &mut WorkloadSpec, workload: &Section<'_>, mistakes
         let advice = match key {
             "replicas" | "kind" => "write replicas = N in [….postgresql], and no kind",
             "ports" => "write port = N in [….postgresql]",
-            "data" => "its standbys have its data; `path` in [….postgresql] is its directory",
+            "data" => "write `path` in [….postgresql], and its snapshots in [….postgresql.backup]",
             _ => "take it out",
         };
         mistakes.add(workload.bad(
@@ -93,6 +95,8 @@ pub(super) fn complete(spec: &mut WorkloadSpec, workload: &Section<'_>, mistakes
         }),
         allow: mistakes.or_default(allow(&table)),
         settings: BTreeMap::new(),
+        image: mistakes.or_default(image(&table)),
+        backup: mistakes.table(&table, "backup", &["every", "keep", "to", "password"]).map(|backup| super::hooks::backup(&backup, mistakes)),
     };
     if database.strict && (database.lose == Lose::Seconds || spec.replicas == 1) {
         mistakes.add(table.bad(
@@ -112,6 +116,13 @@ fn path(table: &Section<'_>) -> Result<Option<String>, FileError> {
             Err(table.bad("path", "write a directory from the root, like \"/srv/postgresql/shop\""))
         }
         path => Ok(path),
+    }
+}
+
+fn image(table: &Section<'_>) -> Result<Option<String>, FileError> {
+    match table.text("image")? {
+        Some(name) if !DatabaseSpec::is_image(&name) => Err(table.bad("image", "write the name of an image, like \"postgres:17\"")),
+        image => Ok(image),
     }
 }
 
@@ -217,6 +228,10 @@ mod tests {
             ("version = 12", "13"),
             ("version = 15\nsettings.synchronous_commit = false", "write lose = \"seconds\" instead"),
             ("version = 15\nsettings.synchronous_standby_names = '*'", "Holdfast sets this itself"),
+            ("version = 15\nsettings.synchronous_commit = 'remote_write'", "write lose = \"seconds\" instead"),
+            ("version = 15\nsettings.fsync = 'of'", "would damage the data"),
+            ("version = 15\nimage = '--privileged'", "the name of an image"),
+            ("version = 15\nbackup.every = '1h'", "a directory that all nodes can reach"),
             ("version = 15\nusers.shop.password = 'word'", "would be stored in the cluster"),
             ("version = 15\nusers.holdfast.password.env = 'A'", "reserved"),
             ("version = 15\nstrict = true\nreplicas = 1", "2 replicas or more"),

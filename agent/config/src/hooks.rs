@@ -60,7 +60,7 @@ fn path(section: &Section<'_>) -> Result<String, FileError> {
     Ok(format!("/{}", names.join("/")))
 }
 
-fn backup(backup: &Section<'_>, mistakes: &mut Mistakes) -> BackupSpec {
+pub(super) fn backup(backup: &Section<'_>, mistakes: &mut Mistakes) -> BackupSpec {
     let to = mistakes.value(backup.text("to")).map(Option::unwrap_or_default);
     if to.as_ref().is_some_and(|to| !is_store(to)) {
         let what = "write a directory that all nodes can reach, like \"/mnt/backup\", or a store such as \

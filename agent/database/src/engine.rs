@@ -46,18 +46,22 @@ pub trait Engine {
     /// Creates an empty database, and waits for that.
     fn create(&mut self) -> Fallible<()>;
 
+    /// Puts the agent's download in the place of the data, which is kept.
+    fn restore(&mut self) -> Fallible<()>;
+
     /// Runs the server as a standby. One that runs stays as it is. Returns whether it answers.
     fn stand_by(&mut self) -> Fallible<bool>;
 
-    /// Runs the server as a standby that receives nothing. Returns its position, once that is final.
-    fn hold(&mut self) -> Fallible<Option<u64>>;
+    /// Runs the server as a standby that receives nothing. Returns its position, once that is final: the least and the
+    /// most that it may be.
+    fn hold(&mut self) -> Fallible<Option<(u64, u64)>>;
 
     fn follow(&mut self, source: &Source) -> Fallible<Following>;
 
     /// Runs the server as the primary. Returns its state, once it accepts writes.
     fn lead(&mut self, lead: &Lead) -> Fallible<Option<Leading>>;
 
-    /// Why a server that was led has ended by itself.
+    /// Why a server that was led has ended by itself, or must be ended.
     fn crash(&mut self) -> Option<String>;
 
     /// Ends the server, and waits for that. Returns where the last record of a primary begins, if it has stopped in order.

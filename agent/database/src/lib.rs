@@ -35,8 +35,8 @@ extern "C" fn ask_to_stop(_signal: libc::c_int) {
 
 /// Must be called before any thread exists.
 #[must_use]
-pub fn main() -> ExitCode {
-    match run() {
+pub fn main(command: &str) -> ExitCode {
+    match run(command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             say(&why);
@@ -51,9 +51,12 @@ fn say(text: &str) {
     let _lost = writeln!(std::io::stderr(), "holdfast: {text}");
 }
 
-fn run() -> Fallible<()> {
+fn run(command: &str) -> Fallible<()> {
     let text = std::env::var(VARIABLE).map_err(|_| "only a guard starts this command")?;
     let settings: Settings = serde_json::from_str(&text).map_err(|error| format!("{VARIABLE}: {error}"))?;
+    if command != protocol::COMMAND {
+        return postgresql::snapshot::run(&settings, command == protocol::COPY_COMMAND);
+    }
     // SAFETY: the handler only stores a flag.
     unsafe { libc::signal(libc::SIGTERM, ask_to_stop as *const () as libc::sighandler_t) };
     let listener = link::listen(&settings.socket)?;

@@ -2,11 +2,16 @@
 //!
 //! On its socket, each line from the agent is a `Message` as JSON, and each line to the agent a `ServerReport`.
 
-use cluster_core::database::duty::Orders;
+use cluster_core::{database::duty::Orders, ledger::DatabaseSpec};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, path::{Path, PathBuf}};
 
 pub const COMMAND: &str = "database-server";
+/// The hooks of a snapshot: one copies the database into `Settings::snapshot_dir`, and one removes the copy.
+pub const COPY_COMMAND: &str = "database-copy";
+pub const DROP_COMMAND: &str = "database-drop-copy";
+/// Beside `Settings::snapshot_dir`: where the agent puts a snapshot that is to be restored.
+pub const DOWNLOAD: &str = "download";
 /// Has the `Settings`, as JSON.
 pub const VARIABLE: &str = "HOLDFAST_DATABASE";
 
@@ -20,6 +25,38 @@ pub struct Settings {
     /// The file names this node as the one whose database is taken over.
     pub takes_over: bool,
     pub socket: PathBuf,
+    /// The image with the programs, and the directory for its files.
+    pub image: Option<(String, PathBuf)>,
+    /// The socket of the container engine.
+    pub engine: Option<PathBuf>,
+}
+
+impl Settings {
+    /// Without what only the process around the server needs. `guards` is the agent's directory for guards.
+    #[must_use]
+    pub fn of(workload: &str, spec: &DatabaseSpec, port: u16, guards: &Path) -> Self {
+        Self {
+            workload: workload.to_owned(),
+            version: spec.version,
+            path: spec.path.clone().into(),
+            port,
+            takes_over: false,
+            socket: PathBuf::new(),
+            image: spec.image.clone().map(|image| (image, guards.with_file_name("images").join(workload))),
+            engine: None,
+        }
+    }
+
+    /// Beside the data directory: copies that are being made, and data that was replaced.
+    #[must_use]
+    pub fn aside(&self) -> PathBuf {
+        PathBuf::from(format!("{}.holdfast", self.path.display()))
+    }
+
+    #[must_use]
+    pub fn snapshot_dir(&self) -> PathBuf {
+        self.aside().join("snapshot")
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,4 +64,6 @@ pub struct Message {
     pub orders: Orders,
     /// The password of each user, or why the agent can't read it.
     pub passwords: BTreeMap<String, Result<String, String>>,
+    /// The order of a restore whose download has ended, and how.
+    pub download: Option<(u64, Result<(), String>)>,
 }

@@ -18,6 +18,9 @@ use std::time::{Duration, Instant};
 
 /// The pause after a transfer that has failed.
 const TRANSFER_AGAIN: Duration = Duration::from_secs(10);
+/// After a switch the server starts only once it can follow, or after this time. Until then clients of its address would
+/// reach a standby, and it would take processor time from the promotion.
+const STAYS_DOWN: Duration = Duration::from_secs(2);
 /// Each report is an entry of the ledger.
 const PERCENT_STEP: u32 = 5;
 
@@ -32,7 +35,12 @@ pub struct Role<E, L> {
     engine: E,
     /// Asks the guard to watch a lease, or none. Returns whether it does.
     lease: L,
-    duty: Duty,
+    /// `None` until the first orders. Without their settings no server is started.
+    duty: Option<Duty>,
+    /// When it has stopped for a planned switch.
+    switched_at: Option<Instant>,
+    /// The last restore that it has carried out.
+    restored: Option<u64>,
     /// The newest generation whose end this server has reported.
     ended: Generation,
     /// Set while the server may accept writes.
@@ -51,7 +59,9 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
         Self {
             engine,
             lease,
-            duty: Duty::Wait,
+            duty: None,
+            switched_at: None,
+            restored: None,
             ended: Generation(0),
             leads: None,
             running: None,
@@ -77,7 +87,7 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
         };
         if !is_outdated {
             self.engine.configure(&message);
-            self.duty = message.orders.duty;
+            (self.duty, self.report.download) = (Some(message.orders.duty), message.download);
         }
     }
 
@@ -87,7 +97,7 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
         if let Some(why) = self.leads.and_then(|_| self.engine.crash()) {
             return Err(why);
         }
-        let duty = self.duty.clone();
+        let Some(duty) = self.duty.clone() else { return Ok(self.report.clone()) };
         if !matches!(&duty, Duty::Lead(lead) if Some(lead.generation) == self.leads) && self.step_down()? {
             return Ok(self.report.clone());
         }
@@ -102,6 +112,7 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
         self.is_changing = false;
         let state = match &duty {
             _ if self.running.is_some() => self.transfer(),
+            Duty::Wait | Duty::Hold { .. } if self.switched_at.is_some_and(|at| at.elapsed() < STAYS_DOWN) => Ok(self.report.state.clone()),
             Duty::Wait => self.wait(),
             Duty::Hold { after } => self.hold(*after),
             Duty::Lead(lead) => self.lead(lead),
@@ -142,8 +153,10 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
         (self.leads, self.ended, self.is_changing) = (None, self.ended.max(generation), true);
         (self.report.state, self.report.needs_restart) =
             (ServerState::SteppedDown { generation, stopped_at }, false);
-        if matches!(self.duty, Duty::Lead(lead) if lead.generation == generation) {
-            self.duty = Duty::Wait;
+        match self.duty {
+            Some(Duty::Lead(lead)) if lead.generation == generation => self.duty = Some(Duty::Wait),
+            Some(Duty::StepDown { .. }) => self.switched_at = Some(Instant::now()),
+            _ => {}
         }
         Ok(true)
     }
@@ -170,7 +183,7 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
 
     fn hold(&mut self, after: Generation) -> Fallible<ServerState> {
         self.ended = self.ended.max(after);
-        let position = if self.has_own_data() { self.engine.hold()? } else { Some(0) };
+        let position = if self.has_own_data() { self.engine.hold()?.map(|(least, _)| least) } else { Some(0) };
         self.is_changing = position.is_none();
         Ok(position.map_or(ServerState::Starting, |position| ServerState::Holds { after, position }))
     }
@@ -178,6 +191,13 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
     fn lead(&mut self, lead: &Lead) -> Fallible<ServerState> {
         self.is_changing = true;
         if self.leads.is_none() {
+            if let Some(order) = lead.restores.filter(|order| self.restored != Some(*order)) {
+                match self.report.download.clone().filter(|(of, _)| *of == order) {
+                    Some((_, downloaded)) => downloaded.and_then(|()| self.engine.restore())?,
+                    None => return Ok(self.report.state.clone()),
+                }
+                self.restored = Some(order);
+            }
             if self.engine.data().is_none() && lead.may_create {
                 self.engine.create()?;
             }
@@ -190,7 +210,7 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
         self.engine.mark(lead.generation)?;
         let Some(leading) = self.engine.lead(lead)? else { return Ok(self.report.state.clone()) };
         self.is_changing =
-            leading.round != lead.round || leading.standbys.values().any(|standby| !standby.streams);
+            leading.round != lead.round || lead.prepares_switch || leading.standbys.values().any(|standby| !standby.streams);
         Ok(ServerState::Leads { generation: lead.generation, leading })
     }
 
@@ -203,7 +223,7 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
             // Nothing is known of what it has.
             Way::Copy => return self.begin(Transfer::Copy { keeps_data: true }, source),
             Way::FollowUpTo(fork, loss) => match self.engine.hold()? {
-                Some(position) if position <= fork => self.engine.mark(source.generation)?,
+                Some((_, most)) if most <= fork => self.engine.mark(source.generation)?,
                 Some(_) => return self.take_back(fork, loss, source),
                 None => {
                     self.is_changing = true;

@@ -51,9 +51,14 @@ impl Engine for Noting {
         Ok(true)
     }
 
-    fn hold(&mut self) -> Fallible<Option<u64>> {
+    fn hold(&mut self) -> Fallible<Option<(u64, u64)>> {
         self.note("hold");
-        Ok(Some(self.position))
+        Ok(Some((self.position, self.position)))
+    }
+
+    fn restore(&mut self) -> Fallible<()> {
+        self.note("restore");
+        Ok(())
     }
 
     fn follow(&mut self, _: &Source) -> Fallible<Following> {
@@ -127,8 +132,9 @@ fn does(role: &mut Role<Noting, Lease>, duty: Duty) -> String {
         hosts: vec![],
         secret: String::new(),
         duty,
+        writes_snapshots: false,
     };
-    role.order(Message { orders, passwords: Default::default() });
+    role.order(Message { orders, passwords: Default::default(), download: Some((5, Ok(()))) });
     role.step().unwrap();
     role.engine.notes.take().join(", ")
 }
@@ -140,6 +146,8 @@ fn lead(generation: u64, epoch: LeaseEpoch) -> Duty {
         may_create: false,
         round: 0,
         confirmer: None,
+        prepares_switch: false,
+        restores: None,
     })
 }
 
@@ -209,4 +217,24 @@ fn a_rewind_that_fails_is_followed_by_a_copy() {
 fn data_that_holdfast_has_not_run_is_not_started() {
     let mut role = server(0, 100);
     assert_eq!(does(&mut role, Duty::Wait) + &does(&mut role, Duty::Hold { after: Generation(0) }), "");
+}
+
+#[test]
+fn no_server_starts_before_its_settings_are_known() {
+    let mut role = server(1, 100);
+    role.step().unwrap();
+    assert_eq!(role.engine.notes.take().join(", "), "");
+    assert_eq!(does(&mut role, Duty::Wait), "stand by");
+}
+
+#[test]
+fn a_restore_waits_for_its_own_download_and_happens_once() {
+    let restoring = |order, epoch| {
+        let Duty::Lead(lead) = lead(2, epoch) else { unreachable!() };
+        Duty::Lead(Lead { restores: Some(order), ..lead })
+    };
+    let mut role = server(1, 100);
+    assert_eq!(does(&mut role, restoring(6, LeaseEpoch(7))), "");
+    assert_eq!(does(&mut role, restoring(5, EXPIRED)), "restore, lease 13");
+    assert_eq!(does(&mut role, restoring(5, LeaseEpoch(7))), "lease 7, mark 2, lead");
 }

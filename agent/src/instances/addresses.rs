@@ -32,14 +32,11 @@ pub(super) struct WantedAddress {
 
 impl WantedAddress {
     pub fn all(ledger: &Ledger, workload: &Workload, me: NodeId) -> Vec<Self> {
-        let primary = Database::of(ledger, workload)
-            .and_then(|database| database.leading())
-            .map(|(primary, _)| primary);
-        let role = primary
-            .filter(|primary| primary.node == me)
-            .map(|primary| (primary.instance, primary.generation, primary.epoch));
-        if workload.spec.database.is_some() && role.is_none() {
-            return Vec::new();
+        let database = Database::of(ledger, workload);
+        let primary = database.and_then(|database| database.leading()).map(|(primary, _)| primary);
+        let role = primary.filter(|primary| primary.node == me).map(|primary| (primary.instance, primary.generation, primary.epoch));
+        if let Some(database) = database.filter(|_| role.is_none()) {
+            return Self::left_by(&database, me);
         }
         let wanted = |address: &AddressSpec| {
             let candidates = ledger.address_candidates(workload, address.ip);
@@ -57,6 +54,16 @@ impl WantedAddress {
             }
         };
         workload.spec.addresses.iter().map(wanted).collect()
+    }
+
+    /// A former primary keeps an address until the next one has it. Meanwhile clients are refused, and try again at once.
+    /// Without any answer they would wait for a second.
+    fn left_by(database: &Database<'_>, me: NodeId) -> Vec<Self> {
+        let Some((server, node)) = database.server(me).zip(database.ledger.nodes.get(&me)) else { return Vec::new() };
+        let role = Some((server.placement.instance, server.placement.generation, node.epoch));
+        let is_only_here = |address: &&AddressSpec| node.epoch.is_short() && database.workload.address_holders(address.ip).into_iter().eq([me]);
+        let left = |address: &AddressSpec| Self { address: address.clone(), standing: Standing::Leaving, predecessors: BTreeSet::new(), role };
+        database.workload.spec.addresses.iter().filter(is_only_here).map(left).collect()
     }
 }
 
@@ -94,11 +101,12 @@ impl Instances {
         let is_confirmed = self.leaderless_since.is_none();
         let order = |WantedAddress { address, standing, predecessors, role }: &WantedAddress| {
             let (owner, generation, epoch) = role.unwrap_or((instance, live.generation, live.epoch));
-            if owner != instance || self.servers.has_stepped_down(instance) {
+            if owner != instance {
                 return None;
             }
             let is_probed = address.is_probed();
             let standing = match standing {
+                _ if self.servers.has_stepped_down(instance) || *standing == Standing::Leaving => Standing::Leaving,
                 // A singleton may listen on its address, and closes its connections from it.
                 Standing::Sole => Standing::Sole,
                 _ if self.serves(instance) => *standing,

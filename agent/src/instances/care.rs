@@ -152,6 +152,9 @@ impl Instances {
     }
 
     fn data_of(&self, instance: InstanceId) -> Option<(Data, Option<WallTime>)> {
+        if let Some(of_database) = self.servers.snapshots.get(&instance) {
+            return Some(of_database.clone());
+        }
         let key = self.of_instance.get(&instance)?;
         let generation = self.slots.get(key)?.generation_of(instance)?;
         let Wanted { spec, restore, order, data, process, .. } = self.wanted.get(key)?;

@@ -5,9 +5,9 @@ use cluster_core::{
     database::Database,
     ids::InstanceId,
     ledger::{Ledger, Report, ServerReport, ServerState},
-    time::Instant,
+    time::{Instant, WallTime},
 };
-use holdfast_workload::databases::{Databases, ServerNews};
+use holdfast_workload::{backups::Data, data::{self, Here}, databases::{Databases, Download, ServerNews}, drivers};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A report that the ledger doesn't show by then is sent again.
@@ -15,13 +15,15 @@ const REPORT_AGAIN: Duration = Duration::from_secs(2);
 
 pub(super) struct Servers {
     links: Databases,
+    /// The servers that write snapshots, each with the time of an operator's order.
+    pub snapshots: BTreeMap<InstanceId, (Data, Option<WallTime>)>,
     /// The newest report of each server, and when it was last sent.
     reports: BTreeMap<InstanceId, (ServerReport, Instant)>,
 }
 
 impl Servers {
     pub const fn new(links: Databases) -> Self {
-        Self { links, reports: BTreeMap::new() }
+        Self { links, snapshots: BTreeMap::new(), reports: BTreeMap::new() }
     }
 
     /// Whether the server has said that it isn't the primary. The ledger learns that later.
@@ -38,17 +40,28 @@ impl Instances {
         let (me, mut unknown) = (self.identity.node, Vec::new());
         self.servers.links.retain(|instance| self.pids.contains_key(&instance));
         self.servers.reports.retain(|instance, _| self.pids.contains_key(instance));
-        for instance in self
-            .pids
-            .keys()
-            .filter(|_| ledger.workloads.marked(cluster_core::ledger::Mark::Database).next().is_some())
-        {
+        self.servers.snapshots.clear();
+        for instance in self.pids.keys().filter(|_| Database::all(ledger).next().is_some()) {
             let Some(database) =
                 self.of_instance.get(instance).and_then(|key| Database::named(ledger, &key.0))
             else {
                 continue;
             };
-            self.servers.links.order(*instance, database.orders(me, *instance));
+            let (orders, store) = (database.orders(me, *instance), data::of_database(&database, Here::from(&self.identity)));
+            let variables = || drivers::store_variables(&database.workload.spec);
+            if let Some((settings, backup)) = store.clone().zip(database.spec.backup.as_ref()).filter(|_| orders.writes_snapshots) {
+                let every = Duration::from_millis(backup.every_ms);
+                let data = Data { settings, variables: variables(), every, restored: false, reports_start: false };
+                self.servers.snapshots.insert(*instance, (data, database.roles.backup.ordered_at));
+            }
+            let restore = database.roles.restore.as_ref().filter(|restore| restore.node == me && !matches!(restore.download, Some(Err(_))));
+            let download = restore.zip(store).map(|(restore, settings)| Download {
+                order: restore.order,
+                snapshot: restore.snapshot.clone(),
+                settings,
+                variables: variables(),
+            });
+            self.servers.links.order(*instance, orders, download);
             let Some((report, sent_at)) = self.servers.reports.get_mut(instance) else { continue };
             let known = database.server(me).and_then(|server| server.placement.server.as_deref());
             if known != Some(&report.as_stored())
@@ -73,7 +86,7 @@ impl Instances {
 
     pub fn server_news(&mut self, now: Instant, ServerNews { instance, report }: ServerNews) {
         self.servers.reports.insert(instance, (report.clone(), now));
-        // An address leaves this host before the ledger can give it to another one.
+        // The ledger learns only later that the address is to leave this host.
         self.order_addresses();
         // Reports that waited for a leader would be out of date when they arrive.
         if self.leaderless_since.is_none() {

@@ -57,7 +57,7 @@ pub fn start(
         dev,
         checks: HealthChecks::new(checked, observer.latencies),
         addresses,
-        databases: Databases::new(server_news),
+        databases: Databases::new(local.exe.clone(), server_news),
         backups: Backups::new(local.exe.clone(), data_news),
         preparations: Preparations::new(local.exe.clone(), reports.clone()),
         unsaved: UnsavedData::new(local.exe.clone(), reports.clone()),

@@ -18,6 +18,8 @@ pub struct Orders {
     pub hosts: Vec<String>,
     pub secret: String,
     pub duty: Duty,
+    /// Its agent writes the snapshots.
+    pub writes_snapshots: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +48,10 @@ pub struct Lead {
     pub round: u64,
     /// The standby that each commit waits for.
     pub confirmer: Option<NodeId>,
+    /// It is to prepare a quick stop.
+    pub prepares_switch: bool,
+    /// The download of this order replaces its data first.
+    pub restores: Option<u64>,
 }
 
 /// The primary, as its standbys need to know it.
@@ -101,6 +107,7 @@ impl Database<'_> {
             hosts: addresses.filter(|address| !address.is_empty()).cloned().collect(),
             secret: self.roles.secret.clone(),
             duty: self.duty(me, instance),
+            writes_snapshots: self.spec.backup.is_some() && self.backup_server() == Some(me),
         }
     }
 
@@ -120,6 +127,8 @@ impl Database<'_> {
                 may_create: self.roles.system.is_none() && self.spec.from.is_none(),
                 round: self.roles.round,
                 confirmer: self.roles.confirming.node(),
+                prepares_switch: self.roles.switch.is_some(),
+                restores: self.roles.ready_restore().map(|restore| restore.order),
             }),
         }
     }

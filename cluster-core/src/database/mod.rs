@@ -14,7 +14,7 @@ pub mod troubles;
 use crate::{
     ids::{Generation, NodeId},
     ledger::{
-        Confirming, DatabaseSpec, InstanceState, Leading, Ledger, Placement, Primary, Roles, ServerReport,
+        Confirming, DatabaseSpec, InstanceState, Leading, Ledger, Mark, Placement, Primary, Roles, ServerReport,
         ServerState, Workload,
     },
 };
@@ -59,6 +59,10 @@ impl<'l> Database<'l> {
     #[must_use]
     pub fn named(ledger: &'l Ledger, name: &str) -> Option<Self> {
         Self::of(ledger, ledger.workloads.get(name)?)
+    }
+
+    pub fn all(ledger: &'l Ledger) -> impl Iterator<Item = Self> {
+        ledger.workloads.marked(Mark::Database).filter_map(|(_, workload)| Self::of(ledger, workload))
     }
 
     #[must_use]
@@ -114,10 +118,26 @@ impl<'l> Database<'l> {
                 .is_some_and(|report| report.state == follows)
     }
 
+    /// The server that writes snapshots: a standby that no commit waits for, if there is one.
+    #[must_use]
+    pub fn backup_server(&self) -> Option<NodeId> {
+        let (primary, _) = self.leading().filter(|_| self.roles.ready_restore().is_none())?;
+        let standbys = self.nodes().filter(|node| self.is_fit(*node));
+        Some(standbys.min_by_key(|node| self.roles.confirming.node() == Some(*node)).unwrap_or(primary.node))
+    }
+
+    /// The server that downloads a snapshot for a restore.
+    #[must_use]
+    pub fn restoring_server(&self) -> Option<NodeId> {
+        let runs = |server: &Server<'_>| server.report().is_some() && self.ledger.is_back(server.node);
+        self.backup_server().or_else(|| self.servers().find(runs).map(|server| server.node))
+    }
+
     /// Whether the database can't go on without the data on this node, or not at once.
     #[must_use]
     pub fn needs(&self, node: NodeId) -> bool {
         self.roles.primary.as_ref().is_some_and(|primary| primary.node == node)
+            || self.roles.ready_restore().is_some_and(|restore| restore.node == node)
             || (self.primary().is_none() && self.roles.confirming == Confirming::Standby(node))
     }
 }

@@ -3,7 +3,7 @@
 use super::{Database, succession::Held};
 use crate::{
     ids::NodeId,
-    ledger::{AgentState, Confirming, Lose, Loss, MOVE_AFTER, NodeState, Primary, RoleChange, Slot, Switch},
+    ledger::{AgentState, Confirming, Lose, Loss, MOVE_AFTER, NodeState, Primary, RoleChange, ServerState, Slot, Switch},
     recovery::{
         Heard, LiveView,
         placement::{is_candidate, needs},
@@ -22,6 +22,8 @@ const REPORTS_WITHIN: Duration = Duration::from_secs(1);
 const RESTARTS_WITHIN: Duration = Duration::from_secs(30);
 /// How long the first promotion waits for servers that find no node.
 const PLACED_WITHIN: Duration = Duration::from_secs(5);
+/// How long a switch waits for the checkpoint of the primary.
+const PREPARED_WITHIN: Duration = Duration::from_secs(15);
 /// A switch is given up if its standby hasn't caught up by then.
 const SWITCH_WITHIN: Duration = Duration::from_secs(30);
 
@@ -82,6 +84,8 @@ impl Database<'_> {
             |node: NodeId| self.ledger.is_back(node) && all.iter().all(|held| held.server.node != node);
         let old = self.roles.primary.as_ref().map(|old| old.node);
         let pause = match loss {
+            _ if old.is_none() && self.spec.from.is_some() && self.nodes().any(is_awaited) => REPORTS_WITHIN,
+            _ if old.is_none() && self.spec.from.is_some() && held.data.is_some() => Duration::ZERO,
             _ if old.is_none() && self.servers().count() < self.workload.indexes().count() => PLACED_WITHIN,
             Loss::Seconds if old.is_some_and(is_awaited) => RESTARTS_WITHIN,
             Loss::Seconds if self.nodes().any(is_awaited) => REPORTS_WITHIN,
@@ -125,7 +129,12 @@ impl Database<'_> {
             return None;
         }
         if node.is_some() || self.spec.lose == Lose::Seconds {
-            return Some(now(change));
+            // If the primary has ended, the standby says so first. It must stay the one that may take over.
+            let doubts_primary = |present: NodeId| {
+                let follows = self.server(present).and_then(|server| server.report()).map(|report| &report.state);
+                matches!(follows, Some(ServerState::Follows { streams: false, .. })) && self.ledger.is_back(present)
+            };
+            return Some(if present.is_some_and(doubts_primary) { after(REPORTS_WITHIN, change) } else { now(change) });
         }
         let is_planned = present.is_some_and(|present| {
             let ends = self.server(present).is_some_and(|server| server.placement.evicted.is_some());
@@ -150,7 +159,10 @@ impl Database<'_> {
         };
         let is_ready = self.spec.lose == Lose::Seconds || self.roles.confirming == Confirming::Standby(to);
         Some(match is_ready && self.is_fit(to) {
-            true => now(RoleChange::SwitchBegun { generation: primary.generation }),
+            true => {
+                let is_prepared = primary.leading.as_ref().is_some_and(|leading| leading.is_prepared);
+                after(if is_prepared { Duration::ZERO } else { PREPARED_WITHIN }, RoleChange::SwitchBegun { generation: primary.generation })
+            }
             false => Step { change: RoleChange::SwitchGivenUp, after: SWITCH_WITHIN, since: Some(since) },
         })
     }

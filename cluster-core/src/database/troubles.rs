@@ -5,7 +5,7 @@ use crate::{
     ids::{Generation, NodeId},
     ledger::{Confirming, Lose, ServerState},
     text::{Text, catalogue::alerts},
-    time::span,
+    time::{WallTime, span},
 };
 
 /// A standby whose readers see older data is behind.
@@ -80,6 +80,16 @@ impl Database<'_> {
         troubles
     }
 
+    /// What has become of it, if it had its primary on this node when that was lost.
+    #[must_use]
+    pub fn after_loss_of(&self, node: NodeId, last_seen_at: WallTime) -> Option<Text> {
+        let has_lost_it = self.workload.has_copy_on(node) && self.roles.outages.spans.iter().any(|(from, _)| *from == last_seen_at);
+        has_lost_it.then(|| match self.leading() {
+            Some((primary, _)) => alerts::PRIMARY_MOVED.with(&[&self.name(), &self.ledger.node_name(primary.node)]),
+            None => alerts::PRIMARY_LOST.with(&[&self.name()]),
+        })
+    }
+
     fn failing(&self) -> impl Iterator<Item = Trouble> {
         self.servers().filter_map(|server| {
             let why = &server.report().filter(|report| !report.trouble.is_empty())?.trouble;
@@ -100,6 +110,9 @@ impl Database<'_> {
             };
             return why.with(&[&name, &named(next)]);
         }
+        if let Some(restore) = self.roles.ready_restore() {
+            return alerts::PROMOTING.with(&[&name, &named(restore.node)]);
+        }
         let has_copy = held.iter().any(|held| self.has_data(held));
         if let Some(old) =
             self.roles.primary.as_ref().filter(|_| self.roles.system.is_some() && !self.roles.is_in_doubt)
@@ -117,6 +130,7 @@ impl Database<'_> {
         match (&self.spec.from, foreign) {
             _ if !is_reported => alerts::SERVERS_START.with(&[&name]),
             _ if has_copy => alerts::NEWEST_UNKNOWN.with(&[&name]),
+            _ if self.roles.system.is_some() => alerts::NO_COPY.with(&[&name, &self.spec.path]),
             (Some(from), _) => alerts::NOTHING_TO_TAKE_OVER.with(&[&name, from, &self.spec.path]),
             (None, Some(foreign)) => {
                 alerts::FOREIGN_DATA.with(&[&name, &named(foreign.server.node), &self.spec.path])

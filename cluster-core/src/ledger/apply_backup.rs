@@ -11,6 +11,7 @@ use super::{
     state_workload::Slot,
 };
 use crate::{
+    database::Database,
     limits::{SENTENCE_BYTES, clip},
     time::WallTime,
 };
@@ -26,14 +27,22 @@ impl Ledger {
             return Err(reject(RejectionReason::NotWanted, message));
         }
         let is_unsaved = unsaved.is_some();
-        let slot = self.slot_with_data(name, index)?;
-        if !is_unsaved && slot.placement.as_ref().is_none_or(|placement| placement.evicted.is_some()) {
+        let is_placed = self.slot(name, index).and_then(|slot| slot.placement.as_ref()).is_some_and(|placement| placement.evicted.is_none());
+        let database = Database::named(self, name).map(|database| database.backup_server().is_some());
+        if database.is_none() {
+            self.slot_with_data(name, index)?;
+        }
+        if database == Some(false) {
+            self.snapshots_mut(name, index)?;
+            return Err(reject(RejectionReason::NotWanted, format!("{name} has no primary that accepts writes")));
+        }
+        if !is_unsaved && !is_placed && database.is_none() {
             let message = format!(
                 "instance {index} of {name} doesn't run: its last snapshot was written when it was stopped"
             );
             return Err(reject(RejectionReason::NotWanted, message));
         }
-        slot.backup.get_or_insert_default().ordered_at = Some(entry.now);
+        self.snapshots_mut(name, index)?.ordered_at = Some(entry.now);
         // The leader orders one before each move.
         if !entry.actor.starts_with("node:") {
             self.operator_event(entry, name, format!("a snapshot of {name} is ordered"));
@@ -49,6 +58,9 @@ impl Ledger {
         index: u32,
         snapshot: Option<&str>,
     ) -> Outcome {
+        if Database::named(self, name).is_some() {
+            return self.database_restore_ordered(entry, name, snapshot);
+        }
         let slot = self.slot_with_data(name, index)?;
         // Stopping the instance writes another snapshot, which isn't meant.
         let newest = slot.backup.as_ref().and_then(|backup| backup.newest.as_ref());
@@ -64,6 +76,27 @@ impl Ledger {
         self.retry_unrecoverable(name);
         self.operator_event(entry, name, format!("the data of {name} is restored from the snapshot {id}"));
         Ok(Reply::Done)
+    }
+
+    /// What is known of the snapshots of an instance. The servers of a database share theirs.
+    pub(super) fn snapshots_mut(&mut self, name: &str, index: u32) -> Result<&mut BackupStatus, Rejection> {
+        let workload = self.workload_mut(name)?;
+        let has_backup = workload.spec.backup().is_some();
+        let none = |what: &str| reject(RejectionReason::Invalid, format!("{name} has no snapshots: its file has no section {what}"));
+        match &mut workload.roles {
+            Some(roles) if has_backup => Ok(&mut roles.backup),
+            Some(_) => Err(none("postgresql.backup")),
+            None => Ok(workload.slots.get_mut(&index).ok_or_else(|| none("data"))?.backup.get_or_insert_default()),
+        }
+    }
+
+    /// As `snapshots_mut`, for reports. They also count after the deletion of the workload.
+    pub(super) fn reported_snapshots_mut(&mut self, reported: ReportedInstance<'_>) -> Option<&mut BackupStatus> {
+        let workload = self.workloads.get_mut(reported.workload)?;
+        match &mut workload.roles {
+            Some(roles) => Some(&mut roles.backup),
+            None => Some(workload.slots.get_mut(&reported.index)?.backup.get_or_insert_default()),
+        }
     }
 
     pub(super) fn slot_with_data(&mut self, name: &str, index: u32) -> Result<&mut Slot, Rejection> {
@@ -110,8 +143,7 @@ impl Ledger {
         order: Option<WallTime>,
     ) -> Option<&mut BackupStatus> {
         let tried_at = self.has_level(3).then_some(entry.now);
-        let slot = self.workloads.get_mut(reported.workload)?.slots.get_mut(&reported.index)?;
-        let backup = slot.backup.get_or_insert_default();
+        let backup = self.reported_snapshots_mut(reported)?;
         backup.tried_at = tried_at;
         if backup.ordered_at == order {
             backup.ordered_at = None;

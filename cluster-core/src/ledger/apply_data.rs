@@ -223,8 +223,7 @@ impl Ledger {
     /// The node has found this snapshot in the store. That doesn't show that it can write another one.
     pub(super) fn apply_snapshot_found(&mut self, reported: ReportedInstance<'_>, newest: &Snapshot) {
         let store = self.store_of(reported.workload);
-        let Some(slot) = self.slot_mut(reported.workload, reported.index) else { return };
-        let backup = slot.backup.get_or_insert_default();
+        let Some(backup) = self.reported_snapshots_mut(reported) else { return };
         (backup.newest, backup.store) = (Some(newest.clone()), store);
     }
 
@@ -264,8 +263,8 @@ impl Ledger {
 
     /// The store to which a workload's snapshots are written now.
     pub(super) fn store_of(&self, name: &str) -> String {
-        let data = self.workloads.get(name).and_then(|workload| workload.spec.data.as_ref());
-        data.map(|data| data.backup.to.clone()).unwrap_or_default()
+        let backup = self.workloads.get(name).and_then(|workload| workload.spec.backup());
+        backup.map(|backup| backup.to.clone()).unwrap_or_default()
     }
 
     /// Remembers an id under which snapshots of this cluster's data were written.

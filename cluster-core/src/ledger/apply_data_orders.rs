@@ -151,13 +151,17 @@ impl Ledger {
 
     /// Forgets the newest snapshot, so that the next one may be written to a store that doesn't have it.
     pub(super) fn snapshots_gone(&mut self, entry: &Entry<'_>, name: &str, index: u32) -> Outcome {
-        let slot = self.slot_with_data(name, index)?;
-        let runs = slot.placement.as_ref().is_some_and(|placement| placement.state == InstanceState::Running);
-        if !runs && slot.data.as_ref().is_none_or(|newest| newest.saved) {
-            let message = format!("instance {index} of {name} doesn't run: start it first");
-            return Err(reject(RejectionReason::NotWanted, message));
+        if self.roles_mut(name).is_some() {
+            self.snapshots_mut(name, index)?.newest = None;
+        } else {
+            let slot = self.slot_with_data(name, index)?;
+            let runs = slot.placement.as_ref().is_some_and(|placement| placement.state == InstanceState::Running);
+            if !runs && slot.data.as_ref().is_none_or(|newest| newest.saved) {
+                let message = format!("instance {index} of {name} doesn't run: start it first");
+                return Err(reject(RejectionReason::NotWanted, message));
+            }
+            slot.backup.iter_mut().for_each(|backup| backup.newest = None);
         }
-        slot.backup.iter_mut().for_each(|backup| backup.newest = None);
         self.operator_event(entry, name, format!("the snapshots of {name} begin anew"));
         Ok(Reply::Done)
     }

@@ -1,31 +1,25 @@
-//! Applies changes of a database's roles, and what its servers report. `promoted` is the last check that no confirmed
+//! Applies changes of a database's roles. `promoted` is the last check that no confirmed
 //! commit is lost, and that two primaries never accept writes at the same time.
 
 use super::{
     apply::{Entry, Outcome, reject},
-    apply_instance::ReportedInstance,
     command::Reply,
     rejection::{Rejection, RejectionReason},
-    report::Report,
-    state::{HeldInstance, Ledger},
-    state_database::{
-        Confirming, Consent, Fork, Lose, Loss, Primary, RoleChange, Roles, ServerReport, ServerState, Switch,
-    },
+    state::Ledger,
+    state_database::{Confirming, Consent, Fork, Lose, Loss, Primary, RoleChange, Roles, Switch},
     state_failure::EventType,
     state_workload::Workload,
-    workloads::Mark,
 };
 use crate::{
     database::Database,
-    ids::{Generation, InstanceId, LeaseEpoch, NodeId},
-    limits::{NAME_BYTES, NUMBER_MAX, SENTENCE_BYTES, clip},
+    ids::{Generation, InstanceId, NodeId},
+    limits::NUMBER_MAX,
 };
-use std::collections::BTreeSet;
 
 /// A server that has missed more promotions makes a new copy.
 const FORKS_MAX: usize = 32;
 
-fn stale(what: &str) -> Rejection {
+pub(super) fn stale(what: &str) -> Rejection {
     reject(RejectionReason::Stale, format!("{what} is out of date"))
 }
 
@@ -121,152 +115,10 @@ impl Ledger {
         }
     }
 
-    fn roles_mut(&mut self, name: &str) -> Option<&mut Roles> {
+    pub(super) fn roles_mut(&mut self, name: &str) -> Option<&mut Roles> {
         self.workloads.get_mut(name)?.roles.as_deref_mut()
     }
 
-    /// Gives a new database its roles, and its first slot to the node whose data it takes over.
-    pub(super) fn fit_database(&mut self, name: &str) {
-        let Some(spec) = self.workloads.get(name).and_then(|workload| workload.spec.database.as_ref()) else {
-            return;
-        };
-        let from = spec.from.as_ref().and_then(|from| self.node_by_name(from)).map(|(id, _)| id);
-        let Some(workload) = self.workloads.get_mut(name) else { return };
-        let is_new = workload.roles.get_or_insert_default().primary.is_none();
-        if let Some(from) = from.filter(|from| is_new && !workload.has_copy_on(*from))
-            && let Some(slot) = workload.slots.values_mut().find(|slot| slot.pinned.is_none())
-        {
-            slot.pinned = Some(from);
-        }
-    }
-
-    /// Notes what a report proves about the primary: its run is over if it has ended, or if another one is in its slot.
-    pub(super) fn note_end_of_primary(&mut self, reported: ReportedInstance<'_>, report: &Report) {
-        let primary = self
-            .workloads
-            .get(reported.workload)
-            .and_then(|workload| workload.roles.as_ref()?.primary.as_ref());
-        let Some(primary) = primary.filter(|primary| primary.node == reported.node && !primary.has_ended)
-        else {
-            return;
-        };
-        let has_ended = match report {
-            Report::GaveUp { .. } | Report::Ended { .. } | Report::Completed => true,
-            Report::Restarting { .. } | Report::Finished => reported.instance == primary.instance,
-            Report::Starting | Report::Running { .. } => {
-                ![primary.instance, InstanceId(0)].contains(&reported.instance)
-            }
-            _ => false,
-        };
-        if has_ended
-            && let Some(primary) = self.roles_mut(reported.workload).and_then(|roles| roles.primary.as_mut())
-        {
-            primary.has_ended = true;
-        }
-    }
-
-    pub(super) fn apply_server(
-        &mut self,
-        entry: &Entry<'_>,
-        reported: ReportedInstance<'_>,
-        report: &ServerReport,
-    ) -> Outcome {
-        let (name, node) = (reported.workload, reported.node);
-        let nodes: BTreeSet<NodeId> = Database::named(self, name).iter().flat_map(Database::nodes).collect();
-        let is_running =
-            self.placement_mut(reported).is_some_and(|placement| placement.instance == reported.instance);
-        let Some(roles) = self.roles_mut(name).filter(|_| is_running) else {
-            return Err(stale("the report"));
-        };
-        let mut report = ServerReport { trouble: clip(&report.trouble, SENTENCE_BYTES), ..report.clone() };
-        roles.rebuilds.retain(|of, order| nodes.contains(of) && (*of != node || *order != report.rebuilt));
-        let own = roles
-            .primary
-            .as_mut()
-            .filter(|primary| (primary.node, primary.instance) == (node, reported.instance));
-        let mut events = Vec::new();
-        match (&mut report.state, own) {
-            (ServerState::Leads { generation, leading }, Some(primary))
-                if *generation == primary.generation =>
-            {
-                let secret = clip(&core::mem::take(&mut leading.secret), NAME_BYTES);
-                leading.standbys.retain(|standby, _| nodes.contains(standby));
-                if roles.secret.is_empty() {
-                    roles.secret = secret;
-                }
-                roles.system = roles.system.or(report.data.map(|data| data.system));
-                if primary.leading.replace(leading.clone()).is_none() {
-                    events.push((node, "accepts writes on"));
-                }
-                if let Confirming::Next(standby) = roles.confirming
-                    && leading.round == roles.round
-                {
-                    roles.confirming = Confirming::Standby(standby);
-                    events.push((standby, "has each commit confirmed by"));
-                }
-            }
-            (ServerState::Leads { leading, .. }, _) => *leading = Default::default(),
-            (ServerState::SteppedDown { generation, stopped_at }, Some(primary))
-                if *generation == primary.generation =>
-            {
-                (primary.has_ended, primary.stopped_at) = (true, *stopped_at);
-            }
-            (ServerState::Holds { after, .. }, Some(primary)) if *after == primary.generation => {
-                primary.has_ended = true
-            }
-            _ => {}
-        }
-        for (node, what) in events {
-            let node = self.node_name(node);
-            self.event(
-                entry,
-                EventType::RoleChanged,
-                name,
-                format!("{name} {what} {node}"),
-                &[("node", node)],
-            );
-        }
-        self.placement_mut(reported)
-            .into_iter()
-            .for_each(|placement| placement.server = Some(Box::new(report.clone())));
-        Ok(Reply::Done)
-    }
-
-    /// The primaries that may accept writes under this epoch.
-    pub(super) fn primaries_under(&self, epoch: LeaseEpoch) -> Vec<HeldInstance> {
-        let held = |(name, workload): (&str, &Workload)| {
-            let primary = workload
-                .roles
-                .as_ref()?
-                .primary
-                .as_ref()
-                .filter(|primary| primary.epoch == epoch && !primary.has_ended)?;
-            let (index, _) = workload.slots.iter().find(|(_, slot)| slot.pinned == Some(primary.node))?;
-            // Its server may start again meanwhile, as a standby.
-            Some(HeldInstance {
-                workload: name.to_owned(),
-                index: *index,
-                generation: primary.generation,
-                is_exclusive: false,
-            })
-        };
-        self.workloads.marked(Mark::Database).filter_map(held).collect()
-    }
-
-    /// After the loss of a majority of the voters: they may have promoted a server on a lost node. Returns the nodes whose
-    /// primaries must end.
-    pub(super) fn doubt_roles(&mut self, lost: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-        let databases =
-            self.workloads.marked(Mark::Database).filter_map(|(_, workload)| Database::of(self, workload));
-        let doubted = databases.filter(|database| database.nodes().any(|node| lost.contains(&node)));
-        let doubted: Vec<_> = doubted
-            .map(|database| (database.name().to_owned(), database.primary().map(|p| p.node)))
-            .collect();
-        for (name, _) in &doubted {
-            self.roles_mut(name).into_iter().for_each(|roles| roles.is_in_doubt = true);
-        }
-        doubted.into_iter().filter_map(|(_, primary)| primary).collect()
-    }
 }
 
 fn promoted(
@@ -292,7 +144,8 @@ fn promoted(
         ledger.nodes.get(&node).map(|node| node.epoch).filter(|epoch| ledger.is_current(node, *epoch));
     let epoch =
         epoch.ok_or_else(|| reject(RejectionReason::EpochMismatch, format!("node {on} has no lease")))?;
-    let parent = held.data.map(|data| data.generation).unwrap_or_default();
+    // Restored data descends from none of the copies.
+    let parent = held.data.filter(|_| roles.ready_restore().is_none()).map(|data| data.generation).unwrap_or_default();
     // Data of another ledger may have a higher generation.
     let marks = database.held().into_iter().filter_map(|held| held.data).map(|data| data.generation);
     let newest = marks.fold(ledger.generation, Generation::max).min(Generation(NUMBER_MAX));
@@ -320,6 +173,7 @@ fn promoted(
     (roles.switch, roles.consent, roles.is_in_doubt) = (None, None, false);
     roles.rebuilds.remove(&node);
     Ok(Some(match loss {
+        _ if roles.ready_restore().is_some() => format!("{on} becomes the primary of {name}, generation {generation}, with restored data"),
         Loss::Nothing => format!("{on} becomes the primary of {name}, generation {generation}"),
         Loss::Seconds | Loss::Accepted => {
             format!(

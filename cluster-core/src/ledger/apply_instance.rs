@@ -74,7 +74,7 @@ impl Ledger {
                 format!("generation {generation} of {workload} {index} on {on} {message}"),
             ));
         }
-        self.note_end_of_primary(reported, report);
+        self.note_end_of_primary(entry, reported, report);
         match report {
             Report::Starting => self.apply_starting(reported),
             Report::Running { pid, started_at, unconfined } => {

@@ -163,7 +163,9 @@ impl Ledger {
                 is_exclusive: self.has_level(3) && self.workloads[name].spec_of(p).is_exclusive(),
             })
             .collect();
-        let all = held.iter().cloned().chain(self.primaries_under(epoch)).collect();
+        let primaries = self.primaries_under(epoch);
+        primaries.iter().for_each(|primary| self.note_outage(&primary.workload, death.last_seen_at));
+        let all = held.iter().cloned().chain(primaries).collect();
         self.revocations.insert(epoch, Revocation::new(id, (entry.at, entry.now), all));
         for lost in &held {
             self.end_placement(entry, lost, death);

@@ -284,6 +284,7 @@ impl Ledger {
         workload.end_instances(ends.then_some("deleted by an operator"));
         self.evict_unwanted_away(name, "deleted by an operator");
         self.close_failures(entry, name, "deleted");
+        self.retire_copies(name);
         self.operator_event(entry, name, format!("{name} was deleted"));
         self.remove_free_slots(entry, name);
         Ok(Reply::Done)
@@ -296,6 +297,7 @@ impl Ledger {
         for failure in open {
             self.close_failure(entry, failure, why);
         }
+        self.roles_mut(name).into_iter().for_each(|roles| roles.outages.end(entry.now));
         self.remove_safe_revocations();
     }
 }

@@ -36,6 +36,7 @@ mod apply_recovery;
 mod apply_restore;
 mod apply_retired;
 mod apply_run;
+mod apply_server;
 mod apply_silence;
 mod apply_slots;
 mod apply_supersede;

@@ -95,6 +95,7 @@ impl Workload {
             self.pauses.push(Pause { from: saved_at, to: Some(now) });
         }
         self.restart_through = Generation::default();
+        self.roles = self.roles.take().map(|roles| Box::new(roles.without_nodes()));
         // An alert about it would fire again.
         self.rolled_back = None;
         self.update.iter_mut().for_each(|update| update.since = now);

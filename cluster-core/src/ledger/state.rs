@@ -113,6 +113,9 @@ pub struct Ledger {
     /// Data of removed instances, in case they are applied again. Newest last. From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub retired: VecDeque<RetiredData>,
+    /// The nodes with copies of deleted databases, that of the last primary first. Newest last.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub retired_copies: VecDeque<(String, Vec<NodeId>)>,
     /// The last election of a leader while a node was lost. From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub elected_during_loss: WallTime,

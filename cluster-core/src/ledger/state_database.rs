@@ -1,7 +1,7 @@
 //! Databases with standbys in the replicated state: what a file asks for, who has which role, and what the servers
 //! report. From feature level 3 on. The rules are in `crate::database`.
 
-use super::{state::is_default, state_spec::Secret};
+use super::{state::is_default, state_backup::BackupStatus, state_spec::{BackupSpec, Secret}};
 use crate::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     limits::{SENTENCE_BYTES, clip},
@@ -32,6 +32,19 @@ pub struct DatabaseSpec {
     pub allow: Vec<String>,
     /// Settings of the server, by their own names.
     pub settings: BTreeMap<String, String>,
+    /// The container image with the programs. `None`: they are installed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub image: Option<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backup: Option<BackupSpec>,
+}
+
+impl DatabaseSpec {
+    /// The key in `NodeProfile::lacks` of a node that can't run it.
+    #[must_use]
+    pub fn need(&self) -> String {
+        if self.image.is_some() { "postgresql:image".to_owned() } else { format!("postgresql:{}", self.version) }
+    }
 }
 
 /// What the loss of the primary's host may cost.
@@ -68,6 +81,68 @@ pub struct Roles {
     /// Voters that were lost may have changed the roles. Only an operator can choose the next primary.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_in_doubt: bool,
+    /// It was deleted and applied again, and has a slot on the node of its last primary.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub former_primary: Option<NodeId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backup: BackupStatus,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restore: Option<DatabaseRestore>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub outages: DatabaseOutages,
+}
+
+impl Roles {
+    /// What stays true in another cluster. With `system`, the database never begins empty.
+    #[must_use]
+    pub fn without_nodes(self) -> Self {
+        let backup = BackupStatus { newest: self.backup.newest, store: self.backup.store, ..BackupStatus::default() };
+        Self { system: self.system, secret: self.secret, backup, ..Self::default() }
+    }
+
+    /// The restore whose snapshot is downloaded. Only its server may become the primary.
+    #[must_use]
+    pub fn ready_restore(&self) -> Option<&DatabaseRestore> {
+        self.restore.as_ref().filter(|restore| restore.download == Some(Ok(())))
+    }
+}
+
+/// An operator's order to go on with a snapshot. The database serves until one server has downloaded that.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseRestore {
+    pub order: u64,
+    pub node: NodeId,
+    /// `None`: the newest one.
+    pub snapshot: Option<String>,
+    /// How the download has ended.
+    pub download: Option<Result<(), String>>,
+}
+
+/// The times without a primary, other than planned ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseOutages {
+    /// Beginnings and ends, the oldest first. The last one may have no end yet.
+    pub spans: Vec<(WallTime, Option<WallTime>)>,
+    /// The number of earlier ones, and their length together.
+    pub folded: (u64, u64),
+}
+
+impl DatabaseOutages {
+    const KEPT: usize = 64;
+
+    pub(super) fn begin(&mut self, at: WallTime) {
+        if self.spans.last().is_none_or(|(_, to)| to.is_some()) {
+            self.spans.push((at, None));
+        }
+        if self.spans.len() > Self::KEPT {
+            let (from, to) = self.spans.remove(0);
+            self.folded = (self.folded.0 + 1, self.folded.1.saturating_add(to.unwrap_or(from).since_ms(from)));
+        }
+    }
+
+    pub(super) fn end(&mut self, at: WallTime) {
+        self.spans.last_mut().into_iter().for_each(|(_, to)| *to = to.or(Some(at)));
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,6 +227,9 @@ pub struct ServerReport {
     pub rebuilt: u64,
     /// Why it can't do what it should. Empty if it can.
     pub trouble: String,
+    /// The order of a restore whose download has ended on its host, and how.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub download: Option<(u64, Result<(), String>)>,
 }
 
 impl ServerReport {
@@ -159,6 +237,9 @@ impl ServerReport {
     #[must_use]
     pub fn as_stored(&self) -> Self {
         let mut stored = Self { trouble: clip(&self.trouble, SENTENCE_BYTES), ..self.clone() };
+        if let Some((_, Err(why))) = &mut stored.download {
+            *why = clip(why, SENTENCE_BYTES);
+        }
         if let ServerState::Leads { leading, .. } = &mut stored.state {
             leading.secret.clear();
         }
@@ -211,6 +292,9 @@ pub struct Leading {
     pub round: u64,
     /// Other servers can be rewound from it.
     pub is_source: bool,
+    /// It has written a checkpoint for the switch that is ordered, and can stop quickly.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_prepared: bool,
     pub standbys: BTreeMap<NodeId, Standby>,
     /// Set only while the ledger has none.
     #[serde(default, skip_serializing_if = "is_default")]

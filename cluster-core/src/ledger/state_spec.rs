@@ -230,8 +230,14 @@ impl WorkloadSpec {
     }
 
     /// What the server of a database is started with.
-    fn server(&self) -> Option<(u32, &str)> {
-        self.database.as_ref().map(|database| (database.version, database.path.as_str()))
+    fn server(&self) -> Option<(u32, &str, Option<&str>)> {
+        self.database.as_ref().map(|database| (database.version, database.path.as_str(), database.image.as_deref()))
+    }
+
+    /// How snapshots of its data, or of its database, are written.
+    #[must_use]
+    pub fn backup(&self) -> Option<&BackupSpec> {
+        self.data.as_ref().map(|data| &data.backup).or_else(|| self.database.as_ref()?.backup.as_ref())
     }
 
     /// Whether `new` runs another program, or the same one in another way. A job runs again then.

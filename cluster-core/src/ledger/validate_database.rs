@@ -18,7 +18,7 @@ const ITEMS_MAX: usize = 256;
 pub const REPLICATION_USER: &str = "holdfast";
 
 /// Settings on which the roles depend.
-pub const OWN_SETTINGS: [&str; 24] = [
+pub const OWN_SETTINGS: [&str; 26] = [
     "config_file",
     "data_directory",
     "external_pid_file",
@@ -39,7 +39,9 @@ pub const OWN_SETTINGS: [&str; 24] = [
     "recovery_target_name",
     "recovery_target_time",
     "recovery_target_timeline",
+    "recovery_target_xid",
     "restart_after_crash",
+    "restore_command",
     "synchronous_standby_names",
     "unix_socket_directories",
     "wal_log_hints",
@@ -63,14 +65,15 @@ impl DatabaseSpec {
     pub fn fault_of_setting(&self, key: &str, value: &str) -> Option<&'static str> {
         let is_key = key.starts_with(|c: char| c.is_ascii_lowercase())
             && key.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_' || b == b'.');
-        let is_off = ["off", "false", "no", "0", "local"].contains(&value.to_ascii_lowercase().as_str());
+        // PostgreSQL has many ways to write "off".
+        let is_off = !["on", "true", "yes", "1", "remote_apply"].contains(&value.to_ascii_lowercase().as_str());
         match key {
             _ if !is_key || key.len() > NAME_BYTES => Some("write the name of a setting in lower case"),
             _ if value.len() > VALUE_BYTES || value.contains(char::is_control) => {
                 Some("its value is too long, or has a control character")
             }
             _ if OWN_SETTINGS.contains(&key) => Some("Holdfast sets this itself; take it out"),
-            "wal_level" if value == "minimal" => Some("standbys need \"replica\" or \"logical\""),
+            "wal_level" if value.eq_ignore_ascii_case("minimal") => Some("standbys need \"replica\" or \"logical\""),
             "fsync" | "full_page_writes" if is_off => {
                 Some("a loss of power would damage the data; take it out")
             }
@@ -91,6 +94,13 @@ impl DatabaseSpec {
     }
 
     #[must_use]
+    pub fn is_image(name: &str) -> bool {
+        name.len() <= VALUE_BYTES
+            && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-/:@".contains(&b))
+    }
+
+    #[must_use]
     pub fn is_path(path: &str) -> bool {
         let names: Vec<&str> = path.split('/').skip(1).collect();
         let is_plain = path.len() <= VALUE_BYTES && !path.contains(char::is_control);
@@ -103,7 +113,8 @@ impl DatabaseSpec {
     /// Approximate size in a snapshot.
     pub(super) fn bytes(&self) -> usize {
         let pairs = self.databases.iter().chain(&self.settings).map(|(key, value)| key.len() + value.len());
-        self.path.len() + pairs.sum::<usize>() + (self.users.len() + self.allow.len()) * VALUE_BYTES
+        let others = self.image.iter().chain(self.backup.iter().map(|backup| &backup.to)).map(String::len);
+        self.path.len() + others.sum::<usize>() + pairs.sum::<usize>() + (self.users.len() + self.allow.len()) * VALUE_BYTES
     }
 }
 
@@ -125,6 +136,12 @@ pub(super) fn check(spec: &WorkloadSpec) -> Checked {
         "it needs a fixed port named postgresql",
     )?;
     require(DatabaseSpec::is_path(&database.path), "its path isn't that of a directory, from the root")?;
+    let is_image = |image: &String| DatabaseSpec::is_image(image);
+    require(database.image.iter().all(is_image), "its image isn't a name like postgres:17")?;
+    if let Some(backup) = &database.backup {
+        super::validate_runtime::backup(&format!("workload {}: postgresql.backup", spec.name), backup)?;
+        require(backup.before.is_none() && backup.after.is_none(), "its backups need no hooks")?;
+    }
     let may_be_strict = database.lose == Lose::Nothing && spec.replicas > 1;
     require(!database.strict || may_be_strict, "strict needs a standby, and lose = \"nothing\"")?;
     let counts =

@@ -362,7 +362,11 @@ pub fn needs(spec: &WorkloadSpec) -> Vec<String> {
         Driver::Systemd { unit } => needs.extend(["systemd".to_owned(), format!("systemd:{unit}")]),
         Driver::Docker(_) => needs.push("docker".to_owned()),
     }
-    needs.extend(spec.database.iter().map(|database| format!("postgresql:{}", database.version)));
+    if let Some(database) = &spec.database {
+        needs.push(database.need());
+        needs.extend(database.image.iter().map(|_| "docker".to_owned()));
+        needs.extend(database.backup.iter().map(|_| "backup".to_owned()));
+    }
     if spec.data.is_some() {
         needs.push("backup".to_owned());
     }

@@ -455,6 +455,12 @@ pub struct PostgresqlSpec {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// The container image with the programs. Unset: they are installed on the hosts.
+    #[prost(string, optional, tag = "10")]
+    pub image: ::core::option::Option<::prost::alloc::string::String>,
+    /// Snapshots of the database, which a standby writes. They have no hooks.
+    #[prost(message, optional, tag = "11")]
+    pub backup: ::core::option::Option<BackupSpec>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Database {
@@ -475,6 +481,12 @@ pub struct Database {
     /// What people must know, a sentence each.
     #[prost(string, repeated, tag = "6")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The node that downloads a snapshot, until the database accepts writes with it.
+    #[prost(string, optional, tag = "7")]
+    pub restoring_on: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why the last restore has failed. It has changed nothing.
+    #[prost(string, optional, tag = "8")]
+    pub restore_error: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DatabaseServer {

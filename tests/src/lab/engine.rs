@@ -66,7 +66,7 @@ impl Engine {
         Ok(names.lines().map(str::to_owned).collect())
     }
 
-    fn docker(&self, words: &[&str]) -> Result<String, LabError> {
+    pub fn docker(&self, words: &[&str]) -> Result<String, LabError> {
         let host = format!("--host=unix://{}", self.socket().display());
         tool(&[&["docker", &host], words].concat(), None)
     }

@@ -4,7 +4,7 @@ use super::ApiView;
 use cluster_core::{
     database::{Database, troubles::Kind},
     ids::NodeId,
-    ledger::{Confirming, Mark, ServerState, Workload},
+    ledger::{Confirming, ServerState, Workload},
 };
 use holdfast_proto::v1::{self, ServerRole};
 
@@ -13,24 +13,24 @@ impl ApiView<'_> {
         let (database, name) = (Database::of(self.ledger, workload)?, |node| self.ledger.node_name(node));
         let confirming =
             if let Confirming::Standby(node) = database.roles.confirming { Some(node) } else { None };
+        let restore = database.roles.restore.as_ref();
+        let restore_error = restore.and_then(|restore| restore.download.clone()?.err());
         Some(v1::Database {
             primary: database.leading().map(|(primary, _)| name(primary.node)),
             generation: database.generation().0,
             confirming: confirming.map(name),
             switching_to: database.roles.switch.map(|switch| name(switch.to)),
             servers: database.nodes().map(|node| server(&database, node)).collect(),
+            restoring_on: restore.filter(|_| restore_error.is_none()).map(|restore| name(restore.node)),
+            restore_error,
             problems: database.troubles().iter().map(|trouble| trouble.text.to_string()).collect(),
         })
     }
 
     pub(super) fn database_reasons(&self) -> Vec<(v1::Health, String)> {
-        let databases = self
-            .ledger
-            .workloads
-            .marked(Mark::Database)
-            .filter_map(|(_, workload)| Database::of(self.ledger, workload));
+        
         let mut reasons = Vec::new();
-        for database in databases {
+        for database in Database::all(self.ledger) {
             for trouble in database.troubles() {
                 let is_new = database.roles.system.is_none();
                 let health = if trouble.kind == Kind::Down && !is_new {

@@ -17,6 +17,7 @@ pub enum Done {
     Stopped,
     Restarted,
     Moved,
+    Switched,
     RolledBack,
     Silenced,
     /// No alert that fires now has what the conditions ask for. They are the subject.
@@ -44,6 +45,7 @@ pub fn done(language: Language, done: &Done, subject: &str) -> Notice {
         Done::Stopped => language.say("{0} is being stopped.", &of),
         Done::Restarted => language.say("{0} is being restarted.", &of),
         Done::Moved => language.say("{0} is being moved.", &of),
+        Done::Switched => language.say("The primary of {0} is being switched.", &of),
         Done::RolledBack => language.say("{0} goes back to the earlier version.", &of),
         Done::Silenced => language.say("The silence is in force. Alerts that fire now and match: {0}.", &of),
         Done::SilencedNone => language.say(

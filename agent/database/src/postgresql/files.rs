@@ -29,6 +29,8 @@ pub struct Control {
     system: u64,
     /// Where the last record begins, if a primary has stopped in order.
     pub stopped_at: Option<u64>,
+    /// A standby has at least the records before it.
+    pub consistent_at: Option<u64>,
     pub segment_bytes: u64,
     /// Those of `FLOORS`, as the primary has them.
     pub settings: BTreeMap<&'static str, u64>,
@@ -143,6 +145,7 @@ impl DataDir {
         Ok(Control {
             system,
             stopped_at: value("Latest checkpoint location").filter(|_| is_stopped).and_then(position),
+            consistent_at: value("Minimum recovery ending location").and_then(position),
             segment_bytes: number("Bytes per WAL segment").unwrap_or(16 << 20),
             settings: FLOORS.iter().filter_map(|(name, label, _)| Some((*name, number(label)?))).collect(),
         })
@@ -174,6 +177,17 @@ impl DataDir {
     /// Where a new copy is made.
     pub fn copy(&self) -> PathBuf {
         self.aside.join("copy")
+    }
+
+    /// Makes the agent's download the copy.
+    pub fn take_download(&self) -> Fallible<()> {
+        let download = self.aside.join(crate::protocol::DOWNLOAD);
+        if !download.join("PG_VERSION").exists() {
+            return Err(format!("{} has no database", download.display()));
+        }
+        self.check_movable()?;
+        self.discard_copy();
+        fs::rename(&download, self.copy()).map_err(failed(&download))
     }
 
     pub fn discard_copy(&self) {

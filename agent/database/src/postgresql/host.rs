@@ -1,6 +1,6 @@
 //! Where PostgreSQL is on this host, and what root prepares for it.
 
-use super::distribution;
+use super::image;
 use crate::{engine::Fallible, protocol::Settings};
 use holdfast_common::user::{self, User};
 use std::{
@@ -13,33 +13,33 @@ use std::{
 pub const USER: &str = "postgres";
 pub const SOCKETS: &str = "/run/postgresql";
 
-/// The directory with the programs of this major version.
+/// Checks that this host can run a server, with this major version of its own if one is named.
 ///
 /// # Errors
-/// A sentence: why this host can't run it.
-pub fn programs(version: u32) -> Fallible<PathBuf> {
+/// A sentence: why it can't.
+pub fn check_host(version: Option<u32>) -> Fallible<()> {
+    version.map(programs).transpose()?;
+    if !rustix::process::geteuid().is_root() {
+        return Err("the agent must run as root to run PostgreSQL".to_owned());
+    }
+    User::find(USER).map(drop).ok_or_else(|| format!("there is no user {USER}: run `useradd --system {USER}`"))
+}
+
+/// The directory with the programs of this major version.
+fn programs(version: u32) -> Fallible<PathBuf> {
     let known = [
         format!("/usr/lib/postgresql/{version}/bin"),
         format!("/usr/pgsql-{version}/bin"),
         format!("/usr/lib/postgresql{version}/bin"),
     ];
-    // Distributions with one version have it in /usr/bin.
-    let is_only_one = || {
-        let output = Command::new("/usr/bin/postgres").arg("--version").output();
-        output.is_ok_and(|output| {
-            String::from_utf8_lossy(&output.stdout).contains(&format!("(PostgreSQL) {version}."))
-        })
+    // Distributions with one version have it among all other programs.
+    let is_only_one = |dir: &PathBuf| {
+        let output = Command::new(dir.join("postgres")).arg("--version").output();
+        output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains(&format!("(PostgreSQL) {version}.")))
     };
     let found = known.into_iter().map(PathBuf::from).find(|dir| dir.join("postgres").exists());
-    let Some(dir) = found.or_else(|| is_only_one().then(|| "/usr/bin".into())) else {
-        return Err(format!(
-            "PostgreSQL {version} isn't installed: install the package postgresql-{version}"
-        ));
-    };
-    if !rustix::process::geteuid().is_root() {
-        return Err("the agent must run as root to run PostgreSQL".to_owned());
-    }
-    User::find(USER).map(|_| dir).ok_or_else(|| format!("there is no user {USER}: create it"))
+    let found = found.or_else(|| ["/usr/bin", "/usr/local/bin"].into_iter().map(PathBuf::from).find(is_only_one));
+    found.ok_or_else(|| format!("PostgreSQL {version} isn't installed: install the package postgresql-{version}"))
 }
 
 pub struct Host {
@@ -51,6 +51,7 @@ pub struct Host {
     pub path: PathBuf,
     /// Beside it: a copy that is being made, and data that was replaced.
     pub aside: PathBuf,
+    pub snapshot: PathBuf,
     /// In memory, so that a role can change although the disk is full.
     pub run: PathBuf,
 }
@@ -58,21 +59,25 @@ pub struct Host {
 impl Host {
     /// Afterwards this process runs as the database's user.
     pub fn prepare(settings: &Settings) -> Fallible<Self> {
-        let (programs, path) = (programs(settings.version)?, settings.path.clone());
+        let (path, aside) = (settings.path.clone(), settings.aside());
         let user = User::find(USER).ok_or("the user of PostgreSQL is gone")?;
-        let distributed = distribution::make_way(settings)?;
-        let aside = PathBuf::from(format!("{}.holdfast", path.display()));
+        
         let run = Path::new(SOCKETS).join(format!("holdfast-{}", settings.port));
         // Debian's units give this directory to the user, so nothing in it is made as root.
         for (dir, mode) in [(Path::new(SOCKETS), 0o775), (&path, 0o700), (&aside, 0o700)] {
             create_for(&user, dir, mode).map_err(|error| format!("{}: {error}", dir.display()))?;
         }
+        image::enter(settings)?;
+        let programs = programs(settings.version).map_err(|why| match &settings.image {
+            Some((image, _)) => format!("the image {image} has no PostgreSQL {}", settings.version),
+            None => why,
+        })?;
         user.switch().map_err(|error| format!("can't become {USER}: {error}"))?;
         // SAFETY: numbers only. The change of user has cleared this signal.
         unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&run);
         made.map_err(|error| format!("{USER} can't create {}: {error}", run.display()))?;
-        distributed.map_or(Ok(()), |files| files.carry_over(&path))?;
+        
         Ok(Self {
             programs,
             user,
@@ -80,6 +85,7 @@ impl Host {
             port: settings.port,
             path,
             aside,
+            snapshot: settings.snapshot_dir(),
             run,
         })
     }

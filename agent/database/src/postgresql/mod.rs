@@ -1,17 +1,19 @@
-//! PostgreSQL 13 to 18, from the packages of a distribution.
+//! PostgreSQL 13 to 18, from the packages of a distribution or from an image.
 
 mod accounts;
 mod distribution;
 mod files;
 mod host;
+mod image;
 mod primary;
 mod process;
 mod session;
 mod settings;
+pub(crate) mod snapshot;
 mod standby;
 mod transfer;
 
-pub use host::programs;
+pub use host::check_host;
 
 use crate::{
     engine::{Engine, Fallible, Following, Progress, Transfer},
@@ -35,6 +37,9 @@ const START_AGAIN: Duration = Duration::from_secs(3);
 const REVIEW_EVERY: Duration = Duration::from_secs(2);
 /// A server that takes longer to stop is ended at once, and recovers at its next start.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
+/// The same after the checkpoint for a switch. Clients wait meanwhile.
+const PREPARED_STOP_WITHIN: Duration = Duration::from_secs(5);
+const OPENS_WITHIN: Duration = Duration::from_secs(5);
 /// A primary that isn't reached for this long has a problem.
 const SILENT_FOR: Duration = Duration::from_secs(10);
 
@@ -62,7 +67,12 @@ pub struct Postgresql {
 impl Postgresql {
     /// Prepares the host as root, and then makes this process one of the database's user.
     pub(crate) fn open(settings: &Settings) -> Fallible<Self> {
+        // Before a server that is taken over is stopped.
+        check_host(settings.image.is_none().then_some(settings.version))?;
+        image::fetch(settings)?;
+        let distributed = distribution::make_way(settings)?;
         let host = Host::prepare(settings)?;
+        distributed.map_or(Ok(()), |files| files.carry_over(&host.path))?;
         Ok(Self {
             dir: DataDir::open(&host)?,
             config: Config::default(),
@@ -142,13 +152,20 @@ impl Postgresql {
             self.config.is_unread = true;
         }
         // A server that has only just begun doesn't handle the signal yet.
-        if self.session.is_some() && std::mem::take(&mut self.config.is_unread) {
+        if (self.session.is_some() || self.is_closed()) && std::mem::take(&mut self.config.is_unread) {
             self.reload();
         } else if self.session.is_some() && !is_urgent {
             self.needs_restart = !self.query("select 1 from pg_settings where pending_restart")?.is_empty();
         }
         self.reviewed_at = (!self.config.is_unread).then(Instant::now);
         Ok(())
+    }
+
+    /// Whether the standby has its data, but lets nobody in. It does so while its log doesn't name all transactions that
+    /// ran, as after a crash during one with more than 64 subtransactions. Only a primary ends that.
+    fn is_closed(&self) -> bool {
+        let since = self.server.as_ref().and_then(|server| server.heard().consistent_at);
+        self.session.is_none() && since.is_some_and(|at| at.elapsed() >= OPENS_WITHIN)
     }
 
     fn reload(&self) {
@@ -165,6 +182,9 @@ impl Postgresql {
 impl Engine for Postgresql {
     fn configure(&mut self, message: &Message) {
         self.config.choose(&self.host, &message.orders.spec.settings);
+        if !message.orders.writes_snapshots && self.message.as_ref().is_none_or(|last| last.orders.writes_snapshots) {
+            snapshot::drop_interrupted(&self.host);
+        }
         (self.message, self.reviewed_at) = (Some(message.clone()), None);
     }
 
@@ -180,12 +200,18 @@ impl Engine for Postgresql {
         transfer::create(&self.host, &mut self.dir)
     }
 
+    fn restore(&mut self) -> Fallible<()> {
+        self.stop();
+        self.dir.take_download()?;
+        self.dir.replace(&self.host, Generation(0), true)
+    }
+
     fn stand_by(&mut self) -> Fallible<bool> {
         let part = if self.config.part.is_standby() { self.config.part.clone() } else { Part::Holds };
         self.run_as(part)
     }
 
-    fn hold(&mut self) -> Fallible<Option<u64>> {
+    fn hold(&mut self) -> Fallible<Option<(u64, u64)>> {
         self.final_position()
     }
 
@@ -206,19 +232,21 @@ impl Engine for Postgresql {
     }
 
     fn crash(&mut self) -> Option<String> {
-        let runs = self.server.is_some();
+        let was_led = self.server.is_some() || self.primary.is_promoted;
         self.reap();
-        self.ended.as_ref().filter(|_| runs && self.server.is_none()).map(|(_, why)| why.clone())
+        let ended = self.ended.as_ref().filter(|_| was_led && self.server.is_none()).map(|(_, why)| why.clone());
+        ended.or_else(|| self.is_stuck().then(|| "PostgreSQL has been stuck for half a minute".to_owned()))
     }
 
     fn stop(&mut self) -> Option<u64> {
-        let was_primary = std::mem::take(&mut self.primary).is_promoted;
+        let state = std::mem::take(&mut self.primary);
+        let was_primary = state.is_promoted;
         // Clients are served meanwhile, and the stop has little left to write.
-        if was_primary && let Ok(mut session) = Session::open(&self.host) {
+        if was_primary && !state.is_prepared && let Ok(mut session) = Session::open(&self.host) {
             let _slow = session.within(STOP_WITHIN / 2).query("checkpoint");
         }
         (self.session, self.config.part, self.needs_restart) = (None, Part::Holds, false);
-        self.server.take()?.stop(STOP_WITHIN);
+        self.server.take()?.stop(if state.is_prepared { PREPARED_STOP_WITHIN } else { STOP_WITHIN });
         was_primary.then(|| self.dir.control(&self.host).ok()?.stopped_at).flatten()
     }
 

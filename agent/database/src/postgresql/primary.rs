@@ -5,7 +5,7 @@ use super::{
     accounts::Accounts,
     files::position,
     name_of,
-    session::{Row, Session},
+    session::{Row, SILENT, Session},
     settings::Part,
 };
 use crate::engine::Fallible;
@@ -25,6 +25,9 @@ const NOBODY: &str = "holdfast_nobody";
 /// A checkpoint or the creation of a database may take this long.
 const WORK_WITHIN: Duration = Duration::from_secs(3_600);
 const WORK_AGAIN: Duration = Duration::from_secs(5);
+/// With the time that each attempt waits, these are half a minute.
+const KNOCK_EVERY: Duration = Duration::from_secs(4);
+const KNOCKS: u32 = 6;
 /// Each change of a standby's lag is an entry of the ledger, so a small one is reported as none.
 const LAG_STEP_MS: u64 = 4_000;
 
@@ -74,6 +77,12 @@ pub struct State {
     pub is_promoted: bool,
     pub answered_at: Option<Instant>,
     pub trouble: Option<String>,
+    /// It has written the checkpoint for a switch.
+    pub is_prepared: bool,
+    preparation: Work,
+    knocked_at: Option<Instant>,
+    /// The attempts to connect that got no answer, in a row.
+    knocks: u32,
     is_asked: bool,
     /// The password for standbys, until the ledger has one.
     secret: String,
@@ -101,18 +110,20 @@ impl Postgresql {
             (self.primary.commits_wait, self.primary.proof) = (false, Work::default());
         }
         if !self
-            .run_as(Part::Leads { confirmer: confirmer.clone(), is_promoted: self.primary.is_promoted })?
-        {
-            return Ok(None);
+            .run_as(Part::Leads { confirmer: confirmer.clone(), is_promoted: self.primary.is_promoted })? {
+            return self.promote_if_closed().map(|()| None);
         }
         if !self.primary.is_promoted {
             self.promote(&confirmer, &orders.others)?;
             return Ok(None);
         }
-        let has_accounts = self.make_accounts();
-        if orders.secret.is_empty() && !has_accounts {
-            return self.primary.trouble.clone().map_or(Ok(None), Err);
+        // The first clients need their users, but one that can't be created must not keep out the others.
+        let has_accounts = self.make_accounts() || self.primary.trouble.is_some();
+        if (orders.secret.is_empty() || lead.may_create || lead.restores.is_some()) && !has_accounts {
+            return Ok(None);
         }
+        let state = &mut self.primary;
+        state.is_prepared = lead.prepares_switch && (state.is_prepared || state.preparation.checkpoint(self.host.port));
         let rows = self.query(STANDBYS)?;
         self.fit_slots(&rows, &orders.others)?;
         if !self.primary.is_source {
@@ -124,9 +135,32 @@ impl Postgresql {
         Ok(Some(Leading {
             round: self.primary.round,
             is_source: self.primary.is_source,
+            is_prepared: self.primary.is_prepared,
             standbys: standbys(&rows, &orders.others),
             secret: if orders.secret.is_empty() { self.primary.secret.clone() } else { String::new() },
         }))
+    }
+
+    fn promote_if_closed(&mut self) -> Fallible<()> {
+        if self.is_closed() && !self.config.is_unread && !self.primary.is_asked {
+            let file = self.host.path.join("promote");
+            std::fs::write(&file, "").map_err(|error| format!("{}: {error}", file.display()))?;
+            self.server.iter().for_each(|server| server.signal(libc::SIGUSR1));
+            self.primary.is_asked = true;
+        }
+        Ok(())
+    }
+
+    /// Whether the primary lets nobody in, while a standby could take over. Attempts are counted rather than time, which
+    /// also passes while this process is paused. A refusal is an answer.
+    pub(super) fn is_stuck(&mut self) -> bool {
+        let has_successor = matches!(&self.config.part, Part::Leads { confirmer, .. } if !["", NOBODY].contains(&confirmer.as_str()));
+        let state = &mut self.primary;
+        if state.answered_at.is_some() && has_successor && state.knocked_at.is_none_or(|at| at.elapsed() >= KNOCK_EVERY) {
+            let is_silent = Session::open(&self.host).is_err_and(|why| why.starts_with(SILENT));
+            (state.knocks, state.knocked_at) = (if is_silent { state.knocks + 1 } else { 0 }, Some(Instant::now()));
+        }
+        state.knocks >= KNOCKS
     }
 
     fn promote(&mut self, confirmer: &str, others: &[NodeId]) -> Fallible<()> {

@@ -23,6 +23,8 @@ pub struct Heard {
     /// The last message about receiving records, unless they have come since.
     pub stream_error: String,
     pub percent: u32,
+    /// When a standby had replayed enough to let clients in, unless it has done that.
+    pub consistent_at: Option<Instant>,
     pub last: String,
 }
 
@@ -40,6 +42,11 @@ impl Heard {
             || line.contains("Consistent recovery state has not been yet reached")
         {
             return false;
+        }
+        if line.contains("LOG:  consistent recovery state reached") {
+            self.consistent_at = Some(Instant::now());
+        } else if line.contains("LOG:  database system is ready to accept") {
+            self.consistent_at = None;
         }
         let text = ["FATAL:  ", "PANIC:  ", ": error: ", ": fatal: "]
             .iter()

@@ -9,6 +9,8 @@ use std::{
     time::Duration,
 };
 
+/// Begins each error that isn't a message of the server.
+pub const SILENT: &str = "PostgreSQL doesn't answer";
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const MESSAGE_BYTES: u32 = 1 << 20;
 const PROTOCOL: u32 = 3 << 16;
@@ -116,7 +118,10 @@ impl Drop for Session {
 }
 
 fn silent(cause: io::Error) -> String {
-    format!("PostgreSQL doesn't answer: {}", cause.kind())
+    match cause.kind() {
+        io::ErrorKind::WouldBlock => format!("{SILENT} in time"),
+        kind => format!("{SILENT}: {kind}"),
+    }
 }
 
 fn row(body: &[u8]) -> Option<Row> {

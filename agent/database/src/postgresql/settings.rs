@@ -8,9 +8,9 @@ use super::{
     host::{Host, SOCKETS, USER},
 };
 use crate::{engine::Fallible, protocol::Message};
-use cluster_core::ledger::{OWN_SETTINGS, REPLICATION_USER};
+use cluster_core::ledger::{Lose, OWN_SETTINGS, REPLICATION_USER};
 use holdfast_common::files;
-use std::{collections::BTreeMap, fmt::Write as _, fs, net::SocketAddr, path::Path};
+use std::{collections::BTreeMap, fs, net::SocketAddr, path::Path};
 
 const DEFAULTS: [(&str, &str); 7] = [
     ("max_wal_senders", "20"),
@@ -121,8 +121,9 @@ impl Config {
     /// Returns whether a file has changed.
     pub fn write(&mut self, host: &Host, dir: &DataDir, message: Option<&Message>) -> Fallible<bool> {
         let read = |name: &str| fs::read_to_string(host.path.join(name)).unwrap_or_default();
-        let has_cleaned = dir.mark.is_some() && clean_alterations(&host.path.join("postgresql.auto.conf"))?;
-        let settings = self.settings(host, &read("postgresql.conf"));
+        let waits = message.is_none_or(|message| message.orders.spec.lose == Lose::Nothing);
+        let has_cleaned = dir.mark.is_some() && clean_alterations(&host.path.join("postgresql.auto.conf"), waits)?;
+        let settings = self.settings(host, [&read("postgresql.conf"), &read("postgresql.auto.conf")], waits);
         let secret = message.map_or("", |message| &message.orders.secret);
         let all = [
             (host.config_file(), settings),
@@ -133,7 +134,8 @@ impl Config {
         all.iter().try_fold(has_cleaned, |changed, (file, text)| Ok(replace(file, text)? || changed))
     }
 
-    fn settings(&mut self, host: &Host, of_data: &str) -> String {
+    /// `waits`: commits wait for a standby.
+    fn settings(&mut self, host: &Host, [of_data, altered]: [&str; 2], waits: bool) -> String {
         let mut text =
             "# Holdfast writes this file. Change `settings` in the workload's file instead.\n".to_owned();
         text.extend(DEFAULTS.map(|(key, value)| line(key, value)));
@@ -147,17 +149,13 @@ impl Config {
         text += &(line("lc_messages", "C")
             + &line("logging_collector", "off")
             + &line("log_destination", "stderr"));
+        text.extend(safe_settings(waits).map(|key| line(key, "on")));
         text.extend(self.accepted.iter().map(|(key, value)| line(key, value)));
         self.is_raised = false;
         for (key, _, usual) in FLOORS {
-            let of_data =
-                assignments(of_data).filter(|(found, _)| found == key).last().map(|(_, value)| value);
-            let asked = self
-                .accepted
-                .get(key)
-                .or(of_data.as_ref())
-                .and_then(|value| value.parse().ok())
-                .unwrap_or(usual);
+            let last = |text| assignments(text).filter(|(found, _)| found == key).last().map(|(_, value)| value);
+            let asked = last(altered).or_else(|| self.accepted.get(key).cloned()).or_else(|| last(of_data));
+            let asked = asked.and_then(|value| value.parse().ok()).unwrap_or(usual);
             if let Some(floor) =
                 self.floors.get(key).filter(|floor| self.part.is_standby() && **floor > asked)
             {
@@ -181,6 +179,7 @@ impl Config {
             line("restart_after_crash", "off"),
             line("recovery_target_timeline", "latest"),
             line("recovery_min_apply_delay", 0),
+            line("restore_command", ""),
             line("primary_conninfo", connection),
             line("primary_slot_name", slot),
             line("synchronous_standby_names", confirmer),
@@ -195,30 +194,34 @@ impl Config {
     }
 }
 
-/// The rules of the data directory come before those for users, and after the two that the roles need.
+/// Confirmed commits depend on these. Only the workload's file can change them, and it is checked.
+fn safe_settings(waits: bool) -> impl Iterator<Item = &'static str> {
+    ["fsync", "full_page_writes"].into_iter().chain(waits.then_some("synchronous_commit"))
+}
+
+/// The rules of the data directory come before those for users, and after those that the roles need.
 fn logins(of_data: &str, message: Option<&Message>) -> String {
-    let mut text = format!(
-        "# Holdfast writes this file. Add rules to pg_hba.conf in the data directory instead.\n\
-         local postgres {USER} peer\n\
-         host replication,postgres {REPLICATION_USER} all scram-sha-256\n\
-         {of_data}\n"
-    );
-    let hosts = message
-        .iter()
-        .flat_map(|message| &message.orders.hosts)
-        .filter_map(|host| host.parse::<SocketAddr>().ok());
-    let hosts = hosts.map(|host| format!("{}/{}", host.ip(), if host.is_ipv4() { 32 } else { 128 }));
+    let hosts: Vec<Option<SocketAddr>> = message.iter().flat_map(|message| &message.orders.hosts).map(|host| host.parse().ok()).collect();
+    let network = |host: &SocketAddr| format!("{}/{}", host.ip(), if host.is_ipv4() { 32 } else { 128 });
     let allowed = message.iter().flat_map(|message| message.orders.spec.allow.iter().cloned());
-    for network in ["samenet".to_owned()].into_iter().chain(hosts).chain(allowed) {
-        let _infallible = writeln!(text, "host all all {network} scram-sha-256");
-    }
-    text
+    let networks: Vec<String> = ["samenet".to_owned()].into_iter().chain(hosts.iter().flatten().map(network)).chain(allowed).collect();
+    let rules = |who: &str, networks: &[String]| -> String {
+        networks.iter().flat_map(|network| ["host ", who, " ", network, " scram-sha-256\n"]).collect()
+    };
+    // The address of a host that is known by its name may change.
+    let of_standbys = if hosts.contains(&None) { &["all".to_owned()] } else { &networks[..] };
+    format!(
+        "# Holdfast writes this file. Add rules to pg_hba.conf in the data directory instead.\n\
+         local replication,postgres {USER} peer\n{}{of_data}\n{}",
+        rules(&format!("replication,postgres {REPLICATION_USER}"), of_standbys),
+        rules("all all", &networks)
+    )
 }
 
 /// Takes the settings on which the roles depend out of the file of `ALTER SYSTEM`, which would win.
-fn clean_alterations(file: &Path) -> Fallible<bool> {
+fn clean_alterations(file: &Path, waits: bool) -> Fallible<bool> {
     let text = fs::read_to_string(file).unwrap_or_default();
-    let is_own = |line: &&str| assignments(line).any(|(key, _)| OWN_SETTINGS.contains(&key.as_str()));
+    let is_own = |line: &&str| assignments(line).any(|(key, _)| OWN_SETTINGS.into_iter().chain(safe_settings(waits)).any(|own| own == key));
     if !text.lines().any(|line| is_own(&line)) {
         return Ok(false);
     }
@@ -253,8 +256,8 @@ mod tests {
     fn alter_system_cannot_change_who_confirms() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("postgresql.auto.conf");
-        fs::write(&file, "work_mem = '8MB'\nsynchronous_standby_names = ''\n").unwrap();
-        assert_eq!([clean_alterations(&file), clean_alterations(&file)], [Ok(true), Ok(false)]);
+        fs::write(&file, "work_mem = '8MB'\nsynchronous_standby_names = ''\nsynchronous_commit = off\n").unwrap();
+        assert_eq!([clean_alterations(&file, true), clean_alterations(&file, true)], [Ok(true), Ok(false)]);
         assert_eq!(fs::read_to_string(file).unwrap(), "work_mem = '8MB'\n");
     }
 }

@@ -1,7 +1,7 @@
 //! The server as a standby: it follows a primary, or holds its position.
 
 use super::{Postgresql, files::position, name_of, settings::Part};
-use crate::engine::{Fallible, Following};
+use crate::engine::{Engine as _, Fallible, Following};
 use cluster_core::{database::duty::Source, ledger::REPLICATION_USER};
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,9 @@ pub struct State {
     /// The position, and since when the server has waited there.
     idle: Option<(u64, Instant)>,
     held: Option<u64>,
+    /// What the control file says of a server that can't be asked.
+    least: Option<u64>,
+    has_followed: bool,
     has_dropped_slots: bool,
     connects_since: Option<Instant>,
     pub trouble: Option<String>,
@@ -45,11 +48,21 @@ impl Postgresql {
         self.message.as_ref().map(|message| name_of(message.orders.me)).unwrap_or_default()
     }
 
-    pub(super) fn final_position(&mut self) -> Fallible<Option<u64>> {
+    pub(super) fn final_position(&mut self) -> Fallible<Option<(u64, u64)>> {
         (self.standby.trouble, self.standby.connects_since) = (None, None);
-        if !self.run_as(Part::Holds)? {
-            return Ok(None);
+        if self.run_as(Part::Holds)? {
+            return Ok(self.ask_position()?.map(|position| (position, position)));
         }
+        // Only a server that has never had a source is known to receive nothing.
+        if self.is_closed() && self.standby.has_followed {
+            self.stop();
+        } else if self.is_closed() && self.standby.least.is_none() {
+            self.standby.least = self.dir.control(&self.host)?.consistent_at;
+        }
+        Ok(self.standby.least.filter(|_| self.is_closed()).map(|least| (least, u64::MAX)))
+    }
+
+    fn ask_position(&mut self) -> Fallible<Option<u64>> {
         if self.standby.held.is_some() {
             return Ok(self.standby.held);
         }
@@ -85,6 +98,7 @@ impl Postgresql {
         let is_new = part != self.config.part;
         (self.standby.idle, self.standby.held) = (None, None);
         let answers = self.run_as(part)?;
+        self.standby.has_followed = true;
         let Some(server) = &self.server else { return Ok(Following::Starts) };
         if is_new {
             server.heard().stream_error.clear();

@@ -141,6 +141,7 @@ pub async fn workload(
         "stop" => (in_time(client.stop(&name)).await, Done::Stopped),
         "restart" => (in_time(client.restart(&name)).await, Done::Restarted),
         "move" => (in_time(client.migrate(&name, order.field("to"))).await, Done::Moved),
+        "switch" => (in_time(client.switch(&name, order.field("to"))).await, Done::Switched),
         "rollback" => match order.field("version").parse() {
             Ok(version) => (in_time(client.roll_back(&name, version)).await, Done::RolledBack),
             Err(_) => return order.unknown(),

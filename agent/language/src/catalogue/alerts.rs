@@ -112,7 +112,10 @@ pub static WITH_PATTERN: &[Translation] = translations! {
     SERVER_FAILS "数据库 {0} 在 {1} 上的服务器出现问题：{2}"
     STANDBY_BEHIND "数据库 {0} 在 {1} 上的备库落后 {2}"
     STANDBY_SILENT "数据库 {0} 在 {1} 上的备库没有跟随主库"
-    DATABASE_ADVICE "`holdfast workload show {0}` 显示各服务器的角色，`holdfast workload logs {0} --all` 显示它们的日志。"
+    DATABASE_ADVICE "`holdfast workload show {0}` 显示各服务器的角色，`holdfast workload logs {0} --index N` 显示某个服务器的日志。"
+    NO_COPY "数据库 {0} 暂不接受写入：没有服务器的 {1} 中有它的数据。请放回数据，或运行 `holdfast backup restore {0}`"
+    PRIMARY_MOVED "数据库 {0} 的主库现在位于 {1}"
+    PRIMARY_LOST "数据库 {0} 失去了主库"
 };
 
 pub static BY_ID_ONLY: &[Translation] = translations! {

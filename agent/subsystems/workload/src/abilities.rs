@@ -2,8 +2,9 @@
 
 use crate::units::{self, ADOPTED_WITHIN, Named, Place};
 use cluster_core::{
+    database::Database,
     ids::{NodeId, SessionId},
-    ledger::{Ledger, Mark, Resources},
+    ledger::{DatabaseSpec, Ledger, Resources},
     limits::{SENTENCE_BYTES, clip},
 };
 use holdfast_docker::{CgroupDriver, Engine};
@@ -126,18 +127,15 @@ async fn examine(
     }
 }
 
-/// The versions of PostgreSQL that workloads need.
-fn database_versions(ledger: &Ledger) -> BTreeSet<u32> {
-    let databases =
-        ledger.workloads.marked(Mark::Database).filter_map(|(_, workload)| workload.spec.database.as_ref());
-    databases.map(|database| database.version).collect()
+/// What the databases need of a node, each with the version that must be installed.
+fn database_versions(ledger: &Ledger) -> BTreeSet<(String, Option<u32>)> {
+    let needed = |spec: &DatabaseSpec| (spec.need(), spec.image.is_none().then_some(spec.version));
+    Database::all(ledger).map(|database| needed(database.spec)).collect()
 }
 
 /// Versions that no workload needs are left out, so that the ledger doesn't have six sentences for each node.
-async fn missing_databases(versions: BTreeSet<u32>) -> Vec<(String, String)> {
-    let missing = |version| {
-        Some((format!("postgresql:{version}"), holdfast_database::postgresql::programs(version).err()?))
-    };
+async fn missing_databases(versions: BTreeSet<(String, Option<u32>)>) -> Vec<(String, String)> {
+    let missing = |(need, version)| Some((need, holdfast_database::postgresql::check_host(version).err()?));
     tokio::task::spawn_blocking(move || versions.into_iter().filter_map(missing).collect())
         .await
         .unwrap_or_default()

@@ -1,12 +1,19 @@
 //! What the ledger knows about the data of instances, as the commands `holdfast data …` need it.
 
 use cluster_core::{
+    database::Database,
     ids::{Generation, NodeId},
-    ledger::{Driver, Ledger, NodeState, Slot, Workload, WorkloadSpec},
+    ledger::{BackupSpec, BackupStatus, DATABASE_PORT, Driver, Hook, Ledger, NodeState, Slot, Workload, WorkloadSpec},
 };
 use holdfast_backup::{Known, KnownSnapshot, Settings};
+use holdfast_database::protocol;
 use holdfast_node::Identity;
 use std::{collections::BTreeSet, path::Path};
+
+/// The program of the process that runs a hook.
+const OWN_PROGRAM: &str = "/proc/self/exe";
+const COPIED_WITHIN_MS: u64 = 24 * 3_600_000;
+const GUARDS: &str = "guards";
 
 /// The node that works on the data.
 #[derive(Clone, Copy, Debug)]
@@ -36,18 +43,9 @@ pub fn settings(
     let backup = &data.backup;
     let slot = workload.slots.get(&index);
     Some(Settings {
-        workload: spec.name.clone(),
         index,
-        cluster: ledger.cluster.as_ref().map(|cluster| cluster.id).unwrap_or_default(),
         generation,
-        node: here.name.to_owned(),
         path: data.path.clone(),
-        repository: backup.to.clone(),
-        password: backup.password.clone(),
-        keep: backup.keep,
-        keep_hourly: backup.keep_longer.hourly,
-        keep_daily: backup.keep_longer.daily,
-        keep_weekly: backup.keep_longer.weekly,
         before: backup.before.clone(),
         after: backup.after.clone(),
         user: spec.exec.user.clone(),
@@ -55,18 +53,61 @@ pub fn settings(
         group: spec.exec.group.clone().filter(|_| spec.driver == Driver::Exec),
         working_dir: spec.exec.working_dir.clone().filter(|_| spec.driver == Driver::Exec),
         env: spec.exec.env.clone(),
-        former_clusters: former_clusters(ledger),
+        
         former_stores: slot.map(|slot| former_stores(slot, &backup.to)).unwrap_or_default(),
-        lost_hosts: lost_hosts(ledger, here.node),
+        
         left: slot.map(|slot| slot.left.iter().map(|left| left.generation).collect()).unwrap_or_default(),
         discarded: slot.map(|slot| slot.discarded.clone()).unwrap_or_default(),
-        after_crash: false,
-        stop_file: None,
+        
         state_dir: Some(here.data_dir.join("data")),
         known: slot
             .filter(|_| ledger.has_level(3))
             .map(|slot| known(ledger, slot, data.may_lose_ms(), &data.path, here)),
+        ..of_store(ledger, &spec.name, backup, here)
     })
+}
+
+/// The settings for the snapshots of a database, which all of its servers share. `None` if it has none.
+#[must_use]
+pub fn of_database(database: &Database<'_>, here: Here<'_>) -> Option<Settings> {
+    let (backup, status) = (database.spec.backup.as_ref()?, &database.roles.backup);
+    let hook = |command: &str| Some(Hook { command: vec![OWN_PROGRAM.to_owned(), command.to_owned()], timeout_ms: COPIED_WITHIN_MS });
+    let port = *database.workload.spec.ports.get(DATABASE_PORT)?;
+    let server = protocol::Settings::of(database.name(), database.spec, port, &here.data_dir.join(GUARDS));
+    let former = Some(status.store.clone()).filter(|store| !store.is_empty() && *store != backup.to);
+    Some(Settings {
+        generation: database.generation(),
+        path: server.snapshot_dir().display().to_string(),
+        before: hook(protocol::COPY_COMMAND),
+        after: hook(protocol::DROP_COMMAND),
+        is_dump: true,
+        env: [(protocol::VARIABLE.to_owned(), serde_json::to_string(&server).ok()?)].into(),
+        former_stores: former.into_iter().collect(),
+        known: Some(Known { newest: newest(status), last_failed: status.error.is_some(), ..Known::default() }),
+        ..of_store(database.ledger, database.name(), backup, here)
+    })
+}
+
+fn of_store(ledger: &Ledger, name: &str, backup: &BackupSpec, here: Here<'_>) -> Settings {
+    Settings {
+        workload: name.to_owned(),
+        cluster: ledger.cluster.as_ref().map(|cluster| cluster.id).unwrap_or_default(),
+        node: here.name.to_owned(),
+        repository: backup.to.clone(),
+        password: backup.password.clone(),
+        keep: backup.keep,
+        keep_hourly: backup.keep_longer.hourly,
+        keep_daily: backup.keep_longer.daily,
+        keep_weekly: backup.keep_longer.weekly,
+        former_clusters: former_clusters(ledger),
+        lost_hosts: lost_hosts(ledger, here.node),
+        ..Settings::default()
+    }
+}
+
+fn newest(backup: &BackupStatus) -> Option<KnownSnapshot> {
+    let snapshot = backup.newest.as_ref()?;
+    Some(KnownSnapshot { id: snapshot.id.clone(), taken_at: snapshot.taken_at, store: backup.store.clone() })
 }
 
 /// The ids under which snapshots of this cluster's data may be written, beside the present one.
@@ -95,11 +136,7 @@ pub fn lost_hosts(ledger: &Ledger, me: NodeId) -> Vec<String> {
 }
 
 fn known(ledger: &Ledger, slot: &Slot, may_lose_ms: u64, path: &str, here: Here<'_>) -> Known {
-    let newest = slot.backup.as_ref().and_then(|backup| {
-        let snapshot = backup.newest.as_ref()?;
-        let (id, taken_at) = (snapshot.id.clone(), snapshot.taken_at);
-        Some(KnownSnapshot { id, taken_at, store: backup.store.clone() })
-    });
+    let newest = slot.backup.as_ref().and_then(newest);
     let data = slot.data.as_ref();
     // Voters that were lost before a recovery may have moved the instance later. Only the store knows.
     let is_sure = |generation: Generation| generation >= Generation::floor(ledger.recoveries);

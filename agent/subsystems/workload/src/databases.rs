@@ -1,16 +1,18 @@
 //! The agent's connections to the servers of databases on this host: it sends each its orders, and receives its reports.
 
+use crate::backups;
 use cluster_core::{
     database::duty::Orders,
     ids::InstanceId,
     ledger::{ServerReport, ServerState},
 };
-use holdfast_database::protocol::Message;
+use holdfast_backup::Settings;
+use holdfast_database::protocol::{DOWNLOAD, Message};
 use holdfast_guard::{
     client_files::{ClientFiles, Readiness, Status},
     guard::read_secret,
 };
-use std::{collections::BTreeMap, io, time::Duration};
+use std::{collections::BTreeMap, io, path::{Path, PathBuf}, time::Duration};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
     net::{UnixStream, unix::OwnedWriteHalf},
@@ -32,36 +34,45 @@ pub struct ServerNews {
     pub report: ServerReport,
 }
 
+/// A snapshot that the agent fetches for a server.
+pub struct Download {
+    pub order: u64,
+    pub snapshot: Option<String>,
+    pub settings: Settings,
+    pub variables: Vec<String>,
+}
+
+/// The orders, and how the last download has ended.
+type Latest = (Option<Orders>, Option<(u64, Result<(), String>)>);
+
 struct Link {
-    orders: watch::Sender<Option<Orders>>,
+    latest: watch::Sender<Latest>,
+    download: Option<(u64, AbortOnDropHandle<()>)>,
     _task: AbortOnDropHandle<()>,
 }
 
 pub struct Databases {
+    exe: PathBuf,
     links: BTreeMap<InstanceId, Link>,
     news: mpsc::Sender<ServerNews>,
 }
 
 impl Databases {
     #[must_use]
-    pub const fn new(news: mpsc::Sender<ServerNews>) -> Self {
-        Self { links: BTreeMap::new(), news }
+    pub const fn new(exe: PathBuf, news: mpsc::Sender<ServerNews>) -> Self {
+        Self { exe, links: BTreeMap::new(), news }
     }
 
-    pub fn order(&mut self, instance: InstanceId, orders: Orders) {
+    pub fn order(&mut self, instance: InstanceId, orders: Orders, download: Option<Download>) {
         let link = self.links.entry(instance).or_insert_with(|| {
-            let (orders, to_send) = watch::channel(None);
-            Link {
-                orders,
-                _task: AbortOnDropHandle::new(tokio::spawn(keep_connected(
-                    instance,
-                    to_send,
-                    self.news.clone(),
-                ))),
-            }
+            let (latest, to_send) = watch::channel((None, None));
+            let task = tokio::spawn(keep_connected(instance, to_send, self.news.clone()));
+            Link { latest, download: None, _task: AbortOnDropHandle::new(task) }
         });
-        if link.orders.borrow().as_ref() != Some(&orders) {
-            link.orders.send_replace(Some(orders));
+        link.latest.send_if_modified(|(known, _)| known.replace(orders) != *known);
+        if link.download.as_ref().map(|(order, _)| *order) != download.as_ref().map(|download| download.order) {
+            let start = |download: Download| (download.order, AbortOnDropHandle::new(tokio::spawn(fetch(self.exe.clone(), download, link.latest.clone()))));
+            link.download = download.map(start);
         }
     }
 
@@ -70,9 +81,19 @@ impl Databases {
     }
 }
 
+async fn fetch(exe: PathBuf, download: Download, latest: watch::Sender<Latest>) {
+    let Download { order, snapshot, mut settings, variables } = download;
+    let dir = Path::new(&settings.path).with_file_name(DOWNLOAD);
+    settings.path = dir.display().to_string();
+    // What an earlier order has left would be taken for this snapshot.
+    let _absent = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(dir)).await;
+    let ended = backups::restore(&exe, &settings, &variables, snapshot.as_deref()).await;
+    latest.send_modify(|(_, known)| *known = Some((order, ended)));
+}
+
 async fn keep_connected(
     instance: InstanceId,
-    mut orders: watch::Receiver<Option<Orders>>,
+    mut orders: watch::Receiver<Latest>,
     news: mpsc::Sender<ServerNews>,
 ) {
     let files = ClientFiles::of(instance);
@@ -116,10 +137,10 @@ fn note_readiness(files: &ClientFiles, report: &ServerReport) {
     }
 }
 
-async fn send(mut server: OwnedWriteHalf, orders: &mut watch::Receiver<Option<Orders>>) -> io::Result<()> {
+async fn send(mut server: OwnedWriteHalf, orders: &mut watch::Receiver<Latest>) -> io::Result<()> {
     let (mut sent, mut reading) = (None::<Message>, None);
     loop {
-        let newest = orders.borrow_and_update().clone();
+        let (newest, download) = orders.borrow_and_update().clone();
         if let Some(orders) = newest {
             let users = orders.spec.users.clone();
             let read =
@@ -130,7 +151,7 @@ async fn send(mut server: OwnedWriteHalf, orders: &mut watch::Receiver<Option<Or
                 Err(_) => None,
             };
             let passwords = passwords.or_else(|| Some(sent.as_ref()?.passwords.clone())).unwrap_or_default();
-            let message = Message { orders, passwords };
+            let message = Message { orders, passwords, download };
             if sent.as_ref() != Some(&message) {
                 server.write_all(&[serde_json::to_vec(&message)?, vec![b'\n']].concat()).await?;
                 sent = Some(message);

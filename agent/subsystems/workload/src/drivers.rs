@@ -219,13 +219,12 @@ fn database(
     host: &DriverHost,
 ) -> Result<(), String> {
     let Some(database) = &spec.database else { return Ok(()) };
+    let port = ports.get(DATABASE_PORT).copied().ok_or("it has no port")?;
     let settings = protocol::Settings {
-        workload: spec.name.clone(),
-        version: database.version,
-        path: database.path.clone().into(),
-        port: ports.get(DATABASE_PORT).copied().ok_or("it has no port")?,
         takes_over: database.from.as_ref() == Some(&guard.node),
         socket: client_files(guard.instance, spec).ok_or("/run/holdfast can't be written")?.socket(),
+        engine: host.abilities.docker.as_ref().map(|engine| engine.socket.clone()),
+        ..protocol::Settings::of(&spec.name, database, port, &host.guards)
     };
     guard.command = vec![host.exe.display().to_string(), protocol::COMMAND.to_owned()];
     guard.env.insert(
@@ -276,7 +275,7 @@ fn data_step(
 /// The variables of the agent's environment that reading and writing snapshots needs.
 #[must_use]
 pub fn store_variables(spec: &WorkloadSpec) -> Vec<String> {
-    backup_variables(spec.data.as_ref().and_then(|data| data.backup.password.as_ref()))
+    backup_variables(spec.backup().and_then(|backup| backup.password.as_ref()))
 }
 
 /// As [`store_variables`], for backups with this password.

@@ -1,22 +1,33 @@
 //! The alerts about databases with standbys.
 
-use super::{Draft, Evaluation};
+use super::{BACKUPS_MISSED, Draft, Evaluation};
 use crate::{
+    alerting::text,
     database::{
-        Database,
+        Database, Server,
         troubles::{Kind, Trouble},
     },
-    ledger::{Mark, Severity},
+    ledger::{ServerState, Severity},
     text::catalogue::alerts,
 };
 use core::time::Duration;
 
 impl Evaluation<'_> {
+    fn snapshots_of(&mut self, database: &Database<'_>) {
+        let (Some(backup), Some((primary, _))) = (&database.spec.backup, database.leading()) else { return };
+        let (status, most) = (&database.roles.backup, BACKUPS_MISSED * Duration::from_millis(backup.every_ms));
+        let changed_at = database.workload.versions.last().map(|version| version.applied_at).unwrap_or_default();
+        let since = status.newest.as_ref().map_or(changed_at, |newest| newest.taken_at).max(primary.since);
+        let key = format!("BackupOverdue/{}/0/{}", database.name(), since.0);
+        if self.held_since(key.clone(), since) >= most {
+            self.drafts.push((key, text::backup_overdue(database.name(), 0, status, most)));
+        }
+    }
+
     pub(super) fn databases(&mut self) {
         let ledger = self.view.ledger;
-        for database in
-            ledger.workloads.marked(Mark::Database).filter_map(|(_, workload)| Database::of(ledger, workload))
-        {
+        for database in Database::all(ledger) {
+            self.snapshots_of(&database);
             let workload = database.name();
             for Trouble { kind, node, text } in database.troubles() {
                 // A promotion, a restart and a short absence of a standby are over sooner.
@@ -31,7 +42,8 @@ impl Evaluation<'_> {
                 let node = node.map(|node| ledger.node_name(node));
                 let key = format!("{name}/{workload}/{}", node.as_deref().unwrap_or_default());
                 // The first copy of a new database takes as long as it takes.
-                let is_new = kind == Kind::NoStandby && database.roles.round <= 1;
+                let copies = |server: Server<'_>| server.report().is_some_and(|report| matches!(report.state, ServerState::Copies { .. }));
+                let is_new = kind == Kind::NoStandby && database.roles.round <= 1 && database.servers().any(copies);
                 if !is_new && self.holds_for(&key, Duration::from_secs(seconds), None) {
                     let labels = [("workload", Some(workload.to_owned())), ("node", node)].into_iter();
                     let labels =

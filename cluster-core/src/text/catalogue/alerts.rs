@@ -133,5 +133,8 @@ templates! {
     213 SERVER_FAILS "the server of the database {0} on {1} has a problem: {2}"
     214 STANDBY_BEHIND "the standby of the database {0} on {1} is {2} behind"
     215 STANDBY_SILENT "the standby of the database {0} on {1} doesn't follow its primary"
-    216 DATABASE_ADVICE "`holdfast workload show {0}` has the role of each server, and `holdfast workload logs {0} --all` their messages."
+    216 DATABASE_ADVICE "`holdfast workload show {0}` has the role of each server, and `holdfast workload logs {0} --index N` its messages."
+    217 NO_COPY "the database {0} accepts no writes: no server has its data in {1}. Put it there, or run `holdfast backup restore {0}`"
+    218 PRIMARY_MOVED "the database {0} has its primary on {1} now"
+    219 PRIMARY_LOST "the database {0} has lost its primary"
 }

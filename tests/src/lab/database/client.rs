@@ -1,7 +1,7 @@
 //! Inserts numbered rows, and notes which ones were confirmed. It tries every server all the time, from a place that
 //! reaches all of them, so it finds a second primary wherever that is.
 
-use super::connection::Connection;
+use super::{connection::Connection, service};
 use crate::lab::{LabError, command, wait::wait_until};
 use std::{
     collections::BTreeMap,
@@ -17,7 +17,8 @@ use std::{
 
 pub const TABLE: &str = "create table numbers (n bigint); alter table numbers owner to lab";
 const WRITE_EVERY: Duration = Duration::from_millis(20);
-const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
+const ANSWERS_WITHIN: Duration = Duration::from_millis(1_200);
+const RECONNECTS_WITHIN: Duration = Duration::from_secs(2);
 /// Each promotion begins a timeline.
 const TIMELINE: &str = "substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)";
 
@@ -37,7 +38,7 @@ struct Shared {
     next: AtomicU64,
     has_ended: AtomicBool,
     rows: Mutex<Vec<Row>>,
-    /// The times of transactions that failed, and failed again at once on a new connection.
+    /// When transactions failed, and failed again on a connection that was made within `RECONNECTS_WITHIN`.
     failed_twice: Mutex<Vec<(SocketAddr, Instant)>>,
 }
 
@@ -143,11 +144,17 @@ impl Shared {
     fn write_to(&self, server: SocketAddr) {
         let mut connection = None;
         while !self.has_ended.load(Ordering::Relaxed) {
-            if self.write(server, &mut connection).or_else(|| self.write(server, &mut connection)).is_none() {
+            if self.write(server, &mut connection).is_none() && server == service() && self.retry(server, &mut connection).is_none() {
                 self.failed_twice.lock().expect("no holder panics").push((server, Instant::now()));
             }
             thread::sleep(WRITE_EVERY);
         }
+    }
+
+    fn retry(&self, server: SocketAddr, kept: &mut Option<Connection>) -> Option<()> {
+        let connect = || Connection::open(server, ANSWERS_WITHIN).map_err(|error| error.to_string());
+        *kept = Some(wait_until("a connection", RECONNECTS_WITHIN, connect).ok()?);
+        self.write(server, kept)
     }
 
     fn write(&self, server: SocketAddr, kept: &mut Option<Connection>) -> Option<()> {

@@ -291,12 +291,21 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "database-care",
-        about: "a database is taken over, gets new settings, is rebuilt, drained, promoted with a loss, and given back",
+        about: "a database is taken over, gets new settings, is rebuilt, drained, promoted with a loss, restored, and given back",
         short: 1,
         usual: 1,
         namespaces: true,
         peer: Some("pg_basebackup"),
         run: databases::care::run,
+    },
+    Scenario {
+        name: "database-image",
+        about: "a database from a container image is backed up, and loses its primary",
+        short: 1,
+        usual: 3,
+        namespaces: true,
+        peer: Some("dockerd"),
+        run: databases::image::run,
     },
     Scenario {
         name: "versus-patroni",

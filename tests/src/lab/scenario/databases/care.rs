@@ -27,6 +27,8 @@ fn life(lab: &mut Lab, report: &mut Report) -> Result<(), LabError> {
     TRIALS.into_iter().try_for_each(|trial| try_out(lab, &client, report, trial))?;
     drop(client);
     report.add(accept_loss(lab)?);
+    report.add(restore(lab)?);
+    report.add(apply_again(lab)?);
     report.add(give_back(lab)?);
     Ok(())
 }
@@ -144,13 +146,46 @@ fn accept_loss(lab: &mut Lab) -> Result<Run, LabError> {
     Ok(run)
 }
 
+/// A standby writes the snapshot, and all servers go back to it.
+fn restore(lab: &Lab) -> Result<Run, LabError> {
+    let (mut run, store) = (Run::new("back up and restore"), lab.directory().join("store"));
+    fs::create_dir(&store).map_err(LabError::io("make a store"))?;
+    lab.apply_database(&format!("{FROM}backup.to = {store:?}"))?;
+    let roles = lab.until_whole()?;
+    lab.ask(0, &["backup", "now", "db"])?;
+    let listed = lab.ask(0, &["backup", "list", "db"])?;
+    run.check(listed.contains(&format!(" {}\n", lab.hosts[roles.other].name)), || format!("{roles:?}: {listed}"));
+    let id = listed.lines().nth(1).and_then(|line| line.split(' ').next()).unwrap_or_default();
+    lab.sql(roles.primary, "drop table old")?;
+    lab.ask(0, &["backup", "restore", "db", "--snapshot", id, "--yes"])?;
+    let now = lab.until_whole()?;
+    for host in [now.primary, now.confirming, now.other] {
+        let found = lab.sql(host, "select text from old")?;
+        run.check(found == ["from before"], || format!("a server has {found:?}"));
+    }
+    Ok(run)
+}
+
+fn delete(lab: &Lab) -> Result<(), LabError> {
+    lab.ask(0, &["workload", "delete", "db", "--yes"])?;
+    wait_until("the workload to be gone", WHOLE_WITHIN, || lab.database(0).map_or(Ok(()), |state| Err(format!("{state:?}"))))
+}
+
+/// With fewer servers it goes on with the data of its last primary.
+fn apply_again(lab: &Lab) -> Result<Run, LabError> {
+    let (mut run, roles) = (Run::new("delete and apply again"), lab.until_whole()?);
+    delete(lab)?;
+    lab.apply_database("replicas = 1")?;
+    let now = lab.until_whole()?;
+    let found = lab.sql(now.primary, "select text from old")?;
+    run.check(now.primary == roles.primary && found == ["from before"], || format!("{now:?} has {found:?}"));
+    Ok(run)
+}
+
 /// After the workload is deleted, the directory of its last primary is an ordinary database.
 fn give_back(lab: &Lab) -> Result<Run, LabError> {
     let (mut run, roles) = (Run::new("give back"), lab.until_whole()?);
-    lab.ask(0, &["workload", "delete", "db", "--yes"])?;
-    wait_until("all servers to end", WHOLE_WITHIN, || {
-        postmasters(lab).into_iter().flatten().next().map_or(Ok(()), |pid| Err(pid.to_string()))
-    })?;
+    delete(lab)?;
     let said = alone(
         lab,
         roles.primary,

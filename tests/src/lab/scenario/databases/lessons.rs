@@ -12,12 +12,13 @@ use crate::lab::{
 };
 use std::{thread::sleep, time::Duration};
 
-const LESSONS: [(&str, Trial); 5] = [
+const LESSONS: [(&str, Trial); 6] = [
     ("cancelled commit", cancelled_commit),
     ("stuck primary", stuck_primary),
     ("standby stops following", standby_stops_following),
     ("stop hangs", stop_hangs),
     ("slot is limited", slot_is_limited),
+    ("many subtransactions", many_subtransactions),
 ];
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
@@ -113,4 +114,22 @@ fn slot_is_limited(lab: &mut Lab, client: &Client, roles: Roles, run: &mut Run) 
         "no new copy was made".to_owned()
     });
     Ok(())
+}
+
+/// All hosts lose power during a transaction with many subtransactions. No standby lets anybody in then.
+fn many_subtransactions(lab: &mut Lab, _: &Client, roles: Roles, _: &mut Run) -> Result<(), LabError> {
+    let hub = lab.hub();
+    let begin = || {
+        command::move_thread(&hub).map_err(std::io::Error::other)?;
+        let mut connection = Connection::open(server(roles.primary), WHOLE_WITHIN)?;
+        connection.query(&format!("begin; {}", "savepoint one; insert into numbers values (-2);".repeat(200)))?;
+        Ok(connection)
+    };
+    let open: std::io::Result<Connection> = std::thread::scope(|scope| scope.spawn(begin).join().expect("it doesn't panic"));
+    let _open = open.map_err(LabError::io("begin a transaction"))?;
+    for host in [roles.primary, roles.confirming, roles.other] {
+        lab.sql(host, "checkpoint")?;
+        sleep(Duration::from_millis(500));
+    }
+    (0..lab.hosts.len()).try_for_each(|host| lab.power_off(host))
 }

@@ -2,16 +2,19 @@
 
 pub mod care;
 pub mod faults;
+pub mod image;
 pub mod lessons;
 pub mod times;
 pub mod versus;
 
-use super::{Plan, SETTLES, in_empty_lab};
+use super::{Plan, in_empty_lab};
 use crate::lab::{
     Lab, LabError,
     database::{Roles, WHOLE_WITHIN, client::Client, service},
     report::{Report, Run},
+    wait::wait_until,
 };
+use std::time::Duration;
 
 /// One thing that happens to a database that is whole.
 type Trial = fn(&mut Lab, &Client, Roles, &mut Run) -> Result<(), LabError>;
@@ -63,10 +66,16 @@ fn mend(lab: &mut Lab, client: &Client) -> Result<Roles, LabError> {
             lab.power_on(host)?;
         }
     }
-    for host in 0..lab.hosts.len() {
-        lab.wait_until_back(host, &lab.hosts[host].name, SETTLES)?;
-    }
-    lab.until_healthy(WHOLE_WITHIN)?;
+    wait_until("the cluster to be healthy", WHOLE_WITHIN, || {
+        // Asking takes processor time from the servers.
+        std::thread::sleep(Duration::from_millis(200));
+        let status = lab.status(0)?;
+        for node in status.nodes.iter().filter(|node| node.scheduling == "quarantined") {
+            lab.ask(0, &["node", "undrain", &node.name]).map_err(|error| error.to_string())?;
+        }
+        let is_healthy = status.consistent && status.in_state("alive") == lab.hosts.len() && status.health == "healthy";
+        if is_healthy { Ok(()) } else { Err(status.brief()) }
+    })?;
     client.until_it_writes(Some(service()), WHOLE_WITHIN)?;
     lab.until_whole()
 }

@@ -1,0 +1,51 @@
+//! A database from a container image, on hosts that have no PostgreSQL.
+
+use super::{print_story, try_out};
+use crate::lab::{
+    Lab, LabError, command,
+    database::{WHOLE_WITHIN, installation, server},
+    engine::Engine,
+    report::Report,
+    scenario::{in_empty_lab, of},
+};
+use std::{fs, process::Command};
+
+/// Packs this machine's installation `$0`, with its libraries, into the archive `$1`.
+const PACK: &str = "libraries=$(ldd /bin/sh $0/bin/* $0/lib/libpqwalreceiver.so | grep -o '/[^ ]* (0x' | cut -d' ' -f1 | sort -u); \
+                    tar -chf $1 --exclude=bitcode --exclude='llvmjit*' --exclude=man --exclude=localtime $0 /usr/share/postgresql \
+                    /usr/share/zoneinfo/UTC /usr/share/zoneinfo/Etc /usr/lib/locale/C.utf8 /bin/sh $libraries";
+
+pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
+    in_empty_lab(of(3), |lab| {
+        lab.install_postgresql()?;
+        let engine = start_engine(lab)?;
+        let store = lab.directory().join("store");
+        fs::create_dir(&store).map_err(LabError::io("make a store"))?;
+        for host in &mut lab.hosts {
+            host.replace_directory("/usr/lib/postgresql")?;
+            host.set_variable("DOCKER_HOST", &format!("unix://{}", engine.socket().display()));
+        }
+        lab.found()?;
+        lab.apply_database(&format!("image = \"lab/postgres:1\"\nbackup.to = {store:?}"))?;
+        let mut story = || {
+            let client = lab.open_database()?;
+            lab.ask(0, &["backup", "now", "db"])?;
+            (0..count).try_for_each(|_| {
+                try_out(lab, &client, report, ("primary cut", |lab, client, roles, _| {
+                    lab.net().silence(roles.primary)?;
+                    client.until_it_writes(Some(server(roles.confirming)), WHOLE_WITHIN).map(drop)
+                }))
+            })
+        };
+        story().inspect_err(|_| print_story(lab))
+    })
+}
+
+fn start_engine(lab: &Lab) -> Result<Engine, LabError> {
+    let (engine, archive) = (Engine::start(lab.directory(), &lab.hub())?, lab.directory().join("postgres.tar"));
+    let mut pack = Command::new("sh");
+    pack.args(["-c", PACK]).arg(installation()?.0).arg(&archive);
+    command::output(pack, None, WHOLE_WITHIN)?;
+    engine.docker(&["import", &archive.to_string_lossy(), "lab/postgres:1"])?;
+    Ok(engine)
+}
