@@ -1,7 +1,6 @@
 //! The `holdfast` binary: passes the command line to `cli`, with the entry points of the processes that only the binary
 //! starts.
 
-use holdfast_database::protocol as database;
 use holdfast::{
     demo, join,
     run::{self, AgentError, End},
@@ -13,6 +12,7 @@ use holdfast_common::{
     start_note::{self, Note},
 };
 use holdfast_config::AgentConfig;
+use holdfast_database::protocol as database;
 use holdfast_drill::freezer;
 use holdfast_node::threads::{LAST_CALLS, Threads};
 use std::{
@@ -40,7 +40,9 @@ fn main() -> ExitCode {
         "docker-client" => return holdfast_docker::run(),
         "docker-prepare" => return holdfast_docker::prepare(),
         "data" => return holdfast_backup::main(word(2)),
-        database::COMMAND | database::COPY_COMMAND | database::DROP_COMMAND => return holdfast_database::main(word(1)),
+        database::COMMAND | database::COPY_COMMAND | database::DROP_COMMAND => {
+            return holdfast_database::main(word(1));
+        }
         holdfast_guard::guard::check::COMMAND => return holdfast_guard::guard::check::main(),
         freezer::COMMAND => return freezer::main(word(2)),
         holdfast_guard::address::protocol::COMMAND => {

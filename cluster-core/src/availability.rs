@@ -180,10 +180,16 @@ impl<'a> Outages<'a> {
         }
         for database in Database::all(ledger) {
             let (key, known) = (Key::Workload(database.name()), &database.roles.outages);
-            let outage = |(from, to): &(WallTime, Option<WallTime>)| Outage { span: Span::new(*from, to.unwrap_or(now)), closed: false };
+            let outage = |(from, to): &(WallTime, Option<WallTime>)| Outage {
+                span: Span::new(*from, to.unwrap_or(now)),
+                closed: false,
+            };
             outages.insert(key, known.spans.iter().map(outage).collect());
             let (failures, down_ms) = known.folded;
-            folded.insert(key, Totals { failures, down_ms, repairs: failures, repair_ms: down_ms, observed_ms: 0 });
+            folded.insert(
+                key,
+                Totals { failures, down_ms, repairs: failures, repair_ms: down_ms, observed_ms: 0 },
+            );
         }
         Self { outages, folded }
     }

@@ -30,7 +30,10 @@ pub async fn list(
 ) -> Result<v1::ListBackupsResponse, Status> {
     let v1::ListBackupsRequest { name, index } = request;
     let me = api.backend.identity.node;
-    let node = match api.backend.read(|ledger| Database::named(ledger, &name).map(|database| database.restoring_server())) {
+    let node = match api
+        .backend
+        .read(|ledger| Database::named(ledger, &name).map(|database| database.restoring_server()))
+    {
         Some(server) => server,
         None => placed_on(api, &name, index)?,
     };
@@ -44,8 +47,10 @@ pub async fn list(
     let found = api.backend.read(|ledger| {
         let workload = ledger.workloads.get(&name)?;
         let here = Here::from(&api.backend.identity);
-        let of_database = Database::of(ledger, workload).and_then(|database| data::of_database(&database, here));
-        let settings = of_database.or_else(|| data::settings(ledger, workload, &workload.spec, index, Generation(0), here))?;
+        let of_database =
+            Database::of(ledger, workload).and_then(|database| data::of_database(&database, here));
+        let settings = of_database
+            .or_else(|| data::settings(ledger, workload, &workload.spec, index, Generation(0), here))?;
         Some((settings, drivers::store_variables(&workload.spec)))
     });
     let (settings, variables) = found.ok_or_else(|| {

@@ -119,7 +119,9 @@ async fn wait(client: &CliClient, mut workload: Workload, index: u32) -> Result<
         let name = or_dash(&workload.name);
         let failed = |why: &str| CliError::Failed(format!("{name} has no new snapshot: {why}"));
         let is_database = workload.database.is_some();
-        let Some(instance) = workload.instances.iter().find(|instance| is_database || instance.index == index) else {
+        let Some(instance) =
+            workload.instances.iter().find(|instance| is_database || instance.index == index)
+        else {
             return Err(failed("the instance was removed"));
         };
         if instance.backup_ordered_at.is_none() {

@@ -67,7 +67,9 @@ pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -
         return Ok(0);
     }
     if workload.database.is_some() {
-        return super::workload_database::await_restore(session, client, &workload.name, &which).await.map(|()| 0);
+        return super::workload_database::await_restore(session, client, &workload.name, &which)
+            .await
+            .map(|()| 0);
     }
     let (before, ordered_at) = (generation(&workload, index), Instant::now());
     let mut has_begun = false;

@@ -197,9 +197,7 @@ fn as_in_files(name: &str, value: Value) -> (String, Value) {
         return (key.to_owned(), duration(ms).into());
     }
     let value = match (key.as_str(), value.as_u64()) {
-        (key, Some(0)) if key.starts_with("resources.") || key.contains(".backup.keep.") => {
-            Value::Null
-        }
+        (key, Some(0)) if key.starts_with("resources.") || key.contains(".backup.keep.") => Value::Null,
         ("resources.cpu", Some(millis)) => {
             (f64::from(u32::try_from(millis).unwrap_or(u32::MAX)) / 1_000.0).into()
         }

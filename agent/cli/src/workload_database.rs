@@ -102,12 +102,18 @@ pub async fn promote(session: &Session, client: &CliClient, args: PromoteArgs) -
     session.changed(&done, PlanAction::Update, |workload| has_primary(workload) + kept)
 }
 
-pub async fn await_restore(session: &Session, client: &CliClient, name: &str, which: &str) -> Result<(), CliError> {
+pub async fn await_restore(
+    session: &Session,
+    client: &CliClient,
+    name: &str,
+    which: &str,
+) -> Result<(), CliError> {
     let done = wait(client, name, |now| now.restoring_on.is_none()).await?;
     if let Some(why) = done.database.as_ref().and_then(|database| database.restore_error.as_ref()) {
         return Err(CliError::Failed(format!("{} keeps its data: {}", or_dash(name), or_dash(why))));
     }
-    let rest = format!("It has the data of {which}. Each server keeps the replaced data beside its directory.\n");
+    let rest =
+        format!("It has the data of {which}. Each server keeps the replaced data beside its directory.\n");
     session.answer(&done, |workload| has_primary(workload) + &rest)
 }
 
@@ -129,7 +135,9 @@ async fn wait(
         if is_done(&now) {
             return Ok(workload);
         }
-        let downloads = now.servers.iter().any(|server| Some(&server.node) == now.restoring_on.as_ref() && server.role() != ServerRole::Absent);
+        let downloads = now.servers.iter().any(|server| {
+            Some(&server.node) == now.restoring_on.as_ref() && server.role() != ServerRole::Absent
+        });
         let copies = downloads || now.servers.iter().any(|server| server.role() == ServerRole::Copying);
         if now.servers != seen.servers || copies {
             (seen, since) = (now, Instant::now());
@@ -155,7 +163,11 @@ pub fn role_on(database: &Database, node: &str) -> Option<String> {
 pub fn describe(spec: &PostgresqlSpec, lines: &mut Vec<(&str, String)>) {
     lines.push(("Database", format!("PostgreSQL {} in {}", spec.version, or_dash(&spec.path))));
     lines.extend(spec.image.iter().map(|image| ("Image", or_dash(image))));
-    lines.extend(spec.backup.iter().map(|backup| ("Snapshots", format!("every {} to {}", span(backup.every_ms), or_dash(&backup.to)))));
+    lines.extend(
+        spec.backup.iter().map(|backup| {
+            ("Snapshots", format!("every {} to {}", span(backup.every_ms), or_dash(&backup.to)))
+        }),
+    );
     let commits = match (spec.lose(), spec.strict) {
         (DatabaseLoss::Seconds, _) => "wait for no standby; a lost primary may lose the last seconds",
         (_, true) => "wait for a standby, also while there is none",

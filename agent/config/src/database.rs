@@ -96,7 +96,9 @@ pub(super) fn complete(spec: &mut WorkloadSpec, workload: &Section<'_>, mistakes
         allow: mistakes.or_default(allow(&table)),
         settings: BTreeMap::new(),
         image: mistakes.or_default(image(&table)),
-        backup: mistakes.table(&table, "backup", &["every", "keep", "to", "password"]).map(|backup| super::hooks::backup(&backup, mistakes)),
+        backup: mistakes
+            .table(&table, "backup", &["every", "keep", "to", "password"])
+            .map(|backup| super::hooks::backup(&backup, mistakes)),
     };
     if database.strict && (database.lose == Lose::Seconds || spec.replicas == 1) {
         mistakes.add(table.bad(
@@ -121,7 +123,9 @@ fn path(table: &Section<'_>) -> Result<Option<String>, FileError> {
 
 fn image(table: &Section<'_>) -> Result<Option<String>, FileError> {
     match table.text("image")? {
-        Some(name) if !DatabaseSpec::is_image(&name) => Err(table.bad("image", "write the name of an image, like \"postgres:17\"")),
+        Some(name) if !DatabaseSpec::is_image(&name) => {
+            Err(table.bad("image", "write the name of an image, like \"postgres:17\""))
+        }
         image => Ok(image),
     }
 }
@@ -228,7 +232,10 @@ mod tests {
             ("version = 12", "13"),
             ("version = 15\nsettings.synchronous_commit = false", "write lose = \"seconds\" instead"),
             ("version = 15\nsettings.synchronous_standby_names = '*'", "Holdfast sets this itself"),
-            ("version = 15\nsettings.synchronous_commit = 'remote_write'", "write lose = \"seconds\" instead"),
+            (
+                "version = 15\nsettings.synchronous_commit = 'remote_write'",
+                "write lose = \"seconds\" instead",
+            ),
             ("version = 15\nsettings.fsync = 'of'", "would damage the data"),
             ("version = 15\nimage = '--privileged'", "the name of an image"),
             ("version = 15\nbackup.every = '1h'", "a directory that all nodes can reach"),

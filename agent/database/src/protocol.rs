@@ -4,7 +4,10 @@
 
 use cluster_core::{database::duty::Orders, ledger::DatabaseSpec};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, path::{Path, PathBuf}};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 pub const COMMAND: &str = "database-server";
 /// The hooks of a snapshot: one copies the database into `Settings::snapshot_dir`, and one removes the copy.

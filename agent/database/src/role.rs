@@ -112,7 +112,11 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
         self.is_changing = false;
         let state = match &duty {
             _ if self.running.is_some() => self.transfer(),
-            Duty::Wait | Duty::Hold { .. } if self.switched_at.is_some_and(|at| at.elapsed() < STAYS_DOWN) => Ok(self.report.state.clone()),
+            Duty::Wait | Duty::Hold { .. }
+                if self.switched_at.is_some_and(|at| at.elapsed() < STAYS_DOWN) =>
+            {
+                Ok(self.report.state.clone())
+            }
             Duty::Wait => self.wait(),
             Duty::Hold { after } => self.hold(*after),
             Duty::Lead(lead) => self.lead(lead),
@@ -183,7 +187,8 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
 
     fn hold(&mut self, after: Generation) -> Fallible<ServerState> {
         self.ended = self.ended.max(after);
-        let position = if self.has_own_data() { self.engine.hold()?.map(|(least, _)| least) } else { Some(0) };
+        let position =
+            if self.has_own_data() { self.engine.hold()?.map(|(least, _)| least) } else { Some(0) };
         self.is_changing = position.is_none();
         Ok(position.map_or(ServerState::Starting, |position| ServerState::Holds { after, position }))
     }
@@ -209,8 +214,9 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
         }
         self.engine.mark(lead.generation)?;
         let Some(leading) = self.engine.lead(lead)? else { return Ok(self.report.state.clone()) };
-        self.is_changing =
-            leading.round != lead.round || lead.prepares_switch || leading.standbys.values().any(|standby| !standby.streams);
+        self.is_changing = leading.round != lead.round
+            || lead.prepares_switch
+            || leading.standbys.values().any(|standby| !standby.streams);
         Ok(ServerState::Leads { generation: lead.generation, leading })
     }
 

@@ -34,7 +34,9 @@ impl WantedAddress {
     pub fn all(ledger: &Ledger, workload: &Workload, me: NodeId) -> Vec<Self> {
         let database = Database::of(ledger, workload);
         let primary = database.and_then(|database| database.leading()).map(|(primary, _)| primary);
-        let role = primary.filter(|primary| primary.node == me).map(|primary| (primary.instance, primary.generation, primary.epoch));
+        let role = primary
+            .filter(|primary| primary.node == me)
+            .map(|primary| (primary.instance, primary.generation, primary.epoch));
         if let Some(database) = database.filter(|_| role.is_none()) {
             return Self::left_by(&database, me);
         }
@@ -59,10 +61,19 @@ impl WantedAddress {
     /// A former primary keeps an address until the next one has it. Meanwhile clients are refused, and try again at once.
     /// Without any answer they would wait for a second.
     fn left_by(database: &Database<'_>, me: NodeId) -> Vec<Self> {
-        let Some((server, node)) = database.server(me).zip(database.ledger.nodes.get(&me)) else { return Vec::new() };
+        let Some((server, node)) = database.server(me).zip(database.ledger.nodes.get(&me)) else {
+            return Vec::new();
+        };
         let role = Some((server.placement.instance, server.placement.generation, node.epoch));
-        let is_only_here = |address: &&AddressSpec| node.epoch.is_short() && database.workload.address_holders(address.ip).into_iter().eq([me]);
-        let left = |address: &AddressSpec| Self { address: address.clone(), standing: Standing::Leaving, predecessors: BTreeSet::new(), role };
+        let is_only_here = |address: &&AddressSpec| {
+            node.epoch.is_short() && database.workload.address_holders(address.ip).into_iter().eq([me])
+        };
+        let left = |address: &AddressSpec| Self {
+            address: address.clone(),
+            standing: Standing::Leaving,
+            predecessors: BTreeSet::new(),
+            role,
+        };
         database.workload.spec.addresses.iter().filter(is_only_here).map(left).collect()
     }
 }
@@ -106,7 +117,9 @@ impl Instances {
             }
             let is_probed = address.is_probed();
             let standing = match standing {
-                _ if self.servers.has_stepped_down(instance) || *standing == Standing::Leaving => Standing::Leaving,
+                _ if self.servers.has_stepped_down(instance) || *standing == Standing::Leaving => {
+                    Standing::Leaving
+                }
                 // A singleton may listen on its address, and closes its connections from it.
                 Standing::Sole => Standing::Sole,
                 _ if self.serves(instance) => *standing,

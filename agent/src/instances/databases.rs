@@ -7,7 +7,12 @@ use cluster_core::{
     ledger::{Ledger, Report, ServerReport, ServerState},
     time::{Instant, WallTime},
 };
-use holdfast_workload::{backups::Data, data::{self, Here}, databases::{Databases, Download, ServerNews}, drivers};
+use holdfast_workload::{
+    backups::Data,
+    data::{self, Here},
+    databases::{Databases, Download, ServerNews},
+    drivers,
+};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A report that the ledger doesn't show by then is sent again.
@@ -47,14 +52,22 @@ impl Instances {
             else {
                 continue;
             };
-            let (orders, store) = (database.orders(me, *instance), data::of_database(&database, Here::from(&self.identity)));
+            let (orders, store) =
+                (database.orders(me, *instance), data::of_database(&database, Here::from(&self.identity)));
             let variables = || drivers::store_variables(&database.workload.spec);
-            if let Some((settings, backup)) = store.clone().zip(database.spec.backup.as_ref()).filter(|_| orders.writes_snapshots) {
+            if let Some((settings, backup)) =
+                store.clone().zip(database.spec.backup.as_ref()).filter(|_| orders.writes_snapshots)
+            {
                 let every = Duration::from_millis(backup.every_ms);
-                let data = Data { settings, variables: variables(), every, restored: false, reports_start: false };
+                let data =
+                    Data { settings, variables: variables(), every, restored: false, reports_start: false };
                 self.servers.snapshots.insert(*instance, (data, database.roles.backup.ordered_at));
             }
-            let restore = database.roles.restore.as_ref().filter(|restore| restore.node == me && !matches!(restore.download, Some(Err(_))));
+            let restore = database
+                .roles
+                .restore
+                .as_ref()
+                .filter(|restore| restore.node == me && !matches!(restore.download, Some(Err(_))));
             let download = restore.zip(store).map(|(restore, settings)| Download {
                 order: restore.order,
                 snapshot: restore.snapshot.clone(),

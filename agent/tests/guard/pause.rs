@@ -94,3 +94,31 @@ async fn a_workload_without_a_lease_runs_until_it_is_stopped() {
     rig.supervisor.stop(spec.instance, Duration::from_millis(50)).unwrap();
     assert_eq!(rig.ended().await, killed(Cause::Stopped));
 }
+
+/// As the server of a database does when it becomes the primary.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_workload_is_bound_to_a_lease_only_once_it_has_asked_for_it() {
+    let mut rig = Rig::new();
+    let (go, answer) = (rig.dir.path().join("go"), rig.dir.path().join("answer"));
+    let request: String = EPOCH
+        .0
+        .to_le_bytes()
+        .iter()
+        .flat_map(|byte| format!("\\{byte:03o}").into_bytes())
+        .map(char::from)
+        .collect();
+    let script = format!(
+        "until [ -e {go:?} ]; do sleep 0.02; done; printf '{request}' >&0; head -c 8 > {answer:?}; sleep 60"
+    );
+    let spec =
+        GuardSpec { epoch: LeaseEpoch::NONE, asks_for_lease: true, ..rig.spec(&["/bin/sh", "-c", &script]) };
+    rig.run(&spec).await;
+    tokio::time::sleep(LEASE + Duration::from_millis(200)).await;
+    assert!(!alive(&spec).is_empty(), "it needs no lease yet");
+    let renewer = rig.renew();
+    std::fs::write(go, "").unwrap();
+    until("the answer", || std::fs::read(&answer).is_ok_and(|bytes| bytes == EPOCH.0.to_le_bytes())).await;
+    drop(renewer);
+    assert_eq!(rig.ended().await, killed(Cause::Deadline));
+    assert_eq!(alive(&spec), vec![]);
+}

@@ -62,6 +62,8 @@ pub fn commands() -> Vec<Command> {
     commands.extend(with_ids().map(|body| command(3, 0, 130_000, body)));
     let own_terms = own_terms(commands.len() as u64 + 1);
     commands.extend(own_terms.into_iter().map(|body| command(3, 0, 140_000, body)));
+    let database = super::level_3_database::entries(commands.len() as u64 + 1);
+    commands.extend(database.into_iter().map(|body| command(3, 0, 150_000, body)));
     commands
 }
 

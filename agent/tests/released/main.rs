@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
 mod level_3;
+mod level_3_database;
 
 use cluster_core::{ids::LogId, ledger::Ledger};
 use holdfast_common::ports::free_ports;

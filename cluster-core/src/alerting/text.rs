@@ -39,7 +39,8 @@ pub(super) fn node(
     failure: &Failure,
 ) -> Draft {
     let lost: Vec<&Failure> = consequences(ledger, id).map(|(_, failure)| failure).collect();
-    let databases = Database::all(ledger).filter_map(|database| database.after_loss_of(node, failure.last_seen_at));
+    let databases =
+        Database::all(ledger).filter_map(|database| database.after_loss_of(node, failure.last_seen_at));
     let items: Vec<Text> = databases.chain(lost.iter().map(|failure| outcome(ledger, failure))).collect();
     let went = if items.is_empty() { alerts::NOTHING_MOVED.text() } else { first_items(&CLAUSES, &items) };
     let summary = match (rule, cause(failure)) {

@@ -14,8 +14,8 @@ pub mod troubles;
 use crate::{
     ids::{Generation, NodeId},
     ledger::{
-        Confirming, DatabaseSpec, InstanceState, Leading, Ledger, Mark, Placement, Primary, Roles, ServerReport,
-        ServerState, Workload,
+        Confirming, DatabaseSpec, InstanceState, Leading, Ledger, Mark, Placement, Primary, Roles,
+        ServerReport, ServerState, Workload,
     },
 };
 

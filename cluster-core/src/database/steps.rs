@@ -3,7 +3,10 @@
 use super::{Database, succession::Held};
 use crate::{
     ids::NodeId,
-    ledger::{AgentState, Confirming, Lose, Loss, MOVE_AFTER, NodeState, Primary, RoleChange, ServerState, Slot, Switch},
+    ledger::{
+        AgentState, Confirming, Lose, Loss, MOVE_AFTER, NodeState, Primary, RoleChange, ServerState, Slot,
+        Switch,
+    },
     recovery::{
         Heard, LiveView,
         placement::{is_candidate, needs},
@@ -121,20 +124,25 @@ impl Database<'_> {
         })
     }
 
+    /// Whether the standby has lost the primary, and the primary hasn't noticed. Then it has crashed or is stuck, and this
+    /// standby must stay the one that may take over.
+    fn misses_primary(&self, node: NodeId) -> bool {
+        let state = self.server(node).and_then(|server| server.report()).map(|report| &report.state);
+        let seen = self.leading().and_then(|(_, leading)| leading.standbys.get(&node));
+        matches!(state, Some(ServerState::Follows { streams: false, .. }))
+            && seen.is_some_and(|standby| standby.streams)
+            && self.ledger.is_back(node)
+    }
+
     fn confirmation(&self) -> Option<Step> {
         let (present, round) = (self.roles.confirming.node(), self.roles.round);
         let node = self.best_standby().filter(|_| self.spec.lose == Lose::Nothing);
         let change = RoleChange::ConfirmerChosen { round, node };
-        if node == present {
+        if node == present || present.is_some_and(|present| self.misses_primary(present)) {
             return None;
         }
         if node.is_some() || self.spec.lose == Lose::Seconds {
-            // If the primary has ended, the standby says so first. It must stay the one that may take over.
-            let doubts_primary = |present: NodeId| {
-                let follows = self.server(present).and_then(|server| server.report()).map(|report| &report.state);
-                matches!(follows, Some(ServerState::Follows { streams: false, .. })) && self.ledger.is_back(present)
-            };
-            return Some(if present.is_some_and(doubts_primary) { after(REPORTS_WITHIN, change) } else { now(change) });
+            return Some(now(change));
         }
         let is_planned = present.is_some_and(|present| {
             let ends = self.server(present).is_some_and(|server| server.placement.evicted.is_some());
@@ -161,7 +169,10 @@ impl Database<'_> {
         Some(match is_ready && self.is_fit(to) {
             true => {
                 let is_prepared = primary.leading.as_ref().is_some_and(|leading| leading.is_prepared);
-                after(if is_prepared { Duration::ZERO } else { PREPARED_WITHIN }, RoleChange::SwitchBegun { generation: primary.generation })
+                after(
+                    if is_prepared { Duration::ZERO } else { PREPARED_WITHIN },
+                    RoleChange::SwitchBegun { generation: primary.generation },
+                )
             }
             false => Step { change: RoleChange::SwitchGivenUp, after: SWITCH_WITHIN, since: Some(since) },
         })

@@ -57,7 +57,11 @@ impl<'l> Database<'l> {
     pub fn successors(&self) -> Vec<(Held<'l>, Loss)> {
         let held = if self.primary().is_none() { self.held() } else { Vec::new() };
         if let Some(restore) = self.roles.ready_restore() {
-            return held.into_iter().filter(|one| one.server.node == restore.node).map(|one| (one, Loss::Accepted)).collect();
+            return held
+                .into_iter()
+                .filter(|one| one.server.node == restore.node)
+                .map(|one| (one, Loss::Accepted))
+                .collect();
         }
         let loss = |one: &Held<'l>| {
             let loss = match (&self.roles.primary, self.roles.system) {
@@ -65,7 +69,8 @@ impl<'l> Database<'l> {
                 (Some(old), Some(system)) => self.loss_after(old, system, one),
                 // It has never accepted a write.
                 (Some(old), None) => {
-                    let may_create = self.spec.from.is_none() && self.roles.forks.is_empty() && one.data.is_none();
+                    let may_create =
+                        self.spec.from.is_none() && self.roles.forks.is_empty() && one.data.is_none();
                     (old.node == one.server.node || may_create).then_some(Loss::Nothing)
                 }
                 (None, _) => (self.first_primary(&held) == Some(one.server.node)).then_some(Loss::Nothing),
@@ -109,17 +114,31 @@ impl<'l> Database<'l> {
     fn first_primary(&self, held: &[Held<'_>]) -> Option<NodeId> {
         let system = |one: &Held<'_>| one.data.map(|data| data.system).filter(|_| self.has_data(one));
         // Its server is stopped already, so it doesn't wait for the others.
-        let from = self.spec.from.as_ref().and_then(|from| self.ledger.node_by_name(from)).map(|(node, _)| node);
-        let given = held.iter().find(|one| Some(one.server.node) == from && one.generation() == Generation(0));
+        let from =
+            self.spec.from.as_ref().and_then(|from| self.ledger.node_by_name(from)).map(|(node, _)| node);
+        let given =
+            held.iter().find(|one| Some(one.server.node) == from && one.generation() == Generation(0));
         if let Some(given) = given.and_then(|one| one.data) {
             let mut known = held.iter().filter_map(system).chain(self.roles.system);
             return from.filter(|_| known.all(|system| system == given.system));
         }
         let best = held.first().filter(|_| held.len() == self.servers().count())?;
         let is_known = match system(best) {
-            None => self.spec.from.is_none() && self.roles.system.is_none() && held.iter().all(|one| one.data.is_none()),
-            Some(_) if held.iter().any(|one| Some(one.server.node) == self.roles.former_primary && system(one) == system(best)) => true,
-            best => held.len() == self.workload.indexes().count() && held.iter().all(|one| system(one) == best),
+            None => {
+                self.spec.from.is_none()
+                    && self.roles.system.is_none()
+                    && held.iter().all(|one| one.data.is_none())
+            }
+            Some(_)
+                if held.iter().any(|one| {
+                    Some(one.server.node) == self.roles.former_primary && system(one) == system(best)
+                }) =>
+            {
+                true
+            }
+            best => {
+                held.len() == self.workload.indexes().count() && held.iter().all(|one| system(one) == best)
+            }
         };
         is_known.then_some(best.server.node)
     }

@@ -83,9 +83,12 @@ impl Database<'_> {
     /// What has become of it, if it had its primary on this node when that was lost.
     #[must_use]
     pub fn after_loss_of(&self, node: NodeId, last_seen_at: WallTime) -> Option<Text> {
-        let has_lost_it = self.workload.has_copy_on(node) && self.roles.outages.spans.iter().any(|(from, _)| *from == last_seen_at);
+        let has_lost_it = self.workload.has_copy_on(node)
+            && self.roles.outages.spans.iter().any(|(from, _)| *from == last_seen_at);
         has_lost_it.then(|| match self.leading() {
-            Some((primary, _)) => alerts::PRIMARY_MOVED.with(&[&self.name(), &self.ledger.node_name(primary.node)]),
+            Some((primary, _)) => {
+                alerts::PRIMARY_MOVED.with(&[&self.name(), &self.ledger.node_name(primary.node)])
+            }
             None => alerts::PRIMARY_LOST.with(&[&self.name()]),
         })
     }

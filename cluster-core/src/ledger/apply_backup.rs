@@ -27,14 +27,20 @@ impl Ledger {
             return Err(reject(RejectionReason::NotWanted, message));
         }
         let is_unsaved = unsaved.is_some();
-        let is_placed = self.slot(name, index).and_then(|slot| slot.placement.as_ref()).is_some_and(|placement| placement.evicted.is_none());
+        let is_placed = self
+            .slot(name, index)
+            .and_then(|slot| slot.placement.as_ref())
+            .is_some_and(|placement| placement.evicted.is_none());
         let database = Database::named(self, name).map(|database| database.backup_server().is_some());
         if database.is_none() {
             self.slot_with_data(name, index)?;
         }
         if database == Some(false) {
             self.snapshots_mut(name, index)?;
-            return Err(reject(RejectionReason::NotWanted, format!("{name} has no primary that accepts writes")));
+            return Err(reject(
+                RejectionReason::NotWanted,
+                format!("{name} has no primary that accepts writes"),
+            ));
         }
         if !is_unsaved && !is_placed && database.is_none() {
             let message = format!(
@@ -82,16 +88,26 @@ impl Ledger {
     pub(super) fn snapshots_mut(&mut self, name: &str, index: u32) -> Result<&mut BackupStatus, Rejection> {
         let workload = self.workload_mut(name)?;
         let has_backup = workload.spec.backup().is_some();
-        let none = |what: &str| reject(RejectionReason::Invalid, format!("{name} has no snapshots: its file has no section {what}"));
+        let none = |what: &str| {
+            reject(
+                RejectionReason::Invalid,
+                format!("{name} has no snapshots: its file has no section {what}"),
+            )
+        };
         match &mut workload.roles {
             Some(roles) if has_backup => Ok(&mut roles.backup),
             Some(_) => Err(none("postgresql.backup")),
-            None => Ok(workload.slots.get_mut(&index).ok_or_else(|| none("data"))?.backup.get_or_insert_default()),
+            None => {
+                Ok(workload.slots.get_mut(&index).ok_or_else(|| none("data"))?.backup.get_or_insert_default())
+            }
         }
     }
 
     /// As `snapshots_mut`, for reports. They also count after the deletion of the workload.
-    pub(super) fn reported_snapshots_mut(&mut self, reported: ReportedInstance<'_>) -> Option<&mut BackupStatus> {
+    pub(super) fn reported_snapshots_mut(
+        &mut self,
+        reported: ReportedInstance<'_>,
+    ) -> Option<&mut BackupStatus> {
         let workload = self.workloads.get_mut(reported.workload)?;
         match &mut workload.roles {
             Some(roles) => Some(&mut roles.backup),

@@ -155,7 +155,8 @@ impl Ledger {
             self.snapshots_mut(name, index)?.newest = None;
         } else {
             let slot = self.slot_with_data(name, index)?;
-            let runs = slot.placement.as_ref().is_some_and(|placement| placement.state == InstanceState::Running);
+            let runs =
+                slot.placement.as_ref().is_some_and(|placement| placement.state == InstanceState::Running);
             if !runs && slot.data.as_ref().is_none_or(|newest| newest.saved) {
                 let message = format!("instance {index} of {name} doesn't run: start it first");
                 return Err(reject(RejectionReason::NotWanted, message));

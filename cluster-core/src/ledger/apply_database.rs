@@ -118,7 +118,6 @@ impl Ledger {
     pub(super) fn roles_mut(&mut self, name: &str) -> Option<&mut Roles> {
         self.workloads.get_mut(name)?.roles.as_deref_mut()
     }
-
 }
 
 fn promoted(
@@ -145,7 +144,8 @@ fn promoted(
     let epoch =
         epoch.ok_or_else(|| reject(RejectionReason::EpochMismatch, format!("node {on} has no lease")))?;
     // Restored data descends from none of the copies.
-    let parent = held.data.filter(|_| roles.ready_restore().is_none()).map(|data| data.generation).unwrap_or_default();
+    let parent =
+        held.data.filter(|_| roles.ready_restore().is_none()).map(|data| data.generation).unwrap_or_default();
     // Data of another ledger may have a higher generation.
     let marks = database.held().into_iter().filter_map(|held| held.data).map(|data| data.generation);
     let newest = marks.fold(ledger.generation, Generation::max).min(Generation(NUMBER_MAX));
@@ -173,7 +173,9 @@ fn promoted(
     (roles.switch, roles.consent, roles.is_in_doubt) = (None, None, false);
     roles.rebuilds.remove(&node);
     Ok(Some(match loss {
-        _ if roles.ready_restore().is_some() => format!("{on} becomes the primary of {name}, generation {generation}, with restored data"),
+        _ if roles.ready_restore().is_some() => {
+            format!("{on} becomes the primary of {name}, generation {generation}, with restored data")
+        }
         Loss::Nothing => format!("{on} becomes the primary of {name}, generation {generation}"),
         Loss::Seconds | Loss::Accepted => {
             format!(

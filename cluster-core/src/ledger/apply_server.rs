@@ -29,7 +29,8 @@ impl Ledger {
         };
         let from = spec.from.as_ref().and_then(|from| self.node_by_name(from)).map(|(id, _)| id);
         let at = self.retired_copies.iter().position(|(of, _)| of == name);
-        let copies = at.and_then(|at| self.retired_copies.remove(at)).map(|(_, nodes)| nodes).unwrap_or_default();
+        let copies =
+            at.and_then(|at| self.retired_copies.remove(at)).map(|(_, nodes)| nodes).unwrap_or_default();
         let Some(workload) = self.workloads.get_mut(name) else { return };
         let roles = workload.roles.get_or_insert_default();
         roles.former_primary = roles.former_primary.or(copies.first().copied());
@@ -47,7 +48,8 @@ impl Ledger {
 
     /// Remembers where the copies of a deleted database are, so that it doesn't begin empty if it is applied again.
     pub(super) fn retire_copies(&mut self, name: &str) {
-        let Some(database) = Database::named(self, name).filter(|database| database.roles.system.is_some()) else {
+        let Some(database) = Database::named(self, name).filter(|database| database.roles.system.is_some())
+        else {
             return;
         };
         let primary = database.roles.primary.as_ref().map(|primary| primary.node);
@@ -66,13 +68,23 @@ impl Ledger {
         let has_served = |roles: &&mut Roles| {
             roles.primary.as_ref().is_some_and(|primary| primary.leading.is_some() && !primary.steps_down)
         };
-        self.roles_mut(name).filter(has_served).filter(|_| is_wanted).into_iter().for_each(|roles| roles.outages.begin(since));
+        self.roles_mut(name)
+            .filter(has_served)
+            .filter(|_| is_wanted)
+            .into_iter()
+            .for_each(|roles| roles.outages.begin(since));
     }
 
-    pub(super) fn database_restore_ordered(&mut self, entry: &Entry<'_>, name: &str, snapshot: Option<&str>) -> Outcome {
+    pub(super) fn database_restore_ordered(
+        &mut self,
+        entry: &Entry<'_>,
+        name: &str,
+        snapshot: Option<&str>,
+    ) -> Outcome {
         self.snapshots_mut(name, 0)?;
         let node = Database::named(self, name).and_then(|database| database.restoring_server());
-        let node = node.ok_or_else(|| reject(RejectionReason::NotWanted, format!("no server of {name} runs")))?;
+        let node =
+            node.ok_or_else(|| reject(RejectionReason::NotWanted, format!("no server of {name} runs")))?;
         let snapshot = snapshot.map(|id| clip(id, SENTENCE_BYTES));
         let summary = match &snapshot {
             Some(id) => format!("the data of {name} is restored from the snapshot {id}"),
@@ -85,7 +97,12 @@ impl Ledger {
     }
 
     /// Notes what a report proves about the primary: its run is over if it has ended, or if another one is in its slot.
-    pub(super) fn note_end_of_primary(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>, report: &Report) {
+    pub(super) fn note_end_of_primary(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        report: &Report,
+    ) {
         let primary = self
             .workloads
             .get(reported.workload)
@@ -125,7 +142,8 @@ impl Ledger {
         let Some(roles) = self.roles_mut(name).filter(|_| is_running) else {
             return Err(stale("the report"));
         };
-        let secret = if let ServerState::Leads { leading, .. } = &report.state { leading.secret.as_str() } else { "" };
+        let secret =
+            if let ServerState::Leads { leading, .. } = &report.state { leading.secret.as_str() } else { "" };
         let mut report = report.as_stored();
         if let Some((restore, (order, ended))) = roles.restore.as_mut().zip(report.download.as_ref())
             && (restore.order, restore.node, &restore.download) == (*order, node, &None)
@@ -143,23 +161,22 @@ impl Ledger {
             (ServerState::Leads { generation, leading }, Some(primary))
                 if *generation == primary.generation =>
             {
-                
                 leading.standbys.retain(|standby, _| nodes.contains(standby));
                 if roles.secret.is_empty() {
                     roles.secret = clip(secret, NAME_BYTES);
                 }
-                
+
                 if primary.leading.replace(leading.clone()).is_none() {
                     roles.system = report.data.map(|data| data.system).or(roles.system);
                     roles.restore.take_if(|restore| restore.download == Some(Ok(())) && !primary.steps_down);
                     roles.outages.end(entry.now);
-                    events.push((node, "accepts writes on"));
+                    events.push((node, true));
                 }
                 if let Confirming::Next(standby) = roles.confirming
                     && leading.round == roles.round
                 {
                     roles.confirming = Confirming::Standby(standby);
-                    events.push((standby, "has each commit confirmed by"));
+                    events.push((standby, false));
                 }
             }
             (ServerState::Leads { leading, .. }, _) => *leading = Default::default(),
@@ -173,15 +190,14 @@ impl Ledger {
             }
             _ => {}
         }
-        for (node, what) in events {
+        for (node, is_primary) in events {
             let node = self.node_name(node);
-            self.event(
-                entry,
-                EventType::RoleChanged,
-                name,
-                format!("{name} {what} {node}"),
-                &[("node", node)],
-            );
+            let summary = if is_primary {
+                format!("{name} accepts writes on {node}")
+            } else {
+                format!("{node} confirms the commits of {name}")
+            };
+            self.event(entry, EventType::RoleChanged, name, summary, &[("node", node)]);
         }
         self.placement_mut(reported)
             .into_iter()

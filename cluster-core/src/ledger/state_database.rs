@@ -1,7 +1,11 @@
 //! Databases with standbys in the replicated state: what a file asks for, who has which role, and what the servers
 //! report. From feature level 3 on. The rules are in `crate::database`.
 
-use super::{state::is_default, state_backup::BackupStatus, state_spec::{BackupSpec, Secret}};
+use super::{
+    state::is_default,
+    state_backup::BackupStatus,
+    state_spec::{BackupSpec, Secret},
+};
 use crate::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     limits::{SENTENCE_BYTES, clip},
@@ -43,7 +47,11 @@ impl DatabaseSpec {
     /// The key in `NodeProfile::lacks` of a node that can't run it.
     #[must_use]
     pub fn need(&self) -> String {
-        if self.image.is_some() { "postgresql:image".to_owned() } else { format!("postgresql:{}", self.version) }
+        if self.image.is_some() {
+            "postgresql:image".to_owned()
+        } else {
+            format!("postgresql:{}", self.version)
+        }
     }
 }
 
@@ -96,7 +104,8 @@ impl Roles {
     /// What stays true in another cluster. With `system`, the database never begins empty.
     #[must_use]
     pub fn without_nodes(self) -> Self {
-        let backup = BackupStatus { newest: self.backup.newest, store: self.backup.store, ..BackupStatus::default() };
+        let backup =
+            BackupStatus { newest: self.backup.newest, store: self.backup.store, ..BackupStatus::default() };
         Self { system: self.system, secret: self.secret, backup, ..Self::default() }
     }
 
@@ -136,7 +145,8 @@ impl DatabaseOutages {
         }
         if self.spans.len() > Self::KEPT {
             let (from, to) = self.spans.remove(0);
-            self.folded = (self.folded.0 + 1, self.folded.1.saturating_add(to.unwrap_or(from).since_ms(from)));
+            self.folded =
+                (self.folded.0 + 1, self.folded.1.saturating_add(to.unwrap_or(from).since_ms(from)));
         }
     }
 

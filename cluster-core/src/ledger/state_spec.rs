@@ -231,7 +231,9 @@ impl WorkloadSpec {
 
     /// What the server of a database is started with.
     fn server(&self) -> Option<(u32, &str, Option<&str>)> {
-        self.database.as_ref().map(|database| (database.version, database.path.as_str(), database.image.as_deref()))
+        self.database
+            .as_ref()
+            .map(|database| (database.version, database.path.as_str(), database.image.as_deref()))
     }
 
     /// How snapshots of its data, or of its database, are written.

@@ -66,14 +66,17 @@ impl DatabaseSpec {
         let is_key = key.starts_with(|c: char| c.is_ascii_lowercase())
             && key.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_' || b == b'.');
         // PostgreSQL has many ways to write "off".
-        let is_off = !["on", "true", "yes", "1", "remote_apply"].contains(&value.to_ascii_lowercase().as_str());
+        let is_off =
+            !["on", "true", "yes", "1", "remote_apply"].contains(&value.to_ascii_lowercase().as_str());
         match key {
             _ if !is_key || key.len() > NAME_BYTES => Some("write the name of a setting in lower case"),
             _ if value.len() > VALUE_BYTES || value.contains(char::is_control) => {
                 Some("its value is too long, or has a control character")
             }
             _ if OWN_SETTINGS.contains(&key) => Some("Holdfast sets this itself; take it out"),
-            "wal_level" if value.eq_ignore_ascii_case("minimal") => Some("standbys need \"replica\" or \"logical\""),
+            "wal_level" if value.eq_ignore_ascii_case("minimal") => {
+                Some("standbys need \"replica\" or \"logical\"")
+            }
             "fsync" | "full_page_writes" if is_off => {
                 Some("a loss of power would damage the data; take it out")
             }
@@ -114,7 +117,10 @@ impl DatabaseSpec {
     pub(super) fn bytes(&self) -> usize {
         let pairs = self.databases.iter().chain(&self.settings).map(|(key, value)| key.len() + value.len());
         let others = self.image.iter().chain(self.backup.iter().map(|backup| &backup.to)).map(String::len);
-        self.path.len() + others.sum::<usize>() + pairs.sum::<usize>() + (self.users.len() + self.allow.len()) * VALUE_BYTES
+        self.path.len()
+            + others.sum::<usize>()
+            + pairs.sum::<usize>()
+            + (self.users.len() + self.allow.len()) * VALUE_BYTES
     }
 }
 

@@ -1,10 +1,12 @@
 """A small shop: POST /orders adds an order, and GET /orders lists them."""
 
+import functools
 import http.server
 import os
 import subprocess
 
-DATABASE = "dbname=postgres user=postgres connect_timeout=2"
+DATABASE = "dbname=shop user=shop connect_timeout=2 target_session_attrs=read-write"
+TABLE = "CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY, item text NOT NULL);"
 
 
 def query(sql, **variables):
@@ -15,6 +17,12 @@ def query(sql, **variables):
     if done.returncode != 0:
         raise RuntimeError(done.stderr.strip())
     return done.stdout
+
+
+@functools.cache
+def create_table():
+    """Runs once, unless it fails."""
+    query(TABLE)
 
 
 class Shop(http.server.BaseHTTPRequestHandler):
@@ -28,6 +36,7 @@ class Shop(http.server.BaseHTTPRequestHandler):
 
     def work(self, sql, **variables):
         try:
+            create_table()
             self.answer(200, query(sql, **variables))
         except (RuntimeError, subprocess.TimeoutExpired) as error:
             self.answer(503, f"{error}\n")

@@ -35,7 +35,9 @@ impl ApiView<'_> {
         let left = left.collect();
         // The snapshots of a database are shown with its first server.
         let of_database = workload.roles.as_ref().filter(|_| workload.slots.keys().next() == Some(&index));
-        let Some(status) = slot.backup.as_ref().or(of_database.map(|roles| &roles.backup)) else { return v1::Instance { newest_data, left, ..shown } };
+        let Some(status) = slot.backup.as_ref().or(of_database.map(|roles| &roles.backup)) else {
+            return v1::Instance { newest_data, left, ..shown };
+        };
         v1::Instance {
             backup: status.newest.as_ref().map(|newest| backup(name, index, newest)),
             backup_error: status.error.clone(),

@@ -28,7 +28,6 @@ impl ApiView<'_> {
     }
 
     pub(super) fn database_reasons(&self) -> Vec<(v1::Health, String)> {
-        
         let mut reasons = Vec::new();
         for database in Database::all(self.ledger) {
             for trouble in database.troubles() {

@@ -518,16 +518,30 @@ fn versions_that_failed_are_marked_and_last() {
 
 #[test]
 fn a_database_shows_its_roles_and_is_switched_to_a_standby() {
-    let server = |node: &str, role: v1::ServerRole, lag_ms| v1::DatabaseServer { node: node.to_owned(), role: role.into(), lag_ms, ..Default::default() };
+    let server = |node: &str, role: v1::ServerRole, lag_ms| v1::DatabaseServer {
+        node: node.to_owned(),
+        role: role.into(),
+        lag_ms,
+        ..Default::default()
+    };
     let mut db = workload_of("db", 2);
     db.database = Some(v1::Database {
         confirming: Some("b".to_owned()),
-        servers: vec![server("a", v1::ServerRole::Primary, None), server("b", v1::ServerRole::Standby, Some(8_000))],
+        servers: vec![
+            server("a", v1::ServerRole::Primary, None),
+            server("b", v1::ServerRole::Standby, Some(8_000)),
+        ],
         problems: vec!["a <b> fails".to_owned()],
         ..Default::default()
     });
     let page = page_of(&db, true);
-    for text in [">primary</span>", "It confirms each commit. It is 8 s behind.", "/switch", "<option>b<", "&lt;b&gt; fails"] {
+    for text in [
+        ">primary</span>",
+        "It confirms each commit. It is 8 s behind.",
+        "/switch",
+        "<option>b<",
+        "&lt;b&gt; fails",
+    ] {
         assert!(page.contains(text), "{text}: {page}");
     }
     assert!(!page.contains("/move") && !page.contains("<option>a<"));

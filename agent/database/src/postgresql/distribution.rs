@@ -36,8 +36,14 @@ fn entries(dir: &Path) -> Vec<PathBuf> {
 /// Stops and disables a server of the distribution that has the directory or the port, if nothing is lost by that.
 pub fn make_way(settings: &Settings) -> Fallible<Option<Distributed>> {
     let has = |file: &str| settings.path.join(file).exists();
-    if settings.takes_over && !has(super::files::GENERATION) && (has("standby.signal") || has("recovery.signal")) {
-        return Err(format!("{} is the directory of a standby; name the node of its primary in `from`", settings.path.display()));
+    if settings.takes_over
+        && !has(super::files::GENERATION)
+        && (has("standby.signal") || has("recovery.signal"))
+    {
+        return Err(format!(
+            "{} is the directory of a standby; name the node of its primary in `from`",
+            settings.path.display()
+        ));
     }
     let mut taken_over = None;
     for dir in entries(Path::new(CLUSTERS)).iter().flat_map(|version| entries(version)) {

@@ -22,7 +22,9 @@ pub fn check_host(version: Option<u32>) -> Fallible<()> {
     if !rustix::process::geteuid().is_root() {
         return Err("the agent must run as root to run PostgreSQL".to_owned());
     }
-    User::find(USER).map(drop).ok_or_else(|| format!("there is no user {USER}: run `useradd --system {USER}`"))
+    User::find(USER)
+        .map(drop)
+        .ok_or_else(|| format!("there is no user {USER}: run `useradd --system {USER}`"))
 }
 
 /// The directory with the programs of this major version.
@@ -35,11 +37,16 @@ fn programs(version: u32) -> Fallible<PathBuf> {
     // Distributions with one version have it among all other programs.
     let is_only_one = |dir: &PathBuf| {
         let output = Command::new(dir.join("postgres")).arg("--version").output();
-        output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains(&format!("(PostgreSQL) {version}.")))
+        output.is_ok_and(|output| {
+            String::from_utf8_lossy(&output.stdout).contains(&format!("(PostgreSQL) {version}."))
+        })
     };
     let found = known.into_iter().map(PathBuf::from).find(|dir| dir.join("postgres").exists());
-    let found = found.or_else(|| ["/usr/bin", "/usr/local/bin"].into_iter().map(PathBuf::from).find(is_only_one));
-    found.ok_or_else(|| format!("PostgreSQL {version} isn't installed: install the package postgresql-{version}"))
+    let found =
+        found.or_else(|| ["/usr/bin", "/usr/local/bin"].into_iter().map(PathBuf::from).find(is_only_one));
+    found.ok_or_else(|| {
+        format!("PostgreSQL {version} isn't installed: install the package postgresql-{version}")
+    })
 }
 
 pub struct Host {
@@ -61,7 +68,7 @@ impl Host {
     pub fn prepare(settings: &Settings) -> Fallible<Self> {
         let (path, aside) = (settings.path.clone(), settings.aside());
         let user = User::find(USER).ok_or("the user of PostgreSQL is gone")?;
-        
+
         let run = Path::new(SOCKETS).join(format!("holdfast-{}", settings.port));
         // Debian's units give this directory to the user, so nothing in it is made as root.
         for (dir, mode) in [(Path::new(SOCKETS), 0o775), (&path, 0o700), (&aside, 0o700)] {
@@ -77,7 +84,7 @@ impl Host {
         unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&run);
         made.map_err(|error| format!("{USER} can't create {}: {error}", run.display()))?;
-        
+
         Ok(Self {
             programs,
             user,

@@ -31,7 +31,11 @@ fn output(mut command: Command) -> Fallible<String> {
     let program = command.get_program().display().to_string();
     let done = command.output().map_err(|error| format!("{program} can't be started: {error}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    if done.status.success() { Ok(text(&done.stdout)) } else { Err(format!("{program}: {}", text(&done.stderr))) }
+    if done.status.success() {
+        Ok(text(&done.stdout))
+    } else {
+        Err(format!("{program}: {}", text(&done.stderr)))
+    }
 }
 
 /// Unpacks the image, unless its files are there. A database that has run before also starts without the engine.
@@ -55,7 +59,8 @@ pub fn fetch(settings: &Settings) -> Fallible<()> {
     say(&format!("the image {image} is unpacked in {}", root.display()));
     let _absent = fs::remove_dir_all(dir);
     // Its programs may have the rights of their owners, so users of the host don't reach them.
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).and_then(|()| fs::create_dir(&root));
+    let made =
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).and_then(|()| fs::create_dir(&root));
     made.map_err(|error| format!("{}: {error}", root.display()))?;
     let container = ask(&["create", "--network=none", &id, "never-started"])?;
     let unpacked = unpack(engine(settings.engine.as_deref(), &["export", &container]), &root);
@@ -108,9 +113,18 @@ pub fn enter(settings: &Settings) -> Fallible<()> {
 
 /// With all mounts below it.
 fn mount(source: &Path, target: &Path, flags: libc::c_ulong) -> io::Result<()> {
-    let (source, target) = (CString::new(source.as_os_str().as_bytes())?, CString::new(target.as_os_str().as_bytes())?);
+    let (source, target) =
+        (CString::new(source.as_os_str().as_bytes())?, CString::new(target.as_os_str().as_bytes())?);
     // SAFETY: both texts live through the call, and the other pointers may be null with these flags.
-    match unsafe { libc::mount(source.as_ptr(), target.as_ptr(), std::ptr::null(), flags | libc::MS_REC, std::ptr::null()) } {
+    match unsafe {
+        libc::mount(
+            source.as_ptr(),
+            target.as_ptr(),
+            std::ptr::null(),
+            flags | libc::MS_REC,
+            std::ptr::null(),
+        )
+    } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
     }

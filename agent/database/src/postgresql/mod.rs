@@ -182,7 +182,9 @@ impl Postgresql {
 impl Engine for Postgresql {
     fn configure(&mut self, message: &Message) {
         self.config.choose(&self.host, &message.orders.spec.settings);
-        if !message.orders.writes_snapshots && self.message.as_ref().is_none_or(|last| last.orders.writes_snapshots) {
+        if !message.orders.writes_snapshots
+            && self.message.as_ref().is_none_or(|last| last.orders.writes_snapshots)
+        {
             snapshot::drop_interrupted(&self.host);
         }
         (self.message, self.reviewed_at) = (Some(message.clone()), None);
@@ -234,7 +236,8 @@ impl Engine for Postgresql {
     fn crash(&mut self) -> Option<String> {
         let was_led = self.server.is_some() || self.primary.is_promoted;
         self.reap();
-        let ended = self.ended.as_ref().filter(|_| was_led && self.server.is_none()).map(|(_, why)| why.clone());
+        let ended =
+            self.ended.as_ref().filter(|_| was_led && self.server.is_none()).map(|(_, why)| why.clone());
         ended.or_else(|| self.is_stuck().then(|| "PostgreSQL has been stuck for half a minute".to_owned()))
     }
 
@@ -242,7 +245,10 @@ impl Engine for Postgresql {
         let state = std::mem::take(&mut self.primary);
         let was_primary = state.is_promoted;
         // Clients are served meanwhile, and the stop has little left to write.
-        if was_primary && !state.is_prepared && let Ok(mut session) = Session::open(&self.host) {
+        if was_primary
+            && !state.is_prepared
+            && let Ok(mut session) = Session::open(&self.host)
+        {
             let _slow = session.within(STOP_WITHIN / 2).query("checkpoint");
         }
         (self.session, self.config.part, self.needs_restart) = (None, Part::Holds, false);

@@ -110,7 +110,8 @@ impl Postgresql {
             (self.primary.commits_wait, self.primary.proof) = (false, Work::default());
         }
         if !self
-            .run_as(Part::Leads { confirmer: confirmer.clone(), is_promoted: self.primary.is_promoted })? {
+            .run_as(Part::Leads { confirmer: confirmer.clone(), is_promoted: self.primary.is_promoted })?
+        {
             return self.promote_if_closed().map(|()| None);
         }
         if !self.primary.is_promoted {
@@ -123,7 +124,8 @@ impl Postgresql {
             return Ok(None);
         }
         let state = &mut self.primary;
-        state.is_prepared = lead.prepares_switch && (state.is_prepared || state.preparation.checkpoint(self.host.port));
+        state.is_prepared =
+            lead.prepares_switch && (state.is_prepared || state.preparation.checkpoint(self.host.port));
         let rows = self.query(STANDBYS)?;
         self.fit_slots(&rows, &orders.others)?;
         if !self.primary.is_source {
@@ -156,9 +158,13 @@ impl Postgresql {
     pub(super) fn is_stuck(&mut self) -> bool {
         let has_successor = matches!(&self.config.part, Part::Leads { confirmer, .. } if !["", NOBODY].contains(&confirmer.as_str()));
         let state = &mut self.primary;
-        if state.answered_at.is_some() && has_successor && state.knocked_at.is_none_or(|at| at.elapsed() >= KNOCK_EVERY) {
+        if state.answered_at.is_some()
+            && has_successor
+            && state.knocked_at.is_none_or(|at| at.elapsed() >= KNOCK_EVERY)
+        {
             let is_silent = Session::open(&self.host).is_err_and(|why| why.starts_with(SILENT));
-            (state.knocks, state.knocked_at) = (if is_silent { state.knocks + 1 } else { 0 }, Some(Instant::now()));
+            (state.knocks, state.knocked_at) =
+                (if is_silent { state.knocks + 1 } else { 0 }, Some(Instant::now()));
         }
         state.knocks >= KNOCKS
     }

@@ -122,7 +122,8 @@ impl Config {
     pub fn write(&mut self, host: &Host, dir: &DataDir, message: Option<&Message>) -> Fallible<bool> {
         let read = |name: &str| fs::read_to_string(host.path.join(name)).unwrap_or_default();
         let waits = message.is_none_or(|message| message.orders.spec.lose == Lose::Nothing);
-        let has_cleaned = dir.mark.is_some() && clean_alterations(&host.path.join("postgresql.auto.conf"), waits)?;
+        let has_cleaned =
+            dir.mark.is_some() && clean_alterations(&host.path.join("postgresql.auto.conf"), waits)?;
         let settings = self.settings(host, [&read("postgresql.conf"), &read("postgresql.auto.conf")], waits);
         let secret = message.map_or("", |message| &message.orders.secret);
         let all = [
@@ -153,7 +154,8 @@ impl Config {
         text.extend(self.accepted.iter().map(|(key, value)| line(key, value)));
         self.is_raised = false;
         for (key, _, usual) in FLOORS {
-            let last = |text| assignments(text).filter(|(found, _)| found == key).last().map(|(_, value)| value);
+            let last =
+                |text| assignments(text).filter(|(found, _)| found == key).last().map(|(_, value)| value);
             let asked = last(altered).or_else(|| self.accepted.get(key).cloned()).or_else(|| last(of_data));
             let asked = asked.and_then(|value| value.parse().ok()).unwrap_or(usual);
             if let Some(floor) =
@@ -201,10 +203,15 @@ fn safe_settings(waits: bool) -> impl Iterator<Item = &'static str> {
 
 /// The rules of the data directory come before those for users, and after those that the roles need.
 fn logins(of_data: &str, message: Option<&Message>) -> String {
-    let hosts: Vec<Option<SocketAddr>> = message.iter().flat_map(|message| &message.orders.hosts).map(|host| host.parse().ok()).collect();
+    let hosts: Vec<Option<SocketAddr>> =
+        message.iter().flat_map(|message| &message.orders.hosts).map(|host| host.parse().ok()).collect();
     let network = |host: &SocketAddr| format!("{}/{}", host.ip(), if host.is_ipv4() { 32 } else { 128 });
     let allowed = message.iter().flat_map(|message| message.orders.spec.allow.iter().cloned());
-    let networks: Vec<String> = ["samenet".to_owned()].into_iter().chain(hosts.iter().flatten().map(network)).chain(allowed).collect();
+    let networks: Vec<String> = ["samenet".to_owned()]
+        .into_iter()
+        .chain(hosts.iter().flatten().map(network))
+        .chain(allowed)
+        .collect();
     let rules = |who: &str, networks: &[String]| -> String {
         networks.iter().flat_map(|network| ["host ", who, " ", network, " scram-sha-256\n"]).collect()
     };
@@ -221,7 +228,10 @@ fn logins(of_data: &str, message: Option<&Message>) -> String {
 /// Takes the settings on which the roles depend out of the file of `ALTER SYSTEM`, which would win.
 fn clean_alterations(file: &Path, waits: bool) -> Fallible<bool> {
     let text = fs::read_to_string(file).unwrap_or_default();
-    let is_own = |line: &&str| assignments(line).any(|(key, _)| OWN_SETTINGS.into_iter().chain(safe_settings(waits)).any(|own| own == key));
+    let is_own = |line: &&str| {
+        assignments(line)
+            .any(|(key, _)| OWN_SETTINGS.into_iter().chain(safe_settings(waits)).any(|own| own == key))
+    };
     if !text.lines().any(|line| is_own(&line)) {
         return Ok(false);
     }
@@ -256,7 +266,8 @@ mod tests {
     fn alter_system_cannot_change_who_confirms() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("postgresql.auto.conf");
-        fs::write(&file, "work_mem = '8MB'\nsynchronous_standby_names = ''\nsynchronous_commit = off\n").unwrap();
+        fs::write(&file, "work_mem = '8MB'\nsynchronous_standby_names = ''\nsynchronous_commit = off\n")
+            .unwrap();
         assert_eq!([clean_alterations(&file, true), clean_alterations(&file, true)], [Ok(true), Ok(false)]);
         assert_eq!(fs::read_to_string(file).unwrap(), "work_mem = '8MB'\n");
     }

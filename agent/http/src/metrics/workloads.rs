@@ -22,13 +22,23 @@ pub fn register(registry: &mut Registry, view: ApiView<'_>, workloads: &[v1::Wor
 
 fn databases(registry: &mut Registry, workloads: &[v1::Workload]) {
     let each = |value: fn(&v1::Database) -> u64| -> Vec<(Labels, u64)> {
-        let of = |workload: &v1::Workload| Some((label("workload", &workload.name), value(workload.database.as_ref()?)));
+        let of = |workload: &v1::Workload| {
+            Some((label("workload", &workload.name), value(workload.database.as_ref()?)))
+        };
         workloads.iter().filter_map(of).collect()
     };
-    gauges(registry, "database_has_primary", "1 if a server of the database accepts writes", each(|d| d.primary.is_some().into()));
-    let standbys = |d: &v1::Database| d.servers.iter().filter(|server| server.role() == v1::ServerRole::Standby).count() as u64;
+    gauges(
+        registry,
+        "database_has_primary",
+        "1 if a server of the database accepts writes",
+        each(|d| d.primary.is_some().into()),
+    );
+    let standbys = |d: &v1::Database| {
+        d.servers.iter().filter(|server| server.role() == v1::ServerRole::Standby).count() as u64
+    };
     gauges(registry, "database_standbys", "Standbys that follow the primary", each(standbys));
-    let lag = |d: &v1::Database| d.servers.iter().filter_map(|server| server.lag_ms).max().unwrap_or(0) / 1_000;
+    let lag =
+        |d: &v1::Database| d.servers.iter().filter_map(|server| server.lag_ms).max().unwrap_or(0) / 1_000;
     gauges(registry, "database_lag_seconds", "The largest lag of a standby, or 0 below 4 s", each(lag));
 }
 

@@ -334,6 +334,8 @@ const SOURCES: &[&str] = &[
     "cluster-core/src/ledger/apply_confirm.rs",
     "cluster-core/src/ledger/apply_data.rs",
     "cluster-core/src/ledger/apply_data_orders.rs",
+    "cluster-core/src/ledger/apply_database.rs",
+    "cluster-core/src/ledger/apply_server.rs",
     "cluster-core/src/ledger/apply_failure.rs",
     "cluster-core/src/ledger/apply_health.rs",
     "cluster-core/src/ledger/apply_instance.rs",

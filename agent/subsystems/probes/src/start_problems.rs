@@ -226,9 +226,12 @@ impl Search<'_> {
     /// The guard reads them before any hook runs.
     fn check_secrets(&mut self) {
         let section = if self.spec.driver == Driver::Exec { "exec" } else { "docker" };
-        let of_program = self.spec.exec.secrets.iter().map(|(name, secret)| (format!("{section}.env.{name}"), secret));
+        let of_program =
+            self.spec.exec.secrets.iter().map(|(name, secret)| (format!("{section}.env.{name}"), secret));
         let users = self.spec.database.iter().flat_map(|database| &database.users);
-        for (key, secret) in of_program.chain(users.map(|(name, secret)| (format!("postgresql.users.{name}.password"), secret))) {
+        for (key, secret) in of_program
+            .chain(users.map(|(name, secret)| (format!("postgresql.users.{name}.password"), secret)))
+        {
             let fault = match secret {
                 Secret::File(path) => {
                     fs::metadata(path).err().map(|error| unreadable(Path::new(path), &error))

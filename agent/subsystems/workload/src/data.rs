@@ -3,7 +3,10 @@
 use cluster_core::{
     database::Database,
     ids::{Generation, NodeId},
-    ledger::{BackupSpec, BackupStatus, DATABASE_PORT, Driver, Hook, Ledger, NodeState, Slot, Workload, WorkloadSpec},
+    ledger::{
+        BackupSpec, BackupStatus, DATABASE_PORT, Driver, Hook, Ledger, NodeState, Slot, Workload,
+        WorkloadSpec,
+    },
 };
 use holdfast_backup::{Known, KnownSnapshot, Settings};
 use holdfast_database::protocol;
@@ -53,12 +56,12 @@ pub fn settings(
         group: spec.exec.group.clone().filter(|_| spec.driver == Driver::Exec),
         working_dir: spec.exec.working_dir.clone().filter(|_| spec.driver == Driver::Exec),
         env: spec.exec.env.clone(),
-        
+
         former_stores: slot.map(|slot| former_stores(slot, &backup.to)).unwrap_or_default(),
-        
+
         left: slot.map(|slot| slot.left.iter().map(|left| left.generation).collect()).unwrap_or_default(),
         discarded: slot.map(|slot| slot.discarded.clone()).unwrap_or_default(),
-        
+
         state_dir: Some(here.data_dir.join("data")),
         known: slot
             .filter(|_| ledger.has_level(3))
@@ -71,7 +74,9 @@ pub fn settings(
 #[must_use]
 pub fn of_database(database: &Database<'_>, here: Here<'_>) -> Option<Settings> {
     let (backup, status) = (database.spec.backup.as_ref()?, &database.roles.backup);
-    let hook = |command: &str| Some(Hook { command: vec![OWN_PROGRAM.to_owned(), command.to_owned()], timeout_ms: COPIED_WITHIN_MS });
+    let hook = |command: &str| {
+        Some(Hook { command: vec![OWN_PROGRAM.to_owned(), command.to_owned()], timeout_ms: COPIED_WITHIN_MS })
+    };
     let port = *database.workload.spec.ports.get(DATABASE_PORT)?;
     let server = protocol::Settings::of(database.name(), database.spec, port, &here.data_dir.join(GUARDS));
     let former = Some(status.store.clone()).filter(|store| !store.is_empty() && *store != backup.to);
@@ -83,7 +88,11 @@ pub fn of_database(database: &Database<'_>, here: Here<'_>) -> Option<Settings> 
         is_dump: true,
         env: [(protocol::VARIABLE.to_owned(), serde_json::to_string(&server).ok()?)].into(),
         former_stores: former.into_iter().collect(),
-        known: Some(Known { newest: newest(status), last_failed: status.error.is_some(), ..Known::default() }),
+        known: Some(Known {
+            newest: newest(status),
+            last_failed: status.error.is_some(),
+            ..Known::default()
+        }),
         ..of_store(database.ledger, database.name(), backup, here)
     })
 }

@@ -12,7 +12,12 @@ use holdfast_guard::{
     client_files::{ClientFiles, Readiness, Status},
     guard::read_secret,
 };
-use std::{collections::BTreeMap, io, path::{Path, PathBuf}, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
     net::{UnixStream, unix::OwnedWriteHalf},
@@ -70,8 +75,18 @@ impl Databases {
             Link { latest, download: None, _task: AbortOnDropHandle::new(task) }
         });
         link.latest.send_if_modified(|(known, _)| known.replace(orders) != *known);
-        if link.download.as_ref().map(|(order, _)| *order) != download.as_ref().map(|download| download.order) {
-            let start = |download: Download| (download.order, AbortOnDropHandle::new(tokio::spawn(fetch(self.exe.clone(), download, link.latest.clone()))));
+        if link.download.as_ref().map(|(order, _)| *order) != download.as_ref().map(|download| download.order)
+        {
+            let start = |download: Download| {
+                (
+                    download.order,
+                    AbortOnDropHandle::new(tokio::spawn(fetch(
+                        self.exe.clone(),
+                        download,
+                        link.latest.clone(),
+                    ))),
+                )
+            };
             link.download = download.map(start);
         }
     }

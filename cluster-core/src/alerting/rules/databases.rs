@@ -15,8 +15,10 @@ use core::time::Duration;
 impl Evaluation<'_> {
     fn snapshots_of(&mut self, database: &Database<'_>) {
         let (Some(backup), Some((primary, _))) = (&database.spec.backup, database.leading()) else { return };
-        let (status, most) = (&database.roles.backup, BACKUPS_MISSED * Duration::from_millis(backup.every_ms));
-        let changed_at = database.workload.versions.last().map(|version| version.applied_at).unwrap_or_default();
+        let (status, most) =
+            (&database.roles.backup, BACKUPS_MISSED * Duration::from_millis(backup.every_ms));
+        let changed_at =
+            database.workload.versions.last().map(|version| version.applied_at).unwrap_or_default();
         let since = status.newest.as_ref().map_or(changed_at, |newest| newest.taken_at).max(primary.since);
         let key = format!("BackupOverdue/{}/0/{}", database.name(), since.0);
         if self.held_since(key.clone(), since) >= most {
@@ -42,8 +44,11 @@ impl Evaluation<'_> {
                 let node = node.map(|node| ledger.node_name(node));
                 let key = format!("{name}/{workload}/{}", node.as_deref().unwrap_or_default());
                 // The first copy of a new database takes as long as it takes.
-                let copies = |server: Server<'_>| server.report().is_some_and(|report| matches!(report.state, ServerState::Copies { .. }));
-                let is_new = kind == Kind::NoStandby && database.roles.round <= 1 && database.servers().any(copies);
+                let copies = |server: Server<'_>| {
+                    server.report().is_some_and(|report| matches!(report.state, ServerState::Copies { .. }))
+                };
+                let is_new =
+                    kind == Kind::NoStandby && database.roles.round <= 1 && database.servers().any(copies);
                 if !is_new && self.holds_for(&key, Duration::from_secs(seconds), None) {
                     let labels = [("workload", Some(workload.to_owned())), ("node", node)].into_iter();
                     let labels =

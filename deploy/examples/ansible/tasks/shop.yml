@@ -42,12 +42,6 @@
   no_log: true
   diff: false
 
-- name: Copy the script that runs the database
-  ansible.builtin.copy:
-    src: ../shop/postgres
-    dest: /srv/shop/postgres
-    mode: "0755"
-
 - name: Copy the application
   ansible.builtin.copy:
     src: ../shop/app.py

@@ -144,7 +144,10 @@ impl Shared {
     fn write_to(&self, server: SocketAddr) {
         let mut connection = None;
         while !self.has_ended.load(Ordering::Relaxed) {
-            if self.write(server, &mut connection).is_none() && server == service() && self.retry(server, &mut connection).is_none() {
+            if self.write(server, &mut connection).is_none()
+                && server == service()
+                && self.retry(server, &mut connection).is_none()
+            {
                 self.failed_twice.lock().expect("no holder panics").push((server, Instant::now()));
             }
             thread::sleep(WRITE_EVERY);

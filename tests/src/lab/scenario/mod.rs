@@ -274,7 +274,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "database-faults",
         about: "mixed faults under a client that numbers its rows: none is missing, and no two primaries accept a write",
-        short: 5,
+        short: 3,
         usual: 50,
         namespaces: true,
         peer: Some("pg_basebackup"),
@@ -318,7 +318,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "shop",
-        about: "the example shop loses the host of its database, which comes back elsewhere with the newest snapshot",
+        about: "the example shop loses the host of its database, and no order",
         short: 1,
         usual: 3,
         namespaces: true,

@@ -1,17 +1,16 @@
-//! The shop of deploy/examples: nginx, an application, and PostgreSQL with backups. The host of the database is lost
-//! while orders come in. The database comes back on a host that never had it, with the newest snapshot. The jobs of
-//! deploy/examples/batch.toml run as well.
+//! The shop of deploy/examples: nginx, an application, and PostgreSQL with standbys and backups. The host of the primary is
+//! lost, and no order is. The jobs of deploy/examples/batch.toml run as well.
 
 use super::{in_empty_lab, of};
 use crate::lab::{
-    Lab, LabError, command, load,
+    Lab, LabError, command, database, load,
     report::{Report, Run},
     wait::wait_until,
 };
 use std::{
     fs,
     net::SocketAddr,
-    os::unix::fs::{PermissionsExt as _, chown},
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -19,15 +18,15 @@ use std::{
 const HOSTS: usize = 4;
 const SHOP: &str = "10.77.9.100";
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/examples");
-const FILES: [&str; 4] = ["shop.toml", "nginx.conf", "app.py", "postgres"];
-/// For creating a database, or restoring one, on a busy machine.
+const FILES: [&str; 3] = ["shop.toml", "nginx.conf", "app.py"];
+/// For creating a database, on a busy machine.
 const SERVES_WITHIN: Duration = Duration::from_secs(90);
 const ORDERS: usize = 20;
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     for _ in 0..count {
         in_empty_lab(of(HOSTS), |lab| {
-            lab.give_disks()?;
+            lab.install_postgresql()?;
             install(lab)?;
             lab.found()?;
             let file = lab.directory().join("shop/shop.toml");
@@ -48,17 +47,13 @@ fn install(lab: &Lab) -> Result<(), LabError> {
         ("10.0.0.100", SHOP.to_owned()),
         ("10.0.0.101", "10.77.9.101".to_owned()),
         (".shop.internal", ".lab.internal".to_owned()),
-        ("/srv/shop-data", path("disk/shop-data")),
         ("/srv/shop", path("shop")),
         ("/mnt/backup", path("backup")),
         ("/etc/shop-password", path("password")),
         ("/run/shop-web.pid", path("web.pid")),
-        // The lost host doesn't return.
-        ("stop_timeout = \"30s\"", "stop_timeout = \"30s\"\nmove_after = \"0s\"".to_owned()),
+        ("version = 15", format!("version = {}\npath = {:?}", database::installation()?.1, path("disk/db"))),
     ];
     let copy = || {
-        // The database doesn't run as root.
-        fs::set_permissions(lab.directory(), fs::Permissions::from_mode(0o755))?;
         fs::create_dir(at("shop"))?;
         fs::create_dir(at("backup"))?;
         for name in FILES {
@@ -68,17 +63,9 @@ fn install(lab: &Lab) -> Result<(), LabError> {
             fs::write(&copy, text)?;
             fs::set_permissions(&copy, fs::Permissions::from_mode(0o755))?;
         }
-        let password = at("password");
-        fs::write(&password, "a password\n")?;
-        fs::set_permissions(&password, fs::Permissions::from_mode(0o400))?;
-        chown(&password, postgres_uid(), None)
+        Ok(())
     };
     copy().map_err(LabError::io("install the shop"))
-}
-
-fn postgres_uid() -> Option<u32> {
-    let users = fs::read_to_string("/etc/passwd").ok()?;
-    users.lines().find_map(|line| line.strip_prefix("postgres:")?.split(':').nth(1)?.parse().ok())
 }
 
 /// Asks the shop at its address, as a customer.
@@ -110,28 +97,16 @@ fn lose_the_database(lab: &mut Lab) -> Result<Run, LabError> {
     let saving = Instant::now();
     lab.ask(0, &["backup", "now", "db"])?;
     run.took("saved", Some(saving.elapsed()));
-    let saved = orders(lab).map_err(LabError::Failed)?;
-    run.check(saved.len() == ORDERS, || format!("there are {} orders, not {ORDERS}: {saved:?}", saved.len()));
     order(lab, "after the snapshot").map_err(LabError::Failed)?;
+    let taken = orders(lab).map_err(LabError::Failed)?;
+    run.check(taken.len() == ORDERS + 1, || format!("there are {} orders: {taken:?}", taken.len()));
 
-    let status = lab.until(0, "the database to run", SERVES_WITHIN, |s| s.running("db").is_some())?;
-    let name = status.running("db").and_then(|i| i.node.clone()).unwrap_or_default();
-    let host = lab.number(&name)?;
-    let asked = (host + 1) % HOSTS;
-    let lost = Instant::now();
-    lab.power_off(host)?;
-    let elsewhere =
-        |s: &crate::lab::state::Status| s.running("db").is_some_and(|i| i.node.as_ref() != Some(&name));
-    lab.until(asked, "the database to run elsewhere", SERVES_WITHIN, elsewhere)?;
-    run.took("restored and started", Some(lost.elapsed()));
+    let (primary, lost) = (lab.until_whole()?.primary, Instant::now());
+    lab.power_off(primary)?;
     let found = wait_until("the shop to list its orders", SERVES_WITHIN, || orders(lab))?;
     run.took("serves", Some(lost.elapsed()));
-    run.check(found == saved, || format!("the snapshot had {saved:?}, and the new host has {found:?}"));
+    run.check(found == taken, || format!("the shop had {taken:?}, and now has {found:?}"));
     wait_until("another order", SERVES_WITHIN, || order(lab, "a new lamp"))?;
-    let text = lab.ask(asked, &["workload", "logs", "db"])?;
-    text.lines()
-        .filter(|line| line.contains("restor"))
-        .for_each(|line| println!("                    {line}"));
     Ok(run)
 }
 

@@ -150,11 +150,13 @@ fn accept_loss(lab: &mut Lab) -> Result<Run, LabError> {
 fn restore(lab: &Lab) -> Result<Run, LabError> {
     let (mut run, store) = (Run::new("back up and restore"), lab.directory().join("store"));
     fs::create_dir(&store).map_err(LabError::io("make a store"))?;
-    lab.apply_database(&format!("{FROM}backup.to = {store:?}"))?;
+    lab.apply_database(&format!("{FROM}settings.max_connections = 90\nbackup.to = {store:?}"))?;
     let roles = lab.until_whole()?;
     lab.ask(0, &["backup", "now", "db"])?;
     let listed = lab.ask(0, &["backup", "list", "db"])?;
-    run.check(listed.contains(&format!(" {}\n", lab.hosts[roles.other].name)), || format!("{roles:?}: {listed}"));
+    run.check(listed.contains(&format!(" {}\n", lab.hosts[roles.other].name)), || {
+        format!("{roles:?}: {listed}")
+    });
     let id = listed.lines().nth(1).and_then(|line| line.split(' ').next()).unwrap_or_default();
     lab.sql(roles.primary, "drop table old")?;
     lab.ask(0, &["backup", "restore", "db", "--snapshot", id, "--yes"])?;
@@ -168,7 +170,9 @@ fn restore(lab: &Lab) -> Result<Run, LabError> {
 
 fn delete(lab: &Lab) -> Result<(), LabError> {
     lab.ask(0, &["workload", "delete", "db", "--yes"])?;
-    wait_until("the workload to be gone", WHOLE_WITHIN, || lab.database(0).map_or(Ok(()), |state| Err(format!("{state:?}"))))
+    wait_until("the workload to be gone", WHOLE_WITHIN, || {
+        lab.database(0).map_or(Ok(()), |state| Err(format!("{state:?}")))
+    })
 }
 
 /// With fewer servers it goes on with the data of its last primary.

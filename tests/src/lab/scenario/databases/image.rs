@@ -12,8 +12,9 @@ use std::{fs, process::Command};
 
 /// Packs this machine's installation `$0`, with its libraries, into the archive `$1`.
 const PACK: &str = "libraries=$(ldd /bin/sh $0/bin/* $0/lib/libpqwalreceiver.so | grep -o '/[^ ]* (0x' | cut -d' ' -f1 | sort -u); \
-                    tar -chf $1 --exclude=bitcode --exclude='llvmjit*' --exclude=man --exclude=localtime $0 /usr/share/postgresql \
-                    /usr/share/zoneinfo/UTC /usr/share/zoneinfo/Etc /usr/lib/locale/C.utf8 /bin/sh $libraries";
+                    mkdir -p $1.d/etc; tar -chf - --exclude=bitcode --exclude='llvmjit*' --exclude=man --exclude=localtime $0 /usr/share/postgresql \
+                    /usr/share/zoneinfo/UTC /usr/share/zoneinfo/Etc /usr/lib/locale/C.utf8 /bin/sh $libraries | \
+                    tar -xC $1.d; tar -cf $1 -C $1.d .";
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     in_empty_lab(of(3), |lab| {
@@ -31,10 +32,15 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             let client = lab.open_database()?;
             lab.ask(0, &["backup", "now", "db"])?;
             (0..count).try_for_each(|_| {
-                try_out(lab, &client, report, ("primary cut", |lab, client, roles, _| {
-                    lab.net().silence(roles.primary)?;
-                    client.until_it_writes(Some(server(roles.confirming)), WHOLE_WITHIN).map(drop)
-                }))
+                try_out(
+                    lab,
+                    &client,
+                    report,
+                    ("primary cut", |lab, client, roles, _| {
+                        lab.net().silence(roles.primary)?;
+                        client.until_it_writes(Some(server(roles.confirming)), WHOLE_WITHIN).map(drop)
+                    }),
+                )
             })
         };
         story().inspect_err(|_| print_story(lab))
@@ -42,7 +48,8 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
 }
 
 fn start_engine(lab: &Lab) -> Result<Engine, LabError> {
-    let (engine, archive) = (Engine::start(lab.directory(), &lab.hub())?, lab.directory().join("postgres.tar"));
+    let (engine, archive) =
+        (Engine::start(lab.directory(), &lab.hub())?, lab.directory().join("postgres.tar"));
     let mut pack = Command::new("sh");
     pack.args(["-c", PACK]).arg(installation()?.0).arg(&archive);
     command::output(pack, None, WHOLE_WITHIN)?;

@@ -122,10 +122,12 @@ fn many_subtransactions(lab: &mut Lab, _: &Client, roles: Roles, _: &mut Run) ->
     let begin = || {
         command::move_thread(&hub).map_err(std::io::Error::other)?;
         let mut connection = Connection::open(server(roles.primary), WHOLE_WITHIN)?;
-        connection.query(&format!("begin; {}", "savepoint one; insert into numbers values (-2);".repeat(200)))?;
+        connection
+            .query(&format!("begin; {}", "savepoint one; insert into numbers values (-2);".repeat(200)))?;
         Ok(connection)
     };
-    let open: std::io::Result<Connection> = std::thread::scope(|scope| scope.spawn(begin).join().expect("it doesn't panic"));
+    let open: std::io::Result<Connection> =
+        std::thread::scope(|scope| scope.spawn(begin).join().expect("it doesn't panic"));
     let _open = open.map_err(LabError::io("begin a transaction"))?;
     for host in [roles.primary, roles.confirming, roles.other] {
         lab.sql(host, "checkpoint")?;

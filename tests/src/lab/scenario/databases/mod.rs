@@ -73,7 +73,8 @@ fn mend(lab: &mut Lab, client: &Client) -> Result<Roles, LabError> {
         for node in status.nodes.iter().filter(|node| node.scheduling == "quarantined") {
             lab.ask(0, &["node", "undrain", &node.name]).map_err(|error| error.to_string())?;
         }
-        let is_healthy = status.consistent && status.in_state("alive") == lab.hosts.len() && status.health == "healthy";
+        let is_healthy =
+            status.consistent && status.in_state("alive") == lab.hosts.len() && status.health == "healthy";
         if is_healthy { Ok(()) } else { Err(status.brief()) }
     })?;
     client.until_it_writes(Some(service()), WHOLE_WITHIN)?;
