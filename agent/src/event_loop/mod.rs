@@ -301,6 +301,12 @@ impl EventLoop {
             self.seen_index = index;
             (self.signals.news, self.signals.evaluate) = (true, true);
             self.ledger_changed(now);
+        } else if self.instances.servers_are_due(now) {
+            self.context.replica.read(|ledger| {
+                if self.registration.has_this_session(ledger) {
+                    self.instances.order_servers(now, ledger);
+                }
+            });
         }
         if self.view.due().is_some_and(|due| now >= due) {
             self.adopt_view(now);

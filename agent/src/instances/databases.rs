@@ -16,10 +16,12 @@ use holdfast_workload::{
 use std::{collections::BTreeMap, time::Duration};
 
 /// A report that the ledger doesn't show by then is sent again.
-const REPORT_AGAIN: Duration = Duration::from_secs(2);
+const REPORT_AGAIN: Duration = Duration::from_secs(1);
+const REVIEW_EVERY: Duration = Duration::from_millis(250);
 
 pub(super) struct Servers {
     links: Databases,
+    reviewed_at: Option<Instant>,
     /// The servers that write snapshots, each with the time of an operator's order.
     pub snapshots: BTreeMap<InstanceId, (Data, Option<WallTime>)>,
     /// The newest report of each server, and when it was last sent.
@@ -28,7 +30,7 @@ pub(super) struct Servers {
 
 impl Servers {
     pub const fn new(links: Databases) -> Self {
-        Self { links, snapshots: BTreeMap::new(), reports: BTreeMap::new() }
+        Self { links, reviewed_at: None, snapshots: BTreeMap::new(), reports: BTreeMap::new() }
     }
 
     /// Whether the server has said that it isn't the primary. The ledger learns that later.
@@ -40,8 +42,17 @@ impl Servers {
 }
 
 impl Instances {
+    /// Whether `order_servers` is due although the ledger hasn't changed: a report may be lost, or a server new.
+    pub fn servers_are_due(&mut self, now: Instant) -> bool {
+        if self.servers.reviewed_at.is_some_and(|at| now.since(at) < REVIEW_EVERY) {
+            return false;
+        }
+        self.servers.reviewed_at = Some(now);
+        self.pids.keys().any(|instance| self.is_database(*instance))
+    }
+
     /// Must be called with a ledger that shows this session of the agent.
-    pub(super) fn order_servers(&mut self, now: Instant, ledger: &Ledger) {
+    pub fn order_servers(&mut self, now: Instant, ledger: &Ledger) {
         let (me, mut unknown) = (self.identity.node, Vec::new());
         self.servers.links.retain(|instance| self.pids.contains_key(&instance));
         self.servers.reports.retain(|instance, _| self.pids.contains_key(instance));

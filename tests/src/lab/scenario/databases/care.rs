@@ -169,7 +169,7 @@ fn restore(lab: &Lab) -> Result<Run, LabError> {
 }
 
 fn delete(lab: &Lab) -> Result<(), LabError> {
-    lab.ask(0, &["workload", "delete", "db", "--yes"])?;
+    lab.ask(0, &["workload", "delete", "db"])?;
     wait_until("the workload to be gone", WHOLE_WITHIN, || {
         lab.database(0).map_or(Ok(()), |state| Err(format!("{state:?}")))
     })
