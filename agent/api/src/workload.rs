@@ -145,7 +145,13 @@ impl WorkloadService for WorkloadApi {
                     ),
                 };
                 let live = self.0.live();
-                self.0.backend.read(|ledger| moves::check(ledger, &live, &name, index, to))?;
+                // For a database the ledger names the right command.
+                let is_database = |ledger: &cluster_core::ledger::Ledger| {
+                    ledger.workloads.get(&name).is_some_and(|found| found.spec.database.is_some())
+                };
+                self.0.backend.read(|ledger| {
+                    if is_database(ledger) { Ok(()) } else { moves::check(ledger, &live, &name, index, to) }
+                })?;
                 Ok(Body::WorkloadMoved { name: name.clone(), index, to })
             };
             self.0.write(&call, moved).await?;

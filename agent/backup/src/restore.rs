@@ -128,7 +128,9 @@ pub fn restore_once(settings: &Settings, snapshot: Option<&str>) -> Result<Resto
         return Ok(Restored::Current);
     }
     let restored = restore(settings, snapshot)?;
+    // The mark changes its id, and only a start needs it.
     if let Restored::Snapshot { snapshot, .. } = &restored
+        && !settings.is_dump
         && let Err(error) = mark_restored(settings, snapshot)
     {
         // The next snapshot is newer in any case.

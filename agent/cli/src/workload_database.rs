@@ -117,6 +117,19 @@ pub async fn await_restore(
     session.answer(&done, |workload| has_primary(workload) + &rest)
 }
 
+/// Waits until the servers have carried out a change of the file, with their restarts.
+pub async fn await_settings(client: &CliClient, name: &str) -> Result<(), CliError> {
+    let now = wait(client, name, |now| now.settled).await?.database.unwrap_or_default();
+    match now.servers.iter().any(|server| server.has_trouble) {
+        true => Err(CliError::Failed(format!(
+            "{} is applied, but {}",
+            or_dash(name),
+            or_dash(&now.problems.join("; "))
+        ))),
+        false => Ok(()),
+    }
+}
+
 fn has_primary(workload: &Workload) -> String {
     let primary =
         workload.database.as_ref().and_then(|database| database.primary.as_deref()).unwrap_or_default();
@@ -194,7 +207,12 @@ pub fn servers(database: &Database, view: RenderContext) -> String {
             (database.restoring_on.as_ref() == node, "restores a snapshot"),
             (server.needs_restart, "is to restart for a new setting"),
         ];
-        let notes: Vec<&str> = notes.into_iter().filter_map(|(holds, note)| holds.then_some(note)).collect();
+        let kept = server.kept_path.as_ref().map(|path| format!("keeps replaced data in {}", or_dash(path)));
+        let notes: Vec<&str> = notes
+            .into_iter()
+            .filter_map(|(holds, note)| holds.then_some(note))
+            .chain(kept.as_deref())
+            .collect();
         let tone = if matches!(server.role(), ServerRole::Primary | ServerRole::Standby) {
             Tone::Good
         } else {

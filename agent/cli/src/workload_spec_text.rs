@@ -182,6 +182,9 @@ fn how_it_stops(spec: &ledger::WorkloadSpec) -> String {
 
 /// What becomes of an instance whose host loses contact.
 fn when_cut_off(spec: &ledger::WorkloadSpec) -> String {
+    if spec.database.is_some() {
+        return "the primary is paused within seconds, and a standby takes over; standbys run on".to_owned();
+    }
     let here = match (spec.lease(), spec.freeze_for_ms()) {
         (LeaseKind::None, _) => "runs on".to_owned(),
         (LeaseKind::Long, _) => format!("runs on for {}", span(LONG_LEASE_MS)),

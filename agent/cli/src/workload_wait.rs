@@ -70,9 +70,17 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             return Ok(End::Stopped(what));
         }
         was_started = true;
-        let why = obstacle(&workload);
+        let why = workload
+            .database
+            .as_ref()
+            .and_then(|database| database.problems.last())
+            .map(|problem| or_dash(problem))
+            .or_else(|| obstacle(&workload));
         match outcome(&workload, change.version) {
             Some(Ok(state)) => {
+                if workload.database.is_some() && !workload.stopped {
+                    super::workload_database::await_settings(client, &workload.name).await?;
+                }
                 wait_for_addresses(client, &workload).await?;
                 // The wait leaves out what can't run now, such as a daemon on a node that is away.
                 let missing = workload_state::missing(&workload, &workload_state::nodes(client).await);

@@ -76,6 +76,12 @@ pub trait Engine {
 
     fn needs_restart(&self) -> bool;
 
+    /// Whether the newest orders are in force, as far as that needs no restart.
+    fn is_current(&self) -> bool;
+
+    /// The newest directory with replaced data that may have commits.
+    fn kept(&self) -> Option<std::path::PathBuf>;
+
     /// What is wrong, although the server does its duty.
     fn trouble(&self) -> Option<String>;
 }

@@ -14,7 +14,8 @@ use cluster_core::{ids::LeaseEpoch, ledger::ServerReport};
 use engine::{Engine, Fallible};
 use holdfast_guard::role_lease;
 use link::Link;
-use protocol::{Settings, VARIABLE};
+use postgresql::Postgresql;
+use protocol::{Message, Settings, VARIABLE};
 use role::Role;
 use std::{
     process::ExitCode,
@@ -26,6 +27,7 @@ use std::{
 const CHANGING_EVERY: Duration = Duration::from_millis(10);
 const CHANGING_FOR: Duration = Duration::from_secs(5);
 const SETTLED_EVERY: Duration = Duration::from_millis(200);
+const OPEN_AGAIN: Duration = Duration::from_secs(5);
 
 static IS_TO_STOP: AtomicBool = AtomicBool::new(false);
 
@@ -59,12 +61,36 @@ fn run(command: &str) -> Fallible<()> {
     }
     // SAFETY: the handler only stores a flag.
     unsafe { libc::signal(libc::SIGTERM, ask_to_stop as *const () as libc::sighandler_t) };
-    let listener = link::listen(&settings.socket)?;
-    let engine = postgresql::Postgresql::open(&settings)?;
+    let link = Link::start(link::listen(&settings.socket)?);
+    let Some((engine, first)) = open(&settings, &link)? else { return Ok(()) };
     let lease = |epoch: LeaseEpoch| {
         role_lease::ask(epoch).map_err(|error| format!("the guard doesn't answer: {error}"))
     };
-    serve(Role::new(engine, lease), &Link::start(listener))
+    let mut role = Role::new(engine, lease);
+    role.order(first);
+    serve(role, &link)
+}
+
+/// Waits for the first orders, and until nothing is in the server's way. Meanwhile it reports what is. `None`: this
+/// process is to stop.
+fn open(settings: &Settings, link: &Link) -> Fallible<Option<(Postgresql, Message)>> {
+    let (mut newest, mut failed) = (None, None::<(Instant, String)>);
+    while !IS_TO_STOP.load(Ordering::Relaxed) {
+        let received = link.receive(SETTLED_EVERY);
+        let is_due = received.is_some() || failed.as_ref().is_some_and(|(at, _)| at.elapsed() >= OPEN_AGAIN);
+        newest = received.or(newest);
+        let Some(message) = newest.as_ref().filter(|_| is_due) else { continue };
+        match Postgresql::make_way(settings, message.orders.takes_over) {
+            Ok(distributed) => return Ok(Some((Postgresql::open(settings, distributed)?, message.clone()))),
+            Err(trouble) => {
+                if failed.replace((Instant::now(), trouble.clone())).is_none_or(|(_, last)| last != trouble) {
+                    say(&trouble);
+                    link.send(&ServerReport { trouble, ..ServerReport::default() });
+                }
+            }
+        }
+    }
+    Ok(None)
 }
 
 fn serve(mut role: Role<impl Engine, impl FnMut(LeaseEpoch) -> Fallible<bool>>, link: &Link) -> Fallible<()> {

@@ -25,8 +25,6 @@ pub struct Settings {
     pub version: u32,
     pub path: PathBuf,
     pub port: u16,
-    /// The file names this node as the one whose database is taken over.
-    pub takes_over: bool,
     pub socket: PathBuf,
     /// The image with the programs, and the directory for its files.
     pub image: Option<(String, PathBuf)>,
@@ -43,7 +41,6 @@ impl Settings {
             version: spec.version,
             path: spec.path.clone().into(),
             port,
-            takes_over: false,
             socket: PathBuf::new(),
             image: spec.image.clone().map(|image| (image, guards.with_file_name("images").join(workload))),
             engine: None,
@@ -69,4 +66,15 @@ pub struct Message {
     pub passwords: BTreeMap<String, Result<String, String>>,
     /// The order of a restore whose download has ended, and how.
     pub download: Option<(u64, Result<(), String>)>,
+}
+
+impl Message {
+    /// For `ServerReport::passwords`. Servers of different releases must find the same. `None`: there are no passwords.
+    #[must_use]
+    pub fn checksum(&self) -> Option<u16> {
+        let texts = self.passwords.values().map(|password| password.as_deref().unwrap_or_default());
+        let bytes = texts.flat_map(|text| text.bytes().chain([0]));
+        (!self.passwords.is_empty())
+            .then(|| bytes.fold(0_u16, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())))
+    }
 }

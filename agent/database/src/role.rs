@@ -41,6 +41,8 @@ pub struct Role<E, L> {
     switched_at: Option<Instant>,
     /// The last restore that it has carried out.
     restored: Option<u64>,
+    /// The version of the workload in the newest orders.
+    version: u64,
     /// The newest generation whose end this server has reported.
     ended: Generation,
     /// Set while the server may accept writes.
@@ -62,6 +64,7 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
             duty: None,
             switched_at: None,
             restored: None,
+            version: 0,
             ended: Generation(0),
             leads: None,
             running: None,
@@ -87,6 +90,7 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
         };
         if !is_outdated {
             self.engine.configure(&message);
+            (self.version, self.report.passwords) = (message.orders.version, message.checksum());
             (self.duty, self.report.download) = (Some(message.orders.duty), message.download);
         }
     }
@@ -135,6 +139,10 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> Fallible<bool>> Role<E, L> {
         }
         (self.report.data, self.report.trouble) = (self.engine.data(), trouble);
         self.report.needs_restart = self.engine.needs_restart();
+        self.report.kept = self.engine.kept().map(|dir| dir.display().to_string()).unwrap_or_default();
+        if self.engine.is_current() {
+            self.report.version = self.version;
+        }
         Ok(self.report.clone())
     }
 

@@ -102,6 +102,14 @@ impl Engine for Noting {
         false
     }
 
+    fn is_current(&self) -> bool {
+        true
+    }
+
+    fn kept(&self) -> Option<std::path::PathBuf> {
+        None
+    }
+
     fn trouble(&self) -> Option<String> {
         None
     }
@@ -133,6 +141,8 @@ fn does(role: &mut Role<Noting, Lease>, duty: Duty) -> String {
         secret: String::new(),
         duty,
         writes_snapshots: false,
+        version: 1,
+        takes_over: false,
     };
     role.order(Message { orders, passwords: Default::default(), download: Some((5, Ok(()))) });
     role.step().unwrap();

@@ -120,5 +120,5 @@ async fn a_workload_is_bound_to_a_lease_only_once_it_has_asked_for_it() {
     until("the answer", || std::fs::read(&answer).is_ok_and(|bytes| bytes == EPOCH.0.to_le_bytes())).await;
     drop(renewer);
     assert_eq!(rig.ended().await, killed(Cause::Deadline));
-    assert_eq!(alive(&spec), vec![]);
+    assert!(alive(&spec).is_empty());
 }

@@ -11,6 +11,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Orders {
     pub spec: DatabaseSpec,
+    /// That of the workload.
+    pub version: u64,
+    /// The database that is on its host becomes the first primary.
+    pub takes_over: bool,
     pub me: NodeId,
     /// The other nodes with a copy.
     pub others: Vec<NodeId>,
@@ -102,6 +106,9 @@ impl Database<'_> {
             self.ledger.nodes.values().flat_map(|node| [&node.profile.address, &node.profile.second_address]);
         Orders {
             spec: self.spec.clone(),
+            version: self.workload.version,
+            takes_over: self.roles.primary.as_ref().is_none_or(|primary| primary.node == me)
+                && self.spec.from.as_ref() == Some(&self.ledger.node_name(me)),
             me,
             others: self.nodes().filter(|node| *node != me).collect(),
             hosts: addresses.filter(|address| !address.is_empty()).cloned().collect(),

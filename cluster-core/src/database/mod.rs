@@ -17,6 +17,7 @@ use crate::{
         Confirming, DatabaseSpec, InstanceState, Leading, Ledger, Mark, Placement, Primary, Roles,
         ServerReport, ServerState, Workload,
     },
+    recovery::placement::is_candidate,
 };
 
 /// A workload that is a database.
@@ -116,6 +117,23 @@ impl<'l> Database<'l> {
                 .server(node)
                 .and_then(|server| server.report())
                 .is_some_and(|report| report.state == follows)
+    }
+
+    /// Whether each server that can has carried out the workload's newest version, with the restart that it needs.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        let has_it = |server: Server<'_>| {
+            server
+                .report()
+                .is_some_and(|report| report.version == self.workload.version && !report.needs_restart)
+        };
+        let is_placed = |node: NodeId| {
+            self.server(node).is_some() || !self.ledger.nodes.get(&node).is_some_and(is_candidate)
+        };
+        self.roles.switch.is_none()
+            && self.leading().is_some()
+            && self.servers().all(has_it)
+            && self.nodes().all(is_placed)
     }
 
     /// The server that writes snapshots: a standby that no commit waits for, if there is one.

@@ -124,10 +124,11 @@ impl<'l> Database<'l> {
         }
         let best = held.first().filter(|_| held.len() == self.servers().count())?;
         let is_known = match system(best) {
+            // A server that can't start may have the data that people mean.
             None => {
-                self.spec.from.is_none()
-                    && self.roles.system.is_none()
-                    && held.iter().all(|one| one.data.is_none())
+                let are_empty =
+                    held.len() == self.nodes().count() && held.iter().all(|one| one.data.is_none());
+                self.spec.from.is_none() && self.roles.system.is_none() && are_empty
             }
             Some(_)
                 if held.iter().any(|one| {

@@ -173,7 +173,7 @@ fn the_confirming_standby_is_promoted_once_the_old_lease_is_over() {
     let epoch = story.0.declare_dead("n1");
     story.holds("n2", old, 100);
     story.decide_within(Duration::MAX);
-    assert_eq!((story.primary(), story.refuses("n2").as_str()), (None, "not_safe"));
+    assert_eq!((story.primary(), story.refuses("n2").as_str()), (None, "NOT_SAFE"));
     story.0.mark_safe(epoch);
     story.decide();
     assert_eq!(story.primary().as_deref(), Some("n2"));
@@ -192,7 +192,7 @@ fn a_standby_that_does_not_confirm_needs_a_person() {
     story.loses("n2");
     story.holds("n3", old, 900);
     story.decide_within(Duration::MAX);
-    assert_eq!((story.primary(), story.refuses("n3").as_str()), (None, "data_elsewhere"));
+    assert_eq!((story.primary(), story.refuses("n3").as_str()), (None, "DATA_ELSEWHERE"));
     assert!(story.trouble(Kind::Down).contains("on n1, n2. To go on without the last commits"));
     story.0.ok(change(RoleChange::LossAccepted { to: None }));
     story.decide();
@@ -228,7 +228,7 @@ fn hosts_that_return_in_the_wrong_order_wait_for_the_last_primary() {
     for node in ["n3", "n1"] {
         story.returns(node);
         story.holds(node, old, 999);
-        assert_eq!(story.refuses(node), "data_elsewhere");
+        assert_eq!(story.refuses(node), "DATA_ELSEWHERE");
     }
     story.returns("n2");
     story.holds("n2", new, 120);
@@ -248,7 +248,7 @@ fn a_standby_counts_only_once_it_has_caught_up() {
     story.returns("n2");
     for node in ["n2", "n3"] {
         story.holds(node, old, 100);
-        assert_eq!(story.refuses(node), "data_elsewhere");
+        assert_eq!(story.refuses(node), "DATA_ELSEWHERE");
     }
 }
 
@@ -306,7 +306,7 @@ fn a_switch_needs_only_its_own_standby_and_never_hangs() {
     let mut story = Story::whole(|_| ());
     let generation = story.database().generation();
     story.loses("n2");
-    assert_eq!(story.0.refused(change(RoleChange::SwitchOrdered { to: Some(id("n2")) })), "not_wanted");
+    assert_eq!(story.0.refused(change(RoleChange::SwitchOrdered { to: Some(id("n2")) })), "NOT_WANTED");
     story.0.ok(change(RoleChange::SwitchOrdered { to: Some(id("n3")) }));
     assert!(story.steps().iter().any(|step| step.change == RoleChange::SwitchGivenUp));
     story.serves(&["n3"]);
@@ -385,4 +385,59 @@ fn a_restore_ends_the_primary_only_after_its_download() {
     assert!(matches!(story.duty("n3"), Duty::Lead(lead) if lead.restores.is_some()));
     story.serves(&[]);
     assert_eq!((&story.database().roles.restore, &story.database().roles.forks), (&None, &vec![]));
+}
+
+#[test]
+fn a_prediction_knows_which_losses_the_database_survives() {
+    use crate::recovery::what_if::{self, Blocked, Fault, Situation, Step};
+    let ledger = Story::whole(|_| ()).0.ledger;
+    let blocked = |nodes: &[&str], fault| {
+        let live = LiveView {
+            heard: ledger.nodes.keys().map(|node| (*node, Heard::Alive)).collect(),
+            ..LiveView::default()
+        };
+        let voters = ["n3", "n4"].map(id).into();
+        let situation = Situation {
+            ledger: what_if::copy(&ledger),
+            live,
+            voters,
+            timing: crate::timing::LAN,
+            now: ledger.clock,
+        };
+        let steps: Vec<Step> = nodes.iter().map(|node| Step { after_ms: 0, node: id(node), fault }).collect();
+        let forecast = what_if::forecast(situation, what_if::detection(&ledger, &crate::timing::LAN), &steps);
+        forecast.interruptions.into_iter().filter_map(|one| one.blocked).collect::<Vec<_>>()
+    };
+    assert_eq!(blocked(&["n1"], Fault::Lost), [Blocked::OneServer]);
+    assert_eq!(blocked(&["n1"], Fault::Drained), [Blocked::OneServer]);
+    assert_eq!(blocked(&["n1", "n2"], Fault::Lost), [Blocked::NoPrimary, Blocked::NoPrimary]);
+}
+
+#[test]
+fn a_database_does_not_begin_before_each_host_has_said_what_it_has() {
+    let mut story = Story::placed(spec(|_| ()));
+    story.0.ok(story.0.instance_report(
+        "db",
+        1,
+        Report::GaveUp { exit: Exit::Code(1), detail: String::new() },
+    ));
+    ["n1", "n3"].into_iter().for_each(|node| story.holds(node, None, 0));
+    assert_eq!(story.steps(), []);
+}
+
+#[test]
+fn a_database_that_has_begun_takes_no_other_one_over() {
+    let mut story = Story::whole(|_| ());
+    let specs = vec![spec(|spec| spec.from = Some("n2".to_owned()))];
+    assert_eq!(story.0.refused(Body::WorkloadsApplied { specs, if_version: None }), "INVALID");
+}
+
+#[test]
+fn passwords_that_differ_are_told_before_they_count() {
+    let mut story = Story::whole(|_| ());
+    for (node, passwords) in [("n1", 1), ("n2", 1), ("n3", 2)] {
+        let known = story.database().server(id(node)).unwrap().report().unwrap().clone();
+        story.report(node, ServerReport { passwords: Some(passwords), ..known });
+    }
+    assert!(story.trouble(Kind::Fails).contains("differ between n3 and its primary on n1"));
 }

@@ -67,6 +67,12 @@ impl Database<'_> {
                 );
             }
             let Some(report) = self.server(node).and_then(|server| server.report()) else { continue };
+            let of_primary = self.server(primary.node).and_then(|server| server.report()?.passwords);
+            if report.passwords.zip(of_primary).is_some_and(|(own, of_primary)| own != of_primary)
+                && report.trouble.is_empty()
+            {
+                add(Kind::Fails, alerts::PASSWORDS_DIFFER.with(&[&name, &at, &on]));
+            }
             match report.state {
                 _ if !report.trouble.is_empty() => {}
                 ServerState::Copies { .. } | ServerState::Rewinds | ServerState::Starting => {}
@@ -132,6 +138,9 @@ impl Database<'_> {
         let is_reported = !held.is_empty() && held.len() == self.servers().count();
         match (&self.spec.from, foreign) {
             _ if !is_reported => alerts::SERVERS_START.with(&[&name]),
+            (Some(from), Some(given)) if has_copy && named(given.server.node) == *from => {
+                alerts::TWO_DATABASES.with(&[&name, from, &self.spec.path])
+            }
             _ if has_copy => alerts::NEWEST_UNKNOWN.with(&[&name]),
             _ if self.roles.system.is_some() => alerts::NO_COPY.with(&[&name, &self.spec.path]),
             (Some(from), _) => alerts::NOTHING_TO_TAKE_OVER.with(&[&name, from, &self.spec.path]),

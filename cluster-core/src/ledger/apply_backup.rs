@@ -35,6 +35,9 @@ impl Ledger {
         if database.is_none() {
             self.slot_with_data(name, index)?;
         }
+        if database.is_some() && self.workload_mut(name)?.stopped {
+            return Err(super::apply_database::is_stopped(name));
+        }
         if database == Some(false) {
             self.snapshots_mut(name, index)?;
             return Err(reject(

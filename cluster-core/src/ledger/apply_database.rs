@@ -23,6 +23,13 @@ pub(super) fn stale(what: &str) -> Rejection {
     reject(RejectionReason::Stale, format!("{what} is out of date"))
 }
 
+pub(super) fn is_stopped(name: &str) -> Rejection {
+    reject(
+        RejectionReason::NotWanted,
+        format!("{name} is stopped: run `holdfast workload start {name}` first"),
+    )
+}
+
 impl Workload {
     /// Whether it is a database, and this node has a copy of it.
     #[must_use]
@@ -37,6 +44,9 @@ impl Ledger {
         let Some(database) = Database::named(self, name) else {
             return Err(reject(RejectionReason::Invalid, format!("{name} is no database with standbys")));
         };
+        if database.workload.stopped && !change.is_of_leader() {
+            return Err(is_stopped(name));
+        }
         let mut roles = database.roles.clone();
         let summary = match *change {
             RoleChange::Promoted { after, node, instance } => {

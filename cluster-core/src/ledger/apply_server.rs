@@ -190,6 +190,14 @@ impl Ledger {
             }
             _ => {}
         }
+        let known = self
+            .placement_mut(reported)
+            .and_then(|placement| placement.server.as_ref().map(|known| known.kept.clone()));
+        if !report.kept.is_empty() && known.is_some_and(|known| known != report.kept) {
+            let node = self.node_name(node);
+            let summary = format!("{node} keeps the data that {name} has replaced in {}", report.kept);
+            self.event(entry, EventType::RoleChanged, name, summary, &[("node", node)]);
+        }
         for (node, is_primary) in events {
             let node = self.node_name(node);
             let summary = if is_primary {

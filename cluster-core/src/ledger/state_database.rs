@@ -44,14 +44,14 @@ pub struct DatabaseSpec {
 }
 
 impl DatabaseSpec {
-    /// The key in `NodeProfile::lacks` of a node that can't run it.
+    /// The keys in `NodeProfile::lacks` of a node that can't run it.
     #[must_use]
-    pub fn need(&self) -> String {
-        if self.image.is_some() {
-            "postgresql:image".to_owned()
-        } else {
-            format!("postgresql:{}", self.version)
-        }
+    pub fn needs(&self) -> Vec<String> {
+        let programs = match self.image {
+            Some(_) => ["postgresql:image".to_owned(), "docker".to_owned()],
+            None => [format!("postgresql:{}", self.version), "postgresql".to_owned()],
+        };
+        programs.into_iter().chain(self.backup.iter().map(|_| "backup".to_owned())).collect()
     }
 }
 
@@ -237,6 +237,15 @@ pub struct ServerReport {
     pub rebuilt: u64,
     /// Why it can't do what it should. Empty if it can.
     pub trouble: String,
+    /// The newest version of the workload that it has carried out, except for a restart.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub version: u64,
+    /// A checksum of the users' passwords on its host. It is too short to find them by.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub passwords: Option<u16>,
+    /// The newest directory with replaced data that may have commits. Empty if there is none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kept: String,
     /// The order of a restore whose download has ended on its host, and how.
     #[serde(default, skip_serializing_if = "is_default")]
     pub download: Option<(u64, Result<(), String>)>,
@@ -246,7 +255,11 @@ impl ServerReport {
     /// As the ledger has it with its placement.
     #[must_use]
     pub fn as_stored(&self) -> Self {
-        let mut stored = Self { trouble: clip(&self.trouble, SENTENCE_BYTES), ..self.clone() };
+        let mut stored = Self {
+            trouble: clip(&self.trouble, SENTENCE_BYTES),
+            kept: clip(&self.kept, SENTENCE_BYTES),
+            ..self.clone()
+        };
         if let Some((_, Err(why))) = &mut stored.download {
             *why = clip(why, SENTENCE_BYTES);
         }

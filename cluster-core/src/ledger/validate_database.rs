@@ -183,6 +183,10 @@ impl Ledger {
         let has_begun =
             known.and_then(|known| known.roles.as_ref()).is_some_and(|roles| roles.primary.is_some());
         match known.and_then(|known| known.spec.database.as_ref()).filter(|_| has_begun) {
+            Some(old) if new.from.is_some() && new.from != old.from => require(
+                false,
+                "it has its data already, so `from` can't take any over; delete it first, or apply another name",
+            ),
             Some(old) => require(
                 (old.version, &old.path) == (new.version, &new.path),
                 "the version and the path of a database can't change; apply a new one under another name",

@@ -260,11 +260,11 @@ fn describe(
         Reason::Busy => "it is busy with other starts".to_owned(),
         Reason::OtherNode => "the instance belongs to another node".to_owned(),
         Reason::WithoutData => "its newest data is on another node".to_owned(),
+        Reason::PathTaken if workload.spec.database.is_some() => {
+            "it has a server of this database already, and a host runs only one".to_owned()
+        }
         Reason::PathTaken => {
-            let path = workload.spec.data.as_ref().map(|data| &data.path);
-            let path = path
-                .or(workload.spec.database.as_ref().map(|database| &database.path))
-                .map_or("", |path| path);
+            let path = workload.spec.data.as_ref().map_or("", |data| &data.path);
             format!("another instance there has {path}, or a directory inside or around it, as data.path")
         }
         Reason::Require => {
@@ -362,11 +362,7 @@ pub fn needs(spec: &WorkloadSpec) -> Vec<String> {
         Driver::Systemd { unit } => needs.extend(["systemd".to_owned(), format!("systemd:{unit}")]),
         Driver::Docker(_) => needs.push("docker".to_owned()),
     }
-    if let Some(database) = &spec.database {
-        needs.push(database.need());
-        needs.extend(database.image.iter().map(|_| "docker".to_owned()));
-        needs.extend(database.backup.iter().map(|_| "backup".to_owned()));
-    }
+    needs.extend(spec.database.iter().flat_map(|database| database.needs()));
     if spec.data.is_some() {
         needs.push("backup".to_owned());
     }

@@ -487,6 +487,9 @@ pub struct Database {
     /// Why the last restore has failed. It has changed nothing.
     #[prost(string, optional, tag = "8")]
     pub restore_error: ::core::option::Option<::prost::alloc::string::String>,
+    /// Each server has carried out the newest version of the workload, with the restart that it needs.
+    #[prost(bool, tag = "9")]
+    pub settled: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DatabaseServer {
@@ -505,6 +508,12 @@ pub struct DatabaseServer {
     /// It is restarted soon for a new setting.
     #[prost(bool, tag = "6")]
     pub needs_restart: bool,
+    /// The newest directory on its host with replaced data that may have commits.
+    #[prost(string, optional, tag = "7")]
+    pub kept_path: ::core::option::Option<::prost::alloc::string::String>,
+    /// It can't do a part of what it should. `Database.problems` says what.
+    #[prost(bool, tag = "8")]
+    pub has_trouble: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddressSpec {

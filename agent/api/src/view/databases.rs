@@ -23,6 +23,7 @@ impl ApiView<'_> {
             servers: database.nodes().map(|node| server(&database, node)).collect(),
             restoring_on: restore.filter(|_| restore_error.is_none()).map(|restore| name(restore.node)),
             restore_error,
+            settled: database.is_settled(),
             problems: database.troubles().iter().map(|trouble| trouble.text.to_string()).collect(),
         })
     }
@@ -71,5 +72,7 @@ fn server(database: &Database<'_>, node: NodeId) -> v1::DatabaseServer {
         }),
         rebuilding: database.roles.rebuilds.contains_key(&node),
         needs_restart: report.is_some_and(|report| report.needs_restart),
+        kept_path: report.map(|report| report.kept.clone()).filter(|kept| !kept.is_empty()),
+        has_trouble: report.is_some_and(|report| !report.trouble.is_empty()),
     }
 }

@@ -123,7 +123,9 @@ impl ApiView<'_> {
         let node = slot.and_then(|slot| slot.pinned).and_then(|id| self.ledger.nodes.get(&id));
         workload.wants(index)
             && slot.is_none_or(|slot| !slot.idle)
-            && node.is_none_or(is_candidate)
+            && node.is_none_or(|node| {
+                is_candidate(node) || (workload.spec.database.is_some() && !node.scheduling.is_drained())
+            })
             && !self.is_excluded(workload, index)
     }
 

@@ -35,7 +35,8 @@ impl Accounts {
 
     pub fn make(&self, session: &mut Session) -> Fallible<()> {
         create_user(session, REPLICATION_USER, Some(&self.secret))?;
-        session.query(&format!("alter role {REPLICATION_USER} replication; grant execute on function {REWIND_FUNCTIONS} to {REPLICATION_USER}"))?;
+        session.query(&format!("alter role {REPLICATION_USER} replication valid until 'infinity'; grant connect on database postgres to {REPLICATION_USER}; \
+             grant execute on function {REWIND_FUNCTIONS} to {REPLICATION_USER}"))?;
         for (user, password) in &self.passwords {
             create_user(session, user, password.as_deref().ok())
                 .map_err(|why| format!("the user {user} can't be created: {why}"))?;

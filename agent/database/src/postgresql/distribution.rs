@@ -34,12 +34,9 @@ fn entries(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Stops and disables a server of the distribution that has the directory or the port, if nothing is lost by that.
-pub fn make_way(settings: &Settings) -> Fallible<Option<Distributed>> {
+pub fn make_way(settings: &Settings, takes_over: bool) -> Fallible<Option<Distributed>> {
     let has = |file: &str| settings.path.join(file).exists();
-    if settings.takes_over
-        && !has(super::files::GENERATION)
-        && (has("standby.signal") || has("recovery.signal"))
-    {
+    if takes_over && !has(super::files::GENERATION) && (has("standby.signal") || has("recovery.signal")) {
         return Err(format!(
             "{} is the directory of a standby; name the node of its primary in `from`",
             settings.path.display()
@@ -56,13 +53,13 @@ pub fn make_way(settings: &Settings) -> Fallible<Option<Distributed>> {
         let has_port = value("port").map_or(Some(5432), |port| port.parse().ok()) == Some(settings.port);
         let is_automatic = fs::read_to_string(dir.join("start.conf"))
             .is_ok_and(|text| text.lines().any(|line| line.trim() == "auto"));
-        let is_ours = is_same && (settings.takes_over || data.join(super::files::GENERATION).exists());
+        let is_ours = is_same && (takes_over || data.join(super::files::GENERATION).exists());
         if (is_same || has_port) && (is_automatic || runs_in(&data)) {
             let name = dir.strip_prefix(CLUSTERS).unwrap_or(&dir).to_string_lossy().replace('/', "-");
             if !is_ours && !is_untouched(&data) {
                 return Err(format!(
-                    "the server postgresql@{name} has this directory or port, and has data. To take it over, write path = \"{}\" \
-                     and from = \"NODE\"; otherwise stop and disable it, or choose another port",
+                    "the server postgresql@{name} has this directory or port, and has data. Stop and disable it, or choose \
+                     another `path` and `port`. A new workload takes it over with path = \"{}\", and its node in `from`",
                     data.display()
                 ));
             }

@@ -96,7 +96,7 @@ impl DataDir {
         Ok(())
     }
 
-    fn read_mark(&mut self, host: &Host) -> Fallible<()> {
+    pub fn read_mark(&mut self, host: &Host) -> Fallible<()> {
         let is_empty = self.path.read_dir().map_err(failed(&self.path))?.next().is_none();
         self.mark = None;
         if is_empty || self.aside.join(UNFINISHED).exists() {
@@ -219,6 +219,14 @@ impl DataDir {
         let dir = self.aside.join(format!("kept-{}", clock::wall().0));
         files::create_dir(&dir).map_err(|error| error.to_string())?;
         Ok(dir)
+    }
+
+    pub fn newest_keep(&self) -> Option<PathBuf> {
+        let entries = self.aside.read_dir().ok()?.flatten();
+        entries
+            .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"kept-"))
+            .map(|entry| entry.path())
+            .max()
     }
 
     /// Puts the copy in the place of the data. What was there is kept: for good, or else until the next copy.

@@ -2,6 +2,7 @@
 
 use super::image;
 use crate::{engine::Fallible, protocol::Settings};
+use cluster_core::ledger::DATABASE_VERSIONS;
 use holdfast_common::user::{self, User};
 use std::{
     fs, io,
@@ -13,10 +14,20 @@ use std::{
 pub const USER: &str = "postgres";
 pub const SOCKETS: &str = "/run/postgresql";
 
+/// What this host can't run, by the keys of `DatabaseSpec::needs`. Most hosts have no version at all, and one sentence for it.
+#[must_use]
+pub fn lacks() -> Vec<(String, String)> {
+    let lack = |key: String, version| Some((key, check_host(version).err()?));
+    if DATABASE_VERSIONS.into_iter().all(|version| programs(version).is_err()) {
+        let none = ("postgresql".to_owned(), "PostgreSQL isn't installed: install its package".to_owned());
+        return [none].into_iter().chain(lack("postgresql:image".to_owned(), None)).collect();
+    }
+    let versions =
+        DATABASE_VERSIONS.filter_map(|version| lack(format!("postgresql:{version}"), Some(version)));
+    versions.chain(lack("postgresql:image".to_owned(), None)).collect()
+}
+
 /// Checks that this host can run a server, with this major version of its own if one is named.
-///
-/// # Errors
-/// A sentence: why it can't.
 pub fn check_host(version: Option<u32>) -> Fallible<()> {
     version.map(programs).transpose()?;
     if !rustix::process::geteuid().is_root() {
@@ -69,7 +80,7 @@ impl Host {
         let (path, aside) = (settings.path.clone(), settings.aside());
         let user = User::find(USER).ok_or("the user of PostgreSQL is gone")?;
 
-        let run = Path::new(SOCKETS).join(format!("holdfast-{}", settings.port));
+        let run = Path::new(SOCKETS).join(format!("settings-{}", settings.port));
         // Debian's units give this directory to the user, so nothing in it is made as root.
         for (dir, mode) in [(Path::new(SOCKETS), 0o775), (&path, 0o700), (&aside, 0o700)] {
             create_for(&user, dir, mode).map_err(|error| format!("{}: {error}", dir.display()))?;

@@ -13,7 +13,7 @@ pub(crate) mod snapshot;
 mod standby;
 mod transfer;
 
-pub use host::check_host;
+pub use host::lacks;
 
 use crate::{
     engine::{Engine, Fallible, Following, Progress, Transfer},
@@ -24,12 +24,16 @@ use cluster_core::{
     ids::{Generation, NodeId},
     ledger::{DataMark, Leading},
 };
+use distribution::Distributed;
 use files::DataDir;
 use host::Host;
 use process::Process;
 use session::{Row, Session};
 use settings::{Config, Part};
-use std::time::{Duration, Instant};
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 /// The pause after a standby has ended by itself.
 const START_AGAIN: Duration = Duration::from_secs(3);
@@ -59,18 +63,24 @@ pub struct Postgresql {
     ended: Option<(Instant, String)>,
     reviewed_at: Option<Instant>,
     needs_restart: bool,
+    /// `needs_restart` is of the newest settings.
+    has_settings: bool,
     standby: standby::State,
     primary: primary::State,
     job: Option<transfer::Job>,
 }
 
 impl Postgresql {
-    /// Prepares the host as root, and then makes this process one of the database's user.
-    pub(crate) fn open(settings: &Settings) -> Fallible<Self> {
+    /// Clears the way for the server, as root. After an error it may be called again.
+    pub(crate) fn make_way(settings: &Settings, takes_over: bool) -> Fallible<Option<Distributed>> {
         // Before a server that is taken over is stopped.
-        check_host(settings.image.is_none().then_some(settings.version))?;
+        host::check_host(settings.image.is_none().then_some(settings.version))?;
         image::fetch(settings)?;
-        let distributed = distribution::make_way(settings)?;
+        distribution::make_way(settings, takes_over)
+    }
+
+    /// Makes this process one of the database's user.
+    pub(crate) fn open(settings: &Settings, distributed: Option<Distributed>) -> Fallible<Self> {
         let host = Host::prepare(settings)?;
         distributed.map_or(Ok(()), |files| files.carry_over(&host.path))?;
         Ok(Self {
@@ -83,6 +93,7 @@ impl Postgresql {
             ended: None,
             reviewed_at: None,
             needs_restart: false,
+            has_settings: false,
             standby: standby::State::default(),
             primary: primary::State::default(),
             job: None,
@@ -99,6 +110,8 @@ impl Postgresql {
 
     fn start(&mut self) -> Fallible<()> {
         self.dir.clear_way()?;
+        // The directory may have been emptied since the last start.
+        self.dir.read_mark(&self.host)?;
         let floors = if self.config.part.is_standby() {
             self.dir.control(&self.host)?.settings
         } else {
@@ -133,11 +146,19 @@ impl Postgresql {
             self.review(is_new)?;
         }
         if self.session.is_none() {
-            self.session = Session::open(&self.host).ok();
+            match Session::open(&self.host) {
+                Ok(session) => self.session = Some(session),
+                Err(why)
+                    if why.starts_with(session::SILENT) || why.starts_with("the database system is ") => {}
+                Err(why) => return Err(format!("PostgreSQL refuses Holdfast's session: {why}")),
+            }
         }
         match &self.ended {
             Some((_, why)) if self.session.is_none() => return Err(why.clone()),
             _ => self.ended = None,
+        }
+        if self.session.is_some() && !matches!(self.config.part, Part::Leads { .. }) {
+            self.end_if_promoted()?;
         }
         Ok(self.session.is_some())
     }
@@ -156,6 +177,7 @@ impl Postgresql {
             self.reload();
         } else if self.session.is_some() && !is_urgent {
             self.needs_restart = !self.query("select 1 from pg_settings where pending_restart")?.is_empty();
+            self.has_settings = true;
         }
         self.reviewed_at = (!self.config.is_unread).then(Instant::now);
         Ok(())
@@ -181,6 +203,8 @@ impl Postgresql {
 
 impl Engine for Postgresql {
     fn configure(&mut self, message: &Message) {
+        self.has_settings &=
+            self.message.as_ref().is_some_and(|last| last.orders.spec == message.orders.spec);
         self.config.choose(&self.host, &message.orders.spec.settings);
         if !message.orders.writes_snapshots
             && self.message.as_ref().is_none_or(|last| last.orders.writes_snapshots)
@@ -272,6 +296,14 @@ impl Engine for Postgresql {
 
     fn needs_restart(&self) -> bool {
         self.needs_restart
+    }
+
+    fn is_current(&self) -> bool {
+        self.has_settings && !self.primary.is_making_accounts()
+    }
+
+    fn kept(&self) -> Option<PathBuf> {
+        self.dir.newest_keep()
     }
 
     fn trouble(&self) -> Option<String> {

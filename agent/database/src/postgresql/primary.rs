@@ -6,7 +6,7 @@ use super::{
     files::position,
     name_of,
     session::{Row, SILENT, Session},
-    settings::Part,
+    settings::{NOBODY, Part},
 };
 use crate::engine::Fallible;
 use cluster_core::{
@@ -20,11 +20,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// In a strict database without a standby, commits wait for this name.
-const NOBODY: &str = "holdfast_nobody";
 /// A checkpoint or the creation of a database may take this long.
 const WORK_WITHIN: Duration = Duration::from_secs(3_600);
 const WORK_AGAIN: Duration = Duration::from_secs(5);
+const ACCOUNTS_AGAIN: Duration = Duration::from_secs(30);
 /// With the time that each attempt waits, these are half a minute.
 const KNOCK_EVERY: Duration = Duration::from_secs(4);
 const KNOCKS: u32 = 6;
@@ -87,6 +86,7 @@ pub struct State {
     /// The password for standbys, until the ledger has one.
     secret: String,
     accounts: Option<Accounts>,
+    made_at: Option<Instant>,
     /// The accounts that are being made, and the thread that makes them.
     making: (Option<Accounts>, Work),
     is_source: bool,
@@ -97,6 +97,13 @@ pub struct State {
     /// The round that is being carried out, and the position that its standby must have stored.
     target: Option<(u64, u64)>,
     round: u64,
+}
+
+impl State {
+    /// An attempt that has failed is over.
+    pub const fn is_making_accounts(&self) -> bool {
+        self.making.0.is_some() && self.trouble.is_none()
+    }
 }
 
 impl Postgresql {
@@ -128,6 +135,12 @@ impl Postgresql {
             lead.prepares_switch && (state.is_prepared || state.preparation.checkpoint(self.host.port));
         let rows = self.query(STANDBYS)?;
         self.fit_slots(&rows, &orders.others)?;
+        // Somebody may have changed the user of the standbys.
+        if rows.iter().any(|row| row[1] != "t")
+            && self.primary.made_at.is_some_and(|at| at.elapsed() >= ACCOUNTS_AGAIN)
+        {
+            (self.primary.accounts, self.primary.made_at) = (None, None);
+        }
         if !self.primary.is_source {
             self.primary.is_source = self.primary.first_checkpoint.checkpoint(self.host.port);
         }
@@ -221,7 +234,7 @@ impl Postgresql {
             if let Some(result) = state.making.1.run(self.host.port, move |session| accounts.make(session)) {
                 let made = state.making.0.take().filter(|_| result.is_ok());
                 state.trouble = result.err().or_else(|| made.as_ref()?.unreadable());
-                state.accounts = made;
+                (state.accounts, state.made_at) = (made, Some(Instant::now()));
             }
         }
         state.accounts.is_some()

@@ -22,6 +22,8 @@ const DEFAULTS: [(&str, &str); 7] = [
     ("wal_retrieve_retry_interval", "1s"),
     ("password_encryption", "scram-sha-256"),
 ];
+/// Commits that wait for this standby are never confirmed.
+pub const NOBODY: &str = "holdfast_nobody";
 /// The records that are kept for an absent standby take at most this part of the disk.
 const KEPT_PART: u64 = 10;
 
@@ -165,8 +167,9 @@ impl Config {
             }
         }
         let (connection, slot, confirmer) = match &self.part {
-            Part::Holds => ("", "", ""),
-            Part::Follows { connection, slot } => (connection.as_str(), slot.as_str(), ""),
+            // If somebody promotes a standby by hand, it confirms no commit.
+            Part::Holds => ("", "", NOBODY),
+            Part::Follows { connection, slot } => (connection.as_str(), slot.as_str(), NOBODY),
             Part::Leads { confirmer, .. } => ("", "", confirmer.as_str()),
         };
         let own = [

@@ -2,7 +2,7 @@
 
 use super::{Postgresql, files::position, name_of, settings::Part};
 use crate::engine::{Engine as _, Fallible, Following};
-use cluster_core::{database::duty::Source, ledger::REPLICATION_USER};
+use cluster_core::{database::duty::Source, ids::Generation, ledger::REPLICATION_USER};
 use std::time::{Duration, Instant};
 
 /// A position that may be in the middle of a record is final if it stays for this long, while the server looks for more.
@@ -10,10 +10,17 @@ const STAYS_FOR: Duration = Duration::from_millis(150);
 /// A standby that can't connect for this long says why.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(10);
 
+/// No primary has this generation, as the placement of its server has a lower one.
+const STRAY: Generation = Generation(1);
+/// For the primary's process that serves this standby. Without the second one, it can hang in a write to a lost host, and
+/// checkpoints then wait for it.
+const SENDER_OPTIONS: &str = "-c wal_sender_timeout=5s -c tcp_user_timeout=15000";
 const HOLD: &str = "select current_setting('primary_conninfo') = '' and not exists (select from pg_stat_wal_receiver) \
                     and exists (select from pg_stat_activity where backend_type = 'startup' and wait_event = 'RecoveryRetrieveRetryInterval'), \
                     pg_last_wal_replay_lsn(), pg_last_wal_receive_lsn(), pg_is_wal_replay_paused()";
 const DROP_SLOTS: &str = "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name ~ '^holdfast_[0-9a-f]{16}$' and not active";
+/// A slot of people that is left from its time as the primary, and keeps more than 64 MiB.
+const UNUSED_SLOT: &str = "select slot_name from pg_replication_slots where not active and pg_wal_lsn_diff(pg_last_wal_replay_lsn(), restart_lsn) > 2^26 limit 1";
 
 #[derive(Default)]
 pub struct State {
@@ -46,6 +53,16 @@ impl Postgresql {
 
     pub(super) fn slot(&self) -> String {
         self.message.as_ref().map(|message| name_of(message.orders.me)).unwrap_or_default()
+    }
+
+    /// Ends a standby that somebody has promoted by hand. Its data is kept, and counts as that of no primary.
+    pub(super) fn end_if_promoted(&mut self) -> Fallible<()> {
+        if self.query("select pg_is_in_recovery()")?.concat() != ["f"] {
+            return Ok(());
+        }
+        self.stop();
+        self.dir.set_generation(STRAY)?;
+        Err("this standby was promoted by hand, so it is stopped: use `holdfast workload switch` or `promote`".to_owned())
     }
 
     pub(super) fn final_position(&mut self) -> Fallible<Option<(u64, u64)>> {
@@ -93,7 +110,7 @@ impl Postgresql {
     pub(super) fn stream_from(&mut self, source: &Source) -> Fallible<Following> {
         let slot = self.slot();
         let connection =
-            format!("{} application_name={slot} options='-c wal_sender_timeout=5s'", self.connection(source));
+            format!("{} application_name={slot} options='{SENDER_OPTIONS}'", self.connection(source));
         let part = Part::Follows { connection, slot };
         let is_new = part != self.config.part;
         (self.standby.idle, self.standby.held) = (None, None);
@@ -115,7 +132,11 @@ impl Postgresql {
             && !is_new
             && !self.query("select 1 from pg_stat_wal_receiver where status = 'streaming'")?.is_empty()
         {
-            (self.standby.trouble, self.standby.connects_since) = (None, None);
+            let slot = self.query(UNUSED_SLOT)?.concat().pop();
+            let keeps_log = |slot| {
+                format!("its replication slot {slot} isn't used, and keeps the log: drop it on this standby")
+            };
+            (self.standby.trouble, self.standby.connects_since) = (slot.map(keeps_log), None);
             return Ok(Following::Streams);
         }
         let is_late =

@@ -116,6 +116,8 @@ pub static WITH_PATTERN: &[Translation] = translations! {
     NO_COPY "数据库 {0} 暂不接受写入：没有服务器的 {1} 中有它的数据。请放回数据，或运行 `holdfast backup restore {0}`"
     PRIMARY_MOVED "数据库 {0} 的主库现在位于 {1}"
     PRIMARY_LOST "数据库 {0} 失去了主库"
+    PASSWORDS_DIFFER "数据库 {0} 在 {1} 上的密码与 {2} 上主库的不同；请使密码文件一致，否则切换后将无法登录"
+    TWO_DATABASES "数据库 {0} 无法启动：{1} 的 {2} 中的数据库与其他主机上的不同。请停止工作负载并删除其他主机上的该目录，或去掉 `from`"
 };
 
 pub static BY_ID_ONLY: &[Translation] = translations! {

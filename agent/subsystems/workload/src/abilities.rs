@@ -4,7 +4,7 @@ use crate::units::{self, ADOPTED_WITHIN, Named, Place};
 use cluster_core::{
     database::Database,
     ids::{NodeId, SessionId},
-    ledger::{DatabaseSpec, Ledger, Resources},
+    ledger::{Ledger, Resources},
     limits::{SENTENCE_BYTES, clip},
 };
 use holdfast_docker::{CgroupDriver, Engine};
@@ -95,7 +95,7 @@ async fn examine(
         let newest = engine.borrow_and_update().clone();
         let mut abilities = measure(&units, &examined, newest).await;
         let versions = local.read(database_versions);
-        abilities.lacks.extend(missing_databases(versions.clone()).await);
+        abilities.lacks.extend(missing_databases().await);
         let has_slices = abilities.docker.as_ref().is_some_and(|e| e.cgroup_driver == CgroupDriver::Systemd);
         if !stops_first && !abilities.lacks.contains_key("systemd") {
             stops_first = units::stop_agent_first().await;
@@ -127,18 +127,13 @@ async fn examine(
     }
 }
 
-/// What the databases need of a node, each with the version that must be installed.
-fn database_versions(ledger: &Ledger) -> BTreeSet<(String, Option<u32>)> {
-    let needed = |spec: &DatabaseSpec| (spec.need(), spec.image.is_none().then_some(spec.version));
-    Database::all(ledger).map(|database| needed(database.spec)).collect()
+/// The versions of PostgreSQL that workloads name. People install one shortly before that.
+fn database_versions(ledger: &Ledger) -> BTreeSet<u32> {
+    Database::all(ledger).map(|database| database.spec.version).collect()
 }
 
-/// Versions that no workload needs are left out, so that the ledger doesn't have six sentences for each node.
-async fn missing_databases(versions: BTreeSet<(String, Option<u32>)>) -> Vec<(String, String)> {
-    let missing = |(need, version)| Some((need, holdfast_database::postgresql::check_host(version).err()?));
-    tokio::task::spawn_blocking(move || versions.into_iter().filter_map(missing).collect())
-        .await
-        .unwrap_or_default()
+async fn missing_databases() -> Vec<(String, String)> {
+    tokio::task::spawn_blocking(holdfast_database::postgresql::lacks).await.unwrap_or_default()
 }
 
 /// This node, once it has joined with this start of the agent.

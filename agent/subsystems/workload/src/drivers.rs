@@ -221,7 +221,6 @@ fn database(
     let Some(database) = &spec.database else { return Ok(()) };
     let port = ports.get(DATABASE_PORT).copied().ok_or("it has no port")?;
     let settings = protocol::Settings {
-        takes_over: database.from.as_ref() == Some(&guard.node),
         socket: client_files(guard.instance, spec).ok_or("/run/holdfast can't be written")?.socket(),
         engine: host.abilities.docker.as_ref().map(|engine| engine.socket.clone()),
         ..protocol::Settings::of(&spec.name, database, port, &host.guards)

@@ -6,6 +6,7 @@
 //! when they are back is an estimate.
 
 mod estimates;
+mod servers;
 #[cfg(test)]
 mod tests;
 mod virtual_cluster;
@@ -93,6 +94,10 @@ pub enum Blocked {
     CircuitBreaker,
     /// It belongs to the lost node, and starts again there.
     OwnNode,
+    /// It is a server of a database, which has a primary without it.
+    OneServer,
+    /// It is a server of a database, and none of the others may become the primary.
+    NoPrimary,
     /// No node can run it: why, and the reason of each node that is alive.
     NoNode {
         why: String,
@@ -106,7 +111,7 @@ impl Blocked {
     /// Whether the service stays away although it should run on another node.
     #[must_use]
     pub const fn is_outage(&self) -> bool {
-        !matches!(self, Self::OwnNode)
+        !matches!(self, Self::OwnNode | Self::OneServer)
     }
 }
 
@@ -118,6 +123,8 @@ impl fmt::Display for Blocked {
                 "the circuit breaker holds back all moves, because too many nodes are lost at once"
             }
             Self::OwnNode => "it belongs to its node, and starts again when the node is back",
+            Self::OneServer => "the database accepts writes without this server, which stays with its node",
+            Self::NoPrimary => "the database accepts no writes: no server that is left has every commit",
             Self::NoNode { why, .. } => why,
             Self::Waits => "it still waits at the end of the simulation",
         })

@@ -3,9 +3,11 @@
 use super::{
     Blocked, Fault, Forecast, Interruption, Situation, Step,
     estimates::{Estimate, Starts},
+    servers,
 };
 use crate::lease::{LONG_LEASE_MS, is_enough, length_of};
 use crate::{
+    database::Database,
     ids::{Generation, Incarnation, InstanceId, LeaseEpoch, LogId, NodeId, RequestId},
     leadership::{self, Effect, Inputs, Leadership},
     lease::VoterConfig,
@@ -158,6 +160,9 @@ impl VirtualCluster {
             if self.now >= self.decides_at {
                 rounds += 1;
                 self.stop_instances();
+                for report in servers::reports(&self.ledger, |node| !self.off.contains_key(&node)) {
+                    self.commit(&report);
+                }
                 self.decide(leadership::Event::Changed);
                 let busy = self.leadership.as_ref().is_some_and(|leader| leader.is_busy(&self.ledger));
                 self.decides_at = self.now + if busy { TICK_MS } else { IDLE_TICK_MS };
@@ -206,6 +211,14 @@ impl VirtualCluster {
     fn why_away(&self, name: &str, index: u32) -> Option<Blocked> {
         let workload = self.ledger.workloads.get(name).filter(|workload| workload.wants(index))?;
         let slot = workload.slots.get(&index).filter(|slot| !slot.idle)?;
+        if let Some(database) = Database::of(&self.ledger, workload) {
+            let writes = database.leading().is_some_and(|(primary, _)| !self.off.contains_key(&primary.node));
+            return Some(match (self.has_majority(), writes) {
+                (false, _) => Blocked::NoMajority,
+                (true, false) => Blocked::NoPrimary,
+                (true, true) => Blocked::OneServer,
+            });
+        }
         if slot.pinned.is_some_and(|node| self.off.contains_key(&node)) {
             return Some(Blocked::OwnNode);
         }

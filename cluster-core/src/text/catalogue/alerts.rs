@@ -137,4 +137,6 @@ templates! {
     217 NO_COPY "the database {0} accepts no writes: no server has its data in {1}. Put it there, or run `holdfast backup restore {0}`"
     218 PRIMARY_MOVED "the database {0} has its primary on {1} now"
     219 PRIMARY_LOST "the database {0} has lost its primary"
+    220 PASSWORDS_DIFFER "the passwords of the database {0} differ between {1} and its primary on {2}; make their files the same, or logins fail after a switch"
+    221 TWO_DATABASES "the database {0} can't begin: {1} has another one in {2} than the other hosts. Stop the workload, and remove that directory there; or take `from` out"
 }

@@ -62,6 +62,7 @@ pub struct Server {
     pub node: String,
     pub role: String,
     pub needs_restart: bool,
+    pub kept_path: Option<String>,
 }
 
 /// The hosts of a database that has all of its servers.

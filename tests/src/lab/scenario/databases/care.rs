@@ -3,7 +3,9 @@
 use super::{Trial, mend, postmasters, print_story, try_out};
 use crate::lab::{
     Lab, LabError, command,
-    database::{ADDRESS, PASSWORD, Roles, WHOLE_WITHIN, as_postgres, client::Client, installation, service},
+    database::{
+        ADDRESS, PASSWORD, Roles, State, WHOLE_WITHIN, as_postgres, client::Client, installation, service,
+    },
     report::{Report, Run},
     scenario::{FIVE, in_empty_lab},
     wait::wait_until,
@@ -27,6 +29,7 @@ fn life(lab: &mut Lab, report: &mut Report) -> Result<(), LabError> {
     TRIALS.into_iter().try_for_each(|trial| try_out(lab, &client, report, trial))?;
     drop(client);
     report.add(accept_loss(lab)?);
+    report.add(promote_by_hand(lab)?);
     report.add(restore(lab)?);
     report.add(apply_again(lab)?);
     report.add(give_back(lab)?);
@@ -143,6 +146,23 @@ fn accept_loss(lab: &mut Lab) -> Result<Run, LabError> {
             format!("a server has {found:?}, and {kept} kept directories")
         });
     }
+    Ok(run)
+}
+
+/// The second primary confirms nothing, and becomes a standby again.
+fn promote_by_hand(lab: &Lab) -> Result<Run, LabError> {
+    let (mut run, roles) = (Run::new("promote by hand"), lab.until_whole()?);
+    let kept = |state: &State| {
+        state.servers.iter().find(|server| server.node == lab.hosts[roles.other].name)?.kept_path.clone()
+    };
+    let before = kept(&lab.database(0).map_err(LabError::Failed)?);
+    let written = lab
+        .sql(roles.other, "select pg_promote()")
+        .and_then(|_| lab.sql(roles.other, "insert into old values ('stray')"));
+    run.check(written.is_err(), || "it has confirmed a commit".to_owned());
+    lab.until_database(0, "its data to be kept", |state| kept(state) != before && kept(state).is_some())?;
+    let now = lab.until_whole()?;
+    run.check(now.generation == roles.generation, || format!("{roles:?} has become {now:?}"));
     Ok(run)
 }
 
