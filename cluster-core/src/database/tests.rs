@@ -371,6 +371,14 @@ fn a_restore_ends_the_primary_only_after_its_download() {
         keep_longer: Default::default(),
     };
     let mut story = Story::whole(|spec| spec.backup = Some(backup));
+    story.0.ok(Body::RestoreOrdered { name: "db".to_owned(), index: 0, snapshot: None });
+    story.loses("n3");
+    assert!(
+        matches!(story.database().roles.restore.as_ref().unwrap().download, Some(Err(_))),
+        "it isn't done later"
+    );
+    story.returns("n3");
+    story.serves(&["n2", "n3"]);
     let generation = story.database().generation();
     for (downloaded, ends) in [(Err("no room".to_owned()), false), (Ok(()), true)] {
         story.0.ok(Body::RestoreOrdered { name: "db".to_owned(), index: 0, snapshot: None });

@@ -163,6 +163,7 @@ impl Ledger {
                 is_exclusive: self.has_level(3) && self.workloads[name].spec_of(p).is_exclusive(),
             })
             .collect();
+        self.give_up_restores_on(id);
         let primaries = self.primaries_under(epoch);
         primaries.iter().for_each(|primary| self.note_outage(&primary.workload, death.last_seen_at));
         let all = held.iter().cloned().chain(primaries).collect();

@@ -75,6 +75,25 @@ impl Ledger {
             .for_each(|roles| roles.outages.begin(since));
     }
 
+    /// Otherwise the node would replace the data when it returns, perhaps days later.
+    pub(super) fn give_up_restores_on(&mut self, node: NodeId) {
+        let downloads = |database: &Database<'_>| {
+            database
+                .roles
+                .restore
+                .as_ref()
+                .is_some_and(|restore| restore.node == node && restore.download.is_none())
+        };
+        let names: Vec<String> =
+            Database::all(self).filter(downloads).map(|database| database.name().to_owned()).collect();
+        for name in names {
+            let restore = self.roles_mut(&name).and_then(|roles| roles.restore.as_mut());
+            restore
+                .into_iter()
+                .for_each(|restore| restore.download = Some(Err("its node was lost".to_owned())));
+        }
+    }
+
     pub(super) fn database_restore_ordered(
         &mut self,
         entry: &Entry<'_>,
