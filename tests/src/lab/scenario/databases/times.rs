@@ -22,31 +22,37 @@ const TIMED: [((&str, Trial), u64); 4] = [
 ];
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
-    with_database(of(3), "", |lab, client| {
-        for (trial, _) in (0..count).flat_map(|_| TIMED) {
-            try_out(lab, client, report, trial)?;
-        }
-        try_out(lab, client, report, ("short absence", short_absence))?;
-        try_out(
-            lab,
-            client,
-            report,
-            ("outage of 5 s", |lab, client, roles, run| outage(lab, client, roles, run, 5)),
-        )?;
-        if !report.ask.short {
+    // A host that is lost again and again is kept out for longer each time, so each round has new hosts.
+    for round in 1..=count {
+        with_database(of(3), "", |lab, client| {
+            TIMED.into_iter().try_for_each(|(trial, _)| try_out(lab, client, report, trial))?;
+            if round < count {
+                return Ok(());
+            }
+            try_out(lab, client, report, ("short absence", short_absence))?;
+            try_out(
+                lab,
+                client,
+                report,
+                ("outage of 5 s", |lab, client, roles, run| outage(lab, client, roles, run, 5)),
+            )?;
+            if report.ask.short {
+                return Ok(());
+            }
             try_out(
                 lab,
                 client,
                 report,
                 ("outage of 30 s", |lab, client, roles, run| outage(lab, client, roles, run, 30)),
-            )?;
-            TIMED
-                .into_iter()
-                .for_each(|((name, _), limit)| check_median(report, name, Duration::from_millis(limit)));
-        }
-        report.note(format!("{} rows were confirmed, and none is missing", client.confirmed().len()));
-        Ok(())
-    })
+            )
+        })?;
+    }
+    if !report.ask.short {
+        TIMED
+            .into_iter()
+            .for_each(|((name, _), limit)| check_median(report, name, Duration::from_millis(limit)));
+    }
+    Ok(())
 }
 
 fn check_median(report: &mut Report, name: &str, limit: Duration) {
