@@ -43,11 +43,14 @@ impl ProcessId {
     }
 }
 
+/// The program of the process that opens this path. Its file may have been replaced by another release.
+pub const OWN_PROGRAM: &str = "/proc/self/exe";
+
 /// The file from which to start this program again: its own, or the running process's copy if a package manager removed
 /// the file.
 #[must_use]
 pub fn program(exe: &Path) -> &Path {
-    if exe.exists() { exe } else { Path::new("/proc/self/exe") }
+    if exe.exists() { exe } else { Path::new(OWN_PROGRAM) }
 }
 
 fn is_gone(e: &io::Error) -> bool {

@@ -8,7 +8,7 @@ use cluster_core::{
     time::{Instant, WallTime},
 };
 use holdfast_backup::Settings;
-use holdfast_guard::cgroup::Cgroup;
+use holdfast_guard::{cgroup::Cgroup, sys::OWN_PROGRAM};
 use holdfast_observation::{Followed, investigator::Suspect};
 use holdfast_workload::{
     backups::{Data, DataEvent, DataNews},
@@ -17,9 +17,6 @@ use holdfast_workload::{
     health_checks::{CheckSubject, Checked},
 };
 use std::time::Duration;
-
-/// The program of this process. Its file may have been replaced by another release.
-const OWN_PROGRAM: &str = "/proc/self/exe";
 
 impl Instances {
     /// Reports a changed health check. An instance whose check fails is stopped, and its end counts as a failure.

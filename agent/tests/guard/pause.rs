@@ -119,11 +119,6 @@ async fn a_workload_is_bound_to_a_lease_only_once_it_has_asked_for_it() {
     std::fs::write(go, "").unwrap();
     until("the answer", || std::fs::read(&answer).is_ok_and(|bytes| bytes == EPOCH.0.to_le_bytes())).await;
     drop(renewer);
-    // If the timer kills the guard, the cause is that of a lost guard: its state doesn't have the lease of a role.
-    let outcome = rig.proven_end().await;
-    assert!(
-        [Cause::Deadline, Cause::GuardLost].map(|cause| killed(cause).0).contains(&outcome),
-        "{outcome:?}"
-    );
+    assert_eq!(rig.ended().await, killed(Cause::Deadline));
     assert!(alive(&spec).is_empty());
 }

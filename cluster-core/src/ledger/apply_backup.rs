@@ -27,29 +27,16 @@ impl Ledger {
             return Err(reject(RejectionReason::NotWanted, message));
         }
         let is_unsaved = unsaved.is_some();
-        let is_placed = self
-            .slot(name, index)
-            .and_then(|slot| slot.placement.as_ref())
-            .is_some_and(|placement| placement.evicted.is_none());
-        let database = Database::named(self, name).map(|database| database.backup_server().is_some());
-        if database.is_none() {
-            self.slot_with_data(name, index)?;
-        }
-        if database.is_some() && self.workload_mut(name)?.stopped {
-            return Err(super::apply_database::is_stopped(name));
-        }
-        if database == Some(false) {
-            self.snapshots_mut(name, index)?;
-            return Err(reject(
-                RejectionReason::NotWanted,
-                format!("{name} has no primary that accepts writes"),
-            ));
-        }
-        if !is_unsaved && !is_placed && database.is_none() {
-            let message = format!(
-                "instance {index} of {name} doesn't run: its last snapshot was written when it was stopped"
-            );
-            return Err(reject(RejectionReason::NotWanted, message));
+        if let Some(database) = Database::named(self, name) {
+            check_database(&database)?;
+        } else {
+            let slot = self.slot_with_data(name, index)?;
+            if !is_unsaved && slot.placement.as_ref().is_none_or(|placement| placement.evicted.is_some()) {
+                let message = format!(
+                    "instance {index} of {name} doesn't run: its last snapshot was written when it was stopped"
+                );
+                return Err(reject(RejectionReason::NotWanted, message));
+            }
         }
         self.snapshots_mut(name, index)?.ordered_at = Some(entry.now);
         // The leader orders one before each move.
@@ -169,4 +156,15 @@ impl Ledger {
         }
         Some(backup)
     }
+}
+
+/// Checks that a server could write a snapshot now.
+fn check_database(database: &Database<'_>) -> Result<(), Rejection> {
+    let name = database.name();
+    if database.workload.stopped {
+        return Err(super::apply_database::is_stopped(name));
+    }
+    let no_primary =
+        || reject(RejectionReason::NotWanted, format!("{name} has no primary that accepts writes"));
+    database.backup_server().map(drop).ok_or_else(no_primary)
 }

@@ -256,9 +256,8 @@ impl Ledger {
     /// After the loss of a majority of the voters: they may have promoted a server on a lost node. Returns the nodes whose
     /// primaries must end.
     pub(super) fn doubt_roles(&mut self, lost: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-        let databases =
-            self.workloads.marked(Mark::Database).filter_map(|(_, workload)| Database::of(self, workload));
-        let doubted = databases.filter(|database| database.nodes().any(|node| lost.contains(&node)));
+        let doubted =
+            Database::all(self).filter(|database| database.nodes().any(|node| lost.contains(&node)));
         let doubted: Vec<_> = doubted
             .map(|database| (database.name().to_owned(), database.primary().map(|p| p.node)))
             .collect();

@@ -3,14 +3,14 @@
 use super::{Key, Round, Wait};
 use crate::{
     database::{Database, steps::Step},
-    ledger::{Body, Mark, RoleChange},
+    ledger::{Body, RoleChange},
 };
 
 impl Round<'_, '_> {
     pub(super) fn decide_databases(&mut self) {
         let ledger = self.view.ledger;
-        for (name, workload) in ledger.workloads.marked(Mark::Database) {
-            let Some(database) = Database::of(ledger, workload) else { continue };
+        for database in Database::all(ledger) {
+            let (name, workload) = (database.name(), database.workload);
             for Step { change, after, since } in database.steps(self.view.live) {
                 let step = identify(&change);
                 // Without a time of the ledger, only this leader's clock counts.

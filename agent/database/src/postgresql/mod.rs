@@ -43,6 +43,7 @@ const REVIEW_EVERY: Duration = Duration::from_secs(2);
 const STOP_WITHIN: Duration = Duration::from_secs(30);
 /// The same after the checkpoint for a switch. Clients wait meanwhile.
 const PREPARED_STOP_WITHIN: Duration = Duration::from_secs(5);
+/// A standby with consistent data lets clients in by then. See `is_closed`.
 const OPENS_WITHIN: Duration = Duration::from_secs(5);
 /// A primary that isn't reached for this long has a problem.
 const SILENT_FOR: Duration = Duration::from_secs(10);

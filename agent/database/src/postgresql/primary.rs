@@ -25,8 +25,8 @@ const WORK_WITHIN: Duration = Duration::from_secs(3_600);
 const WORK_AGAIN: Duration = Duration::from_secs(5);
 const ACCOUNTS_AGAIN: Duration = Duration::from_secs(30);
 /// With the time that each attempt waits, these are half a minute.
-const KNOCK_EVERY: Duration = Duration::from_secs(4);
-const KNOCKS: u32 = 6;
+const PROBE_EVERY: Duration = Duration::from_secs(4);
+const STUCK_AFTER_PROBES: u32 = 6;
 /// Each change of a standby's lag is an entry of the ledger, so a small one is reported as none.
 const LAG_STEP_MS: u64 = 4_000;
 
@@ -35,7 +35,7 @@ const STANDBYS: &str = "select slot_name, coalesce(state = 'streaming' and flush
                         wal_status = 'lost' and not active \
                         from pg_replication_slots left join pg_stat_replication on pid = active_pid \
                         where slot_name ~ '^holdfast_[0-9a-f]{16}$'";
-/// Who confirms, according to this session and to the processes that send records.
+/// The confirming standby as this session has it set, and as the WAL senders have it; and the flushed position.
 const CONFIRMERS: &str = "select current_setting('synchronous_standby_names'), \
                           (select string_agg(application_name, ',') from pg_stat_replication where sync_state <> 'async'), \
                           pg_current_wal_flush_lsn()";
@@ -79,9 +79,9 @@ pub struct State {
     /// It has written the checkpoint for a switch.
     pub is_prepared: bool,
     preparation: Work,
-    knocked_at: Option<Instant>,
+    probed_at: Option<Instant>,
     /// The attempts to connect that got no answer, in a row.
-    knocks: u32,
+    silent_probes: u32,
     is_asked: bool,
     /// The password for standbys, until the ledger has one.
     secret: String,
@@ -91,7 +91,7 @@ pub struct State {
     making: (Option<Accounts>, Work),
     is_source: bool,
     first_checkpoint: Work,
-    /// Commits are known to wait for whoever is named. A checkpoint proves it, as the checkpointer tells all backends.
+    /// All backends know that commits wait for a standby. A checkpoint proves it, as the checkpointer tells them.
     commits_wait: bool,
     proof: Work,
     /// The round that is being carried out, and the position that its standby must have stored.
@@ -135,7 +135,7 @@ impl Postgresql {
             lead.prepares_switch && (state.is_prepared || state.preparation.checkpoint(self.host.port));
         let rows = self.query(STANDBYS)?;
         self.fit_slots(&rows, &orders.others)?;
-        // Somebody may have changed the user of the standbys.
+        // A standby may fail to log in because its user was altered, so the accounts are set again.
         if rows.iter().any(|row| row[1] != "t")
             && self.primary.made_at.is_some_and(|at| at.elapsed() >= ACCOUNTS_AGAIN)
         {
@@ -173,13 +173,13 @@ impl Postgresql {
         let state = &mut self.primary;
         if state.answered_at.is_some()
             && has_successor
-            && state.knocked_at.is_none_or(|at| at.elapsed() >= KNOCK_EVERY)
+            && state.probed_at.is_none_or(|at| at.elapsed() >= PROBE_EVERY)
         {
             let is_silent = Session::open(&self.host).is_err_and(|why| why.starts_with(SILENT));
-            (state.knocks, state.knocked_at) =
-                (if is_silent { state.knocks + 1 } else { 0 }, Some(Instant::now()));
+            (state.silent_probes, state.probed_at) =
+                (if is_silent { state.silent_probes + 1 } else { 0 }, Some(Instant::now()));
         }
-        state.knocks >= KNOCKS
+        state.silent_probes >= STUCK_AFTER_PROBES
     }
 
     fn promote(&mut self, confirmer: &str, others: &[NodeId]) -> Fallible<()> {

@@ -167,7 +167,7 @@ impl Config {
             }
         }
         let (connection, slot, confirmer) = match &self.part {
-            // If somebody promotes a standby by hand, it confirms no commit.
+            // A standby that is promoted by hand then confirms no commit.
             Part::Holds => ("", "", NOBODY),
             Part::Follows { connection, slot } => (connection.as_str(), slot.as_str(), NOBODY),
             Part::Leads { confirmer, .. } => ("", "", confirmer.as_str()),
@@ -215,8 +215,8 @@ fn logins(of_data: &str, message: Option<&Message>) -> String {
         .chain(hosts.iter().flatten().map(network))
         .chain(allowed)
         .collect();
-    let rules = |who: &str, networks: &[String]| -> String {
-        networks.iter().flat_map(|network| ["host ", who, " ", network, " scram-sha-256\n"]).collect()
+    let rules = |access: &str, networks: &[String]| -> String {
+        networks.iter().flat_map(|network| ["host ", access, " ", network, " scram-sha-256\n"]).collect()
     };
     // The address of a host that is known by its name may change.
     let of_standbys = if hosts.contains(&None) { &["all".to_owned()] } else { &networks[..] };

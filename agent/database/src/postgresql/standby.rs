@@ -55,7 +55,7 @@ impl Postgresql {
         self.message.as_ref().map(|message| name_of(message.orders.me)).unwrap_or_default()
     }
 
-    /// Ends a standby that somebody has promoted by hand. Its data is kept, and counts as that of no primary.
+    /// Ends a standby that was promoted by hand. Its data is kept, and counts as that of no primary.
     pub(super) fn end_if_promoted(&mut self) -> Fallible<()> {
         if self.query("select pg_is_in_recovery()")?.concat() != ["f"] {
             return Ok(());

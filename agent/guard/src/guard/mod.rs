@@ -281,7 +281,11 @@ impl Run<'_> {
             self.pause_if_due();
             self.check_lease();
             if let Some(requests) = &mut self.requests {
-                requests.serve(|epoch| self.watch.change(self.dir, self.spec, epoch, pause::RESUME_ROOM));
+                requests.serve(|epoch| {
+                    let watched = self.watch.change(self.dir, self.spec, epoch, pause::RESUME_ROOM);
+                    self.recorder.note_lease(watched);
+                    watched
+                });
             }
             self.handle_signals();
             let recorded = self.recorder.answer();

@@ -18,6 +18,7 @@ use crate::{
     state::{Killed, Lock, Phase, State},
     sys::ProcessId,
 };
+use cluster_core::ids::LeaseEpoch;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
@@ -36,6 +37,8 @@ use std::{
 /// may have a pipe of this size.
 const QUEUED_BYTES: libc::c_int = 1 << 20;
 const PACKET_BYTES: usize = 128 << 10;
+/// The length of the packet of `Recorder::note_lease`.
+const EPOCH_BYTES: usize = 8;
 const READ_BYTES: usize = 64 << 10;
 /// Reads of output before an order is carried out. They empty a full pipe.
 const READS_BEFORE_ORDER: usize = 4 * (QUEUED_BYTES as usize) / READ_BYTES;
@@ -106,6 +109,13 @@ impl Recorder {
             Err(Errno::PIPE | Errno::CONNRESET) => Err(RecordError::Gone),
             Err(e) => Err(RecordError::Refused(format!("cannot pass on the guard's state: {e}"))),
         }
+    }
+
+    /// Says which lease the guard watches from now on, so that a kill at its end has the right cause. Nothing is written
+    /// or answered: a full disk must not keep a workload from its role.
+    pub fn note_lease(&self, epoch: LeaseEpoch) {
+        let _only_the_cause =
+            send(&self.orders, &epoch.0.to_le_bytes(), SendFlags::NOSIGNAL | SendFlags::DONTWAIT);
     }
 
     /// The answer to the oldest order, if it has arrived. Never blocks.
@@ -194,6 +204,7 @@ impl Ends {
         }
         // Without its directory, no agent can find the instance any more. The keeper ends then, and a short lease with it.
         let outlives_keeper = !spec.epoch.is_short();
+        let mut epoch = spec.epoch;
         let mut packet = vec![0; PACKET_BYTES];
         let (mut output_open, mut stderr_open) = (true, true);
         loop {
@@ -229,7 +240,12 @@ impl Ends {
             }
             match order {
                 None => {}
-                Some(None) => return note_kill(dir, state),
+                Some(None) => return note_kill(dir, state, epoch),
+                // An `Order` is longer.
+                Some(Some(EPOCH_BYTES)) => {
+                    epoch =
+                        packet.first_chunk().map_or(epoch, |bytes| LeaseEpoch(u64::from_le_bytes(*bytes)));
+                }
                 Some(Some(length)) => match serde_json::from_slice::<Order>(&packet[..length]) {
                     Ok(order) => {
                         (state.init, state.confinement, state.phase) =
@@ -259,11 +275,11 @@ fn stop_guard(state: &State) {
 }
 
 /// Notes when the guard was killed, unless it recorded its end, or had started nothing.
-fn note_kill(dir: &Path, mut state: State) {
+fn note_kill(dir: &Path, mut state: State, epoch: LeaseEpoch) {
     if matches!(state.phase, Phase::Ended { .. }) || state.confinement.is_none() {
         return;
     }
-    let lease_over = page::explains_kill(dir, state.spec.epoch);
+    let lease_over = page::explains_kill(dir, epoch);
     state.killed = Some(Killed { at: holdfast_common::clock::wall(), lease_over });
     // Without the note, the agent takes the time at which it finds out.
     let _ = state.write(dir);

@@ -10,11 +10,10 @@ use cluster_core::{
 };
 use holdfast_backup::{Known, KnownSnapshot, Settings};
 use holdfast_database::protocol;
+use holdfast_guard::sys::OWN_PROGRAM;
 use holdfast_node::Identity;
 use std::{collections::BTreeSet, path::Path};
 
-/// The program of the process that runs a hook.
-const OWN_PROGRAM: &str = "/proc/self/exe";
 const COPIED_WITHIN_MS: u64 = 24 * 3_600_000;
 const GUARDS: &str = "guards";
 
