@@ -1,6 +1,6 @@
 //! Counts the alarms of a simulated cluster, first while it is healthy, then with faults: `simulate [DAYS] [SEEDS]`.
 
-#[path = "../tests/cluster/mod.rs"]
+#[path = "../tests/anomalies/cluster/mod.rs"]
 mod cluster;
 
 use cluster::{Cluster, DAY, Fault, HOUR, MINUTE, NODES, Series};

@@ -1,8 +1,6 @@
 //! Alarms of a simulated cluster: `examples/simulate.rs` does the same for more time.
 
-mod cluster;
-
-use cluster::{Cluster, DAY, Fault, HOUR, MINUTE, Series};
+use crate::cluster::{Cluster, DAY, Fault, HOUR, MINUTE, Series};
 use holdfast_anomalies::{Alarm, AlarmChange, Budget, BudgetSettings, Detector, Settings};
 use std::collections::BTreeMap;
 

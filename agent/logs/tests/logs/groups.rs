@@ -13,7 +13,8 @@ use holdfast_logs::{Miner, Rules};
 fn accuracy(folder: &str, reversed: bool) -> f64 {
     let (mut right, mut all) = (0_u32, 0_u32);
     for file in
-        std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/groups").join(folder)).unwrap()
+        std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/logs/groups").join(folder))
+            .unwrap()
     {
         let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
         let groups = text.split("\n\n").enumerate();

@@ -1,0 +1,4 @@
+//! Tests the reading of logs through the public interface.
+
+mod groups;
+mod properties;
