@@ -1,5 +1,6 @@
-//! Tests the real agent with third-party programs. A test whose program isn't installed is ignored, with the reason, or
-//! fails with `CI=true`.
+//! Tests the real agent with third-party programs: `cargo test --workspace --test peers -- --ignored`.
+//!
+//! The tests run side by side, as far as their lanes allow. `--test-threads 1` runs them one after the other.
 
 #[path = "peers/alertmanager.rs"]
 mod alertmanager;
@@ -13,6 +14,8 @@ mod export;
 mod fencing;
 #[path = "peers/import.rs"]
 mod import;
+#[path = "peers/lane.rs"]
+mod lane;
 #[path = "peers/link.rs"]
 mod link;
 #[path = "peers/mail.rs"]
@@ -36,69 +39,213 @@ mod zabbix;
 #[path = "peers/zabbix_server.rs"]
 mod zabbix_server;
 
-use holdfast_tests::lab::{Lab, LabError, Plan, stamp};
-use libtest_mimic::{Arguments, Trial};
+use holdfast_tests::{
+    lab::{Lab, LabError, Plan, network, stamp},
+    peers::{self, installed},
+};
+use holdfast_tiers::on_request;
+use lane::{HEAVY, LIGHT, Lane};
+use libtest_mimic::{Arguments, Failed};
 use std::process::ExitCode;
+
+struct Case {
+    name: &'static str,
+    /// Completes the sentence "It needs …".
+    needs: &'static str,
+    /// Why this machine can't run the test, if it can't.
+    missing: fn() -> Option<String>,
+    lane: &'static Lane,
+    run: fn() -> Result<(), Failed>,
+}
+
+static CASES: &[Case] = &[
+    Case {
+        name: "python_reads_the_status_by_reflection",
+        needs: "Python with grpcio",
+        missing: reflection::missing,
+        lane: &LIGHT,
+        run: reflection::reads_the_status,
+    },
+    Case {
+        name: "postfix_accepts_mails_over_starttls_and_implicit_tls",
+        needs: "root, Postfix and Dovecot",
+        missing: peers::mail::missing,
+        lane: &LIGHT,
+        run: mail::both_kinds_of_tls,
+    },
+    Case {
+        name: "refused_mails_and_wrong_certificates_are_reported",
+        needs: "root, Postfix and Dovecot",
+        missing: peers::mail::missing,
+        lane: &LIGHT,
+        run: mail::refusals,
+    },
+    Case {
+        name: "a_resolved_mail_is_threaded_under_the_firing_one",
+        needs: "root, Postfix and Dovecot",
+        missing: peers::mail::missing,
+        lane: &LIGHT,
+        run: mail::threads,
+    },
+    Case {
+        name: "alertmanager_shows_firing_alerts_and_drops_resolved_ones",
+        needs: "Alertmanager",
+        missing: peers::alertmanager::missing,
+        lane: &LIGHT,
+        run: alertmanager::shows_firing_alerts,
+    },
+    Case {
+        name: "alertmanager_checks_the_password_and_its_certificate_is_checked",
+        needs: "Alertmanager",
+        missing: peers::alertmanager::missing,
+        lane: &LIGHT,
+        run: alertmanager::checks_credentials,
+    },
+    Case {
+        name: "an_imported_configuration_notifies_the_same_receivers",
+        needs: "Alertmanager",
+        missing: peers::alertmanager::missing,
+        lane: &LIGHT,
+        run: import::notifies_the_same_receivers,
+    },
+    Case {
+        name: "amtool_routes_as_the_imported_file_does",
+        needs: "amtool",
+        missing: || installed::missing(&[("amtool", "prometheus-alertmanager")]),
+        lane: &LIGHT,
+        run: import::routes_as_amtool,
+    },
+    Case {
+        name: "paging_requests_match_those_of_alertmanager",
+        needs: "Alertmanager",
+        missing: peers::alertmanager::missing,
+        lane: &LIGHT,
+        run: paging::requests_match,
+    },
+    Case {
+        name: "alerts_that_prometheus_sends_to_three_agents_are_notified_once",
+        needs: "Prometheus",
+        missing: peers::prometheus::missing,
+        lane: &LIGHT,
+        run: prometheus::notifies_once,
+    },
+    Case {
+        name: "balancers_follow_a_workload_and_lose_no_request",
+        needs: "root, HAProxy, nginx, Caddy and Traefik",
+        missing: balancers::missing,
+        lane: &HEAVY,
+        run: balancers::lose_no_request,
+    },
+    Case {
+        name: "a_browser_follows_a_failure",
+        needs: "root, Chromium and Playwright",
+        missing: dashboard::missing,
+        lane: &HEAVY,
+        run: dashboard::follows_a_failure,
+    },
+    Case {
+        name: "promtool_accepts_the_rules_and_the_configuration",
+        needs: "promtool",
+        missing: || installed::missing(&[("promtool", "prometheus")]),
+        lane: &LIGHT,
+        run: monitoring::promtool,
+    },
+    Case {
+        name: "prometheus_nagios_and_icinga_show_a_lost_host_and_its_return",
+        needs: "root, Prometheus, Nagios, Icinga and restic",
+        missing: monitoring::missing,
+        lane: &HEAVY,
+        run: monitoring::show_a_lost_host,
+    },
+    Case {
+        name: "an_smsc_accepts_texts_in_both_alphabets",
+        needs: "Perl with Net::SMPP",
+        missing: peers::smpp::missing,
+        lane: &LIGHT,
+        run: smpp::accepts_texts,
+    },
+    Case {
+        name: "a_fence_agent_tells_the_power",
+        needs: "fence_dummy",
+        missing: || installed::missing(&[("fence_dummy", "fence-agents")]),
+        lane: &LIGHT,
+        run: fencing::asks_a_fence_agent,
+    },
+    Case {
+        name: "zabbix_stores_the_value",
+        needs: "a Zabbix proxy",
+        missing: peers::zabbix::missing,
+        lane: &LIGHT,
+        run: zabbix::stores_the_value,
+    },
+    Case {
+        name: "zabbix_discovers_a_cluster_and_shows_a_lost_host",
+        needs: "root, a Zabbix server and PostgreSQL",
+        missing: zabbix_server::missing,
+        lane: &HEAVY,
+        run: zabbix_server::shows_a_lost_host,
+    },
+    Case {
+        name: "a_link_opened_with_curl_acknowledges_and_ends_escalations",
+        needs: "curl",
+        missing: || installed::missing(&[("curl", "curl")]),
+        lane: &LIGHT,
+        run: link::acknowledges,
+    },
+    Case {
+        name: "log_systems_take_events_and_output",
+        needs: "root, syslog-ng, journald, rotel and Node.js",
+        missing: peers::export::missing,
+        lane: &LIGHT,
+        run: export::real_receivers,
+    },
+    Case {
+        name: "opensearch_gets_each_line_once",
+        needs: "OpenSearch",
+        missing: peers::opensearch::missing,
+        lane: &HEAVY,
+        run: opensearch::gets_each_line_once,
+    },
+    Case {
+        name: "the_next_leader_continues_the_exports",
+        needs: "python3",
+        missing: peers::export::missing_for_stand_ins,
+        lane: &LIGHT,
+        run: export::next_leader_continues,
+    },
+    Case {
+        name: "bad_receivers_hold_up_nothing",
+        needs: "python3",
+        missing: peers::export::missing_for_stand_ins,
+        lane: &LIGHT,
+        run: export::bad_receivers_hold_up_nothing,
+    },
+    Case {
+        name: "a_debian_package_is_installed_upgraded_and_purged",
+        needs: "root and debootstrap",
+        missing: package::missing,
+        lane: &HEAVY,
+        run: package::installs_upgrades_and_purges,
+    },
+];
 
 fn main() -> ExitCode {
     stamp::run_if_asked();
     let mut arguments = Arguments::from_args();
-    // Several tests at once would slow each other down.
-    arguments.test_threads = Some(1);
-    let trials = vec![
-        Trial::ignorable_test("python_reads_the_status_by_reflection", reflection::reads_the_status),
-        Trial::ignorable_test(
-            "postfix_accepts_mails_over_starttls_and_implicit_tls",
-            mail::both_kinds_of_tls,
-        ),
-        Trial::ignorable_test("refused_mails_and_wrong_certificates_are_reported", mail::refusals),
-        Trial::ignorable_test("a_resolved_mail_is_threaded_under_the_firing_one", mail::threads),
-        Trial::ignorable_test(
-            "alertmanager_shows_firing_alerts_and_drops_resolved_ones",
-            alertmanager::shows_firing_alerts,
-        ),
-        Trial::ignorable_test(
-            "alertmanager_checks_the_password_and_its_certificate_is_checked",
-            alertmanager::checks_credentials,
-        ),
-        Trial::ignorable_test(
-            "an_imported_configuration_notifies_the_same_receivers",
-            import::notifies_the_same_receivers,
-        ),
-        Trial::ignorable_test("amtool_routes_as_the_imported_file_does", import::routes_as_amtool),
-        Trial::ignorable_test("paging_requests_match_those_of_alertmanager", paging::requests_match),
-        Trial::ignorable_test(
-            "alerts_that_prometheus_sends_to_three_agents_are_notified_once",
-            prometheus::notifies_once,
-        ),
-        Trial::ignorable_test("balancers_follow_a_workload_and_lose_no_request", balancers::lose_no_request),
-        Trial::ignorable_test("a_browser_follows_a_failure", dashboard::follows_a_failure),
-        Trial::ignorable_test("promtool_accepts_the_rules_and_the_configuration", monitoring::promtool),
-        Trial::ignorable_test(
-            "prometheus_nagios_and_icinga_show_a_lost_host_and_its_return",
-            monitoring::show_a_lost_host,
-        ),
-        Trial::ignorable_test("an_smsc_accepts_texts_in_both_alphabets", smpp::accepts_texts),
-        Trial::ignorable_test("a_fence_agent_tells_the_power", fencing::asks_a_fence_agent),
-        Trial::ignorable_test("zabbix_stores_the_value", zabbix::stores_the_value),
-        Trial::ignorable_test(
-            "zabbix_discovers_a_cluster_and_shows_a_lost_host",
-            zabbix_server::shows_a_lost_host,
-        ),
-        Trial::ignorable_test(
-            "a_link_opened_with_curl_acknowledges_and_ends_escalations",
-            link::acknowledges,
-        ),
-        Trial::ignorable_test("log_systems_take_events_and_output", export::real_receivers),
-        Trial::ignorable_test("opensearch_gets_each_line_once", opensearch::gets_each_line_once),
-        Trial::test("the_next_leader_continues_the_exports", export::next_leader_continues),
-        Trial::test("bad_receivers_hold_up_nothing", export::bad_receivers_hold_up_nothing),
-        Trial::ignorable_test(
-            "a_debian_package_is_installed_upgraded_and_purged",
-            package::installs_upgrades_and_purges,
-        ),
-    ];
-    libtest_mimic::run(&arguments, trials).exit_code()
+    // The lanes limit the load. Each test has a thread, so that one that waits for its lane doesn't block the other lane.
+    arguments.test_threads.get_or_insert(CASES.len());
+    let trial = |case: &'static Case| {
+        on_request(&arguments, case.name, case.needs, case.missing, move || {
+            let _place = case.lane.enter();
+            (case.run)()
+        })
+    };
+    libtest_mimic::run(&arguments, CASES.iter().map(trial).collect()).exit_code()
+}
+
+/// What this machine lacks for a lab with a network namespace for each host, if anything.
+fn missing_for_namespaces() -> Option<String> {
+    network::missing().map(|missing| missing.to_string())
 }
 
 /// Founds a cluster of one agent with this alerting configuration.

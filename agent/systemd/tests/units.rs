@@ -10,7 +10,8 @@ mod cases;
 mod machine;
 
 use holdfast_systemd::{CLIENT_COMMAND, MAY_START_COMMAND, SHUTDOWN_COMMAND};
-use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use holdfast_tiers::on_request;
+use libtest_mimic::{Arguments, Failed};
 use machine::{Kind, Machine};
 use std::{
     env, fs,
@@ -41,10 +42,8 @@ fn main() -> ExitCode {
     let machine = Arc::new(OnceLock::new());
     let trial = |&(name, _): &(&'static str, _)| {
         let machine = Arc::clone(&machine);
-        Trial::ignorable_test(name, move || match machine.get_or_init(start_machine) {
-            Ok(machine) => run_case(machine, name),
-            Err(missing) if env::var("CI").is_ok_and(|ci| ci == "true") => Err(missing.into()),
-            Err(missing) => Ok(Completion::ignored_with(missing)),
+        on_request(&arguments, name, "root and debootstrap", machine::missing, move || {
+            run_case(machine.get_or_init(start_machine).as_ref()?, name)
         })
     };
     let trials = cases::ALL.iter().map(trial).collect();
@@ -64,10 +63,10 @@ fn start_machine() -> Result<Machine, String> {
     Ok(machine)
 }
 
-fn run_case(machine: &Machine, name: &str) -> Result<Completion, Failed> {
+fn run_case(machine: &Machine, name: &str) -> Result<(), Failed> {
     let output = machine.run(&[PROGRAM, CASE, name]);
     if output.status.success() {
-        return Ok(Completion::Completed);
+        return Ok(());
     }
     let text = [output.stdout, output.stderr].concat();
     Err(format!("{}\n{}", output.status, String::from_utf8_lossy(&text)).into())

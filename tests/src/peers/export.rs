@@ -12,8 +12,12 @@ use std::{
     process::Command,
 };
 
-const PROGRAMS: [(&str, &str); 3] =
-    [("syslog-ng", "syslog-ng-core"), ("journalctl", "systemd"), ("unshare", "util-linux")];
+const PROGRAMS: [(&str, &str); 4] = [
+    ("node", "nodejs"),
+    ("syslog-ng", "syslog-ng-core"),
+    ("journalctl", "systemd"),
+    ("unshare", "util-linux"),
+];
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/export");
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target");
 
@@ -36,6 +40,12 @@ pub fn missing() -> Option<String> {
         .or_else(|| (!installed::is_root()).then(|| "a journald needs root".to_owned()))
         .or_else(|| has(rotel().is_some(), "rotel"))
         .or_else(|| has(node_modules().join("@fluent-org/logger").is_dir(), "@fluent-org/logger"))
+}
+
+/// What is missing to run the stand-ins, if anything.
+#[must_use]
+pub fn missing_for_stand_ins() -> Option<String> {
+    installed::missing(&[("python3", "python3")])
 }
 
 fn node_modules() -> PathBuf {

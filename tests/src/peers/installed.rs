@@ -1,6 +1,5 @@
-//! Finds installed programs, and decides what happens to tests whose program is missing.
+//! Finds installed programs.
 
-use libtest_mimic::{Completion, Failed};
 use std::path::PathBuf;
 
 /// Directories with servers that not every user's `PATH` contains.
@@ -18,12 +17,6 @@ pub fn program(name: &str) -> Option<PathBuf> {
 pub fn missing(programs: &[(&str, &str)]) -> Option<String> {
     let (name, package) = programs.iter().find(|(name, _)| program(name).is_none())?;
     Some(format!("no {name} here: `.ci/run` installs it, from Debian's package {package}"))
-}
-
-/// Ignores a test for this reason. With `CI=true` the test fails instead, because everything should be installed there.
-pub fn ignore_unless_ci(why: String) -> Result<Completion, Failed> {
-    let ci = std::env::var("CI").is_ok_and(|ci| ci == "true");
-    if ci { Err(why.into()) } else { Ok(Completion::ignored_with(why)) }
 }
 
 /// Whether this process runs as root. Some servers can only be started as root, and drop its privileges later.

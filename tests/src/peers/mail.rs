@@ -38,6 +38,9 @@ pub struct MailServer {
 /// The program that is missing to run it, if any.
 #[must_use]
 pub fn missing() -> Option<String> {
+    if !installed::is_root() {
+        return Some("Postfix and Dovecot start as root only".to_owned());
+    }
     installed::missing(&PROGRAMS)
 }
 

@@ -8,21 +8,17 @@ use holdfast_tests::{
         wait::wait_until,
     },
     peers::{
-        alertmanager::{self, Alertmanager, PASSWORD},
-        installed::ignore_unless_ci,
+        alertmanager::{Alertmanager, PASSWORD},
         trouble,
     },
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use serde_json::json;
 use std::{path::Path, time::Duration};
 
 const WITHIN: Duration = Duration::from_secs(20);
 
-pub fn shows_firing_alerts() -> Result<Completion, Failed> {
-    if let Some(why) = alertmanager::missing() {
-        return ignore_unless_ci(why);
-    }
+pub fn shows_firing_alerts() -> Result<(), Failed> {
     let recorder = Receiver::start(([127, 0, 0, 1], 0).into(), None)?;
     let mut theirs = Alertmanager::start(recorder.address)?;
     let url = format!("http://127.0.0.1:{}", theirs.port);
@@ -74,7 +70,7 @@ pub fn shows_firing_alerts() -> Result<Completion, Failed> {
     lab.ask(0, &["alert", "test", "prometheus"])?;
     theirs.stop();
     refused(&lab, "prometheus", &["can't be reached"])?;
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 /// Parses a time. Alertmanager's webhooks omit trailing zeros of a fraction, so times can't be compared as text.
@@ -82,10 +78,7 @@ fn at(time: &serde_json::Value) -> Result<jiff::Timestamp, Failed> {
     Ok(time.as_str().unwrap_or_default().parse()?)
 }
 
-pub fn checks_credentials() -> Result<Completion, Failed> {
-    if let Some(why) = alertmanager::missing() {
-        return ignore_unless_ci(why);
-    }
+pub fn checks_credentials() -> Result<(), Failed> {
     let directory = tempfile::tempdir()?;
     let authority = Authority::new(&directory.path().join("ours"))?;
     Authority::named("a stranger", &directory.path().join("strangers"))?;
@@ -114,7 +107,7 @@ pub fn checks_credentials() -> Result<Completion, Failed> {
             notifications => Err(format!("{notifications:?}")),
         }
     })?;
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 fn webhooks(recorder: &Receiver) -> Vec<Received> {

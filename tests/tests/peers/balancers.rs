@@ -1,16 +1,15 @@
 //! Real balancers run the examples side by side, on another host than the agents. Each has a client that sends requests
 //! all the time, while an agent restarts, the workload is updated, a host is drained, and one is lost.
 
-use super::check;
+use super::{check, missing_for_namespaces};
 use holdfast_tests::{
-    lab::{Lab, LabError, Plan, command, load, network, wait::wait_until},
+    lab::{Lab, LabError, Plan, command, load, wait::wait_until},
     peers::{
         balancers::{self, Balancer},
-        installed::ignore_unless_ci,
         python,
     },
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
@@ -54,24 +53,22 @@ impl Client {
     }
 }
 
-pub fn lose_no_request() -> Result<Completion, Failed> {
-    if let Some(missing) = network::missing() {
-        return ignore_unless_ci(missing.to_string());
-    }
-    let Some(python) = python::with("http.server") else { return ignore_unless_ci("no python3 here".into()) };
-    let installed = balancers::ALL.into_iter().filter(|balancer| balancer.missing().is_none());
-    let clients: Vec<Client> =
-        installed.map(|balancer| Client { balancer, requests: Mutex::default() }).collect();
-    if !clients.is_empty() {
-        let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: true })?;
-        lab.found()?;
-        let hub = lab.net().hub();
-        // The thread, its clients and the balancers are in the lab's network.
-        let run = || command::move_thread(&hub).and_then(|()| with_clients(&mut lab, &python, &clients));
-        let ran = std::thread::scope(|scope| scope.spawn(run).join()).map_err(|_| "the test panicked")?;
-        ran.inspect_err(|_| lab.keep_files())?;
-    }
-    balancers::ALL.iter().find_map(Balancer::missing).map_or(Ok(Completion::Completed), ignore_unless_ci)
+pub fn missing() -> Option<String> {
+    let python = || python::with("http.server").is_none().then(|| "no python3 here".to_owned());
+    missing_for_namespaces().or_else(python).or_else(|| balancers::ALL.iter().find_map(Balancer::missing))
+}
+
+pub fn lose_no_request() -> Result<(), Failed> {
+    let python = python::with("http.server").ok_or("no python3 here")?;
+    let clients = balancers::ALL.map(|balancer| Client { balancer, requests: Mutex::default() });
+    let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: true })?;
+    lab.found()?;
+    let hub = lab.net().hub();
+    // The thread, its clients and the balancers are in the lab's network.
+    let run = || command::move_thread(&hub).and_then(|()| with_clients(&mut lab, &python, &clients));
+    let ran = std::thread::scope(|scope| scope.spawn(run).join()).map_err(|_| "the test panicked")?;
+    ran.inspect_err(|_| lab.keep_files())?;
+    Ok(())
 }
 
 fn with_clients(lab: &mut Lab, python: &Path, clients: &[Client]) -> Result<(), LabError> {

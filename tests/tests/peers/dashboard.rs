@@ -1,11 +1,11 @@
 //! Uses the dashboard with Chromium while a host is lost.
 
-use super::check;
+use super::{check, missing_for_namespaces};
 use holdfast_tests::{
-    lab::{Lab, Plan, network},
-    peers::{browser, installed::ignore_unless_ci},
+    lab::{Lab, Plan},
+    peers::browser,
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use serde_json::Value;
 use std::{
     io::{BufRead as _, BufReader},
@@ -16,14 +16,12 @@ use std::{
 /// On an idle machine it takes a quarter of a second. Here the browser and three agents share the cores.
 const APPEARS_WITHIN: Duration = Duration::from_secs(10);
 
-pub fn follows_a_failure() -> Result<Completion, Failed> {
-    let (browser, python) = match browser::find() {
-        Ok(found) => found,
-        Err(why) => return ignore_unless_ci(why),
-    };
-    if let Some(missing) = network::missing() {
-        return ignore_unless_ci(missing.to_string());
-    }
+pub fn missing() -> Option<String> {
+    missing_for_namespaces().or_else(|| browser::find().err())
+}
+
+pub fn follows_a_failure() -> Result<(), Failed> {
+    let (browser, python) = browser::find()?;
     let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: true })?;
     lab.found()?;
     // A long name must not make pages wider than a telephone.
@@ -54,5 +52,5 @@ pub fn follows_a_failure() -> Result<Completion, Failed> {
     let appeared = Duration::from_secs_f64(result["appeared_at"].as_f64().unwrap_or_default());
     let took = appeared.saturating_sub(Duration::from_millis(u64::try_from(declared.as_millisecond())?));
     check(took < APPEARS_WITHIN, || format!("the failure appeared {took:?} after it was declared"))?;
-    Ok(Completion::Completed)
+    Ok(())
 }

@@ -4,15 +4,22 @@ use super::{check, cluster_with};
 use holdfast_tests::{
     lab::{FOUNDED_WITHIN, Lab, LabError, Plan, free_ports, wait::wait_until},
     peers::{
-        export::{self, Journal, Receiver},
+        export::{Journal, Receiver},
         http,
-        installed::ignore_unless_ci,
     },
 };
-use libtest_mimic::{Completion, Failed};
-use std::{collections::BTreeMap, fs::File, io::Write as _, net::TcpListener, time::Duration};
+use libtest_mimic::Failed;
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::Write as _,
+    net::TcpListener,
+    time::{Duration, Instant},
+};
 
 const ARRIVES_WITHIN: Duration = Duration::from_secs(30);
+/// The positions of exports are written to the ledger once a second, and later on a busy machine.
+const POSITIONS_WRITTEN_WITHIN: Duration = Duration::from_secs(5);
 /// Writes a line with a secret, and one with a time and a level.
 const TALKER: &str = "[workload.talker]\nkind = \"singleton\"\nexec.command = [\"/bin/sh\", \"-c\", \"echo 'order 17 \
                       password=hunter2 主机'; echo '2026-01-02T03:04:05Z ERROR no stock'; exec sleep 1000\"]\n";
@@ -40,10 +47,7 @@ fn until_it_has(
     })
 }
 
-pub fn real_receivers() -> Result<Completion, Failed> {
-    if let Some(why) = export::missing() {
-        return ignore_unless_ci(why);
-    }
+pub fn real_receivers() -> Result<(), Failed> {
     let (fluentd, syslog) = (Receiver::fluentd()?, Receiver::syslog_ng()?);
     let (collector, journal) = (Receiver::rotel()?, Journal::start()?);
     let exports = format!(
@@ -105,24 +109,11 @@ pub fn real_receivers() -> Result<Completion, Failed> {
         let of_talker = starts.iter().filter(|entry| entry["SERVICE_NAME"] == "talker").count();
         if of_talker == 1 { Ok(()) } else { Err(format!("{starts:?}")) }
     })?;
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 /// Each event once, whichever agent leads. The receivers are stand-ins.
-///
-/// A record whose acknowledgement is late is sent again, which a busy machine can cause. So only what happens each time
-/// is a fault.
 pub fn next_leader_continues() -> Result<(), Failed> {
-    for _ in 0..2 {
-        match kill_the_leader() {
-            Ok(()) => return Ok(()),
-            Err(failed) => eprintln!("again, after: {}", failed.message().unwrap_or_default()),
-        }
-    }
-    kill_the_leader()
-}
-
-fn kill_the_leader() -> Result<(), Failed> {
     let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: false })?;
     let files = lab.authority.issue(&["127.0.0.1"])?;
     let beats = Receiver::stand_in_with_tls("beats", &files)?;
@@ -146,8 +137,7 @@ fn kill_the_leader() -> Result<(), Failed> {
 
     let leader = lab.leader(0)?;
     let survivor = (leader + 1) % 3;
-    // The positions are written to the ledger once a second, and later on a busy machine.
-    std::thread::sleep(Duration::from_secs(5));
+    until_quiet(&[&beats, &bulk])?;
     lab.hosts[leader].kill();
     lab.until(survivor, "another leader", FOUNDED_WITHIN, |status| {
         status.consistent && status.leader.as_deref().is_some_and(|name| name != lab.hosts[leader].name)
@@ -169,6 +159,26 @@ fn kill_the_leader() -> Result<(), Failed> {
         })?;
     }
     Ok(())
+}
+
+/// Waits until the receivers have got no record for `POSITIONS_WRITTEN_WITHIN`. The next leader may repeat newer events.
+fn until_quiet(receivers: &[&Receiver]) -> Result<(), LabError> {
+    let count = || receivers.iter().map(|receiver| receiver.records().len()).sum::<usize>();
+    let mut known = count();
+    let mut changed_at = Instant::now();
+    wait_until("a pause in the exported records", ARRIVES_WITHIN, || {
+        let now = count();
+        if now != known {
+            known = now;
+            changed_at = Instant::now();
+        }
+        let quiet_for = changed_at.elapsed();
+        if quiet_for >= POSITIONS_WRITTEN_WITHIN {
+            Ok(())
+        } else {
+            Err(format!("the last record came {quiet_for:?} ago"))
+        }
+    })
 }
 
 /// A receiver that hangs, one that is closed, and one that refuses records hold up neither each other nor the agent,

@@ -1,19 +1,13 @@
 //! A program of the real fence-agents gets its options and is understood.
 
 use super::check;
-use holdfast_tests::{
-    lab::{Lab, LabError, Plan, command, network::installed},
-    peers::installed::ignore_unless_ci,
-};
-use libtest_mimic::{Completion, Failed};
+use holdfast_tests::lab::{Lab, LabError, Plan, command};
+use libtest_mimic::Failed;
 use std::{fs, process::Command, time::Duration};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-pub fn asks_a_fence_agent() -> Result<Completion, Failed> {
-    if !installed("fence_dummy") {
-        return ignore_unless_ci("`fence_dummy` of the package fence-agents isn't installed".to_owned());
-    }
+pub fn asks_a_fence_agent() -> Result<(), Failed> {
     let lab = Lab::new(Plan { hosts: 1, expect: 1, namespaces: false })?;
     let power = lab.directory().join("power");
     let config = format!(
@@ -36,5 +30,5 @@ pub fn asks_a_fence_agent() -> Result<Completion, Failed> {
             format!("with \"{content}\": {answer:?}")
         })?;
     }
-    Ok(Completion::Completed)
+    Ok(())
 }

@@ -7,13 +7,9 @@ use holdfast_tests::{
         receiver::{Received, Receiver},
         wait::{stays_true, wait_until},
     },
-    peers::{
-        alertmanager::{self, Alertmanager},
-        http,
-        installed::{ignore_unless_ci, missing, program},
-    },
+    peers::{alertmanager::Alertmanager, http, installed::program},
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs, process::Command, time::Duration};
 
@@ -51,10 +47,7 @@ const CASES: [Case; 16] = [
 /// Notifications: the receiver, the alert's name, and `firing` or `resolved`.
 type Notifications = BTreeSet<(String, String, &'static str)>;
 
-pub fn notifies_the_same_receivers() -> Result<Completion, Failed> {
-    if let Some(why) = alertmanager::missing() {
-        return ignore_unless_ci(why);
-    }
+pub fn notifies_the_same_receivers() -> Result<(), Failed> {
     let (of_theirs, of_ours) = (
         Receiver::start(([127, 0, 0, 1], 0).into(), None)?,
         Receiver::start(([127, 0, 0, 1], 0).into(), None)?,
@@ -89,7 +82,7 @@ pub fn notifies_the_same_receivers() -> Result<Completion, Failed> {
         wait_until(&format!("both to notify of what is {status}"), WITHIN, both_sent)?;
         stays_true("no further notifications", QUIET, both_sent)?;
     }
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 /// Imports and checks the configuration. Returns the path of the alerting file.
@@ -142,10 +135,7 @@ fn notifications(request: &Received) -> Vec<(String, String, &'static str)> {
 
 /// Checks the expected receivers of the cases with `amtool config routes test`, so that they don't rest on our own
 /// interpretation.
-pub fn routes_as_amtool() -> Result<Completion, Failed> {
-    if let Some(why) = missing(&[("amtool", "prometheus-alertmanager")]) {
-        return ignore_unless_ci(why);
-    }
+pub fn routes_as_amtool() -> Result<(), Failed> {
     let directory = tempfile::tempdir()?;
     let config = directory.path().join("alertmanager.yml");
     fs::write(&config, CONFIG.replace("@RECORDER@", "127.0.0.1:9"))?;
@@ -160,5 +150,5 @@ pub fn routes_as_amtool() -> Result<Completion, Failed> {
         let expected: BTreeSet<&str> = receivers.iter().copied().collect();
         check(sent == expected, || format!("{name}: amtool says {answer}, not {expected:?}: {output:?}"))?;
     }
-    Ok(Completion::Completed)
+    Ok(())
 }

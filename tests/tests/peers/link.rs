@@ -6,12 +6,9 @@ use holdfast_tests::{
         Lab, LabError, Plan, command,
         wait::{stays_true, wait_until},
     },
-    peers::{
-        installed::{self, ignore_unless_ci},
-        trouble,
-    },
+    peers::trouble,
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use serde_json::Value;
 use std::{path::Path, process::Command, time::Duration};
 
@@ -20,10 +17,7 @@ const WITHIN: Duration = Duration::from_secs(20);
 const ESCALATES_AFTER: Duration = Duration::from_secs(8);
 const QUIET_FOR: Duration = Duration::from_secs(10);
 
-pub fn acknowledges() -> Result<Completion, Failed> {
-    if let Some(why) = installed::missing(&[("curl", "curl")]) {
-        return ignore_unless_ci(why);
-    }
+pub fn acknowledges() -> Result<(), Failed> {
     let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: false })?;
     lab.found()?;
     let follower = &lab.hosts[(lab.leader(0)? + 1) % 3];
@@ -67,7 +61,7 @@ pub fn acknowledges() -> Result<Completion, Failed> {
         true => Err(std::fs::read_to_string(&second).unwrap_or_default()),
         false => Ok(()),
     })?;
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 /// The first line that the channel wrote.

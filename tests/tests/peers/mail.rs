@@ -4,16 +4,15 @@ use super::{check, cluster, refused};
 use holdfast_tests::{
     lab::{LabError, certificates::Authority},
     peers::{
-        installed::{ignore_unless_ci, is_root},
-        mail::{self, MailServer, PASSWORD, USER},
+        mail::{MailServer, PASSWORD, USER},
         trouble,
     },
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use serde_json::Value;
 use std::path::Path;
 
-pub fn both_kinds_of_tls() -> Result<Completion, Failed> {
+pub fn both_kinds_of_tls() -> Result<(), Failed> {
     with_server(|server| {
         let starttls = channel("early", "starttls", server.starttls_port, PASSWORD, &server.ca);
         let implicit = channel("late", "implicit", server.implicit_port, PASSWORD, &server.ca);
@@ -44,7 +43,7 @@ pub fn both_kinds_of_tls() -> Result<Completion, Failed> {
     })
 }
 
-pub fn refusals() -> Result<Completion, Failed> {
+pub fn refusals() -> Result<(), Failed> {
     with_server(|server| {
         let port = server.starttls_port;
         let strangers = tempfile::tempdir().map_err(LabError::io("make a directory"))?;
@@ -74,7 +73,7 @@ pub fn refusals() -> Result<Completion, Failed> {
     })
 }
 
-pub fn threads() -> Result<Completion, Failed> {
+pub fn threads() -> Result<(), Failed> {
     with_server(|server| {
         let mail = channel("mail", "starttls", server.starttls_port, PASSWORD, &server.ca);
         let lab = cluster(&format!("{mail}[[route]]\nchannels = [\"mail\"]\n"))?;
@@ -98,16 +97,10 @@ pub fn threads() -> Result<Completion, Failed> {
     })
 }
 
-fn with_server(test: impl FnOnce(&mut MailServer) -> Result<(), LabError>) -> Result<Completion, Failed> {
-    if let Some(why) = mail::missing() {
-        return ignore_unless_ci(why);
-    }
-    if !is_root() {
-        return Ok(Completion::ignored_with("Postfix and Dovecot start as root only"));
-    }
+fn with_server(test: impl FnOnce(&mut MailServer) -> Result<(), LabError>) -> Result<(), Failed> {
     let mut server = MailServer::start()?;
     test(&mut server).map_err(|error| format!("{error}\nPostfix's log:\n{}", server.log()))?;
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 fn channel(name: &str, tls: &str, port: u16, password: &str, ca: &Path) -> String {

@@ -1,23 +1,23 @@
 //! A real Prometheus, Nagios and Icinga watch a cluster with the files of `deploy/`, while a host is lost and returns.
 
-use super::{check, export::add_exports};
+use super::{check, export::add_exports, missing_for_namespaces};
 use holdfast_tests::{
     lab::{
         Host, Lab, LabError, Plan,
         command::{move_thread, tool},
         load,
-        network::{self, HUB_ADDRESS},
+        network::HUB_ADDRESS,
         wait::wait_until,
     },
     peers::{
         icinga::{self, Icinga},
-        installed::{self, ignore_unless_ci},
+        installed,
         nagios::{self, Nagios},
         prometheus::{self, Prometheus},
         status_file::StatusFile,
     },
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use serde_json::Value;
 use std::{net::UdpSocket, time::Duration};
 
@@ -27,22 +27,21 @@ const SYSLOG_PORT: u16 = 5_514;
 const BOARD: &str = include_str!("../../../deploy/grafana/holdfast.json");
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/prometheus");
 
-pub fn promtool() -> Result<Completion, Failed> {
-    if let Some(why) = installed::missing(&[("promtool", "prometheus")]) {
-        return ignore_unless_ci(why);
-    }
+pub fn promtool() -> Result<(), Failed> {
     tool(&["promtool", "check", "config", &format!("{RULES}/prometheus.yml")], None)?;
     tool(&["promtool", "test", "rules", &format!("{RULES}/holdfast-rules-test.yml")], None)?;
-    Ok(Completion::Completed)
+    Ok(())
 }
 
-pub fn show_a_lost_host() -> Result<Completion, Failed> {
-    let restic = installed::missing(&[("restic", "restic")]);
-    let network = || network::missing().map(|missing| missing.to_string());
-    let programs = prometheus::missing().or_else(nagios::missing).or_else(icinga::missing);
-    if let Some(why) = programs.or(restic).or_else(network) {
-        return ignore_unless_ci(why);
-    }
+pub fn missing() -> Option<String> {
+    missing_for_namespaces()
+        .or_else(prometheus::missing)
+        .or_else(nagios::missing)
+        .or_else(icinga::missing)
+        .or_else(|| installed::missing(&[("promtool", "prometheus"), ("restic", "restic")]))
+}
+
+pub fn show_a_lost_host() -> Result<(), Failed> {
     let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: true })?;
     let exports = format!(
         "[export.logs]\ntype = \"syslog\"\nprotocol = \"udp\"\naddress = \"{HUB_ADDRESS}:{SYSLOG_PORT}\"\n"
@@ -61,7 +60,7 @@ pub fn show_a_lost_host() -> Result<Completion, Failed> {
         scope.spawn(run).join()
     });
     watched.map_err(|_| Failed::from("the test panicked"))??;
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 fn watch(lab: &mut Lab) -> Result<(), Failed> {

@@ -3,9 +3,9 @@
 use super::{check, cluster_with};
 use holdfast_tests::{
     lab::{LabError, wait::wait_until},
-    peers::opensearch::{self, OpenSearch},
+    peers::opensearch::OpenSearch,
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -14,10 +14,7 @@ const LINES: usize = 1_200;
 /// The pauses of an export grow up to a minute.
 const ARRIVES_WITHIN: Duration = Duration::from_secs(150);
 
-pub fn gets_each_line_once() -> Result<Completion, Failed> {
-    if let Some(why) = opensearch::missing() {
-        return Ok(Completion::ignored_with(why));
-    }
+pub fn gets_each_line_once() -> Result<(), Failed> {
     let mut server = OpenSearch::start()?;
     let url = format!("http://127.0.0.1:{}", server.port);
     let lab = cluster_with(&format!("[export.search]\ntype = \"elasticsearch\"\nurl = \"{url}\"\n"))?;
@@ -47,7 +44,7 @@ pub fn gets_each_line_once() -> Result<Completion, Failed> {
     let starts =
         documents.iter().filter(|document| document["event"]["action"] == "instance-started").count();
     check(starts == 1, || format!("the start is there {starts} times"))?;
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 fn until_it_has(server: &OpenSearch, lines: usize) -> Result<Vec<Value>, LabError> {

@@ -3,8 +3,8 @@
 #[path = "../../../agent/systemd/tests/machine/mod.rs"]
 mod machine;
 
-use holdfast_tests::{lab, peers::installed::ignore_unless_ci};
-use libtest_mimic::{Completion, Failed};
+use holdfast_tests::{lab, peers::installed};
+use libtest_mimic::Failed;
 use machine::{Kind, Machine};
 use std::{path::Path, process::Command};
 
@@ -170,11 +170,13 @@ END
     ),
 ];
 
-pub fn installs_upgrades_and_purges() -> Result<Completion, Failed> {
-    let mut machine = match Machine::prepare(Kind::Whole) {
-        Ok(machine) => machine,
-        Err(missing) => return ignore_unless_ci(missing),
-    };
+pub fn missing() -> Option<String> {
+    let programs = [("dpkg-deb", "dpkg"), ("apt-get", "apt"), ("ip", "iproute2")];
+    machine::missing().or_else(|| installed::missing(&programs))
+}
+
+pub fn installs_upgrades_and_purges() -> Result<(), Failed> {
+    let mut machine = Machine::prepare(Kind::Whole)?;
     let program = lab::binary()?;
     for version in ["1", "2"] {
         build(&program, version, &machine.opt())?;
@@ -182,10 +184,8 @@ pub fn installs_upgrades_and_purges() -> Result<Completion, Failed> {
     let download =
         Command::new("apt-get").args(["download", "systemd-resolved"]).current_dir(machine.opt()).output()?;
     if !download.status.success() {
-        return ignore_unless_ci(format!(
-            "needs systemd-resolved: {}",
-            String::from_utf8_lossy(&download.stderr)
-        ));
+        let error = String::from_utf8_lossy(&download.stderr);
+        return Err(format!("can't download the package systemd-resolved: {error}").into());
     }
     machine.boot();
     for (step, script) in STEPS {
@@ -195,7 +195,7 @@ pub fn installs_upgrades_and_purges() -> Result<Completion, Failed> {
             return Err(format!("{step}: {}\n{text}", done.status).into());
         }
     }
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 fn build(program: &Path, version: &str, directory: &Path) -> Result<(), Failed> {

@@ -6,13 +6,9 @@
 use super::{check, cluster};
 use holdfast_tests::{
     lab::{LabError, receiver::Receiver, wait::wait_until},
-    peers::{
-        alertmanager::{self, Alertmanager},
-        installed::ignore_unless_ci,
-        trouble,
-    },
+    peers::{alertmanager::Alertmanager, trouble},
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -55,10 +51,7 @@ const SYSTEMS: [System; 4] = [
     },
 ];
 
-pub fn requests_match() -> Result<Completion, Failed> {
-    if let Some(why) = alertmanager::missing() {
-        return ignore_unless_ci(why);
-    }
+pub fn requests_match() -> Result<(), Failed> {
     let recorder = Receiver::start(([127, 0, 0, 1], 0).into(), None)?;
     let theirs = Alertmanager::start(recorder.address)?;
     let lab = cluster(&channels(&format!("http://{}/ours", recorder.address), theirs.port))?;
@@ -75,7 +68,7 @@ pub fn requests_match() -> Result<Completion, Failed> {
             format!("{}: {difference}\nours: {ours:#?}\ntheirs: {theirs:#?}", system.path)
         })?;
     }
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 /// The alerting configuration: a channel for each system, and one for the Alertmanager, which sends to the same

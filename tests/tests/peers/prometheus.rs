@@ -7,12 +7,9 @@ use holdfast_tests::{
         receiver::Received,
         wait::{stays_true, wait_until},
     },
-    peers::{
-        installed::ignore_unless_ci,
-        prometheus::{self, Prometheus},
-    },
+    peers::prometheus::Prometheus,
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -23,10 +20,7 @@ const REPEATED_REQUESTS: f64 = 2.0;
 /// How long to wait for a second message, which must not come.
 const QUIET: Duration = Duration::from_secs(2);
 
-pub fn notifies_once() -> Result<Completion, Failed> {
-    if let Some(why) = prometheus::missing() {
-        return ignore_unless_ci(why);
-    }
+pub fn notifies_once() -> Result<(), Failed> {
     let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: false })?;
     lab.found()?;
     lab.route_alerts(0)?;
@@ -52,7 +46,7 @@ pub fn notifies_once() -> Result<Completion, Failed> {
     // This machine may be in trouble itself.
     let posted = all.filter(|alert| alert["alert"] != "NodeTrouble").count();
     check(posted == 2, || format!("{list}"))?;
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 /// Waits until each agent has got `REPEATED_REQUESTS` further requests, and checks that none was refused.

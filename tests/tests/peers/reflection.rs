@@ -2,17 +2,21 @@
 
 use holdfast_tests::{
     lab::{Lab, Plan, command},
-    peers::{installed::ignore_unless_ci, python},
+    peers::python,
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use std::{process::Command, time::Duration};
 
 const NO_PYTHON: &str =
     "no Python with grpcio and grpcio-reflection; `.ci/run` makes one, or set HOLDFAST_PYTHON";
 const CLIENT_LIMIT: Duration = Duration::from_secs(30);
 
-pub fn reads_the_status() -> Result<Completion, Failed> {
-    let Some(python) = python::with_grpc() else { return ignore_unless_ci(NO_PYTHON.to_owned()) };
+pub fn missing() -> Option<String> {
+    python::with_grpc().is_none().then(|| NO_PYTHON.to_owned())
+}
+
+pub fn reads_the_status() -> Result<(), Failed> {
+    let python = python::with_grpc().ok_or(NO_PYTHON)?;
     let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: false })?;
     lab.found()?;
     let files = lab.authority.issue(&["python"])?;
@@ -29,7 +33,7 @@ pub fn reads_the_status() -> Result<Completion, Failed> {
     let names: Vec<&str> =
         status["nodes"].as_array().into_iter().flatten().filter_map(|n| n["name"].as_str()).collect();
     if names.len() == 3 && ["n1", "n2", "n3"].iter().all(|n| names.contains(n)) {
-        return Ok(Completion::Completed);
+        return Ok(());
     }
     Err(format!("three nodes were expected in {}", answer.stdout).into())
 }

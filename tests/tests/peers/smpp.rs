@@ -4,12 +4,11 @@ use super::{check, cluster, refused};
 use holdfast_tests::{
     lab::{LabError, wait::wait_until},
     peers::{
-        installed::ignore_unless_ci,
-        smpp::{self, PASSWORD, Smsc},
+        smpp::{PASSWORD, Smsc},
         trouble,
     },
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,10 +16,7 @@ const TAKEN_WITHIN: Duration = Duration::from_secs(30);
 const GSM: u64 = 0;
 const UCS2: u64 = 8;
 
-pub fn accepts_texts() -> Result<Completion, Failed> {
-    if let Some(why) = smpp::missing() {
-        return ignore_unless_ci(why);
-    }
+pub fn accepts_texts() -> Result<(), Failed> {
     let mut smsc = Smsc::start()?;
     let channel = |name: &str, language: &str, password: &str, to: &str| {
         format!(
@@ -60,7 +56,7 @@ pub fn accepts_texts() -> Result<Completion, Failed> {
     check(names_refusal, || format!("the refused number isn't named: {partly}"))?;
     smsc.stop();
     refused(&lab, "good", &["can't be reached"])?;
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 /// Waits until the SMSC has accepted a text that begins with `start`, in this alphabet.

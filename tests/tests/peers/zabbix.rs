@@ -1,23 +1,14 @@
 //! Sends values to a real Zabbix proxy, including some that it refuses.
 
 use super::{check, cluster, refused};
-use holdfast_tests::{
-    lab::wait::wait_until,
-    peers::{
-        installed::ignore_unless_ci,
-        zabbix::{self, Proxy},
-    },
-};
-use libtest_mimic::{Completion, Failed};
+use holdfast_tests::{lab::wait::wait_until, peers::zabbix::Proxy};
+use libtest_mimic::Failed;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The proxy writes to its database once a second.
 const KEPT_WITHIN: Duration = Duration::from_secs(20);
 
-pub fn stores_the_value() -> Result<Completion, Failed> {
-    if let Some(why) = zabbix::missing() {
-        return ignore_unless_ci(why);
-    }
+pub fn stores_the_value() -> Result<(), Failed> {
     let mut proxy = Proxy::start()?;
     let channel = |name: &str, host: &str, key: &str| {
         format!(
@@ -52,5 +43,5 @@ pub fn stores_the_value() -> Result<Completion, Failed> {
 
     proxy.stop();
     refused(&lab, "good", &["can't be reached"])?;
-    Ok(Completion::Completed)
+    Ok(())
 }

@@ -1,14 +1,11 @@
 //! A real Zabbix server discovers a cluster by the shipped template, and shows a lost host and its return.
 
-use super::check;
+use super::{check, missing_for_namespaces};
 use holdfast_tests::{
     lab::{Lab, LabError, Plan, wait::wait_until},
-    peers::{
-        installed::ignore_unless_ci,
-        zabbix_server::{self, Database, Server},
-    },
+    peers::zabbix_server::{self, Database, Server},
 };
-use libtest_mimic::{Completion, Failed};
+use libtest_mimic::Failed;
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, thread, time::Duration};
 
 /// Where the agent has its socket for users of the host.
@@ -17,10 +14,11 @@ const SOCKETS: &str = "/run/holdfast";
 const SHOWN_WITHIN: Duration = Duration::from_secs(60);
 const WORKLOAD: &str = "till";
 
-pub fn shows_a_lost_host() -> Result<Completion, Failed> {
-    if let Some(why) = zabbix_server::missing() {
-        return ignore_unless_ci(why);
-    }
+pub fn missing() -> Option<String> {
+    missing_for_namespaces().or_else(zabbix_server::missing)
+}
+
+pub fn shows_a_lost_host() -> Result<(), Failed> {
     let creating = thread::spawn(Database::start);
     let lab = cluster();
     let database = creating.join().expect("it returns its errors")?;
@@ -54,7 +52,7 @@ pub fn shows_a_lost_host() -> Result<Completion, Failed> {
         let problems = zabbix.problems().map_err(|error| error.to_string())?;
         if problems.is_empty() { Ok(()) } else { Err(format!("{problems:?}")) }
     })?;
-    Ok(Completion::Completed)
+    Ok(())
 }
 
 /// Founds a cluster that runs one workload. The sockets of the first host are in its own disk.

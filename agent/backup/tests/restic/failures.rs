@@ -6,7 +6,6 @@ use holdfast_backup::{DataError, Restored, Settings, Snapshot, backup, list, res
 use std::{
     fs,
     os::unix::{fs::PermissionsExt as _, process::CommandExt as _},
-    path::Path,
     process::{Command, Stdio},
     thread,
     time::{Duration, Instant},
@@ -139,9 +138,6 @@ pub fn an_unreadable_file_is_an_error() {
 
 /// As root only, in a mount namespace of its own.
 pub fn a_full_disk_is_noticed_first() {
-    if !is_root() {
-        return println!("left out: only root can mount file systems");
-    }
     let site = Site::new();
     fs::create_dir_all(site.data("a")).unwrap();
     fs::write(site.data("a").join("file"), noise(3 << 20)).unwrap();
@@ -174,11 +170,25 @@ pub fn hooks_surround_the_snapshot() {
     assert!(error.contains("before hook") && error.contains("didn't end within 1 s"), "{error}");
     assert_eq!(fs::read_to_string(&log).unwrap(), "before\nafter\nafter\n");
     assert_eq!(list(&settings).unwrap().len(), 1);
-    if is_root() {
-        (settings.before, settings.user) = (hook("test $(id -un) = nobody"), Some("nobody".into()));
-        fs::set_permissions(&log, fs::Permissions::from_mode(0o666)).unwrap();
-        fs::set_permissions(site.dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
-        backup(&settings).unwrap();
-    }
-    assert!(Path::new(&log).exists());
+
+    // The failed hook doesn't prevent the next backup.
+    settings.before = hook("true");
+    backup(&settings).unwrap();
+}
+
+/// As root only, because the hooks change their user.
+pub fn hooks_run_as_the_workloads_user() {
+    let site = Site::new();
+    site.write("a", "file", "text");
+    fs::set_permissions(site.dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let log = site.dir.path().join("log");
+    fs::write(&log, "").unwrap();
+    fs::set_permissions(&log, fs::Permissions::from_mode(0o666)).unwrap();
+    let command = ["sh", "-c", "id -un >>\"$LOG\""].map(str::to_owned).into();
+    let hook = Some(Hook { command, timeout_ms: 20_000 });
+    let mut settings =
+        Settings { before: hook.clone(), after: hook, user: Some("nobody".into()), ..site.settings("a", 1) };
+    settings.env.insert("LOG".into(), log.to_str().unwrap().into());
+    backup(&settings).unwrap();
+    assert_eq!(fs::read_to_string(&log).unwrap(), "nobody\nnobody\n");
 }

@@ -1,6 +1,6 @@
 //! What happens to files.
 
-use crate::site::{Site, command, is_root, noise, text};
+use crate::site::{Site, command, noise, text};
 use holdfast_backup::{Restored, backup, list, restore_if_needed};
 use std::{
     fs::{self, File},
@@ -17,6 +17,22 @@ use std::{
 const SPARSE_BYTES: u64 = 20 << 20;
 
 pub fn everything_about_files_survives() {
+    files_survive(None);
+}
+
+/// As root only, because the files are given to another user.
+pub fn files_of_another_user_survive() {
+    files_survive(Some(Owner { uid: 1234, gid: 2345 }));
+}
+
+#[derive(Clone, Copy)]
+struct Owner {
+    uid: u32,
+    gid: u32,
+}
+
+/// `other_owner` gets the data directory and one of the files.
+fn files_survive(other_owner: Option<Owner>) {
     let site = Site::new();
     let data = site.data("a");
     let odd = "two\nlines, a 'quote' and *";
@@ -34,9 +50,9 @@ pub fn everything_about_files_survives() {
     sparse.set_modified(old).unwrap();
     let flags = rustix::fs::XattrFlags::empty();
     rustix::fs::setxattr(data.join(odd), "user.colour", b"blue", flags).unwrap();
-    if is_root() {
-        chown(data.join(odd), Some(1234), Some(2345)).unwrap();
-        chown(&data, Some(1234), Some(2345)).unwrap();
+    if let Some(Owner { uid, gid }) = other_owner {
+        chown(data.join(odd), Some(uid), Some(gid)).unwrap();
+        chown(&data, Some(uid), Some(gid)).unwrap();
     }
     fs::set_permissions(&data, fs::Permissions::from_mode(0o700)).unwrap();
 
@@ -58,7 +74,7 @@ pub fn everything_about_files_survives() {
     [odd, "-r", "hard", "soft", "deep", "deep/empty", "sparse"].into_iter().for_each(about);
     let itself = fs::metadata(&there).unwrap();
     assert_eq!(itself.mode() & 0o7777, 0o700);
-    assert_eq!(itself.uid(), if is_root() { 1234 } else { fs::metadata(&data).unwrap().uid() });
+    assert_eq!(itself.uid(), fs::metadata(&data).unwrap().uid());
     let inode = |name: &str| fs::metadata(there.join(name)).unwrap().ino();
     assert_eq!(inode("-r"), inode("hard"));
     assert_eq!(fs::read_link(there.join("soft")).unwrap().to_str(), Some("/nowhere/at all"));
@@ -129,9 +145,6 @@ pub fn a_large_tree_stays_quick() {
 
 /// As root only, in a mount namespace of its own.
 pub fn a_mount_point_is_restored_in_place() {
-    if !is_root() {
-        return println!("left out: only root can mount file systems");
-    }
     let site = Site::new();
     site.write("a", "file", "from a\n");
     fs::set_permissions(site.data("a"), fs::Permissions::from_mode(0o750)).unwrap();
@@ -153,9 +166,6 @@ pub fn a_mount_point_is_restored_in_place() {
 
 /// As root only, in a mount namespace of its own.
 pub fn mounts_inside_stay() {
-    if !is_root() {
-        return println!("left out: only root can mount file systems");
-    }
     let site = Site::new();
     site.write("a", "table", "from a\n");
     fs::create_dir_all(site.data("a").join("logs/wal/deep")).unwrap();
@@ -185,9 +195,6 @@ pub fn mounts_inside_stay() {
 
 /// As root only: ramfs has no extended attributes.
 pub fn extended_attributes_arent_needed() {
-    if !is_root() {
-        return println!("left out: only root can mount file systems");
-    }
     let site = Site::new();
     site.write("a", "file", "from a\n");
     backup(&site.settings("a", 1)).unwrap();

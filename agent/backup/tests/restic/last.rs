@@ -2,7 +2,7 @@
 
 use crate::{
     files::with_mounts,
-    site::{Site, command, is_root, text},
+    site::{Site, command, text},
 };
 use cluster_core::{
     ids::Generation,
@@ -159,9 +159,6 @@ pub fn a_hanging_store() {
 
 /// As root only, in a mount namespace of its own: a file system whose server never answers.
 pub fn a_hanging_file_system() {
-    if !is_root() || !fs::exists("/dev/fuse").unwrap() {
-        return println!("left out: only root can mount file systems, and the kernel needs FUSE");
-    }
     let site = Site::new();
     site.write("b", "file", "text");
     let script = r#"exec 5<>/dev/fuse
@@ -177,9 +174,6 @@ pub fn a_hanging_file_system() {
 
 /// As root only, in a mount namespace of its own.
 pub fn a_store_that_cant_be_written() {
-    if !is_root() {
-        return println!("left out: only root can mount file systems");
-    }
     let site = Site::new();
     site.write("b", "file", "good");
     backup(&site.settings("b", 2)).unwrap();

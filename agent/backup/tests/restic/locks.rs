@@ -1,6 +1,6 @@
 //! Locks that other restics left in the repository, or still have.
 
-use crate::site::{Site, command, is_root, noise};
+use crate::site::{Site, command, noise};
 use holdfast_backup::{Restored, Settings, backup, list, restore_if_needed};
 use std::{
     fs,
@@ -53,9 +53,6 @@ fn took(run: impl FnOnce()) -> Duration {
 
 /// As root only, because the lock must be that of another host.
 pub fn a_dead_hosts_lock_is_removed() {
-    if !is_root() {
-        return println!("left out: only root can change the host's name");
-    }
     let site = Site::new();
     site.write("a", "file", "text");
     backup(&site.settings("a", 1)).unwrap();
@@ -70,9 +67,6 @@ pub fn a_dead_hosts_lock_is_removed() {
 
 /// As root only, because the lock must be that of another host.
 pub fn a_living_lock_stays() {
-    if !is_root() {
-        return println!("left out: only root can change the host's name");
-    }
     let site = Site::new();
     site.write("a", "file", "text");
     backup(&site.settings("a", 1)).unwrap();
@@ -90,9 +84,6 @@ pub fn a_living_lock_stays() {
 
 /// As root only, because restic's host name tells that the lock is this node's.
 pub fn a_killed_backups_lock_is_removed() {
-    if !is_root() {
-        return println!("left out: only root can change the host's name");
-    }
     let site = Site::new();
     site.write("a", "file", "text");
     backup(&site.settings("a", 1)).unwrap();

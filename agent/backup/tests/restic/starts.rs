@@ -3,7 +3,7 @@
 use crate::{
     failures::damage_newest,
     files::with_mounts,
-    site::{Site, is_empty, is_root, text},
+    site::{Site, is_empty, text},
 };
 use cluster_core::{ids::Generation, time::WallTime};
 use holdfast_backup::{
@@ -108,9 +108,6 @@ pub fn a_new_host_with_the_name_of_the_last_one_restores() {
 
 /// As root only, in a mount namespace of its own.
 pub fn a_disk_that_isnt_mounted_is_noticed() {
-    if !is_root() {
-        return println!("left out: only root can mount file systems");
-    }
     let site = Site::new();
     fs::create_dir_all(site.data("b")).unwrap();
     let mut settings = with(site.settings("b", 2), Known::default());

@@ -11,7 +11,8 @@ mod names;
 mod registry;
 
 use dockerd::Dockerd;
-use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use holdfast_tiers::on_request;
+use libtest_mimic::{Arguments, Failed};
 use std::{
     env,
     process::ExitCode,
@@ -38,13 +39,8 @@ fn main() -> ExitCode {
     let engine = Arc::new(OnceLock::new());
     let trial = |(name, case): &Case| {
         let (engine, case) = (Arc::clone(&engine), *case);
-        Trial::ignorable_test(*name, move || {
-            if let Some(why) = dockerd::missing() {
-                return ignore_unless_ci(why);
-            }
-            let engine =
-                engine.get_or_init(Dockerd::start).as_ref().map_err(|why| Failed::from(why.clone()))?;
-            case(engine).map(|()| Completion::Completed)
+        on_request(&arguments, *name, "root and dockerd", dockerd::missing, move || {
+            case(engine.get_or_init(Dockerd::start).as_ref()?)
         })
     };
     let trials = checks::ALL
@@ -55,10 +51,4 @@ fn main() -> ExitCode {
         .map(trial)
         .collect();
     libtest_mimic::run(&arguments, trials).exit_code()
-}
-
-/// Ignores a test for this reason. With `CI=true` the test fails instead, because everything should be installed there.
-fn ignore_unless_ci(why: String) -> Result<Completion, Failed> {
-    let ci = env::var("CI").is_ok_and(|ci| ci == "true");
-    if ci { Err(why.into()) } else { Ok(Completion::ignored_with(why)) }
 }

@@ -42,17 +42,21 @@ pub struct Machine {
     process: Option<Child>,
 }
 
+/// What this host lacks to run a machine, if anything.
+pub fn missing() -> Option<String> {
+    if !rustix::process::geteuid().is_root() {
+        return Some("needs root".into());
+    }
+    let is_there = |name: &&str| PATH.split(':').any(|dir| Path::new(dir).join(name).exists());
+    if let Some(missing) = PROGRAMS.iter().find(|name| !is_there(name)) {
+        return Some(format!("needs the program {missing}"));
+    }
+    cgroup2().err().or_else(|| host_suite().err())
+}
+
 impl Machine {
-    /// The error says what this machine lacks for the tests.
     pub fn prepare(kind: Kind) -> Result<Self, String> {
-        if !rustix::process::geteuid().is_root() {
-            return Err("needs root".into());
-        }
-        let is_there = |name: &&str| PATH.split(':').any(|dir| Path::new(dir).join(name).exists());
-        if let Some(missing) = PROGRAMS.iter().find(|name| !is_there(name)) {
-            return Err(format!("needs the program {missing}"));
-        }
-        let cgroup = cgroup2().ok_or("needs a mounted cgroup2 hierarchy")?;
+        let cgroup = cgroup2()?;
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
         let root = make_root(dir)?;
         let prepare = || {
@@ -74,7 +78,7 @@ impl Machine {
         self.state.join("opt")
     }
 
-    /// Must be called by the main thread, as the machine dies with the thread that boots it.
+    /// The machine dies with the thread that boots it.
     pub fn boot(&mut self) {
         self.shut_down();
         let network: &[&str] = if matches!(self.kind, Kind::Whole) { &["--net"] } else { &[] };
@@ -173,10 +177,18 @@ fn remove_below(dir: &Path) -> io::Result<()> {
 }
 
 /// Where the cgroup2 hierarchy is mounted.
-fn cgroup2() -> Option<PathBuf> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-    let mount = mounts.lines().find(|line| line.contains(" - cgroup2 "))?;
-    mount.split(' ').nth(4).map(PathBuf::from)
+fn cgroup2() -> Result<PathBuf, String> {
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let mount = mounts.lines().find(|line| line.contains(" - cgroup2 "));
+    let path = mount.and_then(|line| line.split(' ').nth(4)).ok_or("needs a mounted cgroup2 hierarchy")?;
+    Ok(path.into())
+}
+
+/// The code name of the host's release.
+fn host_suite() -> Result<String, String> {
+    let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
+    let suite = release.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="));
+    Ok(suite.ok_or("needs a host with Debian or a system that is derived from it")?.to_owned())
 }
 
 /// Installs the release of the host, because this program needs the libraries that it was built with.
@@ -185,9 +197,7 @@ fn make_root(dir: &Path) -> Result<PathBuf, String> {
     if root.exists() {
         return Ok(root);
     }
-    let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
-    let suite = release.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="));
-    let suite = suite.ok_or("needs a host with Debian or a system that is derived from it")?;
+    let suite = host_suite()?;
     eprintln!("installing {suite} in {}, which takes a minute or more", root.display());
     // A run that was interrupted leaves an incomplete directory.
     let unfinished = dir.join("systemd-root.new");
