@@ -20,6 +20,7 @@ mod diagnostics;
 pub mod errors;
 mod failure;
 mod faults;
+mod founding;
 mod health;
 pub mod in_process;
 mod lazy;
@@ -40,7 +41,6 @@ pub mod sessions;
 pub mod silence;
 mod specs;
 mod status_server;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;

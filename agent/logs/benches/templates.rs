@@ -1,5 +1,5 @@
 //! Speed and accuracy of the template miner, beside the crate `logdrain`, on public logs:
-//! `cargo bench -p holdfast-logs --bench templates -- FOLDER`.
+//! `cargo bench -p holdfast-logs --features comparisons --bench templates -- FOLDER`.
 //!
 //! Accuracy is the share of lines whose group is exactly the true one, as in publications about log parsers.
 

@@ -18,7 +18,6 @@ pub mod rejoin;
 pub mod replica;
 mod rounds;
 pub mod snapshot;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod threads;
 

@@ -415,7 +415,6 @@ impl Reader {
 }
 
 /// Streams without a connection.
-#[cfg(any(test, feature = "testing"))]
 pub mod testing {
     use super::*;
 

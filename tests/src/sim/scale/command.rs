@@ -5,7 +5,7 @@
 use super::{
     Break, Fault, Options, Plan, alerts,
     put_back::{MISTAKES, Mistake, Tried},
-    run, scenario, versus,
+    run, scenario,
 };
 use cluster_core::timing::{LAN, Timing};
 use core::{str::FromStr, time::Duration};
@@ -63,8 +63,9 @@ pub fn command(words: &[String]) -> Result<bool, String> {
         "campaign" => Ok(campaign(&given)),
         "put-back" => Ok(put_back(&given)),
         "scale" => Ok(scale(&given)),
+        #[cfg(feature = "comparisons")]
         "versus-foca" => {
-            versus::table(given.nodes, given.seeds.start);
+            super::versus::table(given.nodes, given.seeds.start);
             Ok(true)
         }
         name => {

@@ -28,6 +28,7 @@ pub mod scenario;
 mod sizes;
 mod streams;
 mod tcp;
+#[cfg(feature = "comparisons")]
 pub mod versus;
 mod world;
 

@@ -1,7 +1,8 @@
-//! Keeps `src/generated` current. The files are in the repository so that a build needs no compiler for .proto files.
+//! `cargo generate-proto` keeps `proto/src/generated` current. The files are in the repository so that a build needs no
+//! compiler for .proto files.
 
 use prost::Message as _;
-use std::{fs, path::Path};
+use std::{error::Error, ffi::OsString, fs, path::Path, process::ExitCode};
 
 const PUBLIC: &[&str] = &[
     "holdfast/v1/types.proto",
@@ -37,32 +38,46 @@ fn share_unary_code(generated: &str) -> String {
     code
 }
 
-/// Compiles the .proto files without protoc. If the result differs from the files in the repository, it replaces them,
-/// and the test fails once.
-#[test]
-fn generated_code_is_current() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let fresh = tempfile::tempdir().unwrap();
-    let descriptors = protox::compile(PUBLIC.iter().chain(INTERNAL), [root.join("proto")]).unwrap();
-    fs::write(fresh.path().join("descriptors.bin"), descriptors.encode_to_vec()).unwrap();
+/// Compiles the .proto files without protoc, and replaces the generated files that differ. Returns their names.
+fn generate() -> Result<Vec<OsString>, Box<dyn Error>> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let fresh = tempfile::tempdir()?;
+    let descriptors = protox::compile(PUBLIC.iter().chain(INTERNAL), [root.join("proto")])?;
+    fs::write(fresh.path().join("descriptors.bin"), descriptors.encode_to_vec())?;
     // Sorted maps, so that equal messages have equal encodings.
     let build = tonic_prost_build::configure().btree_map(".");
-    build.out_dir(fresh.path()).compile_fds(descriptors).unwrap();
+    build.out_dir(fresh.path()).compile_fds(descriptors)?;
     let mut changed = Vec::new();
-    for file in fs::read_dir(fresh.path()).unwrap() {
-        let file = file.unwrap();
+    for file in fs::read_dir(fresh.path())? {
+        let file = file?;
         let kept = root.join("src/generated").join(file.file_name());
-        let mut new = fs::read(file.path()).unwrap();
+        let mut new = fs::read(file.path())?;
         if kept.extension().is_some_and(|extension| extension == "rs") {
-            new = share_unary_code(str::from_utf8(&new).unwrap()).into_bytes();
+            new = share_unary_code(str::from_utf8(&new)?).into_bytes();
         }
         if fs::read(&kept).ok().as_ref() != Some(&new) {
-            fs::write(&kept, new).unwrap();
+            fs::write(&kept, new)?;
             changed.push(file.file_name());
         }
     }
-    assert!(
-        changed.is_empty(),
-        "{changed:?} were out of date and are current now; build again, and commit them"
-    );
+    Ok(changed)
+}
+
+/// With `--check`, it is a failure if a file was out of date.
+fn main() -> ExitCode {
+    let checks = std::env::args().any(|argument| argument == "--check");
+    match generate() {
+        Ok(changed) if changed.is_empty() => {
+            println!("The generated code is current.");
+            ExitCode::SUCCESS
+        }
+        Ok(changed) => {
+            println!("{changed:?} were out of date and are current now. Commit them.");
+            if checks { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+        }
+        Err(error) => {
+            eprintln!("can't generate the code: {error}");
+            ExitCode::FAILURE
+        }
+    }
 }
