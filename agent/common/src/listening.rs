@@ -58,12 +58,18 @@ mod tests {
     use std::net::TcpStream;
 
     #[test]
-    fn all_addresses_are_those_of_both_versions() {
+    fn all_addresses_include_those_of_ipv4() {
         let listener = tcp(everywhere(0)).unwrap();
         let port = listener.local_addr().unwrap().port();
         TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-        if UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
-            TcpStream::connect((Ipv6Addr::LOCALHOST, port)).unwrap();
-        }
+    }
+
+    #[test]
+    #[ignore = "needs IPv6 on loopback: run `.ci/run`, or add `-- --ignored`"]
+    fn all_addresses_include_those_of_ipv6() {
+        UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).expect("this test needs the address ::1");
+        let listener = tcp(everywhere(0)).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        TcpStream::connect((Ipv6Addr::LOCALHOST, port)).unwrap();
     }
 }

@@ -47,7 +47,8 @@ async fn a_slow_engine_is_waited_for() {
     let socket = dir.path().join("podman.sock");
     let listener = tokio::net::UnixListener::bind(&socket).unwrap();
     tokio::spawn(async move {
-        let body = r#"{"ApiVersion":"1.41","CgroupVersion":"2","CgroupDriver":"systemd"}"#;
+        // A rootless engine gets the same verdict whichever user runs this test.
+        let body = r#"{"ApiVersion":"1.41","CgroupVersion":"2","SecurityOptions":["name=rootless"]}"#;
         let answer =
             format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
         while let Ok((mut client, _)) = listener.accept().await {
@@ -57,9 +58,8 @@ async fn a_slow_engine_is_waited_for() {
             }
         }
     });
-    // The tests may run without root.
     let found = engine(Some(&socket)).await;
-    assert!(matches!(found, Ok(_) | Err(EngineError::Unfit { lack: Lack::Root, .. })), "{found:?}");
+    assert!(matches!(found, Err(EngineError::Unfit { lack: Lack::Root, .. })), "{found:?}");
 }
 
 #[tokio::test]

@@ -88,12 +88,16 @@ async fn other_hosts_may_post_only_if_configured() {
 }
 
 #[test]
-fn the_own_address_is_this_host_unless_a_proxy_uses_it() {
+fn loopback_is_an_own_address() {
     assert!(is_own_address(HERE.parse().unwrap()));
-    // A host may have no other address.
+}
+
+#[test]
+#[ignore = "needs an IPv4 address besides loopback: run `.ci/run`, or add `-- --ignored`"]
+fn the_own_address_is_this_host_unless_a_proxy_uses_it() {
     let addresses = holdfast_common::interfaces::addresses().unwrap();
     let Some(IpAddr::V4(own)) = addresses.iter().map(|address| address.ip).find(IpAddr::is_ipv4) else {
-        return;
+        panic!("this test needs an IPv4 address besides loopback");
     };
     let forwarded =
         HeaderMap::from_iter([("x-forwarded-for".parse().unwrap(), "203.0.113.9".parse().unwrap())]);

@@ -85,9 +85,11 @@ fn content_is_divided_into_parts_that_fit() {
     assert_eq!(whole, content);
 }
 
-/// Writes the file that the tests read. Only for a new format, in a file of its own.
+/// Writes a sample of the current format to `target/tmp`. For a new format, copy it beside `saved.ledger` under a new name.
 #[test]
-#[ignore = "the file must not change"]
+#[ignore = "writes target/tmp/saved.ledger, as a sample for a new format"]
 fn write_saved_ledger() {
-    std::fs::write("tests/saved.ledger", encode(&ledger(2), WallTime(1_795_563_500_000))).unwrap();
+    let path = concat!(env!("CARGO_TARGET_TMPDIR"), "/saved.ledger");
+    std::fs::write(path, encode(&ledger(2), WallTime(1_795_563_500_000))).unwrap();
+    assert_eq!(decode(&std::fs::read(path).unwrap()).unwrap().ledger, ledger(2));
 }

@@ -130,8 +130,8 @@ mod tests {
             let lines = |text: &str| text.lines().count();
             // The second reading has a buffer of the right size.
             for _ in 0..2 {
-                let expected = fs::read_to_string(path).ok().as_deref().map(lines);
-                assert_eq!(file.read(Instant::now()).map(lines), expected, "{path}");
+                let expected = lines(&fs::read_to_string(path).unwrap());
+                assert_eq!(file.read(Instant::now()).map(lines), Some(expected), "{path}");
             }
         }
     }

@@ -191,11 +191,12 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     #[test]
+    #[ignore = "needs a kernel with inet_diag: run `.ci/run`, or add `-- --ignored`"]
     fn the_kernel_lists_connections() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         stream.write_all(b"a").unwrap();
-        let Ok(found) = list() else { return }; // A kernel without inet_diag.
+        let found = list().expect("this test needs a kernel with inet_diag");
         let is_it = |c: &&Connection| is_loopback(&c.to) && c.sent == 1 && c.again == 0;
         assert!(found.values().any(|connection| is_it(&connection)), "{found:?}");
     }
