@@ -82,6 +82,12 @@ impl Cgroup {
         &self.0
     }
 
+    /// The root of its cgroup2 hierarchy, as far as it is visible here.
+    #[must_use]
+    pub fn hierarchy_root(&self) -> &Path {
+        hierarchy::top(&self.0)
+    }
+
     /// Opens `cgroup.procs`. A process that writes "0" to it moves itself into the cgroup.
     pub fn open_procs(&self) -> io::Result<fs::File> {
         fs::OpenOptions::new().write(true).open(self.0.join("cgroup.procs"))
@@ -94,13 +100,14 @@ impl Cgroup {
         allow_gone(file.and_then(|mut file| io::Write::write_all(&mut file, b"1")))
     }
 
-    /// Freezes or thaws all processes in the cgroup. Freezing takes a moment: see `is_frozen`.
+    /// Freezes or thaws all processes in the cgroup. Once a freeze has returned, no thread of the cgroup returns to
+    /// user code. System calls in progress continue.
     pub fn set_frozen(&self, frozen: bool) -> io::Result<()> {
         let mut file = fs::OpenOptions::new().write(true).open(self.0.join("cgroup.freeze"))?;
         io::Write::write_all(&mut file, if frozen { b"1" } else { b"0" })
     }
 
-    /// Whether no process in the cgroup executes anything until it is thawed.
+    /// Whether every thread of the cgroup has entered the freezer. A thread needs CPU time for that.
     pub fn is_frozen(&self) -> io::Result<bool> {
         Ok(fs::read_to_string(self.0.join("cgroup.events"))?.lines().any(|line| line == "frozen 1"))
     }

@@ -53,7 +53,8 @@ pub fn program(exe: &Path) -> &Path {
     if exe.exists() { exe } else { Path::new(OWN_PROGRAM) }
 }
 
-fn is_gone(e: &io::Error) -> bool {
+/// Whether an error from a file in /proc means that its process has exited.
+pub(crate) fn is_gone(e: &io::Error) -> bool {
     e.kind() == io::ErrorKind::NotFound || e.raw_os_error() == Some(libc::ESRCH)
 }
 

@@ -1,8 +1,9 @@
 //! An exhaustive model of a guard that freezes its workload at the deadline, and thaws it after a renewal
 //! (`agent/guard/src/guard/pause.rs`). The guard may be stopped between any two of its steps, for any time.
 //!
-//! The property: whenever the workload isn't frozen or dead, the lease is valid. The kernel's timer fires before the
-//! deadline that it was armed for.
+//! The property: whenever the workload can execute user code, the lease is valid. The kernel's timer fires before the
+//! deadline that it was armed for. The workload may take any time to enter the freezer, and until then a system call in
+//! progress may move one of its processes out of the cgroup.
 
 use super::search::{Model, search};
 
@@ -11,12 +12,20 @@ use super::search::{Model, search};
 pub enum Mistake {
     /// The guard thaws the workload, and arms the timer afterwards.
     ThawBeforeTimer,
-    /// The guard moves the timer as soon as it has ordered the freeze.
+    /// The guard goes on while its write to `cgroup.freeze` still waits for the kernel's lock.
     TimerBeforeFrozen,
+    /// The guard doesn't check whether a process can still leave the cgroup.
+    IgnoreMoveInProgress,
+    /// The guard searches for processes outside of the cgroup first, and then checks that none can leave.
+    SearchTooEarly,
 }
 
-pub const MISTAKES: [(&str, Mistake); 2] =
-    [("thaw-before-timer", Mistake::ThawBeforeTimer), ("timer-before-frozen", Mistake::TimerBeforeFrozen)];
+pub const MISTAKES: [(&str, Mistake); 4] = [
+    ("thaw-before-timer", Mistake::ThawBeforeTimer),
+    ("timer-before-frozen", Mistake::TimerBeforeFrozen),
+    ("ignore-move-in-progress", Mistake::IgnoreMoveInProgress),
+    ("search-too-early", Mistake::SearchTooEarly),
+];
 
 /// How many deadlines the keeper writes at most.
 const DEADLINES: u8 = 4;
@@ -24,16 +33,32 @@ const DEADLINES: u8 = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Workload {
     Runs,
-    /// The freeze is ordered, and some process still executes.
-    Freezes,
+    /// The guard's write to `cgroup.freeze` waits for the kernel's lock. The workload still executes.
+    AwaitsOrder,
+    /// No thread in the cgroup returns to user code, but some haven't entered the freezer.
+    Trapped,
+    /// The kernel reports `frozen 1`.
     Frozen,
     Dead,
+}
+
+/// How far a process has got in leaving the cgroup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Escape {
+    None,
+    /// It is in the system call, and has the descriptor open.
+    InProgress,
+    /// It is outside, and has closed the descriptor.
+    Done,
 }
 
 /// The guard's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Guard {
     Watches,
+    AwaitsWrite,
+    ExcludesMove,
+    SearchesOutside,
     MovesTimer,
     Waits,
     Arms,
@@ -45,6 +70,7 @@ enum Guard {
 #[derive(Clone, Copy, Debug)]
 struct State {
     workload: Workload,
+    escape: Escape,
     guard: Guard,
     /// The newest deadline in the page, and the one that the guard read last.
     page: u8,
@@ -72,12 +98,31 @@ impl PauseModel {
                 }
                 next.push((
                     "the guard orders the freeze",
-                    State { workload: Workload::Freezes, ..at(Guard::MovesTimer) },
+                    State { workload: Workload::AwaitsOrder, ..at(Guard::AwaitsWrite) },
                 ));
             }
-            Guard::MovesTimer
-                if state.workload == Workload::Frozen || is_early(Mistake::TimerBeforeFrozen) =>
-            {
+            Guard::AwaitsWrite => {
+                if state.workload != Workload::AwaitsOrder || is_early(Mistake::TimerBeforeFrozen) {
+                    let searches_first = is_early(Mistake::SearchTooEarly);
+                    let then = if searches_first { Guard::SearchesOutside } else { Guard::ExcludesMove };
+                    next.push(("the guard's write returns", at(then)));
+                }
+            }
+            Guard::ExcludesMove => {
+                if state.escape != Escape::InProgress || is_early(Mistake::IgnoreMoveInProgress) {
+                    let has_searched = is_early(Mistake::SearchTooEarly);
+                    let then = if has_searched { Guard::MovesTimer } else { Guard::SearchesOutside };
+                    next.push(("the guard finds that no process can leave the cgroup", at(then)));
+                }
+            }
+            Guard::SearchesOutside => {
+                if state.escape != Escape::Done {
+                    let is_first = is_early(Mistake::SearchTooEarly);
+                    let then = if is_first { Guard::ExcludesMove } else { Guard::MovesTimer };
+                    next.push(("the guard finds no process outside of the cgroup", at(then)));
+                }
+            }
+            Guard::MovesTimer => {
                 next.push((
                     "the guard moves its timer to the end of the pause",
                     State { timer: None, ..at(Guard::Waits) },
@@ -98,7 +143,35 @@ impl PauseModel {
                 let then = if is_early(Mistake::ThawBeforeTimer) { Guard::Arms } else { Guard::Watches };
                 next.push(("the guard thaws the workload", State { workload: Workload::Runs, ..at(then) }));
             }
-            Guard::MovesTimer | Guard::Waits | Guard::Checks => {}
+            Guard::Waits | Guard::Checks => {}
+        }
+        let is_freezing = matches!(state.guard, Guard::ExcludesMove | Guard::SearchesOutside);
+        if is_freezing && is_valid {
+            next.push((
+                "the guard arms its timer for a new deadline, and gives up the freeze",
+                State { timer: Some(state.page), ..at(Guard::Thaws) },
+            ));
+        }
+    }
+}
+
+impl State {
+    fn runs_in_cgroup(self) -> bool {
+        matches!(self.workload, Workload::Runs | Workload::AwaitsOrder)
+    }
+
+    fn workload_steps(self, next: &mut Vec<(&'static str, State)>) {
+        if self.workload == Workload::AwaitsOrder {
+            next.push(("the kernel traps all threads", State { workload: Workload::Trapped, ..self }));
+        }
+        if self.workload == Workload::Trapped && self.escape != Escape::InProgress {
+            next.push(("all threads have entered the freezer", State { workload: Workload::Frozen, ..self }));
+        }
+        if self.runs_in_cgroup() && self.escape == Escape::None {
+            next.push(("a process begins to leave the cgroup", State { escape: Escape::InProgress, ..self }));
+        }
+        if self.escape == Escape::InProgress {
+            next.push(("the process has left the cgroup", State { escape: Escape::Done, ..self }));
         }
     }
 }
@@ -110,6 +183,7 @@ impl Model for PauseModel {
     fn first_states(&self) -> Vec<State> {
         vec![State {
             workload: Workload::Runs,
+            escape: Escape::None,
             guard: Guard::Watches,
             page: 1,
             read: 1,
@@ -121,9 +195,7 @@ impl Model for PauseModel {
     fn add_steps(&self, state: &State, next: &mut Vec<(&'static str, State)>) {
         let state = *state;
         self.guard_steps(state, next);
-        if state.workload == Workload::Freezes {
-            next.push(("the kernel has frozen all processes", State { workload: Workload::Frozen, ..state }));
-        }
+        state.workload_steps(next);
         if state.page < DEADLINES {
             next.push(("the keeper renews the lease", State { page: state.page + 1, ..state }));
         }
@@ -135,8 +207,17 @@ impl Model for PauseModel {
     }
 
     fn fingerprint(&self, state: &State) -> u64 {
-        let State { workload, guard, page, read, timer, passed } = *state;
-        u64::from_le_bytes([workload as u8, guard as u8, page, read, timer.unwrap_or(0), passed, 0, 0])
+        let State { workload, escape, guard, page, read, timer, passed } = *state;
+        u64::from_le_bytes([
+            workload as u8,
+            guard as u8,
+            page,
+            read,
+            timer.unwrap_or(0),
+            passed,
+            escape as u8,
+            0,
+        ])
     }
 
     fn is_settled(&self, state: &State) -> bool {
@@ -144,7 +225,8 @@ impl Model for PauseModel {
     }
 
     fn find_fault(&self, state: &State) -> Option<String> {
-        let executes = matches!(state.workload, Workload::Runs | Workload::Freezes);
+        let executes =
+            state.runs_in_cgroup() || (state.escape == Escape::Done && state.workload != Workload::Dead);
         (executes && state.passed >= state.page).then(|| "the workload executes without a lease".to_owned())
     }
 }
@@ -168,6 +250,19 @@ mod tests {
         let (states, fault) = check(None);
         assert_eq!(fault, None);
         assert!(states > 100, "only {states} states");
+    }
+
+    #[test]
+    fn the_guard_pauses_a_workload_that_never_enters_the_freezer() {
+        let model = PauseModel(None);
+        let mut state =
+            State { workload: Workload::Trapped, guard: Guard::AwaitsWrite, ..model.first_states()[0] };
+        while state.guard != Guard::Waits {
+            let mut next = Vec::new();
+            model.guard_steps(state, &mut next);
+            state = next[0].1;
+        }
+        assert_eq!((state.workload, state.timer), (Workload::Trapped, None));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-/// The address leaves this long before the guard freezes or kills its instance.
+/// The address leaves this long before the kill timer of its instance's guard is due.
 const LEAVES_BEFORE: Duration = Duration::from_millis(30);
 
 enum Guard {

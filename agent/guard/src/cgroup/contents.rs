@@ -2,7 +2,7 @@
 
 use super::{Cgroup, hierarchy};
 use std::{
-    fs,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -28,6 +28,18 @@ impl Cgroup {
         lists
             .flat_map(|list| list.lines().filter_map(|line| line.parse().ok()).collect::<Vec<u32>>())
             .collect()
+    }
+
+    /// The ids of its processes, without those of the cgroups inside it.
+    pub fn own_processes(&self) -> io::Result<Vec<u32>> {
+        let list = fs::read_to_string(self.0.join("cgroup.procs"))?;
+        list.lines().map(|line| line.parse().map_err(io::Error::other)).collect()
+    }
+
+    /// Whether there are cgroups inside it. `None` if that can't be read.
+    #[must_use]
+    pub fn has_subgroups(&self) -> Option<bool> {
+        count(&self.0, "cgroup.stat", "nr_descendants ").map(|subgroups| subgroups > 0)
     }
 
     /// How many of its processes the kernel has killed for lack of memory. `None` without the memory controller.

@@ -2,7 +2,7 @@
 //!
 //! It only makes system calls. A failure is sent to the guard through a pipe, as two numbers.
 
-use super::plan::Plan;
+use super::{harden, plan::Plan};
 use holdfast_common::inherited;
 use std::{
     ffi::{CStr, CString},
@@ -20,6 +20,8 @@ pub fn init(life: RawFd) -> ! {
         libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
         libc::prctl(libc::PR_SET_NAME, c"holdfast-init".as_ptr());
         libc::setsid();
+        // The kernel kills the workload only once this process has had the CPU time to exit.
+        harden::raise_session_priority();
         libc::chdir(c"/".as_ptr());
         // While SIGCHLD is ignored, the kernel reaps every orphan.
         libc::signal(libc::SIGCHLD, libc::SIG_IGN);

@@ -3,7 +3,7 @@
 use crate::sys::ProcessId;
 use holdfast_common::proc_stat;
 use rustix::process::{Signal, pidfd_send_signal};
-use std::fs;
+use std::{collections::BTreeSet, fs};
 
 /// The most parents that are followed from a process.
 const ANCESTORS_MAX: usize = 256;
@@ -41,6 +41,11 @@ impl Member {
 /// The processes of the caller's tree, without `init`, the init of its PID namespace. Without a namespace, they are the
 /// caller's descendants.
 pub fn of_tree(init: Option<u32>) -> Vec<Member> {
+    of_tree_except(init, &BTreeSet::new())
+}
+
+/// As `of_tree`, but reads nothing about the processes in `skipped`.
+pub fn of_tree_except(init: Option<u32>, skipped: &BTreeSet<u32>) -> Vec<Member> {
     let is_descendant = |pid| descends_from(pid, std::process::id()) == Some(true);
     let outer = fs::read_link("/proc/self/ns/pid").ok();
     let inner = fs::read_link("/proc/self/ns/pid_for_children").ok();
@@ -50,7 +55,7 @@ pub fn of_tree(init: Option<u32>) -> Vec<Member> {
         // The workload may have created namespaces inside its own.
         *pid != init && theirs.is_some() && theirs != outer && (theirs == inner || is_descendant(*pid))
     };
-    processes().filter(is_member).filter_map(Member::read).collect()
+    processes().filter(|pid| !skipped.contains(pid)).filter(is_member).filter_map(Member::read).collect()
 }
 
 pub fn children_of(parent: u32) -> impl Iterator<Item = Member> {

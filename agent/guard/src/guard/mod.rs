@@ -13,6 +13,7 @@
 
 pub mod check;
 mod child;
+mod escape;
 mod fork;
 pub(crate) mod harden;
 mod last_words;
@@ -65,6 +66,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(50);
 const END_CHECK_EVERY: Duration = Duration::from_millis(2);
 /// How often the guard checks the processes that a workload left behind, while they may end by themselves.
 const SURVIVORS_CHECK_EVERY: Duration = Duration::from_millis(20);
+/// The least time that a lease must leave when a running workload asks for it.
+const NEW_LEASE_ROOM: Duration = Duration::from_millis(300);
 /// How long a start waits for a deadline that the guard accepts.
 const START_WAIT: Duration = Duration::from_secs(1);
 const START_CHECK_EVERY: Duration = Duration::from_millis(5);
@@ -214,6 +217,7 @@ fn run_workload(
         background: None,
         next_check: None,
         ending: None,
+        real_time: None,
     };
     if let Ok(workload) = ProcessId::of(workload) {
         state.phase = Phase::Running { workload, started_at: holdfast_common::clock::wall() };
@@ -272,6 +276,8 @@ struct Run<'a> {
     next_check: Option<Instant>,
     /// Set while the process tree is being killed: the reason.
     ending: Option<Cause>,
+    /// Set while a pause is near or in progress.
+    real_time: Option<harden::RealTime>,
 }
 
 impl Run<'_> {
@@ -282,7 +288,7 @@ impl Run<'_> {
             self.check_lease();
             if let Some(requests) = &mut self.requests {
                 requests.serve(|epoch| {
-                    let watched = self.watch.change(self.dir, self.spec, epoch, pause::RESUME_ROOM);
+                    let watched = self.watch.change(self.dir, self.spec, epoch, NEW_LEASE_ROOM);
                     self.recorder.note_lease(watched);
                     watched
                 });

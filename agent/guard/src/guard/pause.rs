@@ -1,18 +1,26 @@
 //! Freezes a workload instead of killing it when its lease runs out, and thaws it if the same epoch is renewed.
 //!
-//! At every moment the workload is frozen, or the kill timer is armed for a deadline of its lease. So the order matters:
-//! the timer is moved only once the kernel reports that all processes are frozen, and it is armed before they are thawed.
-//! A guard that is stopped between any two of these steps is killed in time, or leaves the workload frozen.
+//! At every moment the workload is held, so that none of its threads can return to user code, or the kill timer is armed
+//! for a deadline of its lease. So the order matters: the timer is moved only once the workload is held, and it is armed
+//! before the workload is thawed. A guard that is stopped between any two of these steps is killed in time, or leaves the
+//! workload held.
+//!
+//! The guard doesn't depend on the kernel's report that all threads are frozen, because on an overloaded host that may
+//! take any time. `docs/adr/0003-leases.md` has the argument.
 
-use super::{END_CHECK_EVERY, Run, lease::Verdict};
+use super::{Run, harden::RealTime, lease::Verdict};
 use cluster_core::instance::Cause;
 use holdfast_common::clock;
 use std::{thread, time::Duration};
 
-/// How long before the kill timer the guard begins to freeze. Its loop runs at least twice in this time.
-const FREEZE_BEFORE: Duration = Duration::from_millis(150);
+/// How long before the kill timer the guard takes real-time priority. A lease that is renewed on time never gets there.
+const REAL_TIME_BEFORE: Duration = Duration::from_millis(800);
+/// How long before the kill timer the guard begins to freeze. The order may have to wait for a lock in the kernel.
+const FREEZE_BEFORE: Duration = Duration::from_millis(300);
+/// How often the guard checks whether the workload is held. In between, its threads can enter the freezer.
+const FREEZE_CHECK_EVERY: Duration = Duration::from_millis(10);
 /// The least time that a new deadline must leave. With less, the workload would be frozen again at once.
-pub(super) const RESUME_ROOM: Duration = Duration::from_millis(300);
+const RESUME_ROOM: Duration = Duration::from_millis(600);
 /// How long after the end of the pause the timer kills a guard that hasn't ended the workload by itself.
 const KILL_TIMER_AFTER: Duration = Duration::from_secs(1);
 /// How often the page is read during a pause. Clients wait for the workload then.
@@ -22,7 +30,7 @@ enum Freeze {
     Done,
     /// The lease was renewed meanwhile.
     Needless,
-    /// The lease ended before all processes were frozen.
+    /// The lease ended before the workload was held.
     Failed,
 }
 
@@ -34,10 +42,13 @@ impl Run<'_> {
             && self.stop.is_none()
             && self.tree.exit().is_none()
             && self.steps.are_idle();
-        if self.spec.freeze_for_ms == 0 || !only_runs || !self.tree.can_freeze() {
+        let can_pause = self.spec.freeze_for_ms > 0 && only_runs && self.tree.can_freeze();
+        if !can_pause || self.watch.is_over() || !self.watch.within_grace(REAL_TIME_BEFORE) {
+            self.real_time = None;
             return;
         }
-        if self.watch.is_over() || !self.watch.within_grace(FREEZE_BEFORE) {
+        self.real_time.get_or_insert_with(RealTime::request);
+        if !self.watch.within_grace(FREEZE_BEFORE) {
             return;
         }
         let goes_on = match self.freeze() {
@@ -59,16 +70,21 @@ impl Run<'_> {
 
     fn freeze(&mut self) -> Freeze {
         let is_ordered = self.tree.set_frozen(true);
+        // Found out at most once: that is costly, and a workload that can't return to user code doesn't change it.
+        let mut may_leave = None;
         loop {
-            let is_frozen = is_ordered && self.tree.is_frozen() && !self.tree.has_member_outside_cgroup();
+            thread::sleep(FREEZE_CHECK_EVERY);
+            let none_can_leave = is_ordered
+                && (self.tree.is_frozen() || !*may_leave.get_or_insert_with(|| self.tree.may_leave_cgroup()));
+            // In this order, because otherwise a process could leave between the two checks.
+            let is_held = none_can_leave && !self.tree.has_member_outside_cgroup();
             if self.watch.is_over() {
                 return Freeze::Failed;
             } else if !self.watch.within_grace(FREEZE_BEFORE) {
                 return Freeze::Needless;
-            } else if is_frozen {
+            } else if is_held {
                 return Freeze::Done;
             }
-            thread::sleep(END_CHECK_EVERY);
         }
     }
 

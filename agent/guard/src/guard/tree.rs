@@ -12,7 +12,7 @@
 //! before all other processes of the namespace are gone.
 
 use super::{
-    StartFailed, child,
+    StartFailed, child, escape,
     fork::{exit, fork_as, pipe, run_in_child},
     members::{self, Member},
     namespace::unshare,
@@ -262,18 +262,14 @@ impl Tree {
         self.cgroup.as_ref().is_some_and(|cgroup| cgroup.is_frozen().unwrap_or(false))
     }
 
-    /// Whether a process has left the cgroup, and so isn't frozen with it. `su` can move one to a session of systemd.
+    /// Whether a process may still leave the cgroup, although the freeze is ordered.
+    pub fn may_leave_cgroup(&self) -> bool {
+        self.cgroup.as_ref().is_none_or(escape::may_be_in_progress)
+    }
+
+    /// Whether a process has left the cgroup, and so isn't frozen with it.
     pub fn has_member_outside_cgroup(&self) -> bool {
-        let Some(name) = self.cgroup.as_ref().and_then(|cgroup| cgroup.path().file_name()?.to_str()) else {
-            return true;
-        };
-        self.members().into_iter().any(|member| {
-            let groups = fs::read_to_string(format!("/proc/{}/cgroup", member.id.pid));
-            let is_inside = |line: &str| line.starts_with("0::") && line.split('/').any(|part| part == name);
-            // A health check enters the namespace from outside. It is no part of the workload.
-            groups.is_ok_and(|groups| !groups.lines().any(is_inside))
-                && members::descends_from(member.id.pid, std::process::id()) != Some(false)
-        })
+        self.cgroup.as_ref().is_none_or(|cgroup| escape::has_happened(cgroup, self.init()))
     }
 
     /// Sends SIGKILL to all processes of the tree. Must be repeated until `reap` and `is_empty` say that none is left.
