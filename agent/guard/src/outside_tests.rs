@@ -68,19 +68,19 @@ fn until(what: &str, mut condition: impl FnMut() -> bool) {
     panic!("{what}: not within 10 s");
 }
 
-/// The path of a group for this test, or `None` if the test can't create one here.
-fn path(name: &str) -> Option<String> {
-    let path = format!("/{name}-{:016x}", rand::random::<u64>());
-    let usable = Groups::find(&[]).is_ok_and(|groups| groups.create().is_ok());
-    if !usable {
-        println!("not tested: no control groups can be created here");
+/// The path of a group for this test.
+fn path(name: &str) -> String {
+    assert!(rustix::process::geteuid().is_root(), "this test needs root");
+    if let Err(why) = Groups::find(&[]).and_then(|groups| groups.create()) {
+        panic!("this test needs a writable cgroup2 hierarchy: {why}");
     }
-    usable.then_some(path)
+    format!("/{name}-{:016x}", rand::random::<u64>())
 }
 
 #[test]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 fn a_closed_group_accepts_no_start_until_it_is_removed() {
-    let Some(path) = path("holdfast/test") else { return };
+    let path = path("holdfast/test");
     let paths = [path];
     let groups = Groups::find(&paths).unwrap();
     groups.create().unwrap();
@@ -97,7 +97,7 @@ fn a_closed_group_accepts_no_start_until_it_is_removed() {
     // The engine enters the group itself. The process is frozen, so it never executes the service.
     let mut late = Service::start(&dir);
     until("the late process", || !groups.groups[0].cgroup.is_empty().unwrap());
-    thread::sleep(Duration::from_millis(50));
+    until("the late process to freeze", || groups.groups[0].cgroup.is_frozen().unwrap());
     let command = fs::read_to_string(format!("/proc/{}/comm", late.0.id())).unwrap();
     assert_eq!(command.trim(), "sh", "it runs");
     assert!(matches!(groups.create(), Err(OutsideError::Closed(_))), "a name is used once");
@@ -109,8 +109,9 @@ fn a_closed_group_accepts_no_start_until_it_is_removed() {
 }
 
 #[test]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 fn a_group_that_is_missing_is_closed_before_an_engine_creates_it() {
-    let Some(path) = path("holdfast/test") else { return };
+    let path = path("holdfast/test");
     let groups = Groups::find(std::slice::from_ref(&path)).unwrap();
     assert!(groups.end().unwrap());
     assert!(fs::create_dir_all(groups.groups[0].cgroup.path().join("container")).is_err());
@@ -118,8 +119,9 @@ fn a_group_that_is_missing_is_closed_before_an_engine_creates_it() {
 }
 
 #[test]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 fn a_group_of_the_engine_must_stay_empty() {
-    let Some(path) = path("test-engine") else { return };
+    let path = path("test-engine");
     let find = || Groups::find(std::slice::from_ref(&path)).unwrap();
     let at = |ms| Instant::from_millis(ms);
     assert!(Ending::new(find(), false).step(at(0)), "the engine has confirmed the end");

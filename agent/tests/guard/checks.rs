@@ -84,15 +84,21 @@ async fn runs_beside_its_service(mut rig: Rig, change: fn(&mut GuardSpec)) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_check_has_the_directory_user_variables_and_namespaces_of_its_service() {
     runs_beside_its_service(Rig::new(), |_| {}).await;
-    if !is_root() {
-        return;
-    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn a_check_runs_as_the_other_user_of_its_service() {
+    require_root();
     let other_user =
         |spec: &mut GuardSpec| (spec.user, spec.group) = (Some(NOBODY.to_string()), Some("4711".into()));
     runs_beside_its_service(Rig::new(), other_user).await;
-    if let Some(rig) = as_nobody("exec \"$0\" \"$@\"") {
-        runs_beside_its_service(rig, |_| {}).await;
-    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn a_check_enters_the_namespaces_of_an_ordinary_users_guard() {
+    runs_beside_its_service(as_nobody(WITH_NAMESPACES), |_| {}).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -143,18 +149,18 @@ async fn a_check_delays_no_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_check_doesnt_keep_its_service_from_being_paused() {
     let mut rig = Rig::new();
     let renewer = rig.renew();
     let spec = GuardSpec { freeze_for_ms: 60_000, ..rig.spec(&["/bin/sleep", "1000"]) };
     let (main, _) = rig.run(&spec).await;
-    let confinement = rig.state(&spec).confinement.unwrap();
-    if confinement.cgroup.is_some() && confinement.is_confined() {
-        let _check = hang(&rig, &spec).await;
-        drop(renewer);
-        tokio::time::sleep(LEASE + Duration::from_secs(1)).await;
-        assert!(alive(&spec).contains(&main));
-    }
+    require_freezer(&rig, &spec);
+    let _check = hang(&rig, &spec).await;
+    drop(renewer);
+    let deadline_ms = rig.page.deadline().boot.as_millis();
+    until("the time at which a kill would be over", || now_ms() > deadline_ms + 1_000).await;
+    assert!(alive(&spec).contains(&main));
     rig.supervisor.kill(spec.instance).unwrap();
     rig.proven_end().await;
 }
@@ -183,57 +189,53 @@ async fn the_check_of_an_earlier_release_stays_where_it_passes() {
 }
 
 /// A workload in its cgroup stands for the unit. `root` is that of the hierarchy.
-fn unit_check(rig: &Rig, spec: &GuardSpec, root: &Path) -> Option<ExecCheck> {
+fn unit_check(rig: &Rig, spec: &GuardSpec, root: &Path) -> ExecCheck {
     let mut state = rig.state(spec);
-    let cgroup = state.confinement.clone()?.cgroup?;
-    state.spec.outside = vec![Path::new(&cgroup).strip_prefix(root).unwrap().display().to_string()];
+    let cgroup = require_freezer(rig, spec);
+    state.spec.outside = vec![cgroup.path().strip_prefix(root).unwrap().display().to_string()];
     state.spec.stop_method = None;
     let unit = Target { state: Arc::new(state), runner: Runner::Systemd, ..target(rig, spec) };
-    Some(ExecCheck::new(Process::default(), Some(unit)))
+    ExecCheck::new(Process::default(), Some(unit))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn the_check_of_a_unit_runs_like_its_main_process_unless_that_has_fewer_rights() {
+    let root = require_cgroups();
     let mut rig = Rig::new();
     let _renewer = rig.renew();
     let bounded = ["setpriv", "--bounding-set=-sys_admin", "sh", "-c", "echo up; exec sleep 1000"];
     for (user, command, expected) in
         [(Some(NOBODY), &bounded[2..], "/usr 65534 prod ***"), (None, &bounded[..], "/ 0")]
     {
-        let Some(root) = holdfast_guard::cgroup::Cgroup::below_root("/").filter(|_| is_root()) else {
-            return println!("not tested: it needs root and cgroups");
-        };
         let mut spec = GuardSpec { working_dir: Some("/usr".into()), ..rig.spec(command) };
         spec.user = user.map(|uid| uid.to_string());
         spec.env.extend([("MODE".into(), "prod".into()), ("DB_PASSWORD".into(), "s3cret-key".into())]);
         rig.run(&spec).await;
         until_output(&rig, &spec, "up").await;
-        if let Some(mut check) = unit_check(&rig, &spec, root.path()) {
-            assert_eq!(ask(&mut check, "echo $(pwd -P) $(id -u) $MODE $DB_PASSWORD").await, passed(expected));
-        }
+        let mut check = unit_check(&rig, &spec, &root);
+        assert_eq!(ask(&mut check, "echo $(pwd -P) $(id -u) $MODE $DB_PASSWORD").await, passed(expected));
         rig.supervisor.kill(spec.instance).unwrap();
         rig.proven_end().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_check_that_needs_root_goes_back_to_the_host_when_the_unit_changes_its_user() {
-    let Some(root) = holdfast_guard::cgroup::Cgroup::below_root("/").filter(|_| is_root()) else {
-        return println!("not tested: it needs root and cgroups");
-    };
+    let root = require_cgroups();
     let mut rig = Rig::new();
     let _renewer = rig.renew();
     let script = "until [ -e \"$STAMPS\" ]; do sleep 0.01; done; \
                   exec setpriv --reuid=65534 sh -c 'echo changed; exec sleep 1000'";
     let spec = rig.spec(&["/bin/sh", "-c", script]);
     rig.run(&spec).await;
-    if let Some(mut check) = unit_check(&rig, &spec, root.path()) {
-        let needs_root = "test $(id -u) = 0 && echo ${STAMPS:+not} on the host";
-        assert_eq!(ask(&mut check, needs_root).await, passed("not on the host"));
-        fs::write(rig.dir.path().join("stamps"), "").unwrap();
-        until_output(&rig, &spec, "changed").await;
-        assert_eq!(ask(&mut check, needs_root).await, passed("on the host"));
-    }
+    let mut check = unit_check(&rig, &spec, &root);
+    let needs_root = "test $(id -u) = 0 && echo ${STAMPS:+not} on the host";
+    assert_eq!(ask(&mut check, needs_root).await, passed("not on the host"));
+    fs::write(rig.dir.path().join("stamps"), "").unwrap();
+    until_output(&rig, &spec, "changed").await;
+    assert_eq!(ask(&mut check, needs_root).await, passed("on the host"));
     rig.supervisor.kill(spec.instance).unwrap();
     rig.proven_end().await;
 }

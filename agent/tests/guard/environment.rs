@@ -3,11 +3,9 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn root_runs_a_workload_as_its_user() {
-    if !is_root() {
-        println!("not tested: only root may become another user");
-        return;
-    }
+    require_root();
     let mut rig = Rig::new();
     let _renewer = rig.renew();
     let script = "cut -d: -f1 /etc/passwd >/dev/null; id -u; id -g; umask; pwd; echo $HOME";
@@ -24,38 +22,71 @@ async fn root_runs_a_workload_as_its_user() {
     assert_eq!((lines[0], lines[3]), ("65534", "/usr"), "{text}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_workload_sees_its_own_processes_and_process_ids_do_not_repeat() {
-    let mut rig = Rig::new();
-    let _renewer = rig.renew();
-    // The third process id is that of a child of the shell, like a service that a start script starts.
-    let script = "echo $$; cut -d' ' -f1 /proc/self/stat | grep -c .; sh -c 'echo $$; cat /proc/$$/comm'; \
-                  while [ ! -e \"$STAMPS\" ]; do sleep 0.01; done";
-    let mut seen = Vec::new();
-    for _ in 0..2 {
-        let _removed = fs::remove_file(rig.dir.path().join("stamps"));
-        let spec = rig.spec(&["/bin/sh", "-c", script]);
-        let (pid, _) = rig.run(&spec).await;
-        let confinement = rig.state(&spec).confinement.unwrap();
-        let hides = |what: &str| confinement.missing.iter().any(|why| why.contains(what));
-        fs::write(rig.dir.path().join("stamps"), "").unwrap();
-        rig.ended().await;
-        let text = rig.supervisor.logs("web", spec.index, None, From::Offset(0), 10_000).await.unwrap();
-        let text = String::from_utf8(text.bytes).unwrap();
-        let lines: Vec<_> = text.lines().collect();
-        if !hides("/proc of its own") {
-            assert_eq!(lines[3], "sh", "{text}");
-        }
-        if is_root() && !hides("process ids repeat") {
-            assert_eq!(lines[0], pid.to_string(), "a PID file is right on the host, too");
-            assert!(!seen.contains(&lines[2].to_owned()), "{seen:?} {text}");
-        }
-        seen.push(lines[2].to_owned());
+/// The process ids of a workload, and what its /proc shows.
+struct ProcessIds {
+    main_on_host: u32,
+    main: u32,
+    /// A child of the shell, like a service that a start script starts.
+    child: u32,
+    child_name: String,
+    confinement: Confinement,
+}
+
+async fn process_ids(rig: &mut Rig) -> ProcessIds {
+    let script =
+        "echo $$; sh -c 'echo $$; cat /proc/$$/comm'; while [ ! -e \"$STAMPS\" ]; do sleep 0.01; done";
+    let _removed = fs::remove_file(rig.dir.path().join("stamps"));
+    let spec = rig.spec(&["/bin/sh", "-c", script]);
+    let (main_on_host, _) = rig.run(&spec).await;
+    let confinement = rig.state(&spec).confinement.unwrap();
+    fs::write(rig.dir.path().join("stamps"), "").unwrap();
+    rig.ended().await;
+    let text = steps::output(rig, &spec).await;
+    let [main, child, child_name] = text.lines().collect::<Vec<_>>()[..] else { panic!("{text}") };
+    ProcessIds {
+        main_on_host,
+        main: main.parse().unwrap(),
+        child: child.parse().unwrap(),
+        child_name: child_name.to_owned(),
+        confinement,
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_workload_inherits_nothing_of_the_agent_and_owns_its_output() {
+async fn a_workload_sees_its_own_processes() {
+    let mut rig = Rig::new();
+    let _renewer = rig.renew();
+    let ids = process_ids(&mut rig).await;
+    assert_eq!(ids.child_name, "sh", "{:?}", ids.confinement);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn process_ids_are_right_on_the_host_and_do_not_repeat() {
+    require_root();
+    let mut rig = Rig::new();
+    let _renewer = rig.renew();
+    let first = process_ids(&mut rig).await;
+    let second = process_ids(&mut rig).await;
+    for ids in [&first, &second] {
+        assert_eq!(ids.main, ids.main_on_host, "a PID file is wrong on the host: {:?}", ids.confinement);
+    }
+    assert_ne!(first.child, second.child, "{:?}", second.confinement);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_workload_inherits_nothing_of_the_agent() {
+    inherits_nothing_and_owns_its_output(None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn a_workload_of_another_user_inherits_nothing_and_owns_its_output() {
+    require_root();
+    inherits_nothing_and_owns_its_output(Some(NOBODY)).await;
+}
+
+async fn inherits_nothing_and_owns_its_output(user: Option<u32>) {
     let mut rig = Rig::new();
     let _renewer = rig.renew();
     // Open in child processes, like the lock of a start script.
@@ -64,9 +95,7 @@ async fn a_workload_inherits_nothing_of_the_agent_and_owns_its_output() {
     let script = "ulimit -n; ulimit -l; umask; cut -d' ' -f19 /proc/self/stat; cat /proc/self/oom_score_adj; \
                   ls /proc/self/fd | wc -l; echo written >/dev/stdout";
     let mut spec = rig.spec(&["/bin/sh", "-c", script]);
-    if is_root() {
-        spec.user = Some(NOBODY.to_string());
-    }
+    spec.user = user.map(|uid| uid.to_string());
     let text = run_to_end(&mut rig, &spec).await;
     // ls itself has opened the directory.
     assert_eq!(
@@ -76,11 +105,9 @@ async fn a_workload_inherits_nothing_of_the_agent_and_owns_its_output() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_workload_and_its_hooks_run_with_its_group() {
-    if !is_root() {
-        println!("not tested: only root may change its group");
-        return;
-    }
+    require_root();
     let mut rig = Rig::new();
     let _renewer = rig.renew();
     for user in [None, Some(NOBODY)] {

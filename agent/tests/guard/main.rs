@@ -2,8 +2,8 @@
 //! stopped.
 //!
 //! The tests use the real binary. The workloads are shell scripts that write /proc/uptime (CLOCK_BOOTTIME, to 10 ms) to
-//! a file. What needs root or namespaces is tested if the machine permits it. Otherwise the test prints that it was
-//! skipped.
+//! a file. Tests that need root are ignored by default, and fail if they are run without what they need. The others
+//! need PID namespaces, which an ordinary user gets inside a user namespace.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -41,6 +41,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// Starts a guard without further restrictions.
+const WITH_NAMESPACES: &str = "exec \"$0\" \"$@\"";
 /// Starts a guard that can't create namespaces.
 const WITHOUT_NAMESPACES: &str = "exec unshare -r sh -c \"echo 0 >/proc/sys/user/max_pid_namespaces; \
      echo 0 >/proc/sys/user/max_user_namespaces; exec \\\"\\$0\\\" \\\"\\$@\\\"\" \"$0\" \"$@\"";
@@ -79,21 +81,15 @@ async fn the_tree_of_a_stopped_guard_is_dead_before_the_deadline() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn the_tree_of_an_ordinary_users_guard_is_dead_before_the_deadline() {
-    if !is_root() {
-        println!("not needed: an ordinary user runs all tests here");
-        return;
-    }
-    unless_stalled(async || {
-        let Some(rig) = as_nobody("exec \"$0\" \"$@\"") else { return true };
-        dies_before_the_deadline(rig, false).await
-    })
-    .await;
+    unless_stalled(async || dies_before_the_deadline(as_nobody(WITH_NAMESPACES), false).await).await;
 }
 
 /// Returns a rig whose guards run as an ordinary user. This script starts them, with the binary as its `$0`. Only root
 /// can use it.
-fn as_nobody(script: &str) -> Option<Rig> {
+fn as_nobody(script: &str) -> Rig {
+    require_root();
     let dir = tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o755)).tempdir().unwrap();
     // A copy, because other users may have no access to the build's directory.
     let binary = dir.path().join("holdfast");
@@ -112,24 +108,21 @@ fn as_nobody(script: &str) -> Option<Rig> {
         .args(["/bin/test", "-x"])
         .arg(&binary)
         .status();
-    if !able.is_ok_and(|status| status.success()) {
-        println!("not tested: setpriv(1) cannot start a guard that way here");
-        return None;
-    }
+    assert!(
+        able.as_ref().is_ok_and(|status| status.success()),
+        "this test needs setpriv(1), unshare(1) and user namespaces to run `{script}`: {able:?}"
+    );
     let rig = Rig::with_exe(wrapper, dir);
     for dir in [rig.dir.path().to_owned(), rig.guards()] {
         std::os::unix::fs::chown(dir, Some(NOBODY), Some(NOBODY)).unwrap();
     }
-    Some(rig)
+    rig
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn without_namespaces_detached_processes_are_killed_and_unconfined_is_reported() {
-    if !is_root() {
-        println!("not tested: only root can take namespaces away from a guard");
-        return;
-    }
-    let Some(mut rig) = as_nobody(WITHOUT_NAMESPACES) else { return };
+    let mut rig = as_nobody(WITHOUT_NAMESPACES);
     let _renewer = rig.renew();
     let spec = rig.spec(&["/bin/sh", "-c", DETACHING_WORKLOAD]);
     rig.supervisor.start(spec.clone()).unwrap();

@@ -2,7 +2,6 @@
 //! service in a control group, as dockerd does.
 
 use super::*;
-use holdfast_common::proc_stat;
 use holdfast_guard::outside;
 use rustix::process::Signal;
 use std::{io::Write as _, path::PathBuf, process::Child};
@@ -86,19 +85,14 @@ impl Drop for Engine {
     }
 }
 
-/// Starts an instance whose service runs in an engine. Returns `None` if this machine has no such control groups.
-async fn run_in_engine(rig: &mut Rig) -> Option<(Engine, GuardSpec, State)> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
-    let mount = mounts.lines().find(|line| line.contains(" - cgroup2 "));
-    let Some(mount) = mount.and_then(|line| line.split(' ').nth(4)).filter(|_| is_root()) else {
-        println!("not tested: this needs root and a cgroup2 hierarchy");
-        return None;
-    };
+/// Starts an instance whose service runs in an engine.
+async fn run_in_engine(rig: &mut Rig) -> (Engine, GuardSpec, State) {
+    let root = require_cgroups();
     let dir = rig.dir.path().to_owned();
     let mut spec = rig.spec(&["/bin/sh", "-c", CLIENT]);
     spec.outside = vec![format!("/holdfast/test-{}", spec.instance)];
     spec.env.insert("DIR".into(), dir.display().to_string());
-    let group = PathBuf::from(format!("{mount}{}", spec.outside[0]));
+    let group = root.join(spec.outside[0].trim_start_matches('/'));
     rustix::fs::mknodat(
         rustix::fs::CWD,
         dir.join("orders"),
@@ -116,7 +110,7 @@ async fn run_in_engine(rig: &mut Rig) -> Option<(Engine, GuardSpec, State)> {
     let state = rig.state(&spec);
     let name = fs::read_to_string(format!("/proc/{}/comm", state.reaper.unwrap().pid)).unwrap();
     assert_eq!(name.trim(), "holdfast-reaper");
-    Some((engine, spec, state))
+    (engine, spec, state)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -126,16 +120,12 @@ enum Stopped {
     Engine,
 }
 
-fn process_state(pid: u32) -> Option<char> {
-    proc_stat::field(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?, 3)
-}
-
 /// Lets the lease expire while there is no agent and one process is stopped. The service must not write a stamp at or
 /// after the deadline. Returns false if it did because the machine stalled.
 async fn service_dies_before_the_deadline(stopped: Stopped) -> bool {
     let mut rig = Rig::new();
     let renewer = rig.renew();
-    let Some((engine, spec, state)) = run_in_engine(&mut rig).await else { return true };
+    let (engine, spec, state) = run_in_engine(&mut rig).await;
     let (guard, reaper) = (state.guard.unwrap().pid, state.reaper.unwrap().pid);
     let pid = match stopped {
         Stopped::Guard => guard,
@@ -180,25 +170,29 @@ async fn service_dies_before_the_deadline(stopped: Stopped) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_stopped_guard_does_not_keep_an_engines_service_alive() {
     unless_stalled(async || service_dies_before_the_deadline(Stopped::Guard).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_stopped_reaper_does_not_keep_an_engines_service_alive() {
     unless_stalled(async || service_dies_before_the_deadline(Stopped::Reaper).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_stopped_engine_neither_keeps_its_service_alive_nor_starts_it_later() {
     unless_stalled(async || service_dies_before_the_deadline(Stopped::Engine).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn the_reaper_ends_an_engines_service_when_its_guard_dies() {
     let mut rig = Rig::new();
     let _renewer = rig.renew();
-    let Some((engine, _, state)) = run_in_engine(&mut rig).await else { return };
+    let (engine, _, state) = run_in_engine(&mut rig).await;
     let mut rig = rig.next_agent();
     signal(state.guard.unwrap().pid, Signal::KILL);
     until("the service's end", || engine.runs_nothing()).await;
@@ -208,20 +202,22 @@ async fn the_reaper_ends_an_engines_service_when_its_guard_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn no_engines_service_runs_without_a_reaper() {
     let mut rig = Rig::new();
     let _renewer = rig.renew();
-    let Some((engine, _, state)) = run_in_engine(&mut rig).await else { return };
+    let (engine, _, state) = run_in_engine(&mut rig).await;
     signal(state.reaper.unwrap().pid, Signal::KILL);
     assert_eq!(rig.ended().await, killed(Cause::GuardLost));
     assert!(engine.runs_nothing());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn the_agent_ends_an_engines_service_before_it_reports_the_end() {
     let mut rig = Rig::new();
     let _renewer = rig.renew();
-    let Some((engine, _, state)) = run_in_engine(&mut rig).await else { return };
+    let (engine, _, state) = run_in_engine(&mut rig).await;
     let guard = state.guard.unwrap().pid;
     signal(guard, Signal::STOP);
     until("the stop", || process_state(guard) == Some('T')).await;
@@ -233,10 +229,11 @@ async fn the_agent_ends_an_engines_service_before_it_reports_the_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn without_a_state_file_the_reaper_ends_an_engines_service_before_the_end_is_reported() {
     let mut rig = Rig::new();
     let _renewer = rig.renew();
-    let Some((engine, spec, state)) = run_in_engine(&mut rig).await else { return };
+    let (engine, spec, state) = run_in_engine(&mut rig).await;
     let mut rig = rig.next_agent();
     fs::write(state::path(&rig.guards(), spec.instance), br#"{"version":999}"#).unwrap();
     signal(state.reaper.unwrap().pid, Signal::STOP);
@@ -248,10 +245,11 @@ async fn without_a_state_file_the_reaper_ends_an_engines_service_before_the_end_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_stop_lets_the_engine_end_its_service() {
     let mut rig = Rig::new();
     let _renewer = rig.renew();
-    let Some((engine, spec, state)) = run_in_engine(&mut rig).await else { return };
+    let (engine, spec, state) = run_in_engine(&mut rig).await;
     rig.supervisor.stop(spec.instance, PATIENCE).unwrap();
     let end = (Outcome::Ran { exit: Exit::Code(0), cause: Cause::Stopped }, true);
     assert_eq!(rig.ended().await, end);

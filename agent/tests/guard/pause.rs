@@ -1,9 +1,24 @@
 //! Workloads that outlive their lease: paused ones, and those that need none.
 
 use super::*;
-use rustix::process::Signal;
+use holdfast_guard::cgroup::Cgroup;
+use rustix::{
+    fs::{CWD, FileType, Mode, mknodat},
+    pipe::{SpliceFlags, splice},
+    process::Signal,
+};
+use std::{io::Write as _, os::unix::net::UnixStream};
 
 const STAMPS: [&str; 2] = ["stamps", "stamps.parent"];
+/// How long after the deadline a workload that still exists counts as paused.
+const PAUSED_AFTER_MS: u64 = 300;
+/// The field of /proc/PID/stat with the scheduling policy, and two of its values.
+const POLICY_FIELD: usize = 41;
+const SCHED_OTHER: u32 = 0;
+const SCHED_RR: u32 = 2;
+/// A workload that writes to a FIFO and then a stamp, again and again.
+const FIFO_WRITER: &str =
+    r#"exec 3>"$STAMPS.fifo"; while :; do echo >&3; cat /proc/uptime >> "$STAMPS"; sleep 0.01; done"#;
 
 /// A workload whose lease has expired, and that is frozen.
 struct Paused {
@@ -17,30 +32,72 @@ fn stamps(rig: &Rig) -> [u64; 2] {
     STAMPS.map(|name| rig.last_stamp_ms(name).unwrap())
 }
 
-/// `None` if this machine can't freeze it.
-async fn pause(freeze_for: Duration) -> Option<Paused> {
-    for _ in 0..3 {
-        let mut rig = Rig::new();
-        let renewer = rig.renew();
-        let freeze_for_ms = u64::try_from(freeze_for.as_millis()).unwrap();
-        let spec = GuardSpec { freeze_for_ms, ..rig.spec(&["/bin/sh", "-c", DETACHING_WORKLOAD]) };
-        let (_, guard) = rig.run(&spec).await;
-        let confinement = rig.state(&spec).confinement.unwrap();
-        if confinement.cgroup.is_none() || !confinement.is_confined() {
-            println!("not tested: the guard has no control group or no namespace here");
-            return None;
-        }
-        rig.until_stamped().await;
-        drop(renewer);
-        let expiry = rig.expiry();
-        until("the end of the lease", || now_ms() > expiry.at_ms + 300).await;
-        let stamps = stamps(&rig);
-        // If the machine stalls, the timer kills before the guard has frozen anything.
-        if expiry.came_after(&stamps) && alive(&spec).len() >= 2 {
-            return Some(Paused { rig, spec, guard, stamps });
-        }
+/// Starts a script that its guard may pause. The caller renews the lease.
+async fn run_pausable(rig: &mut Rig, script: &str, freeze_for: Duration) -> Pausable {
+    let freeze_for_ms = u64::try_from(freeze_for.as_millis()).unwrap();
+    let spec = GuardSpec { freeze_for_ms, ..rig.spec(&["/bin/sh", "-c", script]) };
+    let (main, guard) = rig.run(&spec).await;
+    let cgroup = require_freezer(rig, &spec);
+    Pausable { spec, main, guard, cgroup }
+}
+
+struct Pausable {
+    spec: GuardSpec,
+    main: u32,
+    guard: u32,
+    cgroup: Cgroup,
+}
+
+/// Stops renewing the lease, and waits until it has expired. Returns its deadline.
+async fn expire(rig: &Rig, renewer: Renewer) -> u64 {
+    drop(renewer);
+    let deadline_ms = rig.page.deadline().boot.as_millis();
+    until("the end of the lease", || now_ms() > deadline_ms + PAUSED_AFTER_MS).await;
+    deadline_ms
+}
+
+async fn pause(freeze_for: Duration) -> Paused {
+    let mut rig = Rig::new();
+    let renewer = rig.renew();
+    let Pausable { spec, guard, .. } = run_pausable(&mut rig, DETACHING_WORKLOAD, freeze_for).await;
+    rig.until_stamped().await;
+    let deadline_ms = expire(&rig, renewer).await;
+    assert!(alive(&spec).len() >= 2, "the workload was killed instead of paused");
+    let stamps = stamps(&rig);
+    assert!(stamps.iter().all(|last| last + 10 < deadline_ms), "{stamps:?}, deadline {deadline_ms}");
+    Paused { rig, spec, guard, stamps }
+}
+
+/// Keeps every writer of a FIFO in state D, where it can't enter the freezer, until this value is dropped.
+///
+/// A thread splices from the FIFO to a full socket. The kernel holds the FIFO's lock while that thread waits.
+struct BlockedFifo {
+    _peer: UnixStream,
+}
+
+impl BlockedFifo {
+    fn new(fifo: &fs::File) -> Self {
+        let (mut socket, peer) = UnixStream::pair().unwrap();
+        socket.set_nonblocking(true).unwrap();
+        while socket.write(&[0; 4_096]).is_ok() {}
+        socket.set_nonblocking(false).unwrap();
+        let fifo = fifo.try_clone().unwrap();
+        // The call fails once the peer is closed.
+        std::thread::spawn(move || splice(&fifo, None, &socket, None, 1, SpliceFlags::empty()));
+        Self { _peer: peer }
     }
-    panic!("the workload is never paused");
+}
+
+/// Starts `FIFO_WRITER` after the commands in `prelude`, and blocks it. The FIFO must stay open.
+async fn run_in_state_d(rig: &mut Rig, prelude: &str) -> (Pausable, fs::File, BlockedFifo) {
+    let path = rig.dir.path().join("stamps.fifo");
+    mknodat(CWD, &path, FileType::Fifo, Mode::RWXU, 0).unwrap();
+    let fifo = fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
+    let workload = run_pausable(rig, &format!("{prelude}\n{FIFO_WRITER}"), PATIENCE).await;
+    until("a stamp", || rig.last_stamp_ms("stamps").is_some()).await;
+    let blocked = BlockedFifo::new(&fifo);
+    until("state D", || process_state(workload.main) == Some('D')).await;
+    (workload, fifo, blocked)
 }
 
 impl Paused {
@@ -52,26 +109,31 @@ impl Paused {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_paused_workload_goes_on_under_the_same_lease() {
-    let Some(Paused { rig, spec, guard, stamps: before }) = pause(PATIENCE).await else { return };
+    let Paused { mut rig, spec, guard, stamps: before } = pause(PATIENCE).await;
     let renewer = rig.renew();
     until("new stamps", || stamps(&rig).iter().zip(before).all(|(now, before)| *now > before)).await;
     // The timer is armed again: it kills the tree of a stopped guard.
     signal(guard, Signal::STOP);
     drop(renewer);
     until("its end", || alive(&spec).is_empty()).await;
+    rig.proven_end().await;
+    assert!(!left_cgroup(&spec, &rig));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_paused_workload_is_killed_when_its_time_is_over() {
-    let Some(paused) = pause(Duration::from_secs(3)).await else { return };
+    let paused = pause(Duration::from_secs(3)).await;
     assert_eq!(paused.ends_without_another_stamp().await, killed(Cause::Deadline).0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_paused_workload_never_runs_again_after_a_revocation_a_stop_or_its_guards_end() {
-    for case in ["revoked", "stopped", "guard killed"] {
-        let Some(paused) = pause(PATIENCE * 3).await else { return };
+    let check = async |case: &str| {
+        let paused = pause(PATIENCE * 3).await;
         match case {
             "revoked" => paused.rig.page.revoke(),
             "stopped" => paused.rig.supervisor.stop(paused.spec.instance, PATIENCE * 3).unwrap(),
@@ -79,7 +141,83 @@ async fn a_paused_workload_never_runs_again_after_a_revocation_a_stop_or_its_gua
         }
         let outcome = paused.ends_without_another_stamp().await;
         assert!(matches!(outcome, Outcome::Ran { exit: Exit::Signal(9), .. }), "{case}: {outcome:?}");
-    }
+    };
+    tokio::join!(check("revoked"), check("stopped"), check("guard killed"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn a_workload_that_cant_enter_the_freezer_is_paused_and_executes_nothing() {
+    let mut rig = Rig::new();
+    let renewer = rig.renew();
+    let (workload, _fifo, blocked) = run_in_state_d(&mut rig, "").await;
+    let deadline_ms = expire(&rig, renewer).await;
+    assert!(!matches!(process_state(workload.guard), None | Some('Z')), "killed instead of paused");
+    assert!(!workload.cgroup.is_frozen().unwrap(), "the test didn't keep the workload from the freezer");
+
+    // The system call finishes without a lease, but the program doesn't continue.
+    drop(blocked);
+    until("the freezer", || workload.cgroup.is_frozen().unwrap()).await;
+    assert!(rig.last_stamp_ms("stamps").unwrap() < deadline_ms);
+
+    let _renewer = rig.renew();
+    until("a new stamp", || rig.last_stamp_ms("stamps").unwrap() > deadline_ms).await;
+    rig.supervisor.kill(workload.spec.instance).unwrap();
+    assert_eq!(rig.ended().await, killed(Cause::Stopped));
+}
+
+/// The guard can't see whether the system call in progress is one that uses the descriptor.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn a_workload_that_may_still_leave_its_cgroup_is_killed() {
+    let root = require_cgroups();
+    let check = async |prelude: String| {
+        let mut rig = Rig::new();
+        let renewer = rig.renew();
+        let (workload, _fifo, blocked) = run_in_state_d(&mut rig, &prelude).await;
+        let deadline_ms = expire(&rig, renewer).await;
+        assert!(has_signal_in(workload.main, "ShdPnd", Signal::KILL.as_raw()), "not killed: {prelude}");
+        drop(blocked);
+        rig.proven_end().await;
+        assert!(rig.last_stamp_ms("stamps").unwrap() < deadline_ms);
+    };
+    tokio::join!(check(format!("exec 4>{:?}", root.join("cgroup.procs"))), check(format!("exec 4<{root:?}")));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn a_workload_with_a_process_outside_of_its_cgroup_is_killed() {
+    let procs = require_cgroups().join("cgroup.procs");
+    let leaves = format!("(echo 0 >{procs:?} && while :; do cat /proc/uptime >> \"$STAMPS\"; done) & wait");
+    unless_stalled(async || {
+        let mut rig = Rig::new();
+        let renewer = rig.renew();
+        let workload = run_pausable(&mut rig, &leaves, PATIENCE * 3).await;
+        until("a stamp", || rig.last_stamp_ms("stamps").is_some()).await;
+        drop(renewer);
+        let expiry = rig.expiry();
+        rig.proven_end().await;
+        assert_eq!(alive(&workload.spec), [0; 0]);
+        expiry.came_after(&[rig.last_stamp_ms("stamps").unwrap()])
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn a_guard_has_real_time_priority_only_around_a_pause() {
+    let policy = |pid| stat_field::<u32>(pid, POLICY_FIELD).unwrap();
+    let mut rig = Rig::new();
+    let renewer = rig.renew();
+    let workload = run_pausable(&mut rig, "exec sleep 1000", PATIENCE).await;
+    assert_eq!(policy(workload.guard), SCHED_OTHER);
+    expire(&rig, renewer).await;
+    assert_eq!(policy(workload.guard), SCHED_RR, "this test needs a host on which `chrt -r 1 true` works");
+    assert_eq!(policy(workload.main), SCHED_OTHER);
+    let _renewer = rig.renew();
+    until("the ordinary priority", || policy(workload.guard) == SCHED_OTHER).await;
+    rig.supervisor.kill(workload.spec.instance).unwrap();
+    assert_eq!(rig.ended().await, killed(Cause::Stopped));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

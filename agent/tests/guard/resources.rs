@@ -7,10 +7,18 @@ use std::path::PathBuf;
 
 const MEMORY: u64 = 32 << 20;
 
-/// Whether this machine can limit resources. If it can't, a start must fail and say so.
-async fn has_limits(rig: &mut Rig) -> bool {
-    let Err(why) = limits::available(&Resources { tasks: 64, ..Resources::default() }) else { return true };
-    println!("not tested: {why}");
+fn require_limits() {
+    require_root();
+    if let Err(why) = limits::available(&Resources { tasks: 64, ..Resources::default() }) {
+        panic!("this test needs writable cgroups with the controllers cpu, memory and pids: {why}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn a_guard_that_may_not_create_cgroups_refuses_a_start_with_limits() {
+    let mut rig = as_nobody(WITH_NAMESPACES);
+    let _renewer = rig.renew();
     let resources = Resources { cpu_millis: 100, memory_bytes: MEMORY, tasks: 8, open_files: 0 };
     let spec = GuardSpec { resources, ..rig.spec(&["/bin/true"]) };
     rig.supervisor.start(spec).unwrap();
@@ -19,7 +27,6 @@ async fn has_limits(rig: &mut Rig) -> bool {
         matches!(&outcome, Outcome::StartFailed(why) if why.contains("workload.web.resources.")),
         "{outcome:?}"
     );
-    false
 }
 
 fn cgroups(spec: &GuardSpec, rig: &Rig) -> Vec<PathBuf> {
@@ -28,12 +35,11 @@ fn cgroups(spec: &GuardSpec, rig: &Rig) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn limits_apply_to_the_tree_and_leave_nothing_behind() {
+    require_limits();
     let mut rig = Rig::new();
     let _renewer = rig.renew();
-    if !has_limits(&mut rig).await {
-        return;
-    }
     let resources = Resources { cpu_millis: 100, memory_bytes: MEMORY, tasks: 8, open_files: 300 };
     let script = "ulimit -Sn; ulimit -Hn; (i=0; while [ $i -lt 9 ]; do sleep 1000 & i=$((i+1)); done; echo no limit); \
                   echo limited; while :; do sleep 0.01; done";
@@ -68,12 +74,11 @@ async fn limits_apply_to_the_tree_and_leave_nothing_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_workload_that_needs_too_much_memory_ends_with_this_reason() {
+    require_limits();
     let mut rig = Rig::new();
     let _renewer = rig.renew();
-    if !has_limits(&mut rig).await {
-        return;
-    }
     let resources = Resources { memory_bytes: MEMORY, ..Resources::default() };
     // tail keeps its input in memory until it finds the end of a line.
     let loses_worker = "tail -n 1 /dev/zero; sleep 1.5; exit 1";

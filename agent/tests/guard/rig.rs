@@ -6,6 +6,7 @@ use cluster_core::{
     instance::{Cause, Exit, Outcome},
 };
 use holdfast_guard::{
+    cgroup::Cgroup,
     page::{self, DeadlinePage},
     spec::{Confinement, GuardEvent, GuardSpec, LogLimits, Origin, StopMethod},
     state::State,
@@ -45,8 +46,45 @@ trap "" TERM HUP
 (setsid sh -c 'trap "" TERM HUP; while :; do cat /proc/uptime >> "$STAMPS"; done' &)
 while :; do cat /proc/uptime >> "$STAMPS.parent"; sleep 0.01; done"#;
 
-pub fn is_root() -> bool {
-    rustix::process::geteuid().is_root()
+#[track_caller]
+pub fn require_root() {
+    assert!(rustix::process::geteuid().is_root(), "this test needs root");
+}
+
+/// Returns the root of the cgroup2 hierarchy.
+#[track_caller]
+pub fn require_cgroups() -> PathBuf {
+    require_root();
+    let root = Cgroup::below_root("/").expect("this test needs a cgroup2 hierarchy");
+    root.path().components().collect()
+}
+
+/// Returns the cgroup of an instance that its guard can pause.
+#[track_caller]
+pub fn require_freezer(rig: &Rig, spec: &GuardSpec) -> Cgroup {
+    let confinement = rig.state(spec).confinement.unwrap();
+    assert!(confinement.is_confined(), "this test needs PID namespaces: {confinement:?}");
+    let Some(cgroup) = &confinement.cgroup else {
+        panic!("this test needs root and a writable cgroup2 hierarchy: {confinement:?}");
+    };
+    Cgroup::at(cgroup)
+}
+
+/// A field of /proc/PID/stat, by its number in proc(5). `None` if the process is gone.
+pub fn stat_field<T: std::str::FromStr>(pid: u32, number: usize) -> Option<T> {
+    holdfast_common::proc_stat::field(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?, number)
+}
+
+pub fn process_state(pid: u32) -> Option<char> {
+    stat_field(pid, 3)
+}
+
+/// Whether the signal is in a mask of /proc/PID/status, such as `SigCgt`.
+pub fn has_signal_in(pid: u32, mask: &str, signal: i32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let digits = status.lines().find_map(|line| line.strip_prefix(mask)?.strip_prefix(':'));
+    let signals = digits.and_then(|digits| u64::from_str_radix(digits.trim(), 16).ok()).unwrap_or(0);
+    signals >> (signal - 1) & 1 == 1
 }
 
 /// Renews the page until it is dropped.
@@ -284,12 +322,7 @@ pub async fn until(what: &str, condition: impl Fn() -> bool) {
 
 /// Waits until a workload's shell has carried out its `trap … TERM`. Before that, SIGTERM kills it.
 pub async fn until_it_traps_sigterm(pid: u32) {
-    let traps = || {
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
-        let caught = caught.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-        caught >> (rustix::process::Signal::TERM.as_raw() - 1) & 1 == 1
-    };
+    let traps = || has_signal_in(pid, "SigCgt", rustix::process::Signal::TERM.as_raw());
     until("the workload to trap SIGTERM", traps).await;
 }
 

@@ -36,7 +36,18 @@ async fn failed_start(rig: &mut Rig) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn steps_run_in_order_with_the_workloads_environment_and_user() {
+async fn steps_run_in_order_with_the_workloads_environment() {
+    steps_run_in_order(None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn steps_run_as_the_workloads_user_unless_they_are_privileged() {
+    require_root();
+    steps_run_in_order(Some(NOBODY)).await;
+}
+
+async fn steps_run_in_order(user: Option<u32>) {
     let mut rig = Rig::new();
     let _renewer = rig.renew();
     let steps = Steps {
@@ -51,20 +62,16 @@ async fn steps_run_in_order_with_the_workloads_environment_and_user() {
     let mut spec = with_steps(&mut rig, POLITE_WORKLOAD, steps);
     spec.env.insert("MODE".into(), "prod".into());
     spec.working_dir = Some("/usr".into());
-    if is_root() {
-        spec.user = Some(NOBODY.to_string());
-    }
+    spec.user = user.map(|uid| uid.to_string());
     rig.run(&spec).await;
     until_output(&rig, &spec, "third").await;
     until_output(&rig, &spec, "running").await;
     rig.supervisor.stop(spec.instance, PATIENCE).unwrap();
     assert_eq!(rig.ended().await, (Outcome::Ran { exit: Exit::Code(0), cause: Cause::Stopped }, true));
     let text = output(&rig, &spec).await;
-    let (own, root) = match is_root() {
-        true => (NOBODY, 0),
-        false => (rustix::process::geteuid().as_raw(), rustix::process::geteuid().as_raw()),
-    };
-    assert!(text.starts_with(&format!("first\n/usr\nprod\n{own}\nsecond\n{root}\n")), "{text}");
+    let agent = rustix::process::geteuid().as_raw();
+    let own = user.unwrap_or(agent);
+    assert!(text.starts_with(&format!("first\n/usr\nprod\n{own}\nsecond\n{agent}\n")), "{text}");
     let end = "fourth\n[holdfast: its pre_stop hook failed: exit code 6: fourth]\nfifth\ngot TERM\nsixth\n\
                last words\n[holdfast: its post_stop hook failed: exit code 7: last words]\n";
     assert!(text.ends_with(end), "{text}");
@@ -221,12 +228,9 @@ async fn the_stop_timeout_counts_from_sigterm_and_a_kill_skips_the_steps_before_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn without_namespaces_steps_run_as_well() {
-    if !is_root() {
-        println!("not tested: only root can take namespaces away from a guard");
-        return;
-    }
-    let Some(mut rig) = as_nobody(WITHOUT_NAMESPACES) else { return };
+    let mut rig = as_nobody(WITHOUT_NAMESPACES);
     let _renewer = rig.renew();
     let steps = Steps {
         before_start: vec![step("pre_start", "echo first")],

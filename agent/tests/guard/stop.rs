@@ -51,17 +51,24 @@ const MAIN_FIRST: [&str; 2] = ["main got TERM", "detached got TERM, worker got T
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_others_get_sigterm_once_the_main_process_has_ended() {
-    let unconfined = is_root().then(|| as_nobody(WITHOUT_NAMESPACES)).flatten();
-    for mut rig in [Rig::new()].into_iter().chain(unconfined) {
-        let _renewer = rig.renew();
-        let mut spec = family(&mut rig);
-        spec.steps.after_stop.push(step("post_stop", "echo post_stop"));
-        run_family(&mut rig, &spec).await;
-        rig.supervisor.stop(spec.instance, PATIENCE).unwrap();
-        assert_eq!(signals(&mut rig, &spec).await, MAIN_FIRST);
-        let text = output(&rig, &spec).await;
-        assert!(text.matches(" ends\n").count() == 3 && text.ends_with("post_stop\n"), "{text}");
-    }
+    asks_the_main_process_first(Rig::new()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn without_namespaces_the_others_get_sigterm_once_the_main_process_has_ended() {
+    asks_the_main_process_first(as_nobody(WITHOUT_NAMESPACES)).await;
+}
+
+async fn asks_the_main_process_first(mut rig: Rig) {
+    let _renewer = rig.renew();
+    let mut spec = family(&mut rig);
+    spec.steps.after_stop.push(step("post_stop", "echo post_stop"));
+    run_family(&mut rig, &spec).await;
+    rig.supervisor.stop(spec.instance, PATIENCE).unwrap();
+    assert_eq!(signals(&mut rig, &spec).await, MAIN_FIRST);
+    let text = output(&rig, &spec).await;
+    assert!(text.matches(" ends\n").count() == 3 && text.ends_with("post_stop\n"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -92,8 +99,14 @@ async fn changed_settings_apply_to_every_kind_of_stop() {
         let spec = GuardSpec { stop_timeout_ms: 1, isolation_grace_ms: 4_000, ..family(&mut rig) };
         let (_, guard) = run_family(&mut rig, &spec).await;
         let method = StopMethod { signal: StopSignal::Usr1, all: false };
+        // The settings travel as signals. While the guard is stopped, their arrival is visible.
+        signal(guard, Signal::STOP);
+        until("the guard to stop", || process_state(guard) == Some('T')).await;
         rig.supervisor.set_stop(spec.instance, Some(method), PATIENCE).unwrap();
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        for setting in [sys::SET_STOP_METHOD, sys::SET_STOP_TIMEOUT] {
+            until("the setting to arrive", || has_signal_in(guard, "ShdPnd", setting)).await;
+        }
+        signal(guard, Signal::CONT);
         match kind {
             "order" => rig.supervisor.stop_with_default_timeout(spec.instance).unwrap(),
             "shutdown" => signal(guard, Signal::TERM),

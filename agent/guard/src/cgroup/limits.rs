@@ -344,10 +344,9 @@ mod tests {
     }
 
     #[test]
-    fn the_check_leaves_nothing_behind() {
+    fn the_check_leaves_nothing_behind_whatever_its_result() {
         let instance = InstanceId(rand::random());
         if let Err(why) = try_limits(instance, &Resources { tasks: 64, ..Resources::default() }) {
-            println!("no limits here: {why}");
             let why = why.to_string();
             assert!(
                 why.starts_with("resources.") && why.contains("can't be limited on this node: "),
@@ -358,13 +357,20 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+    fn the_check_passes_for_root_and_leaves_nothing_behind() {
+        let instance = InstanceId(rand::random());
+        try_limits(instance, &Resources { tasks: 64, ..Resources::default() })
+            .expect("this test needs root and writable cgroups");
+        assert_nothing_left(instance);
+    }
+
+    #[test]
+    #[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
     fn tells_whether_a_process_needed_too_much_memory() {
         let instance = InstanceId(rand::random());
         let resources = Resources { cpu_millis: 900, memory_bytes: 32 << 20, tasks: 9, open_files: 0 };
-        let limits = match Limits::create(instance, &resources) {
-            Ok(limits) => limits,
-            Err(why) => return println!("not tested: {why}"),
-        };
+        let limits = Limits::create(instance, &resources).expect("this test needs root and writable cgroups");
         let run_inside = |script: &str| {
             let groups = limits.tree.iter().chain(&limits.others);
             let enter = groups.map(|group| format!("echo 0 >{}/cgroup.procs && ", group.path().display()));
