@@ -63,6 +63,10 @@ impl Api {
         let mut call = Call::of(&request, &self.backend);
         let mut message = request.into_inner();
         change::identify(&mut call, &mut message)?;
+        let handle = |call: Call, message: Q| async move {
+            self.wait_for_founders(&call).await;
+            handle(call, message).await
+        };
         self.wait_and_route(call, message, forward, handle, errors::is_without_leader).await
     }
 
