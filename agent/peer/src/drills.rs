@@ -9,12 +9,21 @@ use tonic::transport::Channel;
 /// How long a drill lasts at most.
 pub const LONGEST_DURATION: Duration = Duration::from_secs(30 * 60);
 
-/// A request to a voter about a drill.
+/// The id that no drill has. No agent registers a drill with it.
+pub const NO_DRILL: u64 = 0;
+
+/// A request about a drill. All but `CheckSilence` are for voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DrillAction {
     Confirm,
-    Register { duration: Duration, silent: BTreeSet<NodeId> },
+    Register {
+        duration: Duration,
+        silent: BTreeSet<NodeId>,
+    },
     End,
+    /// Asks a node whether it could fall silent. It refuses the request if it couldn't. This is sent as the
+    /// registration of [`NO_DRILL`], which agents of version 0.2 accept without any effect.
+    CheckSilence,
 }
 
 /// What one node does in a drill. Times count from now on.
@@ -43,6 +52,7 @@ pub async fn confirm_drill(
             (Action::Register, *duration, silent.iter().map(|node| node.0).collect())
         }
         DrillAction::End => (Action::End, Duration::ZERO, Vec::new()),
+        DrillAction::CheckSilence => (Action::Register, Duration::ZERO, Vec::new()),
     };
     let request = pb::ConfirmDrillRequest {
         cluster_id: cluster.0,
@@ -55,11 +65,22 @@ pub async fn confirm_drill(
     Ok(within(timeout, client(channel).confirm_drill(timed(request, timeout))).await?.active)
 }
 
+/// Asks the agent of `node` whether it could fall silent. That changes nothing on the node.
+pub async fn check_silence(
+    channel: Channel,
+    cluster: ClusterId,
+    node: NodeId,
+    timeout: Duration,
+) -> Result<(), PeerError> {
+    confirm_drill(channel, cluster, node, NO_DRILL, &DrillAction::CheckSilence, timeout).await.map(drop)
+}
+
 /// `None` if this build doesn't know the action.
 pub fn drill_action(r: pb::ConfirmDrillRequest) -> Option<DrillAction> {
     use pb::confirm_drill_request::Action;
     Some(match Action::try_from(r.action).ok()? {
         Action::Confirm => DrillAction::Confirm,
+        Action::Register if r.drill == NO_DRILL => DrillAction::CheckSilence,
         Action::Register => DrillAction::Register {
             duration: Duration::from_millis(r.duration_ms).min(LONGEST_DURATION * 2),
             silent: r.silent.into_iter().map(NodeId).collect(),

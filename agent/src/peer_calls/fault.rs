@@ -54,14 +54,29 @@ impl Faults {
         Self { parts: Arc::new(parts), task: Mutex::default() }
     }
 
-    /// Returns as soon as the fault is accepted.
-    pub fn begin(&self, cluster: ClusterId, order: FaultOrder) -> Result<(), Refused> {
+    fn check_takes_part(&self) -> Result<(), Refused> {
         if self.parts.dev {
             return Err(Refused::No("an agent with --dev takes no part in drills".into()));
         }
-        if !order.drain && std::process::id() == 1 {
+        Ok(())
+    }
+
+    /// Checks that this node could fall silent, without disturbing it.
+    pub fn check_silence(&self) -> Result<(), Refused> {
+        self.check_takes_part()?;
+        if std::process::id() == 1 {
             let why = "its agent is the first process of a container, which the kernel doesn't let stop";
             return Err(Refused::No(why.into()));
+        }
+        Deaf::check().map_err(|error| Refused::No(format!("it can't be silenced, because {error}")))
+    }
+
+    /// Returns as soon as the fault is accepted.
+    pub fn begin(&self, cluster: ClusterId, order: FaultOrder) -> Result<(), Refused> {
+        if order.drain {
+            self.check_takes_part()?;
+        } else {
+            self.check_silence()?;
         }
         let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
         if task.as_ref().is_some_and(|task| !task.is_finished()) {
@@ -128,7 +143,7 @@ impl Parts {
             voters,
             tls: self.tls.clone().map(|files| [files.ca, files.cert, files.key]),
         };
-        let _deaf = Deaf::begin()?;
+        let _deaf = Deaf::begin().map_err(io::Error::other)?;
         freezer::freeze(&self.exe, &order).await
     }
 

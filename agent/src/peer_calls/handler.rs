@@ -528,6 +528,9 @@ impl PeerHandler for Handler {
 
     fn confirm_drill(&self, cluster: ClusterId, drill: u64, action: DrillAction) -> Result<bool, Refused> {
         self.check_cluster(cluster)?;
+        if action == DrillAction::CheckSilence {
+            self.faults.check_silence()?;
+        }
         Ok(self.drills.register().step(std::time::Instant::now(), drill, action))
     }
 

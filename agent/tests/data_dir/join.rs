@@ -64,7 +64,7 @@ fn a_cluster_of_its_own_is_reported_and_given_up_only_with_consent() {
     let (first, mut second) = (Host::first(""), Host::new());
     second.start("name = 'n2'");
     second.until_healthy();
-    second.apply_singleton();
+    let singleton = second.apply_singleton();
     second.kill_agent();
     second.start(&format!("name = 'n2' # ours\njoin.seeds = [{:?}]", first.address()));
     second.until_status_says(1, &format!("run `holdfast join {}` on n2", first.address()));
@@ -76,7 +76,7 @@ fn a_cluster_of_its_own_is_reported_and_given_up_only_with_consent() {
 
     let (code, said) = second.join(&first, &["--yes"]);
     assert!(code == 0 && said.starts_with("n2 is a member of cluster default.\nIts former"), "{said}");
-    assert!(!runs(&second.read("pid")));
+    assert!(!runs(singleton));
     assert!(first.ask(&["node", "list"]).contains("n2") && second.read("agent.toml").contains("# ours"));
     let former = fs::read_dir(second.path("data/former")).unwrap().next().unwrap().unwrap().path();
     assert!(former.join("raft/log.redb").exists() && former.join("agent.toml").exists());

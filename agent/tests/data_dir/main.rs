@@ -1,8 +1,10 @@
 //! Real agents on loopback whose data directory has a past: it was copied or moved, or its cluster has another profile
-//! than the agent's file. `join` has hosts that were set up in a wrong order.
+//! than the agent's file. `join` has hosts that were set up in a wrong order, and `drill` has a host that can't
+//! be silenced.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
+mod drill;
 mod join;
 
 use holdfast_common::ports::free_ports;
@@ -78,11 +80,14 @@ impl Host {
     }
 
     fn run(&mut self, variables: &[(&str, &str)]) {
+        self.agent = Some(self.agent_command().envs(variables.iter().copied()).spawn().unwrap());
+    }
+
+    fn agent_command(&self) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
         command.args(["agent", "--config"]).arg(self.path("agent.toml")).env_remove("INVOCATION_ID");
-        command.envs(variables.iter().copied());
         command.stdout(Stdio::null()).stderr(fs::File::create(self.path("log")).unwrap());
-        self.agent = Some(command.spawn().unwrap());
+        command
     }
 
     fn kill_agent(&mut self) {
@@ -125,8 +130,8 @@ impl Host {
         assert!(log.contains(&format!("runs as node n1, at {}", original.address())), "{log}");
     }
 
-    /// Applies a singleton that writes its process id to the file `pid`, and ends with this host's directory.
-    fn apply_singleton(&mut self) {
+    /// Applies a singleton that exits when this host's directory is removed. Returns its process id on this machine.
+    fn apply_singleton(&mut self) -> u32 {
         let dir = self.dir.path().display();
         let script = format!("echo $$ >{dir}/pid; while [ -d {dir} ]; do sleep 0.2; done");
         let file = self.path("one.toml");
@@ -134,6 +139,7 @@ impl Host {
             .unwrap();
         self.ask(&["workload", "apply", file.to_str().unwrap()]);
         self.until("the singleton", |host| host.read("pid").ends_with('\n'));
+        find_process(&script, self.read("pid").trim()).expect("the singleton runs")
     }
 }
 
@@ -154,8 +160,21 @@ impl Drop for Host {
     }
 }
 
-fn runs(pid: &str) -> bool {
-    fs::read(format!("/proc/{}/cmdline", pid.trim())).is_ok_and(|arguments| !arguments.is_empty())
+/// Finds the process that has `argument` and the id `inner_pid` in its own PID namespace. Returns its id on this machine.
+/// The two ids are equal only if the agent runs as root.
+fn find_process(argument: &str, inner_pid: &str) -> Option<u32> {
+    let entries = fs::read_dir("/proc").unwrap().flatten();
+    let mut pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    pids.find(|pid| {
+        let read = |file| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+        let is_inner_pid =
+            |line: &str| line.starts_with("NSpid:") && line.split_whitespace().next_back() == Some(inner_pid);
+        read("cmdline").split('\0').any(|one| one == argument) && read("status").lines().any(is_inner_pid)
+    })
+}
+
+fn runs(pid: u32) -> bool {
+    fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|arguments| !arguments.is_empty())
 }
 
 #[test]
@@ -186,10 +205,10 @@ fn a_copy_ends_with_its_instances_when_the_original_returns() {
     let mut copy = original.copy(true);
     copy.start("");
     copy.until_healthy();
-    copy.apply_singleton();
+    let singleton = copy.apply_singleton();
     original.signal(Signal::CONT);
     copy.until_refused_as_copy_of(&original);
-    assert!(!runs(&copy.read("pid")));
+    assert!(!runs(singleton));
     original.until_healthy();
 }
 
@@ -216,8 +235,7 @@ fn a_moved_host_runs_although_another_node_has_its_address() {
 #[test]
 fn an_agent_takes_the_profile_of_its_cluster() {
     let mut first = Host::first("profile = \"wan\"");
-    first.apply_singleton();
-    let pid = first.read("pid");
+    let singleton = first.apply_singleton();
     // The profile is in its file, and then only in its log, as with the data of a release.
     for restarts in [0, 1] {
         first.kill_agent();
@@ -237,5 +255,5 @@ fn an_agent_takes_the_profile_of_its_cluster() {
     second.until_healthy();
     assert_eq!((second.exit_code(), second.read("data/profile").as_str()), (None, "wan\n"));
     assert!(!second.read("log").contains("isn't used"));
-    assert!(runs(&pid), "the singleton has ended");
+    assert!(runs(singleton), "the singleton was stopped or restarted");
 }

@@ -25,7 +25,7 @@ impl Register {
         self.0 = self.0.take().filter(|registered| now < registered.until);
         let is_this = |registered: &Registered| drill == 0 || registered.drill == drill;
         match action {
-            DrillAction::Confirm => self.0.as_ref().is_some_and(is_this),
+            DrillAction::Confirm | DrillAction::CheckSilence => self.0.as_ref().is_some_and(is_this),
             DrillAction::Register { duration, silent } => {
                 if self.0.is_none() && drill != 0 {
                     self.0 = Some(Registered { drill, until: now + duration, silent });

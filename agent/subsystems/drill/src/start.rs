@@ -15,6 +15,7 @@ use holdfast_peer::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Display,
     sync::Arc,
     time::Duration,
 };
@@ -115,6 +116,7 @@ pub async fn start(
     let no_cluster = || StartError::Voters("this agent belongs to no cluster".to_owned());
     let cluster = live.cluster.ok_or_else(no_cluster)?;
     let silent: BTreeSet<NodeId> = faults.iter().filter(|f| f.fault == Fault::Lost).map(|f| f.node).collect();
+    check_silence(local, cluster, &silent).await?;
     let voters = live.voter_addresses(&local.ledger);
     // An instance that runs on each node stays with its node, whose failure covers it.
     let stays = |one: &Interruption| {
@@ -189,10 +191,25 @@ fn check(
     })
 }
 
+/// Asks each node that is to fall silent whether it can, before the drill disturbs any node.
+async fn check_silence(
+    local: &LocalNode,
+    cluster: ClusterId,
+    silent: &BTreeSet<NodeId>,
+) -> Result<(), StartError> {
+    let checks = silent.iter().map(|&node| async move {
+        let answer = async {
+            let channel = local.client_peers.channel(&address_of(local, node)?).map_err(unreachable)?;
+            drills::check_silence(channel, cluster, node, ANSWERS_WITHIN).await
+        };
+        answer.await.map_err(|error| cannot_take_part(local, node, &error))
+    });
+    futures::future::join_all(checks).await.into_iter().collect()
+}
+
 async fn begin(local: &LocalNode, cluster: ClusterId, begun: &Begun) -> Result<(), StartError> {
-    let live = local.live.borrow().clone();
     let orders = begun.faults.iter().map(|fault| async {
-        let (node, name) = (fault.node, local.read(|ledger| ledger.node_name(fault.node)));
+        let node = fault.node;
         let order = FaultOrder {
             drill: begun.id,
             drain: fault.fault == Fault::Drained,
@@ -200,15 +217,25 @@ async fn begin(local: &LocalNode, cluster: ClusterId, begun: &Begun) -> Result<(
             ends_in: fault.ends,
         };
         let answer = async {
-            let no_address = || PeerError::Unreachable("its address isn't known".to_owned());
-            let address = live.address_of(node, &local.ledger).ok_or_else(no_address)?;
-            let channel =
-                local.client_peers.channel(&address).map_err(|e| PeerError::Unreachable(e.to_string()))?;
+            let channel = local.client_peers.channel(&address_of(local, node)?).map_err(unreachable)?;
             drills::begin_fault(channel, cluster, node, &order, ANSWERS_WITHIN).await
         };
-        answer.await.map_err(|error| StartError::Node { node: name, cause: describe(&error) })
+        answer.await.map_err(|error| cannot_take_part(local, node, &error))
     });
     futures::future::join_all(orders).await.into_iter().collect()
+}
+
+fn address_of(local: &LocalNode, node: NodeId) -> Result<String, PeerError> {
+    let live = local.live.borrow().clone();
+    live.address_of(node, &local.ledger).ok_or_else(|| unreachable("its address isn't known"))
+}
+
+fn unreachable(cause: impl Display) -> PeerError {
+    PeerError::Unreachable(cause.to_string())
+}
+
+fn cannot_take_part(local: &LocalNode, node: NodeId, error: &PeerError) -> StartError {
+    StartError::Node { node: local.read(|ledger| ledger.node_name(node)), cause: describe(error) }
 }
 
 /// Agents of older versions refuse the call without a reason.
