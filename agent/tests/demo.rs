@@ -1,4 +1,5 @@
-//! Tests `holdfast demo` as a user runs it: the order of its events, its verdict, and that nothing is left behind.
+//! Tests `holdfast demo` as a user runs it: the order of its events, its verdict, the cluster that it keeps running,
+//! and that nothing is left behind.
 //!
 //! The demo itself checks what happens in the cluster, and prints `FAIL` if it is wrong.
 
@@ -42,16 +43,9 @@ fn ended_within(child: &mut Child, limit: Duration) -> Option<i32> {
 /// Runs a whole demo. Returns its exit code, its output and its errors.
 fn whole_demo(tmp: &Path) -> (Option<i32>, String, String) {
     let mut child = demo(tmp, &["--once"]);
-    let code = ended_within(&mut child, Duration::from_secs(60));
+    let code = ended_within(&mut child, Duration::from_secs(120));
     let output = child.wait_with_output().unwrap();
     (code, String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
-}
-
-/// Whether a demo may have failed only because this machine stalled for longer than a lease. Two copies of
-/// counter, and an agent that crashed, are faults of the product in any case.
-fn may_have_stalled(printed: &str) -> bool {
-    let faults = ["two copies of counter", "after it had moved", "ended unexpectedly"];
-    !faults.iter().any(|fault| printed.contains(fault))
 }
 
 /// Checks that `tmp` has no files and that no process has `tmp` in its command line.
@@ -69,15 +63,7 @@ fn assert_nothing_left(tmp: &Path) {
 fn the_demo_shows_a_lost_host_that_returns_and_prints_pass() {
     let _alone = alone();
     let tmp = tempfile::tempdir().unwrap();
-    let (mut code, mut printed, mut errors) = whole_demo(tmp.path());
-    for _ in 0..2 {
-        if code != Some(1) || !may_have_stalled(&printed) {
-            break;
-        }
-        println!("the demo runs again after this failure:\n{printed}\n{errors}");
-        assert_nothing_left(tmp.path());
-        (code, printed, errors) = whole_demo(tmp.path());
-    }
+    let (code, printed, errors) = whole_demo(tmp.path());
     assert_eq!(code, Some(0), "{printed}\n{errors}");
     assert_eq!(printed.lines().last(), Some("PASS"), "{printed}");
     assert_eq!(errors, "", "there are no error messages");
@@ -123,17 +109,66 @@ fn the_demo_shows_a_lost_host_that_returns_and_prints_pass() {
     assert_nothing_left(tmp.path());
 }
 
+/// A demo that is interrupted when this is dropped, so that a failed test leaves no cluster behind.
+struct RunningDemo(Child);
+
+impl RunningDemo {
+    fn interrupt(&self) {
+        let pid = rustix::process::Pid::from_child(&self.0);
+        rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
+    }
+}
+
+impl Drop for RunningDemo {
+    fn drop(&mut self) {
+        if self.0.try_wait().unwrap().is_none() {
+            self.interrupt();
+            self.0.wait().unwrap();
+        }
+    }
+}
+
+/// Runs a command that must succeed, and returns its output.
+fn ask(address: &str, arguments: &[&str]) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
+    let output = command.args(["--addr", address]).args(arguments).output().unwrap();
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success(), "{arguments:?}: {printed}");
+    printed
+}
+
+#[test]
+fn the_demo_leaves_a_healthy_cluster_that_still_delivers_alerts() {
+    let _alone = alone();
+    let tmp = tempfile::tempdir().unwrap();
+    let mut demo = RunningDemo(demo(tmp.path(), &["--nodes", "3"]));
+    let mut lines = BufReader::new(demo.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let story: Vec<String> = lines.by_ref().take_while(|line| !line.starts_with("Further alerts")).collect();
+    let address = story.iter().find_map(|line| line.trim().strip_prefix("export HOLDFAST_ADDR="));
+    let address = address.unwrap_or_else(|| panic!("the demo failed: {story:#?}"));
+
+    ask(address, &["alert", "test", "demo"]);
+    let status = ask(address, &["status"]);
+    assert!(status.contains("HEALTHY") && !status.contains("workload restart"), "{status}");
+
+    demo.interrupt();
+    assert_eq!(ended_within(&mut demo.0, Duration::from_secs(10)), Some(0));
+    let later: Vec<String> = lines.collect();
+    assert!(later.iter().any(|line| line.contains("Test of channel demo")), "{later:#?}");
+    assert_eq!(later.last().unwrap(), "PASS");
+    assert_nothing_left(tmp.path());
+}
+
 #[test]
 fn an_interrupted_demo_leaves_nothing_behind() {
     let _alone = alone();
     let tmp = tempfile::tempdir().unwrap();
-    let mut child = demo(tmp.path(), &["--nodes", "3"]);
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut demo = RunningDemo(demo(tmp.path(), &["--nodes", "3"]));
+    let mut lines = BufReader::new(demo.0.stdout.take().unwrap()).lines();
     let placed = lines.by_ref().map(Result::unwrap).find(|line| line.contains("counter (singleton)"));
     assert!(placed.is_some(), "the services never ran");
-    let pid = rustix::process::Pid::from_child(&child);
-    rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
-    assert_eq!(ended_within(&mut child, Duration::from_secs(10)), Some(130));
+    demo.interrupt();
+    assert_eq!(ended_within(&mut demo.0, Duration::from_secs(10)), Some(130));
     assert_eq!(lines.last().unwrap().unwrap(), "FAIL: interrupted");
     assert_nothing_left(tmp.path());
 }

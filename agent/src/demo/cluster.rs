@@ -8,8 +8,8 @@ use super::{
 use holdfast_cli::client::{CliClient, ClientError};
 use holdfast_config::{alerting, workload};
 use holdfast_proto::v1::{
-    AlertStatus, ApplyWorkloadsRequest, GetStatusRequest, GetStatusResponse, InstanceState,
-    ListAlertsRequest, NodeState, NotificationState,
+    AlertStatus, ApplyWorkloadsRequest, GetStatusRequest, GetStatusResponse, Health, InstanceState,
+    ListAlertsRequest, Node, NodeState, NotificationState,
 };
 use std::{future::Future, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -35,18 +35,30 @@ pub async fn until<T, F: Future<Output = Result<T, String>>>(
     }
 }
 
-/// Returns the cluster's status if a leader confirms that all `nodes` are alive.
-pub async fn status_if_healthy(
+/// Returns the cluster's status if a leader confirms that all `nodes` are alive and registered in the ledger.
+pub async fn status_if_founded(
     address: &str,
     nodes: usize,
 ) -> Result<(CliClient, GetStatusResponse), String> {
     let client = CliClient::connect(address, None, None).await.map_err(|e| e.to_string())?;
     let status = status(&client).await?;
-    let alive = status.nodes.iter().filter(|node| node.state() == NodeState::Alive).count();
+    // A node gets its lease when it registers.
+    let has_joined = |node: &&Node| node.state() == NodeState::Alive && node.lease_epoch != 0;
+    let joined = status.nodes.iter().filter(has_joined).count();
     match (&status.leader, status.consistent) {
-        (Some(_), true) if alive == nodes => Ok((client, status)),
-        (Some(_), true) => Err(format!("{alive} of {nodes} agents are alive")),
+        (Some(_), true) if joined == nodes => Ok((client, status)),
+        (Some(_), true) => Err(format!("{joined} of {nodes} agents have joined")),
         _ => Err("there is no leader".into()),
+    }
+}
+
+/// Checks that the leader calls the cluster healthy.
+pub async fn check_health(client: &CliClient) -> Result<(), String> {
+    let status = status(client).await?;
+    if status.consistent && status.health() == Health::Healthy {
+        Ok(())
+    } else {
+        Err(status.reasons.join(" "))
     }
 }
 

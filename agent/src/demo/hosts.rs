@@ -5,7 +5,7 @@
 use super::{error::DemoError, held_ports::HeldPorts, processes};
 use cluster_core::timing::LOCAL;
 use holdfast_common::ports::free_ports;
-use rustix::process::{Signal, set_parent_process_death_signal};
+use rustix::process::{Signal, set_parent_process_death_signal, setsid};
 use std::{
     collections::BTreeSet,
     fs,
@@ -121,17 +121,22 @@ impl Hosts {
         let mut command = Command::new(&self.exe);
         command.arg("agent").arg("--config").arg(host.config());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).current_dir(&self.root);
-        // Only the demo gets the signal of Ctrl-C. It then ends the agents and their workloads.
-        command.process_group(0);
         for (name, _) in std::env::vars_os() {
             if name.as_encoded_bytes().starts_with(b"HOLDFAST_") {
                 command.env_remove(name);
             }
         }
-        // SAFETY: between fork and exec there is only a system call. If the demo is killed, its agents are killed with
-        // it, and their workloads end with the leases.
+        let detach = || {
+            // Each agent has its own session, for two reasons. Only the demo gets the signal of Ctrl-C. And a kernel with
+            // autogroup scheduling shares CPU time equally among sessions, so on a busy machine the hosts don't have to
+            // divide one share among them.
+            setsid()?;
+            // If the demo is killed, its agents are killed with it, and their workloads stop when the leases expire.
+            Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
+        };
+        // SAFETY: between fork and exec there are only system calls.
         unsafe {
-            command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
+            command.pre_exec(detach);
         }
         let child = command.spawn().map_err(|cause| DemoError::Machine { what: "start an agent", cause })?;
         host.agent = Some(i32::try_from(child.id()).expect("Linux's process ids fit"));

@@ -33,9 +33,9 @@ use tokio::{
 /// The number of instances of the replicated sample service.
 pub const REPLICAS: u16 = 3;
 /// The time limit of the whole demo with `--once`.
-const WHOLE_LIMIT: Duration = Duration::from_secs(30);
-/// The time limit of each step.
-const STEP_LIMIT: Duration = Duration::from_secs(12);
+const WHOLE_LIMIT: Duration = Duration::from_secs(90);
+/// The time limit of each step. It suffices for an unoptimised build on a busy machine.
+const STEP_LIMIT: Duration = Duration::from_secs(30);
 /// The earliest time at which the host loses its power, so that the user sees the running cluster first.
 const POWER_OFF_AT_MS: u64 = 3_000;
 /// How long everything runs elsewhere before the host comes back.
@@ -43,8 +43,8 @@ const ABSENCE: Duration = Duration::from_millis(1_000);
 /// How long the demo waits at the end for a second alert, which must not come.
 const AFTERMATH: Duration = Duration::from_millis(500);
 const TICK: Duration = Duration::from_millis(20);
-/// How often ended child processes are reaped after the last step.
-const REAP_EVERY: Duration = Duration::from_millis(200);
+/// How often child processes are reaped and alerts are printed after the last step.
+const IDLE_TICK: Duration = Duration::from_millis(200);
 const EXIT_INTERRUPTED: u8 = 130;
 
 /// Runs the demo; its last line is `PASS` or `FAIL: why`.
@@ -102,28 +102,35 @@ async fn run_until_signal(args: DemoArgs) -> Result<(), DemoError> {
     }
 }
 
-/// Runs the demo, then keeps the cluster running until Ctrl-C.
+/// Runs the demo, then keeps the cluster running and prints its alerts until Ctrl-C.
 async fn stay(args: DemoArgs) -> Result<(), DemoError> {
-    let mut demo = run(args).await?;
-    demo.print_instructions();
+    let (mut demo, mut story) = run(args).await?;
+    demo.observers.abort_all();
     let mut int = signal(SignalKind::interrupt())
         .map_err(|cause| DemoError::Machine { what: "wait for signals", cause })?;
-    let mut collect = tokio::time::interval(REAP_EVERY);
+    demo.print_instructions();
+    let mut tick = tokio::time::interval(IDLE_TICK);
     loop {
         tokio::select! {
             biased;
-            _ = int.recv() => return Ok(()),
-            // The user may kill processes now, so the end of an agent is no failure.
-            _ = collect.tick() => processes::reap(),
+            _ = int.recv() => {
+                demo.print_alerts(&mut story);
+                return Ok(());
+            }
+            _ = tick.tick() => {
+                // The user may kill processes now, so the exit of an agent is no failure.
+                processes::reap();
+                demo.print_alerts(&mut story);
+            }
         }
     }
 }
 
 /// Runs all steps of the demo. The returned cluster still runs.
-async fn run(args: DemoArgs) -> Result<Demo, DemoError> {
+async fn run(args: DemoArgs) -> Result<(Demo, Story), DemoError> {
     let mut demo = Demo::found(args.nodes).await?;
     match demo.run_steps().await {
-        Ok(()) => Ok(demo),
+        Ok(story) => Ok((demo, story)),
         Err(why) => {
             demo.hosts.show_warnings();
             Err(why)
@@ -132,8 +139,11 @@ async fn run(args: DemoArgs) -> Result<Demo, DemoError> {
 }
 
 struct Demo {
-    // Declared before `hosts`, so that the tasks end first.
-    tasks: JoinSet<()>,
+    // The tasks are declared before `hosts`, so that they stop first.
+    /// Follow the agents' events and poll the singleton, until the last step.
+    observers: JoinSet<()>,
+    /// Receives alerts for as long as the cluster runs. Without it, the cluster's only channel would fail.
+    receiver: JoinSet<()>,
     hosts: Hosts,
     service_client: ServiceClient,
     timeline: Option<Timeline>,
@@ -154,7 +164,7 @@ impl Demo {
         let count = hosts.all.len();
         let (client, status) = {
             let founding = until("the cluster to be founded", STEP_LIMIT, || {
-                cluster::status_if_healthy(&address, count)
+                cluster::status_if_founded(&address, count)
             });
             while_agents_run(&mut hosts, founding).await?
         };
@@ -170,9 +180,10 @@ impl Demo {
         timeline.note(now_ms(), &line);
         timeline.finish();
         let (observation_sender, observations) = mpsc::channel(sources::OBSERVATION_QUEUE);
-        let (tasks, service_client) = (JoinSet::new(), ServiceClient::new()?);
+        let service_client = ServiceClient::new()?;
         Ok(Self {
-            tasks,
+            observers: JoinSet::new(),
+            receiver: JoinSet::new(),
             hosts,
             service_client,
             timeline: Some(timeline),
@@ -183,21 +194,22 @@ impl Demo {
         })
     }
 
-    async fn run_steps(&mut self) -> Result<(), DemoError> {
+    async fn run_steps(&mut self) -> Result<Story, DemoError> {
         let mut story = self.start_services().await?;
         self.lose_host(&mut story).await?;
         self.bring_back(&mut story).await?;
-        self.verify(&mut story).await
+        self.verify(&mut story).await?;
+        Ok(story)
     }
 
     /// Applies workloads and alerting, waits until all services run and answer, and starts to collect observations.
     async fn start_services(&mut self) -> Result<Story, DemoError> {
         let secret = receiver::secret();
         let (alerts, delivered) = mpsc::channel(sources::OBSERVATION_QUEUE);
-        let port = receiver::start(&mut self.tasks, &secret, alerts)
+        let port = receiver::start(&mut self.receiver, &secret, alerts)
             .await
             .map_err(|cause| DemoError::Machine { what: "receive alerts", cause })?;
-        sources::relay(&mut self.tasks, delivered, self.observation_sender.clone());
+        sources::relay(&mut self.receiver, delivered, self.observation_sender.clone());
         cluster::apply(&self.client, &self.hosts, port, &secret, STEP_LIMIT).await?;
         let placed = self.placed("the services to run").await?;
         let mut timeline = self.timeline.take().expect("the timeline is handed on once");
@@ -217,12 +229,12 @@ impl Demo {
             })?;
         for (_, host) in self.hosts.all.iter().enumerate().filter(|(index, _)| *index != self.victim) {
             let client = CliClient::connect(&host.grpc.to_string(), None, None).await?;
-            sources::follow(&mut self.tasks, client.clone(), self.observation_sender.clone());
+            sources::follow(&mut self.observers, client.clone(), self.observation_sender.clone());
             self.client = client;
         }
         let port = self.hosts.counter_port;
         sources::poll_service(
-            &mut self.tasks,
+            &mut self.observers,
             self.service_client.clone(),
             port,
             self.observation_sender.clone(),
@@ -251,7 +263,7 @@ impl Demo {
         self.process_until(story, "the host's return", Story::over).await
     }
 
-    /// Checks that one alert was sent, and that the singleton never ran twice at once.
+    /// Checks that one alert was sent, that the singleton never ran twice at once, and that the cluster is healthy again.
     async fn verify(&mut self, story: &mut Story) -> Result<(), DemoError> {
         let (client, victim) = (self.client.clone(), story.victim.clone());
         until("the alert to be resolved in the ledger", STEP_LIMIT, || {
@@ -275,6 +287,7 @@ impl Demo {
         };
         let gap = after.first.saturating_sub(before.last) / 1_000_000;
         self.placed("all services to run").await?;
+        until("the cluster to be healthy", STEP_LIMIT, || cluster::check_health(&client)).await?;
         say(&format!(
             "        one copy of counter at any time: generation {} ended {} before generation {} began; one alert fired and was resolved",
             before.generation,
@@ -335,9 +348,20 @@ impl Demo {
         }
     }
 
+    /// Prints the alerts that have arrived since the last step.
+    fn print_alerts(&mut self, story: &mut Story) {
+        while let Ok(observation) = self.observations.try_recv() {
+            match observation {
+                Observation::Delivered { at_ms, delivered: Err(why) } => story.timeline.note(at_ms, &why),
+                Observation::Delivered { .. } => story.take(observation),
+                Observation::Event(_) | Observation::Answered { .. } => {}
+            }
+        }
+        story.timeline.finish();
+    }
+
     /// Prints how to inspect the running cluster.
-    fn print_instructions(&mut self) {
-        self.tasks.abort_all();
+    fn print_instructions(&self) {
         let exe = self.hosts.exe.display();
         say("");
         say("The cluster keeps running until Ctrl-C, which removes it. Look at it in a browser:");
@@ -349,6 +373,7 @@ impl Demo {
         }
         say(&format!("  curl http://127.0.0.1:{}/      # counter", self.hosts.counter_port));
         say(&format!("Its files are in {}", self.hosts.root.display()));
+        say("Further alerts are printed here.");
     }
 }
 
