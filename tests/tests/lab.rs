@@ -1,92 +1,119 @@
-//! Runs a short form of every lab scenario. Scenarios that this machine can't run are ignored, with the reason. With
-//! `CI=true` a missing tool is a failure, but missing root isn't.
+//! Runs the short form of lab scenarios. Those that need only loopback run by default. Those that need root or another
+//! program run with `-- --ignored`.
 //!
-//! Scenarios mostly wait, so several run side by side. One that fails beside others runs again alone, and so does one
-//! that fails while this machine stands still. One that broke a promise never runs again.
+//! `LAB_SEED` chooses other random faults. `holdfast_tests::lab::attempts` says when a scenario may run again.
 
-use holdfast_tests::lab::{network::Missing, options::ScenarioOptions, scenario, stamp};
-use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use holdfast_tests::lab::{
+    attempts::{self, Stalls},
+    options::ScenarioOptions,
+    scenario::{self, Scenario},
+    stamp, wait,
+};
+use libtest_mimic::{Arguments, Failed, Trial};
 use std::{
     process::ExitCode,
-    sync::{Mutex, PoisonError, RwLock},
+    sync::{LazyLock, Mutex, PoisonError, RwLock},
     time::{Duration, Instant},
 };
 
-const NAP: Duration = Duration::from_millis(50);
-/// If this machine stands still for longer, leases of two seconds may end, and the guards rightly kill all
-/// workloads.
-const HARMLESS_STALL: Duration = Duration::from_secs(1);
-/// How often a scenario that fails because of that is run again.
-const MOST_RERUNS: usize = 2;
-
-/// How many scenarios run at a time, unless `--test-threads` says otherwise.
-const SIDE_BY_SIDE: usize = 3;
-/// These measure speed or costs, or fail when other scenarios share the processors.
-const ALONE: [&str; 7] = ["causes", "detect", "idle", "many", "starved", "voters-cut", "writes"];
+/// How many scenarios run at a time, unless `--test-threads` says otherwise. They mostly wait.
+const SIDE_BY_SIDE: usize = 4;
+/// These measure speed or costs, and check no safety promise. Their tests are named `slow::NAME`, which `.ci/run` skips.
+const ALONE: [&str; 5] = ["causes", "detect", "idle", "many", "versus-serf"];
 
 /// Scenarios hold it for reading, or for writing if they run alone.
 static MACHINE: RwLock<()> = RwLock::new(());
-/// When this machine last stood still for longer than is harmless.
-static STALLED_AT: Mutex<Option<Instant>> = Mutex::new(None);
+static STALLS: LazyLock<Stalls> = LazyLock::new(Stalls::default);
+static FINISHED: Mutex<Vec<Finished>> = Mutex::new(Vec::new());
+
+/// A line of the summary.
+struct Finished {
+    name: &'static str,
+    took: Duration,
+    retries: Vec<String>,
+}
 
 fn main() -> ExitCode {
     stamp::run_if_asked();
-    std::thread::spawn(watch_for_stalls);
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(SIDE_BY_SIDE);
-    let mut scenarios: Vec<_> = scenario::ALL.iter().filter(|s| s.short > 0).collect();
+    let mut options = ScenarioOptions { short: true, ..ScenarioOptions::default() };
+    if let Ok(seed) = std::env::var("LAB_SEED") {
+        let Ok(seed) = seed.parse() else {
+            eprintln!("LAB_SEED must be a number, not \"{seed}\"");
+            return ExitCode::FAILURE;
+        };
+        options.seed = Some(seed);
+    }
+    std::thread::spawn(|| STALLS.watch());
+    wait::spare_the_cpu();
+
+    let mut scenarios: Vec<_> = scenario::ALL.iter().filter(|scenario| scenario.short > 0).collect();
     // Those that run alone come last, so that none of the others waits for them.
-    scenarios.sort_by_key(|s| ALONE.contains(&s.name));
-    let trials = scenarios.into_iter().map(|s| Trial::ignorable_test(s.name, move || trial(s))).collect();
-    libtest_mimic::run(&arguments, trials).exit_code()
+    scenarios.sort_by_key(|scenario| ALONE.contains(&scenario.name));
+    let trials = scenarios.into_iter().map(|scenario| trial(&arguments, scenario, options.clone())).collect();
+    let conclusion = libtest_mimic::run(&arguments, trials);
+    if !arguments.list {
+        print_summary();
+    }
+    if conclusion.num_ignored > 0 && !holdfast_tiers::is_requested(&arguments) {
+        println!(
+            "Left out: {} scenarios that need root or other programs. As root, `.ci/run` runs them and the other \
+             ignored tests. `.ci/everything` adds those that are named `slow::`.",
+            conclusion.num_ignored
+        );
+    }
+    conclusion.exit_code()
 }
 
-fn trial(scenario: &scenario::Scenario) -> Result<Completion, Failed> {
-    match scenario.missing() {
-        Some(Missing::Tool(_)) if std::env::var("CI").is_ok_and(|ci| ci == "true") => {
-            return Err(format!("{}", scenario.missing().expect("it was missing a moment ago")).into());
-        }
-        Some(missing) => return Ok(Completion::ignored_with(missing)),
-        None => {}
+fn trial(arguments: &Arguments, scenario: &'static Scenario, options: ScenarioOptions) -> Trial {
+    let test = move || play(scenario, &options);
+    let needs: Vec<&str> = scenario.namespaces.then_some("root").into_iter().chain(scenario.peer).collect();
+    if needs.is_empty() {
+        return Trial::test(scenario.name, test);
     }
-    let name = scenario.name;
-    let run = || scenario.run(scenario.short, ScenarioOptions { short: true, ..ScenarioOptions::default() });
-    if !ALONE.contains(&name) {
-        let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-        let report = run();
-        let problems = report.problems().join("\n");
-        if problems.is_empty() {
-            return Ok(Completion::Completed);
-        }
-        if report.broke_promise {
-            return Err(problems.into());
-        }
-        println!("{name} runs again alone: {problems}");
-    }
-    let _alone = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
-    let mut reruns = 0;
-    loop {
-        let began = Instant::now();
-        let report = run();
-        let problems = report.problems().join("\n");
-        if problems.is_empty() {
-            return Ok(Completion::Completed);
-        }
-        let stalled = STALLED_AT.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at > began);
-        if !stalled || report.broke_promise || reruns == MOST_RERUNS {
-            return Err(problems.into());
-        }
-        reruns += 1;
-        println!("{name} runs again, because this machine stood still: {problems}");
-    }
+    let missing = || scenario.missing().map(|missing| missing.to_string());
+    let group = if ALONE.contains(&scenario.name) { "slow::" } else { "" };
+    holdfast_tiers::on_request(
+        arguments,
+        format!("{group}{}", scenario.name),
+        &needs.join(" and "),
+        missing,
+        test,
+    )
 }
 
-fn watch_for_stalls() {
-    loop {
-        let began = Instant::now();
-        std::thread::sleep(NAP);
-        if began.elapsed() > NAP + HARMLESS_STALL {
-            *STALLED_AT.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+fn play(scenario: &Scenario, options: &ScenarioOptions) -> Result<(), Failed> {
+    let is_alone = ALONE.contains(&scenario.name);
+    let _alone = is_alone.then(|| MACHINE.write().unwrap_or_else(PoisonError::into_inner));
+    let _shared = (!is_alone).then(|| MACHINE.read().unwrap_or_else(PoisonError::into_inner));
+    let began = Instant::now();
+    let outcome = attempts::run(&STALLS, || scenario.run(scenario.short, options.clone()));
+    let finished = Finished { name: scenario.name, took: began.elapsed(), retries: outcome.retries };
+    FINISHED.lock().unwrap_or_else(PoisonError::into_inner).push(finished);
+    if outcome.problems.is_empty() {
+        return Ok(());
+    }
+    let mut lines = outcome.problems;
+    lines.extend(outcome.stall.map(|stall| format!("This machine stalled for {stall:.1?} meanwhile.")));
+    lines.push(format!("The seed was LAB_SEED={}.", options.seed()));
+    Err(lines.join("\n").into())
+}
+
+/// The time of each scenario, and each retry.
+fn print_summary() {
+    let mut finished = FINISHED.lock().unwrap_or_else(PoisonError::into_inner);
+    if finished.is_empty() {
+        return;
+    }
+    finished.sort_by_key(|scenario| std::cmp::Reverse(scenario.took));
+    let times: Vec<String> =
+        finished.iter().map(|scenario| format!("{} {}", scenario.name, scenario.took.as_secs())).collect();
+    println!("Seconds of each scenario: {}", times.join(", "));
+    println!("Retries: {}", finished.iter().map(|scenario| scenario.retries.len()).sum::<usize>());
+    for scenario in finished.iter() {
+        for reason in &scenario.retries {
+            println!("  {}: {reason}", scenario.name);
         }
     }
 }

@@ -81,13 +81,24 @@ fn with_the_wan_profile_only_lost_nodes_are_declared_dead() {
 
 #[test]
 fn random_scenarios_have_no_violation() {
-    for seed in 1..31 {
+    assert_random_scenarios_have_no_violation(1..5);
+}
+
+#[test]
+#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
+fn more_random_scenarios_have_no_violation() {
+    assert_random_scenarios_have_no_violation(5..31);
+}
+
+fn assert_random_scenarios_have_no_violation(seeds: core::ops::Range<u64>) {
+    for seed in seeds {
         let outcome = run(&scenario::random(seed, Break::Nothing));
         assert_eq!(outcome.violation, None, "cargo sim campaign --seeds {seed}..{} --trace", seed + 1);
     }
 }
 
 #[test]
+#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
 fn an_outage_is_two_messages_despite_elections() {
     for seed in 1..4 {
         let outcome = run(&alerts::options(60, 12, alerts::By::Power, seconds(60), seed));
@@ -97,12 +108,18 @@ fn an_outage_is_two_messages_despite_elections() {
     }
 }
 
-#[test]
-fn each_mistake_put_back_is_found_in_its_scenario() {
-    for mistake in &MISTAKES {
-        let Tried { found, unsound } = mistake.search(1..11, false);
-        let line = format!("cargo sim put-back --seeds 1..11 --break {}", mistake.put_back.name());
-        assert_eq!(unsound, [], "broken without the mistake; {line}");
-        assert!(found.len() >= 8, "only {} of 10 find it; {line}", found.len());
+/// Tests the checkers of the simulator, not the product.
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn each_mistake_put_back_is_found_in_its_scenario() {
+        for mistake in &MISTAKES {
+            let Tried { found, unsound } = mistake.search(1..11, false);
+            let line = format!("cargo sim put-back --seeds 1..11 --break {}", mistake.put_back.name());
+            assert_eq!(unsound, [], "broken without the mistake; {line}");
+            assert!(found.len() >= 8, "only {} of 10 find it; {line}", found.len());
+        }
     }
 }

@@ -38,28 +38,21 @@ fn first_broken(
     })
 }
 
-fn assert_found(name: &str, promise: &str) {
-    assert_found_in(1..300, name, promise);
-}
-
-fn assert_found_in(seeds: core::ops::Range<u64>, name: &str, promise: &str) {
-    let options = Options {
-        put_back: name.parse().expect("a known fault"),
-        trouble: Duration::from_secs(40),
-        ..short()
-    };
-    let broken = first_broken(seeds, &options, |violation| violation.promise == promise);
-    let broken = broken.unwrap_or_else(|| panic!("{name} was not found"));
-    // The same seed is clean without the fault.
-    let clean = run(broken.seed, &Options { put_back: Break::Nothing, ..options });
-    assert_eq!(clean.violation, None);
+fn assert_promises_kept(seeds: core::ops::Range<u64>) {
+    if let Some(Outcome { seed, violation, .. }) = first_broken(seeds, &short(), |_| true) {
+        panic!("cargo sim --seed {seed} (trouble of 14 s): {violation:?}");
+    }
 }
 
 #[test]
-fn a_hundred_seeds_keep_every_promise() {
-    if let Some(Outcome { seed, violation, .. }) = first_broken(1..101, &short(), |_| true) {
-        panic!("cargo sim --seed {seed} (trouble of 14 s): {violation:?}");
-    }
+fn twenty_seeds_keep_every_promise() {
+    assert_promises_kept(1..21);
+}
+
+#[test]
+#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
+fn eighty_more_seeds_keep_every_promise() {
+    assert_promises_kept(21..101);
 }
 
 #[test]
@@ -70,59 +63,91 @@ fn the_same_seed_gives_the_same_trace() {
     assert!(once.stats.starts > 0 && once.stats.revocations > 0, "{:?}", once.stats);
 }
 
-#[test]
-fn a_guard_that_takes_deadlines_of_any_epoch_is_found() {
-    assert_found("guard-accepts-any-epoch", "at most once");
-}
+/// These test the checkers of the simulator, not the product.
+mod slow {
+    use super::*;
 
-#[test]
-fn a_voter_that_acknowledges_before_it_read_its_log_is_found() {
-    assert_found("voter-acks-before-replay", "at most once");
-}
+    fn assert_found(name: &str, promise: &str) {
+        assert_found_in(1..300, name, promise);
+    }
 
-#[test]
-fn a_node_that_forgets_what_ended_is_found() {
-    assert_found("forgets-ended-generations", "at most once");
-}
+    fn assert_found_in(seeds: core::ops::Range<u64>, name: &str, promise: &str) {
+        let options = Options {
+            put_back: name.parse().expect("a known fault"),
+            trouble: Duration::from_secs(40),
+            ..short()
+        };
+        let broken = first_broken(seeds, &options, |violation| violation.promise == promise);
+        let broken = broken.unwrap_or_else(|| panic!("{name} was not found"));
+        // The same seed is clean without the fault.
+        let clean = run(broken.seed, &Options { put_back: Break::Nothing, ..options });
+        assert_eq!(clean.violation, None);
+    }
 
-#[test]
-fn promises_that_ignore_a_change_of_voters_are_found() {
-    assert_found("removed-voters-promise", "at most once");
-    assert_found("own-record", "at most once");
-    // 206 is the first seed that shows it.
-    assert_found_in(204..900, "own-record-of-staying", "at most once");
-}
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn a_guard_that_takes_deadlines_of_any_epoch_is_found() {
+        assert_found("guard-accepts-any-epoch", "at most once");
+    }
 
-#[test]
-fn leases_that_ignore_a_change_of_voters_are_found() {
-    // About one seed in six hundred shows it. 866 does.
-    assert_found_in(864..2500, "holder-one-majority", "at most once");
-    assert_found("older-config-acked", "at most once");
-}
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn a_voter_that_acknowledges_before_it_read_its_log_is_found() {
+        assert_found("voter-acks-before-replay", "at most once");
+    }
 
-#[test]
-fn a_change_of_voters_that_nobody_finishes_is_found() {
-    assert_found("unfinished-change", "it ends");
-}
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn a_node_that_forgets_what_ended_is_found() {
+        assert_found("forgets-ended-generations", "at most once");
+    }
 
-#[test]
-fn a_leader_that_declares_nodes_dead_unconfirmed_is_found() {
-    assert_found("unconfirmed-deaths", "no decision without a quorum");
-}
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn promises_that_ignore_a_change_of_voters_are_found() {
+        assert_found("removed-voters-promise", "at most once");
+        assert_found("own-record", "at most once");
+        // 206 is the first seed that shows it.
+        assert_found_in(204..900, "own-record-of-staying", "at most once");
+    }
 
-#[test]
-fn a_lease_of_too_few_voters_is_found() {
-    assert_found("one-voter-too-few", "at most once");
-}
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn leases_that_ignore_a_change_of_voters_are_found() {
+        // About one seed in six hundred shows it. 866 does.
+        assert_found_in(864..2500, "holder-one-majority", "at most once");
+        assert_found("older-config-acked", "at most once");
+    }
 
-#[test]
-fn an_instance_that_is_forgotten_while_it_is_away_is_found() {
-    assert_found("wrong-lease", "at most once");
-    assert_found("forgets-deleted-replica", "at most once");
-}
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn a_change_of_voters_that_nobody_finishes_is_found() {
+        assert_found("unfinished-change", "it ends");
+    }
 
-#[test]
-fn a_thaw_before_the_timer_is_armed_is_found() {
-    // 53 is the first seed that shows it.
-    assert_found_in(51..400, "thaw-before-timer", "at most once");
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn a_leader_that_declares_nodes_dead_unconfirmed_is_found() {
+        assert_found("unconfirmed-deaths", "no decision without a quorum");
+    }
+
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn a_lease_of_too_few_voters_is_found() {
+        assert_found("one-voter-too-few", "at most once");
+    }
+
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn an_instance_that_is_forgotten_while_it_is_away_is_found() {
+        assert_found("wrong-lease", "at most once");
+        assert_found("forgets-deleted-replica", "at most once");
+    }
+
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn a_thaw_before_the_timer_is_armed_is_found() {
+        // 53 is the first seed that shows it.
+        assert_found_in(51..400, "thaw-before-timer", "at most once");
+    }
 }

@@ -73,9 +73,9 @@ fn a_log_of_level_3_gives_the_same_ledger_after_each_entry() {
     assert_eq!(replay("log-3.bin"), level_3::commands().len());
 }
 
-/// Writes the file again. It must not change any more once level 3 is released.
+/// Shows how the log of a new feature level is made. `log-3.bin` itself is released, and never changes.
 #[test]
-#[ignore = "writes log-3.bin: cargo test -p holdfast --test released write_log_3 -- --ignored"]
+#[ignore = "writes target/tmp/log-3.bin, as a sample for a new feature level"]
 fn write_log_3() {
     let (mut file, mut ledger) = (vec![0; 4], Ledger::new());
     for (index, command) in (1..).zip(level_3::commands()) {
@@ -85,7 +85,7 @@ fn write_log_3() {
         file.extend(bytes);
         file.extend(hash(&codec::encode_ledger(&ledger)).to_le_bytes());
     }
-    fs::write(released_file("log-3.bin"), file).unwrap();
+    fs::write(Path::new(env!("CARGO_TARGET_TMPDIR")).join("log-3.bin"), file).unwrap();
 }
 
 #[test]

@@ -12,9 +12,6 @@ pub enum LabError {
     Io { what: String, cause: std::io::Error },
     #[error("{0}")]
     Failed(String),
-    /// A singleton ran twice at once, or an acknowledged write is lost. No busy machine excuses that.
-    #[error("{0}")]
-    BrokenPromise(String),
 }
 
 impl LabError {

@@ -4,6 +4,7 @@
 //! Hosts are network namespaces or, without root, ports on loopback. The state of the agents is read through the
 //! `holdfast` command line. When workloads really ran is read from their stamps.
 
+pub mod attempts;
 pub mod background;
 pub mod build;
 pub mod certificates;
@@ -22,6 +23,7 @@ pub mod network;
 pub mod options;
 pub mod process;
 pub mod provider;
+pub mod random;
 pub mod receiver;
 pub mod report;
 pub mod scenario;
@@ -229,12 +231,7 @@ impl Lab {
 
     /// Like `cli`, with these certificates.
     pub fn cli_as(&self, files: &Files, host: usize, arguments: &[&str]) -> Result<Output, LabError> {
-        let done = self.run(self.client_as(files, host, arguments))?;
-        // It gives up connecting after 1.5 s, which a busy machine may need. Nothing was sent by then.
-        if done.stderr.contains("its agent hangs") {
-            return self.run(self.client_as(files, host, arguments));
-        }
-        Ok(done)
+        self.run(self.client_as(files, host, arguments))
     }
 
     /// The command that follows this host's events. The caller starts it.

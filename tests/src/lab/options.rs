@@ -23,6 +23,12 @@ pub struct ScenarioOptions {
 }
 
 impl ScenarioOptions {
+    /// Without a seed of the user's, every run makes the same choices.
+    #[must_use]
+    pub fn seed(&self) -> u64 {
+        self.seed.unwrap_or(1)
+    }
+
     /// The cluster sizes to run with.
     #[must_use]
     pub fn sizes(&self, short: &[usize], usual: &[usize]) -> Vec<usize> {

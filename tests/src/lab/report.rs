@@ -1,15 +1,23 @@
 //! The results of a scenario: a row for each run, its problems, and the median and maximum of the times.
 
-use super::options::ScenarioOptions;
-use std::time::Duration;
+use super::{LabError, options::ScenarioOptions};
+use std::{cell::Cell, time::Duration};
+
+thread_local! {
+    /// How many runs with problems this thread has reported.
+    static FAILED_RUNS: Cell<usize> = const { Cell::new(0) };
+}
+
+/// How many runs with problems the calling thread has reported so far. A lab keeps its files if the number grows.
+pub(super) fn failed_runs() -> usize {
+    FAILED_RUNS.get()
+}
 
 #[derive(Debug, Default)]
 pub struct Report {
     pub scenario: &'static str,
     pub ask: ScenarioOptions,
     pub runs: Vec<Run>,
-    /// Whether the scenario ended with `LabError::BrokenPromise`.
-    pub broke_promise: bool,
     notes: Vec<String>,
 }
 
@@ -18,7 +26,9 @@ pub struct Report {
 pub struct Run {
     pub label: String,
     pub took: Vec<(&'static str, Option<Duration>)>,
+    /// Broken promises.
     pub problems: Vec<String>,
+    exceeded_time_limits: Vec<String>,
 }
 
 impl Run {
@@ -31,11 +41,23 @@ impl Run {
         self.took.push((what, time));
     }
 
-    /// Notes a problem unless `holds`.
+    /// Checks a promise: notes a problem unless `holds`.
     pub fn check(&mut self, holds: bool, problem: impl FnOnce() -> String) {
         if !holds {
             self.problems.push(problem());
         }
+    }
+
+    /// Like `check`, for a condition that says only how fast something was. Nothing else may be retried after a stall
+    /// of the machine.
+    pub fn check_time_limit(&mut self, holds: bool, problem: impl FnOnce() -> String) {
+        if !holds {
+            self.exceeded_time_limits.push(problem());
+        }
+    }
+
+    fn all_problems(&self) -> impl Iterator<Item = &String> {
+        self.problems.iter().chain(&self.exceeded_time_limits)
     }
 }
 
@@ -56,16 +78,33 @@ impl Report {
         let times: Vec<String> =
             run.took.iter().map(|(what, time)| format!("{what} {:>6}", ms(*time))).collect();
         println!("{:<14} {:>3}  {:<28} {}", self.scenario, self.runs.len() + 1, run.label, times.join("  "));
-        for problem in &run.problems {
+        for problem in run.all_problems() {
             println!("{:<14}      PROBLEM: {problem}", "");
+        }
+        if run.all_problems().next().is_some() {
+            FAILED_RUNS.set(failed_runs() + 1);
         }
         self.runs.push(run);
     }
 
+    /// Adds the error that ended the scenario.
+    pub fn add_error(&mut self, error: &LabError) {
+        let mut run = Run::new("the scenario itself");
+        run.problems.push(error.to_string());
+        self.add(run);
+    }
+
+    /// Broken promises and exceeded time limits.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        let of = |run: &Run| run.problems.iter().map(|p| format!("{}: {p}", run.label)).collect::<Vec<_>>();
+        let of = |run: &Run| run.all_problems().map(|p| format!("{}: {p}", run.label)).collect::<Vec<_>>();
         self.runs.iter().flat_map(of).collect()
+    }
+
+    /// Whether anything failed that isn't marked as a time limit.
+    #[must_use]
+    pub fn broke_promise(&self) -> bool {
+        self.runs.iter().any(|run| !run.problems.is_empty())
     }
 
     /// The median and the maximum of each time, over all runs that have it.

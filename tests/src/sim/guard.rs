@@ -17,9 +17,9 @@ use cluster_core::{
 use core::time::Duration;
 
 /// A guard freezes its workload if it finds the kill this near.
-const FREEZE_BEFORE: Duration = Duration::from_millis(150);
+const FREEZE_BEFORE: Duration = Duration::from_millis(300);
 /// It thaws the workload under a deadline that leaves this much time.
-const RESUME_ROOM: Duration = Duration::from_millis(300);
+const RESUME_ROOM: Duration = Duration::from_millis(600);
 /// Shorter than in the product, so that pauses also end by it.
 pub const FREEZE_FOR: Duration = Duration::from_secs(5);
 

@@ -116,7 +116,7 @@ impl Client {
             (_, Some((number, _))) => Some(format!("row {number} is there twice")),
             _ => two_primaries(&self.rows()),
         };
-        broken.map_or(Ok(()), |what| Err(LabError::BrokenPromise(what)))
+        broken.map_or(Ok(()), |what| Err(LabError::Failed(what)))
     }
 }
 

@@ -31,7 +31,7 @@ pub fn run(report: &mut Report, _count: usize) -> Result<(), LabError> {
         let began = Instant::now();
         let token = found(lab)?;
         run.took("three voters", Some(began.elapsed()));
-        run.check(began.elapsed() < FOUNDED_WITHIN, || format!("it took {:?}", began.elapsed()));
+        run.check_time_limit(began.elapsed() < FOUNDED_WITHIN, || format!("it took {:?}", began.elapsed()));
         report.add(run);
         report.add(check_roles(lab)?);
         report.add(check_tokens(lab, &token)?);

@@ -66,7 +66,7 @@ const FAULTS: [Fault; 13] = [
 ];
 
 pub fn run(report: &mut Report, _: usize) -> Result<(), LabError> {
-    let seed = report.ask.seed.unwrap_or(1);
+    let seed = report.ask.seed();
     let time = report.ask.watch(SHORT, USUAL);
     in_empty_lab(FIVE, |lab| {
         let disks: Vec<Disk> =

@@ -5,7 +5,7 @@ use super::{SETTLES, check_at_most_once, in_empty_lab, of};
 use crate::lab::{
     Lab, LabError,
     engine::{Engine, IMAGE},
-    process,
+    process, random,
     report::{Report, Run},
     stamp::Stamps,
     wait::{stays_true, wait_until},
@@ -98,7 +98,7 @@ fn cut_off(lab: &mut Lab, engines: &[Engine], fault: &str) -> Result<Run, LabErr
         "the guard stopped" => process::running(&namespace, "guard"),
         _ => {
             lab.ask(host, &["workload", "restart", NAME])?;
-            std::thread::sleep(Duration::from_millis(rand::random_range(0..START_MS)));
+            std::thread::sleep(Duration::from_millis(random::in_range(0..START_MS)));
             engines[host].signal(libc::SIGSTOP);
             Vec::new()
         }

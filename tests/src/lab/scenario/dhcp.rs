@@ -129,7 +129,7 @@ fn assign(
     lab.until(0, "the new addresses", SETTLES, |status| status.consistent && is_listed(status))?;
     let took = began.elapsed();
     run.took("one cluster", Some(took));
-    run.check(took < BACK_WITHIN, || format!("it took {took:?}"));
+    run.check_time_limit(took < BACK_WITHIN, || format!("it took {took:?}"));
     until_healthy(lab, HOSTS)
 }
 

@@ -183,7 +183,7 @@ fn silent_while_stopped(
     let took = silent.elapsed();
     run.took("moved", Some(took));
     run.took("gap", gap(lab, &work)?);
-    run.check(short || took < MOVED_WITHIN, || format!("moved only after {took:?}"));
+    run.check_time_limit(short || took < MOVED_WITHIN, || format!("moved only after {took:?}"));
     lab.hosts[host].signal(libc::SIGCONT);
     lab.net().plug(host, true)?;
     lab.until_healthy(SETTLES)?;

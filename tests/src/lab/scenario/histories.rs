@@ -20,7 +20,7 @@ const SHORT: Duration = Duration::from_secs(12);
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     let length = report.ask.watch(SHORT, LENGTH);
     let hosts = report.ask.sizes(&[3], &[3])[0];
-    let first = report.ask.seed.unwrap_or(1);
+    let first = report.ask.seed();
     let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         let (sender, runs) = mpsc::channel();
@@ -56,7 +56,7 @@ fn one(hosts: usize, seed: u64, length: Duration) -> Run {
         if observed.problems.is_empty() {
             return Ok(());
         }
-        Err(LabError::BrokenPromise(observed.problems.join("\n")))
+        Err(LabError::Failed(observed.problems.join("\n")))
     });
     run.problems.extend(done.err().map(|error| error.to_string()));
     run

@@ -45,7 +45,7 @@ fn hang(lab: &Lab, short: bool) -> Result<Run, LabError> {
     until_healthy(lab, Some(pid))?;
     let healthy = hung.elapsed();
     run.took("healthy", Some(healthy));
-    run.check(short || healthy < LIMIT, || format!("it served again only after {healthy:?}"));
+    run.check_time_limit(short || healthy < LIMIT, || format!("it served again only after {healthy:?}"));
     let all = lab.failures(0).map_err(LabError::Failed)?;
     run.check(all.len() == failures + 1, || format!("one failure was expected: {all:?}"));
     wait_until("the end of the failure", SETTLES, || {

@@ -54,7 +54,7 @@ pub fn followers(report: &mut Report, count: usize) -> Result<(), LabError> {
             }
             let known = lost.elapsed();
             run.took("known", Some(known));
-            run.check(known < KNOWN_LIMIT, || {
+            run.check_time_limit(known < KNOWN_LIMIT, || {
                 format!("an agent without a vote knew no leader for {known:?}")
             });
             lab.start(leader)?;
@@ -82,7 +82,7 @@ fn lose(lab: &mut Lab, round: usize, short: bool) -> Result<Run, LabError> {
     run.took("first asked", accepted.first);
     let accepted = accepted.newest;
     let limit = if killed { KILLED_LIMIT } else { SILENT_LIMIT };
-    run.check(short || accepted < limit, || format!("{accepted:?} without a leader"));
+    run.check_time_limit(short || accepted < limit, || format!("{accepted:?} without a leader"));
     if killed {
         lab.start(leader)?;
     } else {

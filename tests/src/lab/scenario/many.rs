@@ -88,7 +88,7 @@ fn bootstrap(lab: &mut Lab, short: bool) -> Result<Run, LabError> {
     run.took("one view", Some(began.elapsed()));
     run.took("after the last start", Some(started.elapsed()));
     let took = began.elapsed();
-    run.check(short || took <= ONE_VIEW_WITHIN, || format!("one view only after {took:?}"));
+    run.check_time_limit(short || took <= ONE_VIEW_WITHIN, || format!("one view only after {took:?}"));
     Ok(run)
 }
 

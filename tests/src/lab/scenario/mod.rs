@@ -58,7 +58,8 @@ use super::{
     Lab, LabError, Plan,
     network::{Missing, installed, missing},
     options::ScenarioOptions,
-    report::{Report, Run},
+    random,
+    report::{self, Report, Run},
     stamp::Stamps,
 };
 use std::time::Duration;
@@ -672,11 +673,9 @@ impl Scenario {
     #[must_use]
     pub fn run(&self, count: usize, ask: ScenarioOptions) -> Report {
         let mut report = Report::new(self.name, ask);
+        random::start(report.ask.seed());
         if let Err(error) = (self.run)(&mut report, count) {
-            report.broke_promise = matches!(error, LabError::BrokenPromise(_));
-            let mut run = Run::new("the scenario itself");
-            run.problems.push(error.to_string());
-            report.add(run);
+            report.add_error(&error);
         }
         report
     }
@@ -708,13 +707,14 @@ fn in_lab(plan: Plan, body: impl FnOnce(&mut Lab) -> Result<(), LabError>) -> Re
 /// Like `in_lab`, but no agent is started.
 fn in_empty_lab(plan: Plan, body: impl FnOnce(&mut Lab) -> Result<(), LabError>) -> Result<(), LabError> {
     let mut lab = Lab::new(plan)?;
+    let failed_runs = report::failed_runs();
     let mut done = body(&mut lab);
     // After an error, too: it may have come before the scenario's own check.
     if let Some(overlap) = find_overlap(&lab) {
         let error = done.err().map_or_else(String::new, |error| format!("; {error}"));
-        done = Err(LabError::BrokenPromise(overlap + &error));
+        done = Err(LabError::Failed(overlap + &error));
     }
-    if done.is_err() {
+    if done.is_err() || report::failed_runs() > failed_runs {
         lab.keep_files();
     }
     done

@@ -2,7 +2,7 @@
 
 use super::{SETTLES, in_lab, of};
 use crate::lab::{
-    Lab, LabError,
+    Lab, LabError, random,
     report::{Report, Run},
     stamp::Stamps,
 };
@@ -41,9 +41,9 @@ fn give_orders(lab: &Lab, round: usize) -> Result<Run, LabError> {
     let mut run = Run::new(format!("{ORDERS} quick orders"));
     let mut given = Vec::new();
     for _ in 0..ORDERS {
-        let host = format!("n{}", rand::random_range(1..=HOSTS));
-        let workload = WORKLOADS[rand::random_range(0..WORKLOADS.len())];
-        let words: Vec<&str> = match rand::random_range(0..8) {
+        let host = format!("n{}", random::in_range(1..=HOSTS));
+        let workload = WORKLOADS[random::in_range(0..WORKLOADS.len())];
+        let words: Vec<&str> = match random::in_range(0..8) {
             0 => vec!["workload", "stop", workload, "--no-wait"],
             1 => vec!["workload", "start", workload],
             2 => vec!["workload", "restart", workload],
@@ -52,14 +52,14 @@ fn give_orders(lab: &Lab, round: usize) -> Result<Run, LabError> {
             5 => vec!["node", "drain", &host, "--no-wait"],
             6 => vec!["node", "undrain", &host],
             _ => {
-                apply(lab, rand::random_range(0..4))?;
+                apply(lab, random::in_range(0..4))?;
                 vec!["status"]
             }
         };
         // An order may be refused, such as a migration of a stopped workload.
         let done = lab.cli(0, &words)?;
         given.push(format!("{} ({:?})", words.join(" "), done.code));
-        std::thread::sleep(Duration::from_millis(rand::random_range(0..LONGEST_PAUSE_MS)));
+        std::thread::sleep(Duration::from_millis(random::in_range(0..LONGEST_PAUSE_MS)));
     }
     for host in &lab.hosts {
         lab.ask(0, &["node", "undrain", &host.name])?;

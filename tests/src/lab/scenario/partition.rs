@@ -310,7 +310,7 @@ fn cut_from_two(lab: &mut Lab, round: usize) -> Result<Run, LabError> {
     })?;
     let took = declared.elapsed();
     run.took("known", Some(took));
-    run.check(took < CATCHES_UP_WITHIN, || format!("{name} learnt it after {} s", took.as_secs()));
+    run.check_time_limit(took < CATCHES_UP_WITHIN, || format!("{name} learnt it after {} s", took.as_secs()));
     lab.net().heal()?;
     lab.power_on(victim)?;
     lab.wait_until_back(reachable_voter, &victim_s, SETTLES)?;

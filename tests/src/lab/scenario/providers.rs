@@ -254,7 +254,8 @@ impl ProviderSet {
             message.at.duration_since(at.into()).ok()
         };
         let slowest = all.iter().filter_map(late).max();
-        run.check(slowest.is_some_and(|slowest| slowest < IN_TIME), || {
+        run.check(slowest.is_some(), || format!("{HEALTHY} got no message"));
+        run.check_time_limit(slowest.is_none_or(|slowest| slowest < IN_TIME), || {
             format!("{HEALTHY} waited for {slowest:?}")
         });
         slowest

@@ -70,7 +70,7 @@ fn replace_all(lab: &mut Lab) -> Result<Run, LabError> {
     let there: BTreeSet<&str> = end.workloads.iter().map(|w| w.name.as_str()).collect();
     let lost: Vec<&String> = written.iter().filter(|name| !there.contains(name.as_str())).collect();
     if !lost.is_empty() {
-        return Err(LabError::BrokenPromise(format!("acknowledged and lost: {lost:?}")));
+        return Err(LabError::Failed(format!("acknowledged and lost: {lost:?}")));
     }
     check_at_most_once(lab, &mut run, &workloads)?;
     Ok(run)

@@ -93,7 +93,7 @@ fn host_of(lab: &Lab, clients: &[Client; 2], other_than: Option<usize>) -> Resul
 fn check_gap(run: &mut Run, clients: &[Client], since: Instant, most: Duration) {
     let gap = clients.iter().map(|client| client.longest_gap(since)).max().unwrap_or_default();
     run.took("longest gap", Some(gap));
-    run.check(gap <= most, || format!("no host answered for {gap:?}"));
+    run.check_time_limit(gap <= most, || format!("no host answered for {gap:?}"));
 }
 
 fn check_overlap(run: &mut Run, clients: &[Client], since: Instant, old: &str) {

@@ -6,7 +6,7 @@
 
 use super::{SETTLES, THREE_HERE, in_lab};
 use crate::lab::{
-    Lab, LabError,
+    Lab, LabError, random,
     receiver::{Received, SECRET},
     report::{Report, Run},
     wait::wait_until,
@@ -81,7 +81,7 @@ fn kill_leader(lab: &mut Lab) -> Result<(), LabError> {
     let leader = (0..lab.hosts.len())
         .find_map(|host| lab.leader(host).ok())
         .ok_or_else(|| LabError::Failed("there is no leader".to_owned()))?;
-    std::thread::sleep(Duration::from_millis(rand::random_range(0..MOMENTS_MS)));
+    std::thread::sleep(Duration::from_millis(random::in_range(0..MOMENTS_MS)));
     lab.hosts[leader].kill();
     std::thread::sleep(AWAY);
     lab.start(leader)

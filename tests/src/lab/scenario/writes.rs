@@ -67,7 +67,7 @@ fn kill_during_writes(
     let there: BTreeSet<&str> = status.workloads.iter().map(|w| w.name.as_str()).collect();
     let lost: Vec<&String> = acknowledged.iter().filter(|w| !there.contains(w.as_str())).collect();
     if !lost.is_empty() {
-        return Err(LabError::BrokenPromise(format!("acknowledged and lost: {lost:?}")));
+        return Err(LabError::Failed(format!("acknowledged and lost: {lost:?}")));
     }
     Ok(run)
 }

@@ -91,7 +91,8 @@ struct Claim {
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     let (mut table, short, only) = (Table::default(), report.ask.short, report.ask.only.clone());
-    for seed in 0..count as u64 {
+    let first_seed = report.ask.seed.unwrap_or(0);
+    for seed in (first_seed..).take(count) {
         for (number, group) in GROUPS.iter().copied().flatten().enumerate() {
             let is_asked = |kind: &&Kind| (kind.short || !short) && kind.name.contains(&only);
             let kinds: Vec<&Kind> = group.kinds.iter().filter(is_asked).collect();

@@ -4,11 +4,10 @@ use super::{Trial, print_story, try_out};
 use crate::lab::{
     Lab, LabError, command,
     database::{Roles, WHOLE_WITHIN, client::Client, server},
-    process,
+    process, random,
     report::{Report, Run},
     scenario::{FIVE, in_empty_lab},
 };
-use rand::{SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use std::{fs, io::Write as _, path::PathBuf, thread::sleep, time::Duration};
 
 const DISK: &str = "size=1g";
@@ -59,13 +58,11 @@ impl Drop for SmallDisks {
 }
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
-    let seed = report.ask.seed.unwrap_or_else(rand::random);
-    report.note(format!("seed {seed}"));
-    let mut random = StdRng::seed_from_u64(seed);
+    report.note(format!("seed {}", report.ask.seed()));
     let chosen: Vec<_> = FAULTS.into_iter().filter(|(name, _)| name.contains(&report.ask.only)).collect();
     let round = |_| {
         let mut faults = chosen.clone();
-        faults.shuffle(&mut random);
+        random::shuffle(&mut faults);
         faults
     };
     let faults: Vec<_> = (0..count).flat_map(round).take(count).collect();
@@ -159,7 +156,7 @@ fn standby_away_before(lab: &mut Lab, client: &Client, roles: Roles, _: &mut Run
 fn leader_lost(lab: &mut Lab, _: &Client, roles: Roles, _: &mut Run) -> Result<(), LabError> {
     lab.power_off(roles.primary)?;
     // Around the end of the lease.
-    sleep(Duration::from_millis(rand::random_range(1_500..2_800)));
+    sleep(Duration::from_millis(random::in_range(1_500..2_800)));
     let leader = lab.leader(roles.other)?;
     lab.power_off(leader)?;
     lasts()
@@ -168,7 +165,7 @@ fn leader_lost(lab: &mut Lab, _: &Client, roles: Roles, _: &mut Run) -> Result<(
 fn two_promotions(lab: &mut Lab, client: &Client, roles: Roles, _: &mut Run) -> Result<(), LabError> {
     lab.power_off(roles.primary)?;
     takes_over(client, roles)?;
-    sleep(Duration::from_millis(rand::random_range(0..1_500)));
+    sleep(Duration::from_millis(random::in_range(0..1_500)));
     lab.power_off(roles.confirming)?;
     lab.power_on(roles.primary)?;
     lasts()

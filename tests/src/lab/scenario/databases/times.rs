@@ -63,7 +63,9 @@ fn check_median(report: &mut Report, name: &str, limit: Duration) {
         pauses.sort_unstable();
         let Some(median) = pauses.get(pauses.len() / 2) else { return };
         medians.took(what, Some(*median));
-        medians.check(at > 0 || *median <= limit, || format!("writes paused for more than {limit:?}"));
+        medians.check_time_limit(at > 0 || *median <= limit, || {
+            format!("writes paused for more than {limit:?}")
+        });
     }
     report.add(medians);
 }
