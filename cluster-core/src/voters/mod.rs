@@ -34,6 +34,8 @@ pub const VOTER_TIMEOUT_MS: u64 = 300_000;
 const URGENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a node has been a member before it gets a vote.
 const MEMBER_FOR: Duration = Duration::from_secs(10);
+/// How long after the founding a voter that the ledger doesn't list may be a founder that is still to register.
+const FOUNDERS_REGISTER_WITHIN: Duration = Duration::from_secs(60);
 /// How long a new voter is known to all nodes before it votes.
 const KNOWN_FOR: Duration = Duration::from_secs(3);
 /// A node that hasn't the whole log after this time isn't chosen for `AVOIDED_FOR`.
@@ -112,6 +114,9 @@ impl VoterPlanner {
         if ledger.revocations.values().any(Revocation::needs_promises) || revokes_soon(ledger, wall) {
             return None;
         }
+        if awaits_founder(ledger, wall, &raft.config.groups[0]) {
+            return None;
+        }
         let round = Round {
             planner: self,
             now,
@@ -164,6 +169,14 @@ impl VoterPlanner {
         let fit = |node: &&NodeId| standing(view, **node) == Standing::Well;
         heirs.clone().find(fit).or_else(|| heirs.clone().next()).copied().map(Step::TransferLeader)
     }
+}
+
+/// Whether a founder hasn't registered yet. It would be taken for a voter that has left, and lose its vote.
+fn awaits_founder(ledger: &Ledger, wall: WallTime, voters: &BTreeSet<NodeId>) -> bool {
+    let Some(cluster) = &ledger.cluster else { return true };
+    let was_removed = |node: &NodeId| ledger.removed.iter().any(|(removed, _)| removed == node);
+    Duration::from_millis(wall.since_ms(cluster.founded_at)) < FOUNDERS_REGISTER_WITHIN
+        && voters.iter().any(|node| !ledger.nodes.contains_key(node) && !was_removed(node))
 }
 
 /// Whether a long lease is to be revoked within its own length. After a change, voters promise a whole lease, and its work

@@ -180,6 +180,23 @@ fn a_dead_voter_is_replaced_sooner_if_the_others_can_lose_no_more() {
 }
 
 #[test]
+fn a_founder_that_registers_late_keeps_its_vote() {
+    let mut play = Play::new(&["n1 a", "n2 a"], 2);
+    play.raft.config.groups[0].insert(id("n3"));
+    play.expect(30, &[]);
+    play.join("n3 a");
+    play.expect(900, &[]);
+}
+
+#[test]
+fn a_founder_that_never_registers_loses_its_vote() {
+    let mut play = Play::new(&["n1 a", "n2 a"], 2);
+    play.raft.config.groups[0].insert(id("n3"));
+    play.expect(59, &[]);
+    play.expect(5, &["n1 n2", "forget n3"]);
+}
+
+#[test]
 fn a_death_never_makes_the_voters_fewer_but_a_removal_does() {
     let mut play = Play::new(&["n1 a", "n2 a", "n3 a"], 3);
     play.run(9);
