@@ -68,6 +68,8 @@ async fn failover(tune: fn(&mut Settings), with_hint: bool) -> Duration {
     cluster.cut(leader);
     let start = Instant::now();
     if with_hint {
+        // A message of the leader that is still under way would refute the evidence.
+        tokio::time::sleep(Duration::from_millis(200)).await;
         for (_, node) in cluster.nodes.iter().filter(|(id, _)| **id != leader) {
             node.consensus.leader_is_gone(leader);
         }

@@ -6,13 +6,13 @@
 //! no harm. Voters that receive the leader's messages refuse the pre-vote, and so does this voter once it receives them
 //! again (`receive`).
 
-use super::{state_machine::StateMachine, timers::LeaderContact, types::Types};
+use super::{settings::Timings, state_machine::StateMachine, timers::LeaderContact, types::Types};
 use cluster_core::ids::NodeId;
 use openraft::{Raft, async_runtime::watch::WatchReceiver, raft::TransferLeaderRequest};
-use std::time::Duration;
 
-/// The time between the turns of two voters. It is enough for two round trips and two syncs on a busy machine.
-const TURN: Duration = Duration::from_millis(40);
+/// How many turns of voters fit into the shortest election time-out. That makes a turn 40 ms on a LAN, which is enough
+/// for two round trips and two syncs. A slower profile has longer round trips, and gets longer turns.
+const TURNS_PER_TIMEOUT: u32 = 10;
 /// The most turns of one voter. After them, the ordinary election time-out is near.
 const ATTEMPTS: u32 = 8;
 
@@ -21,6 +21,7 @@ const ATTEMPTS: u32 = 8;
 pub(crate) async fn replace(
     raft: Raft<Types, StateMachine>,
     leader_contact: &LeaderContact,
+    timings: Timings,
     me: NodeId,
     gone: NodeId,
 ) {
@@ -39,8 +40,9 @@ pub(crate) async fn replace(
         return;
     }
     leader_contact.forget();
-    let round = TURN * u32::try_from(others.len()).expect("there are at most seven voters");
-    tokio::time::sleep(TURN * u32::try_from(turn).expect("there are at most seven voters")).await;
+    let turn_length = timings.election_min / TURNS_PER_TIMEOUT;
+    let round = turn_length * u32::try_from(others.len()).expect("there are at most seven voters");
+    tokio::time::sleep(turn_length * u32::try_from(turn).expect("there are at most seven voters")).await;
     for _ in 0..ATTEMPTS {
         let leader_is_back = leader_contact.ago().is_some();
         if leader_is_back || raft.metrics().borrow_watched().vote != metrics.vote {

@@ -312,7 +312,8 @@ impl Consensus {
         let (raft, leader_contact) = (running.raft.clone(), running.leader_contact.clone());
         let inner = self.inner.clone();
         self.inner.tasks.spawn(async move {
-            election::replace(raft, &leader_contact, inner.settings.node, leader).await;
+            election::replace(raft, &leader_contact, inner.settings.timings, inner.settings.node, leader)
+                .await;
             inner.electing.store(false, Ordering::Release);
         });
         true
