@@ -5,9 +5,13 @@ const EDITS_PER_THREE_LETTERS: usize = 1;
 
 /// The word of `known` that is closest to `word`. `None` if none is close enough.
 pub fn nearest<'k>(word: &str, known: impl Iterator<Item = &'k str>) -> Option<&'k str> {
+    let most_edits = |k: &str| EDITS_PER_THREE_LETTERS * k.len().max(word.len()).div_ceil(3);
+    let letters = word.chars().count();
     known
+        // Each further letter is an edit, so a long text needs no comparison.
+        .filter(|k| k.chars().count().abs_diff(letters) <= most_edits(k))
         .map(|k| (distance(word, k), k))
-        .filter(|(d, k)| *d <= EDITS_PER_THREE_LETTERS * k.len().max(word.len()).div_ceil(3))
+        .filter(|(d, k)| *d <= most_edits(k))
         .min_by_key(|(d, _)| *d)
         .map(|(_, k)| k)
 }
