@@ -29,6 +29,10 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 const TICK: u64 = 10;
+/// After nothing has happened for this long, `run` skips ticks.
+const IDLE_AFTER: u64 = 1_000;
+/// It skips at most this part of the idle time so far, and of the time that is left to run.
+const SKIPPED_PART: u64 = 12;
 /// From proposal to commit.
 const COMMIT: u64 = 30;
 pub const WALL: u64 = 1_700_000_000_000;
@@ -39,6 +43,9 @@ pub(crate) struct Play {
     pub now: u64,
     /// Milliseconds between two steps of the machines.
     pub tick: u64,
+    /// Whether the leader evaluates at each tick even while nothing happens. That makes the times after long waits
+    /// exact, and the test slow.
+    pub never_idle: bool,
     pub ledger: Ledger,
     pub live: LiveView,
     pub leadership: Leadership,
@@ -120,6 +127,7 @@ impl Play {
         let mut play = Self {
             now,
             tick: TICK,
+            never_idle: false,
             ledger: Ledger::default(),
             live: LiveView::default(),
             leadership: Leadership::new(NodeId(1), LAN, Instant::from_millis(now)),
@@ -327,10 +335,21 @@ impl Play {
         });
     }
 
+    /// Lets time pass. Long waits are evaluated in growing steps, and finely again towards the end. So what is due
+    /// within `ms` happens, but after a wait it may happen a few percent late, unless `never_idle` is set.
     pub fn run(&mut self, ms: u64) {
         let end = self.now + ms;
+        let (mut happened_at, mut evaluated_at) = (self.now, self.now);
         while self.now < end {
             self.now += self.tick;
+            if self.never_idle || self.queue.iter().any(|(at, _)| *at <= self.now) {
+                happened_at = self.now;
+            }
+            let idle_for = (self.now - happened_at).saturating_sub(IDLE_AFTER);
+            if self.now - evaluated_at < idle_for.min(end.saturating_sub(self.now)) / SKIPPED_PART {
+                continue;
+            }
+            evaluated_at = self.now;
             let (due, later): (Vec<_>, Vec<_>) =
                 core::mem::take(&mut self.queue).into_iter().partition(|(at, _)| *at <= self.now);
             self.queue = later;
@@ -339,7 +358,6 @@ impl Play {
             }
             self.stop_instances();
             self.save_data();
-            // The leader evaluates at each tick, so that times in tests are exact.
             self.step(Event::Changed);
         }
     }

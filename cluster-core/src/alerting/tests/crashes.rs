@@ -56,6 +56,7 @@ fn run_scenario(play: &mut Play, dice: &mut Dice) -> usize {
 }
 
 #[test]
+#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
 fn leader_crashes_lose_no_alert_and_repeat_few() {
     let mut repeated = 0;
     for seed in 0..SEEDS {

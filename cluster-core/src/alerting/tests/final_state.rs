@@ -75,6 +75,7 @@ fn heard(play: &Play, channel: &str, key: &str) -> Vec<(Phase, bool)> {
 }
 
 #[test]
+#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
 fn the_last_message_about_an_alert_has_its_true_state() {
     let mut told = 0;
     for seed in 0..SEEDS {

@@ -145,6 +145,7 @@ impl Model<'_> {
 
 proptest! {
     #[test]
+    #[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
     fn the_counts_agree_with_a_naive_model(
         before in prop::collection::vec(received(), 0..60),
         dead in prop::collection::btree_set(6u64..=MEMBERS, 0..6),

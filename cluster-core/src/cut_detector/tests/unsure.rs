@@ -254,6 +254,7 @@ fn a_late_copy_of_an_older_report_does_not_replace_the_newer_one() {
 /// 1 % of 1,000 nodes loses 80 % of its packets, so the reports by and about these nodes change at random. Only these
 /// nodes may be declared dead.
 #[test]
+#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
 fn lossy_nodes_cause_no_death_of_others() {
     let mut bench = Bench::of(1_000);
     play(&mut bench, "0 answering\n0 lead");

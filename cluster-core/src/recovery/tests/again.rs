@@ -13,10 +13,12 @@ fn placed_at(play: &Play, what: &str) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
 fn an_abandoned_slot_is_retried_after_growing_pauses_with_one_alert() {
     for nodes in [1, 3] {
         let mut play = Play::new(&[""; 3][..nodes]);
         play.tick = 100;
+        play.never_idle = true;
         play.broken.insert("counter".to_owned());
         play.apply(vec![singleton("counter")]);
         play.run(3_600_000);

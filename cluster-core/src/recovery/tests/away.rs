@@ -79,6 +79,7 @@ fn a_database_goes_on_after_a_cut_and_is_down_only_until_then() {
 #[test]
 fn an_accepted_loss_still_waits_for_the_long_lease() {
     let (mut play, host) = database(with_data());
+    play.never_idle = true;
     let lost_at = play.now;
     play.lose(&[&host]);
     play.commit(Body::LossAccepted(LossScope::Workload("db".to_owned(), None)));
@@ -99,6 +100,7 @@ fn a_changed_file_doesnt_shorten_the_lease_of_what_runs() {
 }
 
 #[test]
+#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
 fn a_host_whose_keeper_renews_keeps_its_database_until_it_falls_silent() {
     let (mut play, host) = database(moves_after(MINUTE));
     let before = placement(&play, "db", 0);
