@@ -1,7 +1,7 @@
 //! Runs what takes arbitrary bytes (`holdfast_tests::fuzz`) on examples, and on inputs that are made from these by
 //! seeds. A failure prints its seed and its input.
 //!
-//! `FUZZ_SEEDS=0..100000 cargo test -p holdfast-tests --test fuzz NAME` runs more seeds, or a single one again.
+//! `FUZZ_SEEDS=0..100000 cargo test --workspace --test fuzz NAME` runs more seeds, or a single one again.
 
 use holdfast_tests::fuzz::{TARGETS, Target, mutate};
 use libtest_mimic::{Arguments, Failed, Trial};

@@ -16,8 +16,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How many scenarios run at a time, unless `--test-threads` says otherwise. They mostly wait.
-const SIDE_BY_SIDE: usize = 4;
+/// How many scenarios run at a time, unless `--test-threads` says otherwise. Five agents without optimisation and the
+/// client that watches them take almost half a core, and agents that are starved elect leaders instead of recovering.
+const SIDE_BY_SIDE: usize = 3;
 /// These measure speed or costs, and check no safety promise. Their tests are named `slow::NAME`, which `.ci/run` skips.
 const ALONE: [&str; 5] = ["causes", "detect", "idle", "many", "versus-serf"];
 
@@ -49,7 +50,9 @@ fn main() -> ExitCode {
     wait::spare_the_cpu();
 
     let mut scenarios: Vec<_> = scenario::ALL.iter().filter(|scenario| scenario.short > 0).collect();
-    // Those that run alone come last, so that none of the others waits for them.
+    // Those that run alone come last, so that none of the others waits for them. Of the others, those that need another
+    // program are the longest and the busiest. They are spread over the run, so that they seldom meet.
+    scenarios = spread(scenarios);
     scenarios.sort_by_key(|scenario| ALONE.contains(&scenario.name));
     let trials = scenarios.into_iter().map(|scenario| trial(&arguments, scenario, options.clone())).collect();
     let conclusion = libtest_mimic::run(&arguments, trials);
@@ -64,6 +67,20 @@ fn main() -> ExitCode {
         );
     }
     conclusion.exit_code()
+}
+
+/// Puts a scenario that needs another program before each two that don't.
+fn spread(scenarios: Vec<&'static Scenario>) -> Vec<&'static Scenario> {
+    let (busy, others): (Vec<_>, Vec<_>) =
+        scenarios.into_iter().partition(|scenario| scenario.peer.is_some());
+    let mut others = others.into_iter();
+    let mut order = Vec::new();
+    for scenario in busy {
+        order.push(scenario);
+        order.extend(others.by_ref().take(2));
+    }
+    order.extend(others);
+    order
 }
 
 fn trial(arguments: &Arguments, scenario: &'static Scenario, options: ScenarioOptions) -> Trial {

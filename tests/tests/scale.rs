@@ -84,12 +84,6 @@ fn random_scenarios_have_no_violation() {
     assert_random_scenarios_have_no_violation(1..5);
 }
 
-#[test]
-#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
-fn more_random_scenarios_have_no_violation() {
-    assert_random_scenarios_have_no_violation(5..31);
-}
-
 fn assert_random_scenarios_have_no_violation(seeds: core::ops::Range<u64>) {
     for seed in seeds {
         let outcome = run(&scenario::random(seed, Break::Nothing));
@@ -108,9 +102,15 @@ fn an_outage_is_two_messages_despite_elections() {
     }
 }
 
-/// Tests the checkers of the simulator, not the product.
+/// More seeds, and a test of the simulator's checkers.
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn more_random_scenarios_have_no_violation() {
+        assert_random_scenarios_have_no_violation(5..31);
+    }
 
     #[test]
     #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]

@@ -50,12 +50,6 @@ fn twenty_seeds_keep_every_promise() {
 }
 
 #[test]
-#[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
-fn eighty_more_seeds_keep_every_promise() {
-    assert_promises_kept(21..101);
-}
-
-#[test]
 fn the_same_seed_gives_the_same_trace() {
     let (once, again) = (run(42, &short()), run(42, &short()));
     assert_eq!((once.hash, once.stats), (again.hash, again.stats));
@@ -63,9 +57,15 @@ fn the_same_seed_gives_the_same_trace() {
     assert!(once.stats.starts > 0 && once.stats.revocations > 0, "{:?}", once.stats);
 }
 
-/// These test the checkers of the simulator, not the product.
+/// More seeds, and tests of the simulator's checkers.
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn eighty_more_seeds_keep_every_promise() {
+        assert_promises_kept(21..101);
+    }
 
     fn assert_found(name: &str, promise: &str) {
         assert_found_in(1..300, name, promise);

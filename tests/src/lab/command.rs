@@ -10,7 +10,7 @@ use std::{
     },
     path::Path,
     process::{Child, Command, Stdio},
-    sync::mpsc,
+    sync::{LazyLock, mpsc},
     time::Duration,
 };
 
@@ -35,6 +35,36 @@ pub fn enter(command: &mut Command, namespace: &Path) -> Result<(), LabError> {
         });
     }
     Ok(())
+}
+
+/// Starts a program in a session of its own, as a service manager does. It is killed when this process ends.
+///
+/// The kernel may share CPU time between sessions first (autogroups). Agents in one session would together get no more
+/// than a single busy workload, which has its own.
+pub fn spawn_in_own_session(mut command: Command) -> std::io::Result<Child> {
+    type Request = (Command, mpsc::Sender<std::io::Result<Child>>);
+    // The kernel sends the signal when the parent's thread ends, so the parent is a thread that never does.
+    static PARENT: LazyLock<mpsc::Sender<Request>> = LazyLock::new(|| {
+        let (sender, requests) = mpsc::channel::<Request>();
+        std::thread::spawn(move || {
+            for (mut command, answer) in requests {
+                drop(answer.send(command.spawn()));
+            }
+        });
+        sender
+    });
+    // SAFETY: between fork and exec only setsid and prctl are called, which are async-signal-safe.
+    unsafe {
+        command.pre_exec(|| {
+            if libc::setsid() < 0 || libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) < 0 {
+                return Err(std::io::Error::last_os_error());
+            }
+            Ok(())
+        });
+    }
+    let (answer, answered) = mpsc::channel();
+    PARENT.send((command, answer)).expect("the parent thread never ends");
+    answered.recv().expect("the parent thread answers each request")
 }
 
 /// Moves the calling thread, and what it starts from now on, into a network namespace.

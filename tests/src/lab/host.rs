@@ -213,7 +213,8 @@ impl Host {
         if let Some(namespace) = namespace {
             command::enter(&mut command, namespace)?;
         }
-        self.agent = Some(command.spawn().map_err(LabError::io(format!("start {binary:?}")))?);
+        let agent = command::spawn_in_own_session(command);
+        self.agent = Some(agent.map_err(LabError::io(format!("start {binary:?}")))?);
         Ok(())
     }
 

@@ -109,6 +109,10 @@ impl Lab {
             // Otherwise the other hosts would soon vote, too.
             let founders = (expect - 1) / 2 * 2 + 1;
             self.ask(0, &["raft", "voters", &founders.to_string()])?;
+            // After a slow start they may have votes already.
+            self.until(0, "only the founders to vote", FOUNDED_WITHIN, |status| {
+                status.consistent && status.nodes.iter().filter(|node| node.voter).count() == founders
+            })?;
         }
         Ok(())
     }

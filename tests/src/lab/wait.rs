@@ -8,9 +8,9 @@ use std::{
 
 /// The shortest and the longest pause between two checks of a condition.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(15);
-const LONGEST_PAUSE: Duration = Duration::from_millis(300);
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// How many times longer than a check the pause after it is, if the CPU is spared.
-const PAUSE_PER_CHECK: u32 = 4;
+const PAUSE_PER_CHECK: u32 = 5;
 
 static SPARES_THE_CPU: AtomicBool = AtomicBool::new(false);
 

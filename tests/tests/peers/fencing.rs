@@ -17,6 +17,8 @@ pub fn asks_a_fence_agent() -> Result<(), Failed> {
     let test = || {
         let mut test = Command::new(lab.binary());
         test.args(["fencing", "test", "--json", "--config"]).arg(&config);
+        // No agent runs there. One at the default address would be asked for its nodes.
+        test.args(["--addr", &lab.hosts[0].address]);
         command::output(test, None, LIMIT)
     };
     for (content, code, expected) in [

@@ -193,6 +193,9 @@ fn host_suite() -> Result<String, String> {
 
 /// Installs the release of the host, because this program needs the libraries that it was built with.
 fn make_root(dir: &Path) -> Result<PathBuf, String> {
+    // Another test program may need it at the same time.
+    let lock = fs::File::create(dir.join("systemd-root.lock")).and_then(|file| file.lock().map(|()| file));
+    let _lock = lock.map_err(|e| format!("can't lock the machine's root directory: {e}"))?;
     let root = dir.join("systemd-root");
     if root.exists() {
         return Ok(root);

@@ -91,7 +91,8 @@ impl Client {
         times.windows(2).map(|pair| pair[1] - pair[0]).max()
     }
 
-    /// How many transactions have failed at this server since then for a client that retries once.
+    /// How many transactions have failed at this server since then for a client that retries once. A second attempt
+    /// that only got no answer in time doesn't count: that is a pause, which `longest_pause` measures.
     #[must_use]
     pub fn failed_twice(&self, since: Instant, at: SocketAddr) -> usize {
         let failed = self.shared.failed_twice.lock().expect("no holder panics");
@@ -146,7 +147,7 @@ impl Shared {
         while !self.has_ended.load(Ordering::Relaxed) {
             if self.write(server, &mut connection).is_none()
                 && server == service()
-                && self.retry(server, &mut connection).is_none()
+                && self.retry_is_refused(server, &mut connection)
             {
                 self.failed_twice.lock().expect("no holder panics").push((server, Instant::now()));
             }
@@ -154,10 +155,12 @@ impl Shared {
         }
     }
 
-    fn retry(&self, server: SocketAddr, kept: &mut Option<Connection>) -> Option<()> {
+    fn retry_is_refused(&self, server: SocketAddr, kept: &mut Option<Connection>) -> bool {
         let connect = || Connection::open(server, ANSWERS_WITHIN).map_err(|error| error.to_string());
-        *kept = Some(wait_until("a connection", RECONNECTS_WITHIN, connect).ok()?);
-        self.write(server, kept)
+        let Ok(connection) = wait_until("a connection", RECONNECTS_WITHIN, connect) else { return false };
+        *kept = Some(connection);
+        let began = Instant::now();
+        self.write(server, kept).is_none() && began.elapsed() < ANSWERS_WITHIN
     }
 
     fn write(&self, server: SocketAddr, kept: &mut Option<Connection>) -> Option<()> {
