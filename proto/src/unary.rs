@@ -1,7 +1,7 @@
 //! Carries the requests and answers of methods without streams as encoded bytes.
 //!
 //! tonic's clients and servers are generic over the messages, so the program would contain them once for each method.
-//! The generated code calls these functions around one copy, which works on bytes (`tests/generated.rs`).
+//! The generated code calls these functions around one copy, which works on bytes (`generator/`).
 
 use prost::{
     Message,
