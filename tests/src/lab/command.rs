@@ -37,10 +37,23 @@ pub fn enter(command: &mut Command, namespace: &Path) -> Result<(), LabError> {
     Ok(())
 }
 
-/// Starts a program in a session of its own, as a service manager does. It is killed when this process ends.
+/// Gives a program a session of its own, as a service manager does. It is killed when the thread that starts it ends.
 ///
-/// The kernel may share CPU time between sessions first (autogroups). Agents in one session would together get no more
+/// The kernel may share CPU time between sessions first (autogroups). Servers in one session would together get no more
 /// than a single busy workload, which has its own.
+pub fn give_own_session(command: &mut Command) {
+    // SAFETY: between fork and exec only setsid and prctl are called, which are async-signal-safe.
+    unsafe {
+        command.pre_exec(|| {
+            if libc::setsid() < 0 || libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) < 0 {
+                return Err(std::io::Error::last_os_error());
+            }
+            Ok(())
+        });
+    }
+}
+
+/// Starts a program in a session of its own. It is killed when this process ends.
 pub fn spawn_in_own_session(mut command: Command) -> std::io::Result<Child> {
     type Request = (Command, mpsc::Sender<std::io::Result<Child>>);
     // The kernel sends the signal when the parent's thread ends, so the parent is a thread that never does.
@@ -53,15 +66,7 @@ pub fn spawn_in_own_session(mut command: Command) -> std::io::Result<Child> {
         });
         sender
     });
-    // SAFETY: between fork and exec only setsid and prctl are called, which are async-signal-safe.
-    unsafe {
-        command.pre_exec(|| {
-            if libc::setsid() < 0 || libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) < 0 {
-                return Err(std::io::Error::last_os_error());
-            }
-            Ok(())
-        });
-    }
+    give_own_session(&mut command);
     let (answer, answered) = mpsc::channel();
     PARENT.send((command, answer)).expect("the parent thread never ends");
     answered.recv().expect("the parent thread answers each request")

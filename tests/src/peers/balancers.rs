@@ -2,7 +2,7 @@
 //! name are replaced in them.
 
 use super::{daemon::Daemon, installed};
-use crate::lab::{LabError, network};
+use crate::lab::{LabError, command::give_own_session, network};
 use std::{
     path::{Path, PathBuf},
     process::Command,
@@ -47,7 +47,7 @@ impl Balancer {
             .filter(|path| self.program != "nginx" || nginx_version(path).as_slice() >= NGINX_FROM.as_slice())
     }
 
-    /// Starts it in the network of the calling thread, for the first three hosts of a lab.
+    /// Starts it in the network of the calling thread, for the first three hosts of a lab. It ends with that thread.
     pub fn start(&self, directory: &Path) -> Result<Daemon, LabError> {
         let program = self.path().ok_or_else(|| LabError::Failed(format!("no {} here", self.program)))?;
         let mut file = self.copy(self.file, directory)?;
@@ -59,6 +59,8 @@ impl Balancer {
         let mut command = Command::new(program);
         command.args(self.arguments).arg(file).env_clear().env("HOME", directory);
         command.env("PATH", std::env::var_os("PATH").unwrap_or_default());
+        // A balancer without CPU time notices a change later than `drain_wait` allows for.
+        give_own_session(&mut command);
         Daemon::start(command, directory)
     }
 
