@@ -122,17 +122,24 @@ impl Ledger {
 
     /// Retries the unrecoverable instances of a workload, because an operator changed its specification or asks for a
     /// start. The number of moves starts at zero. The failure stays the same, and ends when the instance runs.
+    ///
+    /// From feature level 4 on, the moves are also forgotten while a try is under way. If that try fails for the old
+    /// cause, the corrected workload would otherwise wait for the whole pause that the earlier tries have built up.
     pub(super) fn retry_unrecoverable(&mut self, name: &str) {
         let slots = self.workloads.get(name).into_iter().flat_map(|workload| &workload.slots);
-        let is_unrecoverable =
-            |id: FailureId| self.failures.get(&id).is_some_and(|f| f.state == FailureState::Unrecoverable);
-        let unrecoverable: Vec<(u32, FailureId)> = slots
+        let failed: Vec<(u32, FailureId)> = slots
             .filter(|(_, slot)| !slot.run.has_failed)
-            .filter_map(|(index, slot)| Some((*index, slot.failure.filter(|id| is_unrecoverable(*id))?)))
+            .filter_map(|(index, slot)| Some((*index, slot.failure?)))
             .collect();
-        for (index, failure) in unrecoverable {
-            self.failures.get_mut(&failure).into_iter().for_each(|f| f.state = FailureState::Open);
-            if let Some(slot) = self.slot_mut(name, index) {
+        for (index, id) in failed {
+            let is_unrecoverable =
+                self.failures.get(&id).is_some_and(|failure| failure.state == FailureState::Unrecoverable);
+            if is_unrecoverable && let Some(failure) = self.failures.get_mut(&id) {
+                failure.state = FailureState::Open;
+            }
+            if (is_unrecoverable || self.has_level(4))
+                && let Some(slot) = self.slot_mut(name, index)
+            {
                 slot.forget_moves();
             }
         }

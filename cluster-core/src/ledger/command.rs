@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 ///
 /// A level is a set of rules for [`Ledger::apply`](super::Ledger::apply). Level 1 is that of the first release. See
 /// `ledger/level.rs` for when a level comes into force, and docs/adr/0012-feature-levels.md for how to add one.
-pub const FEATURE_LEVEL: u16 = 3;
+pub const FEATURE_LEVEL: u16 = 4;
 
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -71,6 +71,38 @@ fn a_short_outage_of_a_dependency_costs_seconds() {
 }
 
 #[test]
+fn a_correction_during_a_try_does_not_wait_for_the_pause_of_earlier_tries() {
+    let corrections: [fn(&mut Play); 2] = [
+        |play| {
+            let mut corrected = singleton("counter");
+            corrected.exec.command.push("corrected".to_owned());
+            play.apply(vec![corrected]);
+        },
+        |play| drop(play.commit(Body::WorkloadStarted { name: "counter".to_owned() })),
+    ];
+    for correct in corrections {
+        // The try fails after 40 ms, and the leader gives it up some 40 ms later.
+        for into_the_try_ms in (0..100).step_by(10) {
+            let mut play = Play::new(&[""]);
+            play.broken.insert("counter".to_owned());
+            play.apply(vec![singleton("counter")]);
+            play.run(30_000);
+            while placed_at(&play, "counter/0").len() < 7 {
+                play.run(10);
+            }
+            play.run(into_the_try_ms);
+            play.broken.clear();
+            correct(&mut play);
+
+            play.run(6_000);
+            assert_eq!(play.where_is("counter", 0), "n1", "{into_the_try_ms} ms: {:?}", play.trace);
+            play.run(11_000);
+            assert_eq!(play.failure("counter/0").1.state, FailureState::Recovered, "{into_the_try_ms} ms");
+        }
+    }
+}
+
+#[test]
 fn a_new_leader_continues_the_pause() {
     let mut play = Play::new(&[""]);
     play.broken.insert("counter".to_owned());
