@@ -217,9 +217,13 @@ impl Lab {
         process::in_namespace(&namespace).into_iter().filter(has_text).collect()
     }
 
+    /// The main process of the server. Each child has the same command line until it sets its title, and may have a
+    /// lower id, as ids wrap around.
     #[must_use]
     pub fn postmaster(&self, host: usize) -> Option<i32> {
-        self.processes(host, "postgres\0-D\0").into_iter().min()
+        let found = self.processes(host, "postgres\0-D\0");
+        let is_main = |pid: &i32| process::parent(*pid).is_some_and(|parent| !found.contains(&parent));
+        found.iter().copied().find(is_main)
     }
 }
 

@@ -106,7 +106,10 @@ fn planned_switch(lab: &mut Lab, client: &Client, roles: Roles, run: &mut Run) -
     note_pause(client, began, run)?;
     let failed = client.failed_twice(began, service());
     run.check(failed == 0, || format!("{failed} transactions have failed for a client that retries once"));
-    run.check(lab.postmaster(roles.confirming) == before, || "the new primary was restarted".to_owned());
+    let after = lab.postmaster(roles.confirming);
+    run.check(before.is_some() && after == before, || {
+        format!("the new primary was restarted: its process was {before:?}, and is {after:?}")
+    });
     Ok(())
 }
 
@@ -155,6 +158,9 @@ fn outage(lab: &mut Lab, client: &Client, roles: Roles, run: &mut Run, seconds: 
     run.check(now.generation == roles.generation, || {
         format!("a server was promoted: {roles:?}, then {now:?}")
     });
-    run.check(postmasters(lab) == before, || "a server was restarted".to_owned());
+    let after = postmasters(lab);
+    run.check(after == before, || {
+        format!("a server was restarted: the processes {before:?} became {after:?}")
+    });
     Ok(())
 }
