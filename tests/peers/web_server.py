@@ -37,8 +37,10 @@ class Server(socketserver.ThreadingTCPServer):
     allow_reuse_address = True
     request_queue_size = 128
 
-    def handle_error(self, *_):
-        """Checks of the port reset their connections."""
+    def handle_error(self, request, client_address):
+        # Checks of the port reset their connections.
+        if not isinstance(sys.exc_info()[1], ConnectionError):
+            super().handle_error(request, client_address)
 
 
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
