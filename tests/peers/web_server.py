@@ -37,6 +37,11 @@ class Server(socketserver.ThreadingTCPServer):
     allow_reuse_address = True
     request_queue_size = 128
 
+    def shutdown_request(self, request):
+        """Closes late, as a busy server does. A balancer that uses the connection again loses that request."""
+        time.sleep(0.1)
+        super().shutdown_request(request)
+
     def handle_error(self, request, client_address):
         # Checks of the port reset their connections.
         if not isinstance(sys.exc_info()[1], ConnectionError):
