@@ -10,7 +10,11 @@ use crate::lab::{
     stamp::Stamps,
     wait::{stays_true, wait_until},
 };
-use std::time::{Duration, Instant};
+use std::{
+    fs,
+    path::Path,
+    time::{Duration, Instant},
+};
 
 const HOSTS: usize = 3;
 const NAME: &str = "box";
@@ -18,6 +22,7 @@ const NAME: &str = "box";
 const WATCHED: Duration = Duration::from_secs(3);
 /// A start takes less, so that the engine is stopped in its midst.
 const START_MS: u64 = 250;
+const SEVERAL_STAMPS: Duration = Duration::from_millis(200);
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     in_empty_lab(of(HOSTS), |lab| {
@@ -87,6 +92,14 @@ fn moved(lab: &mut Lab) -> Result<Run, LabError> {
     finish(lab, run)
 }
 
+/// The guards without their reapers, which have the same command line. One of the two must run to end a container.
+fn guards(namespace: &Path) -> Vec<i32> {
+    let is_reaper = |pid: &i32| {
+        fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.trim_end() == "holdfast-reaper")
+    };
+    process::running(namespace, "guard").into_iter().filter(|pid| !is_reaper(pid)).collect()
+}
+
 fn cut_off(lab: &mut Lab, engines: &[Engine], fault: &str) -> Result<Run, LabError> {
     let (host, _) = running(lab, 0)?;
     let namespace = lab.net().namespace(host);
@@ -95,7 +108,7 @@ fn cut_off(lab: &mut Lab, engines: &[Engine], fault: &str) -> Result<Run, LabErr
             engines[host].signal(libc::SIGSTOP);
             Vec::new()
         }
-        "the guard stopped" => process::running(&namespace, "guard"),
+        "the guard stopped" => guards(&namespace),
         _ => {
             lab.ask(host, &["workload", "restart", NAME])?;
             std::thread::sleep(Duration::from_millis(random::in_range(0..START_MS)));
@@ -113,6 +126,13 @@ fn cut_off(lab: &mut Lab, engines: &[Engine], fault: &str) -> Result<Run, LabErr
     })?;
     let mut run = Run::new(fault);
     run.took("runs elsewhere", Some(began.elapsed()));
+    // What was stopped goes on only now. Otherwise it could end the old container just before the new one writes.
+    let (_, successor) = running(lab, asked)?;
+    wait_until("the first stamp of the new container", SETTLES, || {
+        let newest = Stamps::read(&lab.stamps(NAME)).map_err(|error| error.to_string())?.newest();
+        newest.filter(|(generation, _)| *generation == successor).ok_or_else(|| format!("{newest:?}"))
+    })?;
+    std::thread::sleep(SEVERAL_STAMPS);
     engines[host].signal(libc::SIGCONT);
     stopped.iter().for_each(|pid| process::signal(*pid, libc::SIGCONT));
     let none_left = || {
@@ -123,6 +143,7 @@ fn cut_off(lab: &mut Lab, engines: &[Engine], fault: &str) -> Result<Run, LabErr
     wait_until("the engine to list no container", SETTLES, none_left)
         .and_then(|()| stays_true("no container on the lost host", WATCHED, none_left))
         .unwrap_or_else(|error| run.problems.push(error.to_string()));
+    run.took("gap", Stamps::read(&lab.stamps(NAME))?.last_gap());
     lab.net().heal()?;
     lab.wait_until_back(asked, &name, SETTLES)?;
     lab.until_healthy(SETTLES)?;
