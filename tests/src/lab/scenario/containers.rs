@@ -1,7 +1,7 @@
 //! A container under the lease: it is adopted by a new agent, moves, and is dead at the lease's end, also if the engine
 //! or the guard doesn't run at that moment, or a start is still queued in the engine. Never two run at once.
 
-use super::{SETTLES, check_at_most_once, in_empty_lab, of};
+use super::{SETTLES, check_at_most_once, gap, in_empty_lab, of};
 use crate::lab::{
     Lab, LabError,
     engine::{Engine, IMAGE},
@@ -22,6 +22,7 @@ const NAME: &str = "box";
 const WATCHED: Duration = Duration::from_secs(3);
 /// A start takes less, so that the engine is stopped in its midst.
 const START_MS: u64 = 250;
+/// Long enough for an old container that still runs to write several stamps.
 const SEVERAL_STAMPS: Duration = Duration::from_millis(200);
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
@@ -126,7 +127,8 @@ fn cut_off(lab: &mut Lab, engines: &[Engine], fault: &str) -> Result<Run, LabErr
     })?;
     let mut run = Run::new(fault);
     run.took("runs elsewhere", Some(began.elapsed()));
-    // What was stopped goes on only now. Otherwise it could end the old container just before the new one writes.
+    // Send SIGCONT only after the new container has written stamps. A guard or engine that resumed earlier could kill
+    // an old container that has outlived its lease, and so hide the overlap.
     let (_, successor) = running(lab, asked)?;
     wait_until("the first stamp of the new container", SETTLES, || {
         let newest = Stamps::read(&lab.stamps(NAME)).map_err(|error| error.to_string())?.newest();
@@ -143,7 +145,7 @@ fn cut_off(lab: &mut Lab, engines: &[Engine], fault: &str) -> Result<Run, LabErr
     wait_until("the engine to list no container", SETTLES, none_left)
         .and_then(|()| stays_true("no container on the lost host", WATCHED, none_left))
         .unwrap_or_else(|error| run.problems.push(error.to_string()));
-    run.took("gap", Stamps::read(&lab.stamps(NAME))?.last_gap());
+    run.took("gap", gap(lab, &[&NAME.to_owned()])?);
     lab.net().heal()?;
     lab.wait_until_back(asked, &name, SETTLES)?;
     lab.until_healthy(SETTLES)?;

@@ -4,7 +4,7 @@
 use super::{SETTLES, check_at_most_once, gap, in_lab, keeper::keeper_of, of, start_stampers};
 use crate::lab::{
     Lab, LabError,
-    process::{is_alive, signal},
+    process::{is_alive, parent, signal},
     report::{Report, Run},
     wait::wait_until,
 };
@@ -28,10 +28,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
 }
 
 fn parent_of(pid: i32) -> Result<i32, LabError> {
-    let status =
-        std::fs::read_to_string(format!("/proc/{pid}/status")).map_err(LabError::io("read a process"))?;
-    let parent = status.lines().find_map(|line| line.strip_prefix("PPid:")?.trim().parse().ok());
-    parent.ok_or_else(|| LabError::Failed(format!("process {pid} has no parent")))
+    parent(pid).ok_or_else(|| LabError::Failed(format!("process {pid} is gone")))
 }
 
 /// `set`: one bit for each of `PROCESSES`.
