@@ -147,8 +147,7 @@ async fn service_dies_before_the_deadline(stopped: Stopped) -> bool {
     let is_in_time = expiry.came_after(&[last]);
     assert!(engine.runs_nothing());
 
-    rig.supervisor.adopt().await.unwrap();
-    let outcome = rig.proven_end().await;
+    let outcome = rig.adopt_until_proven_end().await;
     assert!(matches!(outcome, Outcome::Ran { exit: Exit::Signal(9), .. }), "{outcome:?}");
     assert_eq!(alive(&spec), [0; 0]);
     match stopped {
@@ -196,8 +195,7 @@ async fn the_reaper_ends_an_engines_service_when_its_guard_dies() {
     let mut rig = rig.next_agent();
     signal(state.guard.unwrap().pid, Signal::KILL);
     until("the service's end", || engine.runs_nothing()).await;
-    rig.supervisor.adopt().await.unwrap();
-    assert_eq!(rig.proven_end().await, killed(Cause::GuardLost).0);
+    assert_eq!(rig.adopt_until_proven_end().await, killed(Cause::GuardLost).0);
     engine.refuses_a_start().await;
 }
 

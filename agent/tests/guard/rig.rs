@@ -277,6 +277,17 @@ impl Rig {
         }
     }
 
+    /// Adopts an instance that is ending, and waits for its confirmed end. Its start is reported first if its guard
+    /// hasn't recorded the end yet.
+    pub async fn adopt_until_proven_end(&mut self) -> Outcome {
+        assert_eq!(self.supervisor.adopt().await.unwrap().len(), 1);
+        loop {
+            if let GuardEvent::Ended { outcome, confirmed: true, .. } = self.event().await {
+                return outcome;
+            }
+        }
+    }
+
     /// Starts an instance and waits until it runs. Returns its host pid and the pid of its guard.
     pub async fn run(&mut self, spec: &GuardSpec) -> (u32, u32) {
         self.supervisor.start(spec.clone()).unwrap();
