@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 pub const COMMAND: &str = "database-server";
@@ -17,6 +18,9 @@ pub const DROP_COMMAND: &str = "database-drop-copy";
 pub const DOWNLOAD: &str = "download";
 /// Has the `Settings`, as JSON.
 pub const VARIABLE: &str = "HOLDFAST_DATABASE";
+/// After a switch the old primary starts only once it is told to follow, or after this time. Until then clients of its
+/// address would reach a standby, and it would take processor time from the promotion.
+pub const STAYS_DOWN: Duration = Duration::from_secs(2);
 
 /// What stays the same while the process runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@
 
 use crate::{
     engine::{Engine, Fallible, Following, Progress, Transfer},
-    protocol::Message,
+    protocol::{Message, STAYS_DOWN},
     say,
 };
 use cluster_core::{
@@ -18,9 +18,6 @@ use std::time::{Duration, Instant};
 
 /// The pause after a transfer that has failed.
 const TRANSFER_AGAIN: Duration = Duration::from_secs(10);
-/// After a switch the server starts only once it can follow, or after this time. Until then clients of its address would
-/// reach a standby, and it would take processor time from the promotion.
-const STAYS_DOWN: Duration = Duration::from_secs(2);
 /// Each report is an entry of the ledger.
 const PERCENT_STEP: u32 = 5;
 

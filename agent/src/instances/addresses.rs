@@ -58,8 +58,8 @@ impl WantedAddress {
         workload.spec.addresses.iter().map(wanted).collect()
     }
 
-    /// A former primary keeps an address until the next one has it. Meanwhile clients are refused, and try again at once.
-    /// Without any answer they would wait for a second.
+    /// A former primary keeps an address until the next one has it, or until it may start as a standby. Meanwhile
+    /// clients are refused, and try again at once. Without any answer they would wait for a second.
     fn left_by(database: &Database<'_>, me: NodeId) -> Vec<Self> {
         let Some((server, node)) = database.server(me).zip(database.ledger.nodes.get(&me)) else {
             return Vec::new();
@@ -112,7 +112,7 @@ impl Instances {
         let is_confirmed = self.leaderless_since.is_none();
         let order = |WantedAddress { address, standing, predecessors, role }: &WantedAddress| {
             let (owner, generation, epoch) = role.unwrap_or((instance, live.generation, live.epoch));
-            if owner != instance {
+            if owner != instance || self.servers.has_left_addresses(instance) {
                 return None;
             }
             let is_probed = address.is_probed();

@@ -2,11 +2,12 @@
 
 use super::Instances;
 use cluster_core::{
-    database::Database,
+    database::{Database, duty::Duty},
     ids::InstanceId,
     ledger::{Ledger, Report, ServerReport, ServerState},
     time::{Instant, WallTime},
 };
+use holdfast_database::protocol::STAYS_DOWN;
 use holdfast_workload::{
     backups::Data,
     data::{self, Here},
@@ -18,6 +19,8 @@ use std::{collections::BTreeMap, time::Duration};
 /// A report that the ledger doesn't show by then is sent again.
 const REPORT_AGAIN: Duration = Duration::from_secs(1);
 const REVIEW_EVERY: Duration = Duration::from_millis(250);
+/// How long a primary that has stepped down keeps its addresses at most. They are gone before it starts by itself.
+const KEEPS_ADDRESSES: Duration = STAYS_DOWN.saturating_sub(Duration::from_millis(500));
 
 pub(super) struct Servers {
     links: Databases,
@@ -26,11 +29,27 @@ pub(super) struct Servers {
     pub snapshots: BTreeMap<InstanceId, (Data, Option<WallTime>)>,
     /// The newest report of each server, and when it was last sent.
     reports: BTreeMap<InstanceId, (ServerReport, Instant)>,
+    /// The servers that have stepped down, and haven't been the primary since.
+    former_primaries: BTreeMap<InstanceId, FormerPrimary>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FormerPrimary {
+    /// It may have its addresses, at which clients are refused.
+    Refuses { since: Instant },
+    /// It must not have them, as clients would reach a standby.
+    HasLeft,
 }
 
 impl Servers {
     pub const fn new(links: Databases) -> Self {
-        Self { links, reviewed_at: None, snapshots: BTreeMap::new(), reports: BTreeMap::new() }
+        Self {
+            links,
+            reviewed_at: None,
+            snapshots: BTreeMap::new(),
+            reports: BTreeMap::new(),
+            former_primaries: BTreeMap::new(),
+        }
     }
 
     /// Whether the server has said that it isn't the primary. The ledger learns that later.
@@ -38,6 +57,29 @@ impl Servers {
         self.reports
             .get(&instance)
             .is_some_and(|(report, _)| !matches!(report.state, ServerState::Leads { .. }))
+    }
+
+    /// Whether the server must do without the addresses that it had as the primary.
+    pub fn has_left_addresses(&self, instance: InstanceId) -> bool {
+        self.former_primaries.get(&instance) == Some(&FormerPrimary::HasLeft)
+    }
+
+    /// Whether the server has stepped down, and hasn't started again.
+    fn is_down(&self, instance: InstanceId) -> bool {
+        self.reports
+            .get(&instance)
+            .is_some_and(|(report, _)| matches!(report.state, ServerState::SteppedDown { .. }))
+    }
+
+    /// Returns whether a former primary has to leave its addresses now.
+    fn review_former_primaries(&mut self, now: Instant) -> bool {
+        let mut has_changed = false;
+        for former in self.former_primaries.values_mut() {
+            if matches!(former, FormerPrimary::Refuses { since } if now.since(*since) >= KEEPS_ADDRESSES) {
+                (*former, has_changed) = (FormerPrimary::HasLeft, true);
+            }
+        }
+        has_changed
     }
 }
 
@@ -56,6 +98,7 @@ impl Instances {
         let (me, mut unknown) = (self.identity.node, Vec::new());
         self.servers.links.retain(|instance| self.pids.contains_key(&instance));
         self.servers.reports.retain(|instance, _| self.pids.contains_key(instance));
+        self.servers.former_primaries.retain(|instance, _| self.pids.contains_key(instance));
         self.servers.snapshots.clear();
         for instance in self.pids.keys().filter(|_| Database::all(ledger).next().is_some()) {
             let Some(database) =
@@ -63,8 +106,15 @@ impl Instances {
             else {
                 continue;
             };
-            let (orders, store) =
+            let (mut orders, store) =
                 (database.orders(me, *instance), data::of_database(&database, Here::from(&self.identity)));
+            // Clients that come to an address on this host must not find a standby there.
+            if matches!(orders.duty, Duty::Follow(_))
+                && self.servers.is_down(*instance)
+                && self.holds_an_address_of(*instance)
+            {
+                orders.duty = Duty::Wait;
+            }
             let variables = || drivers::store_variables(&database.workload.spec);
             if let Some((settings, backup)) =
                 store.clone().zip(database.spec.backup.as_ref()).filter(|_| orders.writes_snapshots)
@@ -101,6 +151,18 @@ impl Instances {
         }
     }
 
+    /// Takes the addresses from former primaries whose successors are late. It needs neither a ledger nor a leader.
+    pub(super) fn release_former_primaries(&mut self, now: Instant) {
+        if self.servers.review_former_primaries(now) {
+            self.order_addresses();
+        }
+    }
+
+    fn holds_an_address_of(&self, instance: InstanceId) -> bool {
+        let statuses = self.of_instance.get(&instance).and_then(|key| self.addresses.statuses(&key.0));
+        statuses.is_some_and(|statuses| statuses.iter().any(|status| status.is_held))
+    }
+
     pub(super) fn is_database(&self, instance: InstanceId) -> bool {
         self.of_instance
             .get(&instance)
@@ -109,6 +171,16 @@ impl Instances {
     }
 
     pub fn server_news(&mut self, now: Instant, ServerNews { instance, report }: ServerNews) {
+        match report.state {
+            ServerState::SteppedDown { .. } => {
+                self.servers
+                    .former_primaries
+                    .entry(instance)
+                    .or_insert(FormerPrimary::Refuses { since: now });
+            }
+            ServerState::Leads { .. } => drop(self.servers.former_primaries.remove(&instance)),
+            _ => {}
+        }
         self.servers.reports.insert(instance, (report.clone(), now));
         // The ledger learns only later that the address is to leave this host.
         self.order_addresses();

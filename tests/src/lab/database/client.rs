@@ -1,10 +1,14 @@
 //! Inserts numbered rows, and notes which ones were confirmed. It tries every server all the time, from a place that
 //! reaches all of them, so it finds a second primary wherever that is.
 
-use super::{connection::Connection, service};
-use crate::lab::{LabError, command, wait::wait_until};
+use super::{
+    connection::{Answer, Connection},
+    service,
+};
+use crate::lab::{LabError, command, report::Run, wait::wait_until};
 use std::{
     collections::BTreeMap,
+    io,
     net::SocketAddr,
     path::Path,
     sync::{
@@ -38,8 +42,9 @@ struct Shared {
     next: AtomicU64,
     has_ended: AtomicBool,
     rows: Mutex<Vec<Row>>,
-    /// When transactions failed, and failed again on a connection that was made within `RECONNECTS_WITHIN`.
-    failed_twice: Mutex<Vec<(SocketAddr, Instant)>>,
+    /// When and why transactions at the database's address failed, and failed again on a connection that was made within
+    /// `RECONNECTS_WITHIN`.
+    failed_twice: Mutex<Vec<(Instant, String)>>,
 }
 
 pub struct Client {
@@ -91,12 +96,18 @@ impl Client {
         times.windows(2).map(|pair| pair[1] - pair[0]).max()
     }
 
-    /// How many transactions have failed at this server since then for a client that retries once. A second attempt
-    /// that only got no answer in time doesn't count: that is a pause, which `longest_pause` measures.
-    #[must_use]
-    pub fn failed_twice(&self, since: Instant, at: SocketAddr) -> usize {
+    /// Checks that no transaction has failed at the database's address since then for a client that retries once. A
+    /// second attempt that only got no answer in time doesn't count: that is a pause, which `longest_pause` measures.
+    pub fn check_one_retry_suffices(&self, since: Instant, run: &mut Run) {
         let failed = self.shared.failed_twice.lock().expect("no holder panics");
-        failed.iter().filter(|(server, time)| *server == at && *time > since).count()
+        let causes: Vec<String> = failed
+            .iter()
+            .filter(|(time, _)| *time > since)
+            .map(|(time, why)| format!("after {:.2?}: {why}", *time - since))
+            .collect();
+        run.check(causes.is_empty(), || {
+            format!("transactions have failed for a client that retries once: {}", causes.join("; "))
+        });
     }
 
     #[must_use]
@@ -145,49 +156,53 @@ impl Shared {
     fn write_to(&self, server: SocketAddr) {
         let mut connection = None;
         while !self.has_ended.load(Ordering::Relaxed) {
-            if self.write(server, &mut connection).is_none()
+            if let Err(first) = self.write(server, &mut connection)
                 && server == service()
-                && self.retry_is_refused(server, &mut connection)
+                && let Some(second) = self.refusal_of_retry(server, &mut connection)
             {
-                self.failed_twice.lock().expect("no holder panics").push((server, Instant::now()));
+                let why = format!("{first}, and then {second}");
+                self.failed_twice.lock().expect("no holder panics").push((Instant::now(), why));
             }
             thread::sleep(WRITE_EVERY);
         }
     }
 
-    fn retry_is_refused(&self, server: SocketAddr, kept: &mut Option<Connection>) -> bool {
+    fn refusal_of_retry(&self, server: SocketAddr, kept: &mut Option<Connection>) -> Option<io::Error> {
         let connect = || Connection::open(server, ANSWERS_WITHIN).map_err(|error| error.to_string());
-        let Ok(connection) = wait_until("a connection", RECONNECTS_WITHIN, connect) else { return false };
-        *kept = Some(connection);
+        *kept = Some(wait_until("a connection", RECONNECTS_WITHIN, connect).ok()?);
         let began = Instant::now();
-        self.write(server, kept).is_none() && began.elapsed() < ANSWERS_WITHIN
+        self.write(server, kept).err().filter(|_| began.elapsed() < ANSWERS_WITHIN)
     }
 
-    fn write(&self, server: SocketAddr, kept: &mut Option<Connection>) -> Option<()> {
-        let mut connection = kept.take().or_else(|| Connection::open(server, ANSWERS_WITHIN).ok())?;
+    fn write(&self, server: SocketAddr, kept: &mut Option<Connection>) -> io::Result<()> {
+        let mut connection = kept.take().map_or_else(|| Connection::open(server, ANSWERS_WITHIN), Ok)?;
         // A standby would write an error to its log each time.
-        if connection.query("select pg_is_in_recovery()").ok()?.values != ["f"] {
+        if value_of(connection.query("select pg_is_in_recovery()")?)? != "f" {
             *kept = Some(connection);
-            return None;
+            return Err(io::Error::other("a standby has answered"));
         }
         let (number, sent) = (self.next.fetch_add(1, Ordering::Relaxed), Instant::now());
         let insert = format!("begin; insert into numbers values ({number}) returning {TIMELINE}");
-        let timeline = connection.query(&insert).ok()?.values.pop()?;
+        let timeline = value_of(connection.query(&insert)?)?;
         let accepted = Instant::now();
         // With a warning, PostgreSQL reports success for a commit that no standby has.
-        let commit = connection.query("commit");
-        let confirmed =
-            commit.is_ok_and(|answer| answer.error.or(answer.warning).is_none()).then(Instant::now);
+        let commit = connection
+            .query("commit")
+            .and_then(|answer| answer.error.or(answer.warning).map(io::Error::other).map_or(Ok(()), Err));
         self.rows.lock().expect("no holder panics").push(Row {
             number,
             server,
             timeline,
             sent,
             accepted,
-            confirmed,
+            confirmed: commit.is_ok().then(Instant::now),
         });
-        confirmed.map(|_| *kept = Some(connection))
+        commit.map(|()| *kept = Some(connection))
     }
+}
+
+fn value_of(mut answer: Answer) -> io::Result<String> {
+    answer.values.pop().ok_or_else(|| io::Error::other(answer.error.unwrap_or_else(|| "no row".to_owned())))
 }
 
 #[cfg(test)]

@@ -3,9 +3,7 @@
 use super::{Trial, mend, postmasters, print_story, try_out};
 use crate::lab::{
     Lab, LabError, command,
-    database::{
-        ADDRESS, PASSWORD, Roles, State, WHOLE_WITHIN, as_postgres, client::Client, installation, service,
-    },
+    database::{ADDRESS, PASSWORD, Roles, State, WHOLE_WITHIN, as_postgres, client::Client, installation},
     report::{Report, Run},
     scenario::{FIVE, in_empty_lab},
     wait::wait_until,
@@ -120,8 +118,7 @@ fn drain(lab: &mut Lab, client: &Client, roles: Roles, run: &mut Run) -> Result<
         lab.postmaster(roles.primary).map_or(Ok(()), |pid| Err(pid.to_string()))
     })?;
     super::times::note_pause(client, began, run)?;
-    let failed = client.failed_twice(began, service());
-    run.check(failed == 0, || format!("{failed} transactions have failed for a client that retries once"));
+    client.check_one_retry_suffices(began, run);
     lab.ask(0, &["node", "undrain", &name]).map(drop)
 }
 

@@ -4,12 +4,14 @@ use super::{Trial, mend, postmasters, switch_off, try_out, with_database};
 use crate::lab::{
     Lab, LabError,
     database::{Roles, WHOLE_WITHIN, client::Client, service},
+    process::signal,
     report::{Report, Run},
     scenario::of,
+    wait::wait_until,
 };
 use std::{
     os::unix::fs::MetadataExt as _,
-    thread::sleep,
+    thread::{self, sleep},
     time::{Duration, Instant},
 };
 
@@ -29,6 +31,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             if round < count {
                 return Ok(());
             }
+            try_out(lab, client, report, ("switch, late address", switch_with_late_address))?;
             try_out(lab, client, report, ("short absence", short_absence))?;
             try_out(
                 lab,
@@ -104,12 +107,34 @@ fn planned_switch(lab: &mut Lab, client: &Client, roles: Roles, run: &mut Run) -
     let (began, before) = (Instant::now(), lab.postmaster(roles.confirming));
     lab.ask(roles.other, &["workload", "switch", "db"])?;
     note_pause(client, began, run)?;
-    let failed = client.failed_twice(began, service());
-    run.check(failed == 0, || format!("{failed} transactions have failed for a client that retries once"));
+    client.check_one_retry_suffices(began, run);
     let after = lab.postmaster(roles.confirming);
     run.check(before.is_some() && after == before, || {
         format!("the new primary was restarted: its process was {before:?}, and is {after:?}")
     });
+    Ok(())
+}
+
+/// The new primary gets the address so late that the old one is a standby by then. No client may reach that standby.
+fn switch_with_late_address(
+    lab: &mut Lab,
+    client: &Client,
+    roles: Roles,
+    run: &mut Run,
+) -> Result<(), LabError> {
+    let (lab, began) = (&*lab, Instant::now());
+    thread::scope(|scope| {
+        let switch = scope.spawn(|| lab.ask(roles.other, &["workload", "switch", "db"]));
+        let holder = wait_until("the new primary's address holder", WHOLE_WITHIN, || {
+            lab.processes(roles.confirming, "address-holder").pop().ok_or_else(|| "none".to_owned())
+        })?;
+        signal(holder, libc::SIGSTOP);
+        sleep(Duration::from_millis(2_500));
+        signal(holder, libc::SIGCONT);
+        switch.join().expect("the command doesn't panic")
+    })?;
+    note_pause(client, began, run)?;
+    client.check_one_retry_suffices(began, run);
     Ok(())
 }
 
