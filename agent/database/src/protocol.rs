@@ -18,8 +18,8 @@ pub const DROP_COMMAND: &str = "database-drop-copy";
 pub const DOWNLOAD: &str = "download";
 /// Has the `Settings`, as JSON.
 pub const VARIABLE: &str = "HOLDFAST_DATABASE";
-/// After a switch the old primary starts only once it is told to follow, or after this time. Until then clients of its
-/// address would reach a standby, and it would take processor time from the promotion.
+/// After a switch, the old primary stays stopped until it is told to follow, or for this long. If it started earlier,
+/// clients of its address would reach a standby, and its start would compete with the promotion for CPU time.
 pub const STAYS_DOWN: Duration = Duration::from_secs(2);
 
 /// What stays the same while the process runs.

@@ -112,7 +112,7 @@ impl Instances {
         let is_confirmed = self.leaderless_since.is_none();
         let order = |WantedAddress { address, standing, predecessors, role }: &WantedAddress| {
             let (owner, generation, epoch) = role.unwrap_or((instance, live.generation, live.epoch));
-            if owner != instance || self.servers.has_left_addresses(instance) {
+            if owner != instance || self.servers.gave_up_addresses(instance) {
                 return None;
             }
             let is_probed = address.is_probed();

@@ -19,7 +19,8 @@ use std::{collections::BTreeMap, time::Duration};
 /// A report that the ledger doesn't show by then is sent again.
 const REPORT_AGAIN: Duration = Duration::from_secs(1);
 const REVIEW_EVERY: Duration = Duration::from_millis(250);
-/// How long a primary that has stepped down keeps its addresses at most. They are gone before it starts by itself.
+/// The longest time for which a primary that has stepped down keeps its addresses. The margin lets the address holder
+/// remove them before the server starts as a standby.
 const KEEPS_ADDRESSES: Duration = STAYS_DOWN.saturating_sub(Duration::from_millis(500));
 
 pub(super) struct Servers {
@@ -35,10 +36,10 @@ pub(super) struct Servers {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FormerPrimary {
-    /// It may have its addresses, at which clients are refused.
-    Refuses { since: Instant },
+    /// It may still have its addresses. The server is stopped, so connections to them are refused.
+    KeepsAddresses { since: Instant },
     /// It must not have them, as clients would reach a standby.
-    HasLeft,
+    GaveUpAddresses,
 }
 
 impl Servers {
@@ -59,9 +60,9 @@ impl Servers {
             .is_some_and(|(report, _)| !matches!(report.state, ServerState::Leads { .. }))
     }
 
-    /// Whether the server must do without the addresses that it had as the primary.
-    pub fn has_left_addresses(&self, instance: InstanceId) -> bool {
-        self.former_primaries.get(&instance) == Some(&FormerPrimary::HasLeft)
+    /// Whether the server has given up the addresses that it had as the primary.
+    pub fn gave_up_addresses(&self, instance: InstanceId) -> bool {
+        self.former_primaries.get(&instance) == Some(&FormerPrimary::GaveUpAddresses)
     }
 
     /// Whether the server has stepped down, and hasn't started again.
@@ -71,12 +72,13 @@ impl Servers {
             .is_some_and(|(report, _)| matches!(report.state, ServerState::SteppedDown { .. }))
     }
 
-    /// Returns whether a former primary has to leave its addresses now.
-    fn review_former_primaries(&mut self, now: Instant) -> bool {
+    /// Returns whether a former primary has to give up its addresses now.
+    fn expire_kept_addresses(&mut self, now: Instant) -> bool {
         let mut has_changed = false;
         for former in self.former_primaries.values_mut() {
-            if matches!(former, FormerPrimary::Refuses { since } if now.since(*since) >= KEEPS_ADDRESSES) {
-                (*former, has_changed) = (FormerPrimary::HasLeft, true);
+            if matches!(former, FormerPrimary::KeepsAddresses { since } if now.since(*since) >= KEEPS_ADDRESSES)
+            {
+                (*former, has_changed) = (FormerPrimary::GaveUpAddresses, true);
             }
         }
         has_changed
@@ -152,8 +154,8 @@ impl Instances {
     }
 
     /// Takes the addresses from former primaries whose successors are late. It needs neither a ledger nor a leader.
-    pub(super) fn release_former_primaries(&mut self, now: Instant) {
-        if self.servers.review_former_primaries(now) {
+    pub(super) fn release_addresses_of_former_primaries(&mut self, now: Instant) {
+        if self.servers.expire_kept_addresses(now) {
             self.order_addresses();
         }
     }
@@ -176,7 +178,7 @@ impl Instances {
                 self.servers
                     .former_primaries
                     .entry(instance)
-                    .or_insert(FormerPrimary::Refuses { since: now });
+                    .or_insert(FormerPrimary::KeepsAddresses { since: now });
             }
             ServerState::Leads { .. } => drop(self.servers.former_primaries.remove(&instance)),
             _ => {}

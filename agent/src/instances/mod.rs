@@ -489,7 +489,7 @@ impl Instances {
     pub fn tick(&mut self, now: Instant) {
         self.start_deferred(now);
         self.stop_drained(now);
-        self.release_former_primaries(now);
+        self.release_addresses_of_former_primaries(now);
         self.report_addresses(now);
         self.report_memory_kills(now);
         self.report_readiness(now);

@@ -186,9 +186,10 @@ impl Shared {
         let timeline = value_of(connection.query(&insert)?)?;
         let accepted = Instant::now();
         // With a warning, PostgreSQL reports success for a commit that no standby has.
-        let commit = connection
-            .query("commit")
-            .and_then(|answer| answer.error.or(answer.warning).map(io::Error::other).map_or(Ok(()), Err));
+        let commit = connection.query("commit").and_then(|answer| match answer.error.or(answer.warning) {
+            Some(message) => Err(io::Error::other(message)),
+            None => Ok(()),
+        });
         self.rows.lock().expect("no holder panics").push(Row {
             number,
             server,
@@ -197,7 +198,9 @@ impl Shared {
             accepted,
             confirmed: commit.is_ok().then(Instant::now),
         });
-        commit.map(|()| *kept = Some(connection))
+        commit?;
+        *kept = Some(connection);
+        Ok(())
     }
 }
 
