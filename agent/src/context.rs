@@ -11,8 +11,8 @@ use holdfast_access::notes::Findings;
 use holdfast_config::fencing::Fencing;
 use holdfast_consensus::Consensus;
 use holdfast_drill::Drills;
-use holdfast_exports::Exports;
-use holdfast_keeper::prober::Prober;
+use holdfast_export_feed::Exports;
+use holdfast_keeper_client::prober::Prober;
 use holdfast_node::{
     Identity, membership::ClusterMembership, propose::Proposer, replica::Replica, snapshot::ClusterSnapshot,
 };

@@ -4,7 +4,7 @@ use holdfast_access::first_certificate::CertificateError;
 use holdfast_certificates::authority::AuthorityError;
 use holdfast_common::{StorageError, clock};
 use holdfast_consensus::ConsensusError;
-use holdfast_keeper::handle::KeeperError;
+use holdfast_keeper_client::handle::KeeperError;
 use holdfast_workload::supervisor::SupervisorError;
 use std::{io::ErrorKind, path::PathBuf};
 

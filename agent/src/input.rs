@@ -9,7 +9,7 @@ use cluster_core::{
     time::Instant,
 };
 use holdfast_guard::keeper::secret::Introduction;
-use holdfast_keeper::prober::Probed;
+use holdfast_keeper_client::prober::Probed;
 use holdfast_observation::host_metrics::HostMetrics;
 use holdfast_peer::{
     calls::DiscoveryMessage,

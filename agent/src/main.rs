@@ -40,7 +40,11 @@ fn main() -> ExitCode {
         "docker-client" => return holdfast_docker::run(),
         "docker-prepare" => return holdfast_docker::prepare(),
         "data" => return holdfast_backup::main(word(2)),
-        database::COMMAND | database::COPY_COMMAND | database::DROP_COMMAND => {
+        database::COMMAND
+        | database::ADOPTION_COMMAND
+        | database::STREAM_COMMAND
+        | database::COPY_COMMAND
+        | database::DROP_COMMAND => {
             return holdfast_database::main(word(1));
         }
         holdfast_guard::guard::check::COMMAND => return holdfast_guard::guard::check::main(),

@@ -81,7 +81,8 @@ fn the_demo_shows_a_lost_host_that_returns_and_prints_pass() {
     ];
     // The times count, and not the order of the lines: a line is printed late if the machine stalls.
     let mut events = Vec::new();
-    for line in printed.lines().filter(|line| line.starts_with('+')) {
+    // On a busy machine, hosts also report their lack of CPU time. Those alerts aren't about the lost host.
+    for line in printed.lines().filter(|line| line.starts_with('+') && !line.contains(" NodeTrouble ")) {
         let mut words = line.split_whitespace();
         let at_ms: u64 = words.next().unwrap()[1..].parse().unwrap();
         events.extend(words.next().filter(|word| known.contains(word)).map(|event| (event, at_ms)));
@@ -114,8 +115,11 @@ struct RunningDemo(Child);
 
 impl RunningDemo {
     fn interrupt(&self) {
-        let pid = rustix::process::Pid::from_child(&self.0);
-        rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
+        self.send(rustix::process::Signal::INT);
+    }
+
+    fn send(&self, signal: rustix::process::Signal) {
+        rustix::process::kill_process(rustix::process::Pid::from_child(&self.0), signal).unwrap();
     }
 }
 
@@ -151,7 +155,8 @@ fn the_demo_leaves_a_healthy_cluster_that_still_delivers_alerts() {
     let status = ask(address, &["status"]);
     assert!(status.contains("HEALTHY") && !status.contains("workload restart"), "{status}");
 
-    demo.interrupt();
+    // After the last step, each signal is the normal end, as Ctrl-C is.
+    demo.send(rustix::process::Signal::TERM);
     assert_eq!(ended_within(&mut demo.0, Duration::from_secs(10)), Some(0));
     let later: Vec<String> = lines.collect();
     assert!(later.iter().any(|line| line.contains("Test of channel demo")), "{later:#?}");

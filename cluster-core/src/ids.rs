@@ -68,6 +68,10 @@ random_id!(
     NodeId
 );
 random_id!(
+    /// One copy of a database's data. Data that is copied or rewound gets a new id.
+    CopyId
+);
+random_id!(
     /// A cluster. Its founder creates the id once, and every message carries it.
     ClusterId
 );

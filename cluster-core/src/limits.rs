@@ -73,6 +73,8 @@ pub const VERSIONS_MAX: usize = 10;
 pub const VOLUMES_MAX: usize = 64;
 /// Sets of data that moves left behind, for one instance. With more of them, a person must discard some first.
 pub const LEFT_MAX: usize = 16;
+/// Symbolic links out of one data directory that are reported.
+pub const DATA_LINKS_MAX: usize = 3;
 /// Removed instances whose data is remembered. Beyond that the oldest is forgotten; its data stays where it is.
 pub const RETIRED_MAX: usize = 256;
 /// Earlier ids of the cluster, under which its snapshots may be written.

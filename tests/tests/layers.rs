@@ -7,9 +7,34 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The layers above the libraries, from the bottom. `subsystems` stands for each crate in it.
-const LAYERS: [&str; 6] =
-    ["agent/peer", "agent/node", "agent/subsystems", "agent/api", "agent/http", "agent"];
+/// The crates of the product, from the bottom: each folder with the crates in it. A crate may use only those before it.
+const LAYERS: &[(&str, &[&str])] = &[
+    ("", &["cluster-core", "proto"]),
+    ("agent/base", &["common", "certificates", "command-check", "process", "language"]),
+    ("agent/observe", &["metrics", "logs", "anomalies", "notify", "export"]),
+    ("agent", &["config"]),
+    ("agent/run", &["guard", "docker", "systemd", "database", "backup", "fencing"]),
+    ("agent/cluster", &["base2histogram", "consensus", "ledger-file", "transport", "peer", "node"]),
+    (
+        "agent/subsystems",
+        &[
+            "access",
+            "keeper-client",
+            "workload",
+            "names",
+            "recording",
+            "probes",
+            "observation",
+            "export-feed",
+            "drill",
+        ],
+    ),
+    ("agent/front", &["json", "cli", "dashboard", "api", "http"]),
+    ("", &["agent"]),
+];
+
+/// A folder with more source files is divided by subject.
+const FILES_PER_FOLDER_MAX: usize = 30;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("this crate is in the workspace")
@@ -20,30 +45,59 @@ fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// `None` for libraries, which are below all layers.
-fn layer(directory: &str) -> Option<usize> {
-    let group = if directory.starts_with("agent/subsystems/") { "agent/subsystems" } else { directory };
-    LAYERS.iter().position(|layer| *layer == group)
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder).expect("the folder can be read").flatten().map(|entry| entry.path())
+}
+
+/// This folder and all below it, without the output of builds.
+fn folders(top: PathBuf) -> Vec<PathBuf> {
+    let below = entries(&top).filter(|path| path.is_dir() && !path.ends_with("target"));
+    below.flat_map(folders).chain([top]).collect()
+}
+
+fn crates_in_order() -> Vec<PathBuf> {
+    LAYERS
+        .iter()
+        .flat_map(|(folder, crates)| crates.iter().map(move |name| root().join(folder).join(name)))
+        .collect()
+}
+
+fn package_name(manifest: &str) -> &str {
+    let name = manifest.lines().find_map(|line| line.strip_prefix("name = "));
+    name.expect("a package has a name").trim_matches('"')
 }
 
 #[test]
-fn no_crate_depends_on_a_higher_layer() {
-    let workspace = read("Cargo.toml");
-    let crates = workspace.lines().filter_map(|line| line.split_once(" = { path = \""));
-    let crates: Vec<(&str, &str)> =
-        crates.filter_map(|(name, rest)| Some((name, rest.split_once('"')?.0))).collect();
-    for (wanted, name) in LAYERS.iter().enumerate() {
-        assert!(crates.iter().any(|(_, directory)| layer(directory) == Some(wanted)), "{name} has no crate");
+fn every_crate_of_the_agent_has_a_layer() {
+    let ordered = crates_in_order();
+    for folder in folders(root().join("agent")) {
+        let is_crate = folder.join("Cargo.toml").exists();
+        assert!(!is_crate || ordered.contains(&folder), "add {} to LAYERS", folder.display());
     }
-    for (name, directory) in &crates {
-        let manifest = read(format!("{directory}/Cargo.toml"));
+}
+
+#[test]
+fn no_crate_depends_on_a_higher_one() {
+    let manifests: Vec<String> =
+        crates_in_order().iter().map(|folder| read(folder.join("Cargo.toml"))).collect();
+    for (position, manifest) in manifests.iter().enumerate() {
         let used: Vec<&str> = manifest.lines().filter_map(|line| line.split(['.', ' ']).next()).collect();
-        for (other, there) in crates.iter().filter(|(other, _)| used.contains(other)) {
+        for higher in manifests[position + 1..].iter().map(|other| package_name(other)) {
             assert!(
-                layer(there) <= layer(directory),
-                "{name} depends on {other}, which is in a higher layer"
+                !used.contains(&higher),
+                "{} depends on {higher}, which is higher",
+                package_name(manifest)
             );
         }
+    }
+}
+
+#[test]
+fn source_folders_are_small_enough_to_survey() {
+    let tops = ["agent", "cluster-core", "proto", "tests"].map(|top| root().join(top));
+    for folder in tops.into_iter().flat_map(folders) {
+        let count = entries(&folder).filter(|path| path.extension().is_some_and(|kind| kind == "rs")).count();
+        assert!(count <= FILES_PER_FOLDER_MAX, "{} has {count} source files", folder.display());
     }
 }
 

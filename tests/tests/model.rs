@@ -1,6 +1,6 @@
-//! The small scenarios of the model of leases. The large ones are in `cargo sim --model`.
+//! The small scenarios of the models. The large ones are in `cargo sim --model` and `cargo sim --model --database`.
 
-use holdfast_tests::model::{MISTAKES, SMALL};
+use holdfast_tests::model::{MISTAKES, SMALL, roles};
 
 #[test]
 fn no_order_of_steps_breaks_a_lease() {
@@ -17,5 +17,26 @@ fn every_mistake_is_found() {
         let trace = SMALL.iter().find_map(|scenario| scenario.check(Some(mistake)).fault);
         let trace = trace.unwrap_or_else(|| panic!("{name} was not found"));
         assert!((3..20).contains(&trace.len()), "{name}: {trace:#?}");
+    }
+}
+
+#[test]
+fn no_order_of_steps_loses_a_commit_or_makes_two_primaries() {
+    for scenario in roles::SMALL {
+        let checked = scenario.check(None);
+        assert_eq!(checked.fault, None, "{}", scenario.name);
+        assert!(checked.failed_over > 0, "{}: no standby is promoted", scenario.name);
+    }
+}
+
+#[test]
+fn mistakes_about_roles_are_found() {
+    for (mistake, promise) in [
+        (roles::Mistake::NoCopyIds, "no confirmed commit is lost"),
+        (roles::Mistake::UnguardedPrimary, "one primary"),
+    ] {
+        let trace = roles::SMALL.iter().find_map(|scenario| scenario.check(Some(mistake)).fault);
+        let trace = trace.unwrap_or_else(|| panic!("{mistake:?} was not found"));
+        assert!(trace.last().is_some_and(|fault| fault.starts_with(promise)), "{trace:#?}");
     }
 }

@@ -57,6 +57,25 @@ fn the_same_seed_gives_the_same_trace() {
     assert!(once.stats.starts > 0 && once.stats.revocations > 0, "{:?}", once.stats);
 }
 
+fn with_database(put_back: Break) -> Options {
+    Options { database: true, put_back, ..Options::default() }
+}
+
+#[test]
+fn a_database_keeps_its_commits_and_recovers() {
+    let outcomes = [1, 2, 3].map(|seed| run(seed, &with_database(Break::Nothing)));
+    for Outcome { seed, violation, .. } in &outcomes {
+        assert_eq!(*violation, None, "cargo sim --database --seed {seed}");
+    }
+    assert!(outcomes.iter().any(|outcome| outcome.stats.promotions > 1 && outcome.stats.disk_swaps > 1));
+}
+
+#[test]
+fn the_promotion_of_a_disk_with_old_data_is_found() {
+    let is_loss = |violation: &Violation| violation.promise == "no confirmed commit is lost";
+    assert!(first_broken(1..40, &with_database(Break::NoCopyIds), is_loss).is_some());
+}
+
 /// More seeds, and tests of the simulator's checkers.
 mod slow {
     use super::*;
@@ -65,6 +84,13 @@ mod slow {
     #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
     fn eighty_more_seeds_keep_every_promise() {
         assert_promises_kept(21..101);
+    }
+
+    #[test]
+    #[ignore = "takes long: run `.ci/everything`, or add `-- --ignored`"]
+    fn a_primary_without_a_lease_is_found() {
+        let is_overlap = |violation: &Violation| violation.promise == "one primary";
+        assert!(first_broken(1..100, &with_database(Break::UnguardedPrimary), is_overlap).is_some());
     }
 
     fn assert_found(name: &str, promise: &str) {

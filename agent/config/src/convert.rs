@@ -1,7 +1,7 @@
 //! Converts between the ledger's types and the messages of the API. One declaration gives both directions.
 //!
 //! The macros expand to struct literals and matches without a default. So a field or variant that either side has, and
-//! that the declaration lacks, doesn't compile. `workload_message` and `alerting::message` have the declarations.
+//! that the declaration lacks, doesn't compile. `workload::message` and `alerting::message` have the declarations.
 
 use cluster_core::time::WallTime;
 use holdfast_proto::{milliseconds, timestamp};

@@ -2,23 +2,27 @@
 
 /// The maximum duration. A longer one is surely a mistake.
 const LONGEST_MS: u64 = 10 * 365 * 86_400_000;
+/// Each unit with its milliseconds, the largest first.
+const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("\"{0}\" isn't a duration; write one like \"500ms\", \"10s\", \"5m\", \"2h\" or \"30d\"")]
 pub struct NotADuration(pub String);
 
+/// Writes a duration as a file has it, in the largest unit that leaves no remainder.
+#[must_use]
+pub fn to_text(ms: u64) -> String {
+    match UNITS.into_iter().find(|(_, unit)| ms >= *unit && ms.is_multiple_of(*unit)) {
+        Some((name, unit)) => format!("{}{name}", ms / unit),
+        None => "0s".to_owned(),
+    }
+}
+
 /// Milliseconds of one duration: digits and a unit.
 pub fn milliseconds(text: &str) -> Result<u64, NotADuration> {
     let refused = || NotADuration(text.to_owned());
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let unit = match &text[digits..] {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err(refused()),
-    };
+    let (_, unit) = UNITS.into_iter().find(|(name, _)| *name == &text[digits..]).ok_or_else(refused)?;
     let count: u64 = text[..digits].parse().map_err(|_| refused())?;
     count.checked_mul(unit).filter(|ms| *ms <= LONGEST_MS).ok_or_else(refused)
 }
@@ -46,6 +50,14 @@ pub fn range(text: &str) -> Result<(u64, u64), RangeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn durations_are_written_in_their_largest_unit_and_read_back() {
+        let durations = [0, 1_500, 90_000, 5_400_000, 14_400_000, 604_800_000];
+        let texts = durations.map(to_text);
+        assert_eq!(texts, ["0s", "1500ms", "90s", "90m", "4h", "7d"]);
+        assert_eq!(texts.map(|text| milliseconds(&text).unwrap()), durations);
+    }
 
     #[test]
     fn durations_have_digits_and_one_unit() {

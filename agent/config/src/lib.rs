@@ -2,31 +2,23 @@
 //!
 //! The command line is in `holdfast_cli`, and `holdfast_transport::tls` loads keys and certificates.
 
-mod address;
 mod agent;
 pub mod alerting;
 pub mod alertmanager;
-mod check;
 pub mod convert;
-mod database;
 mod document;
-mod driver;
 pub mod duration;
 mod export;
 pub mod fencing;
-mod hooks;
 pub mod join_settings;
 mod layers;
 mod mistakes;
 pub mod names;
-mod recovery;
 pub mod scenario;
-mod scheduling;
 mod size;
 mod syntax;
 mod wording;
 pub mod workload;
-pub mod workload_message;
 
 pub use agent::{
     AddressChoice, AgentConfig, Context, DnsListen, Join, LastResort, Listen, Network, PORT, PassphraseError,
@@ -34,8 +26,8 @@ pub use agent::{
 };
 pub use document::{FileError, read, read_from};
 pub use layers::{ConfigError, FlagValue, Origin};
-pub use scheduling::check_schedule;
 pub use wording::shorten;
+pub use workload::scheduling::check_schedule;
 
 use std::path::{Path, PathBuf};
 

@@ -41,7 +41,7 @@ pub(crate) fn nearest<'k>(word: &str, known: impl Iterator<Item = &'k str>) -> O
 
 /// Why a path that doesn't begin with `/` is refused, and what to write.
 pub(crate) fn not_absolute(path: &str) -> &'static str {
-    if holdfast_program::command::is_windows_path(path) {
+    if holdfast_command_check::command::is_windows_path(path) {
         "it is a path of Windows; write the path on the Linux host, which begins with \"/\""
     } else if path.starts_with(['~', '$']) {
         "~ and variables aren't replaced; write the full path, like \"/home/NAME/app\""

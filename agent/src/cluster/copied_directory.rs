@@ -3,7 +3,7 @@
 //! Other members report a second process of a node (`duplicate_identity`), but the only node of a cluster has none.
 //! Only an answer of this node from another process counts. Silence and other nodes are what a moved host finds.
 
-use super::{join::meeting, recovery::Restart};
+use super::{bootstrap::meeting, disaster_recovery::Restart};
 use crate::{base::Base, error::AgentError};
 use cluster_core::ids::Incarnation;
 use holdfast_common::clock;

@@ -1,10 +1,10 @@
 //! Asks the seeds and other known members at the start of an agent whether another process already uses this node's identity (a copied data
 //! directory), and whether the cluster was recovered while the agent was away.
 
-use super::join::{GIVE_UP_AFTER, meeting};
+use super::bootstrap::{GIVE_UP_AFTER, meeting};
 use cluster_core::ids::{ClusterId, Incarnation};
 use holdfast_node::Identity;
-use holdfast_peer::{calls::PeerError, discover::discover_all, recovery::ReplacedCluster};
+use holdfast_peer::{calls::PeerError, disaster_recovery::ReplacedCluster, discover::discover_all};
 use holdfast_transport::client::Peers;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

@@ -1,13 +1,13 @@
 //! This node as a member of its cluster: it joins or founds it, gets its ledger and its time, and recovers it.
 
 mod address;
+pub mod bootstrap;
 mod connection_check;
 pub mod copied_directory;
+pub mod disaster_recovery;
 pub mod duplicate_identity;
 pub mod follow;
-pub mod join;
 pub mod profile;
-pub mod recovery;
 mod seed_check;
 mod seeds;
 pub mod timekeeper;
@@ -15,18 +15,18 @@ pub mod transport;
 
 use crate::{base::Base, input::Input};
 use address::AddressWatcher;
+use bootstrap::{ClusterJoiner, SharedFounding};
 use cluster_core::{
     founding::{Candidate, Founding},
     ledger::Settings,
 };
+use disaster_recovery::{QuorumRecovery, Restart};
 use follow::{FeedStatus, Follower};
 use holdfast_certificates::credentials::Credentials;
 use holdfast_common::clock;
 use holdfast_config::AgentConfig;
 use holdfast_node::{contacts, data_dir::DataDir};
 use holdfast_peer::seeds::Seeds;
-use join::{ClusterJoiner, SharedFounding};
-use recovery::{QuorumRecovery, Restart};
 use seed_check::SeedCheck;
 use seeds::SeedResolver;
 use std::sync::{Arc, Mutex};

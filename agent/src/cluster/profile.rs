@@ -3,7 +3,7 @@
 //! All parts get their timing at the start. So an agent that finds another profile in the ledger stores it, and starts
 //! itself anew. Until then it takes no lease and starts no instance (`event_loop::registration`).
 
-use super::recovery::Restart;
+use super::disaster_recovery::Restart;
 use crate::{error::AgentError, input::Input};
 use cluster_core::{ledger::Ledger, timing::Timing};
 use holdfast_node::{LocalNode, data_dir::DataDir, profile_file};

@@ -3,7 +3,7 @@
 //! Seen from inside, a host that has founded a cluster by mistake is healthy. Seeds with the address of a member aren't
 //! asked, so the work of a seed hardly grows with the cluster.
 
-use super::join::{SharedFounding, introduction};
+use super::bootstrap::{SharedFounding, introduction};
 use cluster_core::{
     ids::{ClusterId, Incarnation},
     ledger::NodeState,

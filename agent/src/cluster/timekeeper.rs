@@ -9,7 +9,7 @@
 use cluster_core::{
     ids::NodeId,
     lease::Groups,
-    ledger::{Ledger, NodeState},
+    ledger::{Feature, Ledger, NodeState},
     time::WallTime,
     time_source::{SET_BACK_MS, TOLERATED_MS, adjustment, first_time},
 };
@@ -144,7 +144,10 @@ impl Timekeeper {
             // An agent of the first release doesn't send its time. This agent then keeps its own. Others send it as soon
             // as they know it.
             let sends_time = |ledger: &Ledger| {
-                ledger.nodes.get(&leader).is_some_and(|node| node.profile.feature_level > 1)
+                ledger
+                    .nodes
+                    .get(&leader)
+                    .is_some_and(|node| Feature::ClusterTime.is_in(node.profile.feature_level))
             };
             return if self.replica.read(sends_time) { None } else { Some(0) };
         };

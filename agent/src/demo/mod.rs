@@ -81,41 +81,40 @@ async fn run_until_signal(args: DemoArgs) -> Result<(), DemoError> {
     let mut int = listen(SignalKind::interrupt())?;
     let mut term = listen(SignalKind::terminate())?;
     let mut hangup = listen(SignalKind::hangup())?;
-    let demo = async {
-        if !args.once {
-            return stay(args).await;
+    let mut signalled = std::pin::pin!(async {
+        tokio::select! {
+            _ = int.recv() => {}
+            _ = term.recv() => {}
+            _ = hangup.recv() => {}
         }
-        let late = |_| DemoError::TimedOut {
-            what: "the end of the demo".into(),
-            limit: WHOLE_LIMIT,
-            detail: String::new(),
-        };
-        timeout(WHOLE_LIMIT, run(args)).await.map_err(late)?.map(drop)
-    };
-    tokio::select! {
-        // The demo is polled first, because Ctrl-C is its normal end after the last step.
+    });
+    let once = args.once;
+    let (demo, story) = tokio::select! {
         biased;
-        outcome = demo => outcome,
-        _ = int.recv() => Err(DemoError::Interrupted),
-        _ = term.recv() => Err(DemoError::Interrupted),
-        _ = hangup.recv() => Err(DemoError::Interrupted),
+        () = &mut signalled => return Err(DemoError::Interrupted),
+        outcome = run(args) => outcome?,
+        () = sleep(WHOLE_LIMIT), if once => {
+            let what = "the end of the demo".into();
+            return Err(DemoError::TimedOut { what, limit: WHOLE_LIMIT, detail: String::new() });
+        }
+    };
+    if !once {
+        stay(demo, story, signalled).await;
     }
+    Ok(())
 }
 
-/// Runs the demo, then keeps the cluster running and prints its alerts until Ctrl-C.
-async fn stay(args: DemoArgs) -> Result<(), DemoError> {
-    let (mut demo, mut story) = run(args).await?;
+/// Keeps the cluster running after the last step, and prints its alerts. A signal is the normal end of that.
+async fn stay(mut demo: Demo, mut story: Story, mut signalled: impl Future<Output = ()> + Unpin) {
     demo.observers.abort_all();
-    let mut int = signal(SignalKind::interrupt())
-        .map_err(|cause| DemoError::Machine { what: "wait for signals", cause })?;
     demo.print_instructions();
     let mut tick = tokio::time::interval(IDLE_TICK);
     loop {
         tokio::select! {
             biased;
-            _ = int.recv() => {
+            () = &mut signalled => {
                 demo.print_alerts(&mut story);
-                return Ok(());
+                return;
             }
             _ = tick.tick() => {
                 // The user may kill processes now, so the exit of an agent is no failure.

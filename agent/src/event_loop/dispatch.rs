@@ -9,7 +9,7 @@ use cluster_core::{
 };
 use holdfast_common::clock;
 use holdfast_guard::spec::GuardEvent;
-use holdfast_keeper::prober::Probed;
+use holdfast_keeper_client::prober::Probed;
 use holdfast_observation::host_metrics::HostMetrics;
 use holdfast_peer::convert::Beat;
 

@@ -12,7 +12,7 @@ use super::{
     voters::Voters,
 };
 use crate::{
-    cluster::join::meeting,
+    cluster::bootstrap::meeting,
     context::LoopContext,
     input::{Input, Moved},
 };

@@ -17,7 +17,7 @@ use cluster_core::{
 };
 use holdfast_common::clock;
 use holdfast_guard::keeper::protocol::{AgentInfo, Issued, Route, ToAgent, ToKeeper};
-use holdfast_keeper::{
+use holdfast_keeper_client::{
     contacts::Contacts,
     handle::{Keeper, KeeperEvent},
 };

@@ -11,7 +11,8 @@ use crate::{
 use cluster_core::{
     ids::{LeaseEpoch, RequestId},
     ledger::{
-        self, Body, FEATURE_LEVEL, Ledger, NodeProfile, NodeState, RejectionReason, RejoinReport, Reply,
+        self, Body, FEATURE_LEVEL, Feature, Ledger, NodeProfile, NodeState, RejectionReason, RejoinReport,
+        Reply,
     },
     membership::Membership,
     time::Instant,
@@ -88,8 +89,8 @@ impl Registration {
         if self.leaving || context.membership.cluster().is_none() {
             return;
         }
-        let has_level_2 = context.replica.read(|l| l.has_level(2));
-        if has_level_2 && !self.profile_is_whole && self.answered {
+        let reports_abilities = context.replica.read(|l| l.has(Feature::HostAbilities));
+        if reports_abilities && !self.profile_is_whole && self.answered {
             // What the profile says from this level on decides where work may start, so it doesn't wait.
             (self.profile_is_whole, self.proposed_at) = (true, None);
         }
@@ -102,7 +103,7 @@ impl Registration {
         if self.proposed_at.is_some_and(|at| now.since(at) < again) || self.removed {
             return;
         }
-        if has_level_2 {
+        if reports_abilities {
             self.profile.clock_ahead_ms = clock::host_ahead_ms();
             self.profile.http.clone_from(&context.identity.address.announced().http);
             let known = context.abilities.borrow();
@@ -116,13 +117,13 @@ impl Registration {
                 self.profile.units = units().map(|(unit, runs)| (unit.clone(), runs)).collect();
             }
         }
-        let has_level_3 = context.replica.read(|l| l.has_level(3));
-        if has_level_3 {
+        let needs_long_lease = context.replica.read(|l| l.has(Feature::LongLease));
+        if context.replica.read(|l| l.has(Feature::NodeAddresses)) {
             self.profile.second_address.clone_from(&context.identity.address.announced().second_address);
         }
         let is_current = |n: &ledger::Node| {
             n.state == NodeState::Alive
-                && (n.long_epoch.is_long() || !has_level_3)
+                && (n.long_epoch.is_long() || !needs_long_lease)
                 && n.epoch != LeaseEpoch(0)
                 && n.session == context.identity.session
                 && n.profile == self.profile

@@ -69,6 +69,7 @@ impl Instances {
             }
             DataEvent::Found(newest) => Report::BackedUp { newest: Box::new(newest), order: None },
             DataEvent::StartedEmpty => Report::StartedEmpty,
+            DataEvent::Links(links) => Report::DataLinks { links },
         };
         self.report_of(instance, report);
     }

@@ -140,7 +140,7 @@ impl Instances {
             self.servers.links.order(*instance, orders, download);
             let Some((report, sent_at)) = self.servers.reports.get_mut(instance) else { continue };
             let known = database.server(me).and_then(|server| server.placement.server.as_deref());
-            if known != Some(&report.as_stored())
+            if known != Some(&report.as_stored_in(ledger))
                 && self.leaderless_since.is_none()
                 && now.since(*sent_at) >= REPORT_AGAIN
             {

@@ -5,7 +5,7 @@ use super::{Instances, Key};
 use cluster_core::{
     ids::InstanceId,
     instance::{Advice, Cause, Exit, Outcome},
-    ledger::{Driver, StopSignal, WorkloadSpec},
+    ledger::{Driver, Feature, StopSignal, WorkloadSpec},
 };
 use holdfast_common::clock;
 use holdfast_workload::last_words::went_to_background;
@@ -27,7 +27,7 @@ impl Instances {
 
     /// What this end asks for, whatever its cause is. The instance must still be listed as running.
     pub(super) fn advice_for_end(&self, instance: InstanceId, outcome: &Outcome) -> Option<Advice> {
-        let spec = self.spec_at_level_3(self.of_instance.get(&instance)?)?;
+        let spec = self.spec_with(Feature::JobAttempts, self.of_instance.get(&instance)?)?;
         if !spec.is_service() {
             return Some(Advice::Final);
         }
@@ -40,7 +40,7 @@ impl Instances {
     pub(super) fn is_kill_at_stop(&self, instance: InstanceId, outcome: &Outcome) -> bool {
         // The client process of a container exits as a shell would.
         const KILLED: i32 = 128 + SIGKILL;
-        let spec = self.of_instance.get(&instance).and_then(|key| self.spec_at_level_3(key));
+        let spec = self.of_instance.get(&instance).and_then(|key| self.spec_with(Feature::KillReports, key));
         let has_time = |spec: &WorkloadSpec| {
             spec.recovery.stop_signal != Some(StopSignal::Kill) && spec.recovery.stop_timeout_ms > 0
         };
@@ -51,13 +51,14 @@ impl Instances {
         is_killed && spec.is_some_and(has_time)
     }
 
-    /// An instance may end before a new agent knows the ledger. Then what the earlier agent stored counts.
-    fn spec_at_level_3(&self, key: &Key) -> Option<&WorkloadSpec> {
+    /// The slot's specification, if the feature is in force. An instance may exit before a new agent knows the ledger.
+    /// Then what the earlier agent stored applies.
+    fn spec_with(&self, feature: Feature, key: &Key) -> Option<&WorkloadSpec> {
         let Some(stored) = &self.earlier else {
-            return self.wanted.get(key).filter(|_| self.level >= 3).map(|wanted| &wanted.spec);
+            return self.wanted.get(key).filter(|_| feature.is_in(self.level)).map(|wanted| &wanted.spec);
         };
         let found = stored.instances.iter().find(|one| (&one.wanted.spec.name, one.index) == (&key.0, key.1));
-        found.filter(|_| stored.level >= 3).map(|one| &one.wanted.spec)
+        found.filter(|_| feature.is_in(stored.level)).map(|one| &one.wanted.spec)
     }
 
     fn was_healthy(&self, instance: InstanceId, spec: &WorkloadSpec) -> bool {

@@ -4,7 +4,7 @@ use super::{Instances, Key, stored::StoredInstance};
 use cluster_core::{
     ids::{InstanceId, LeaseEpoch},
     instance::{Event, Placement},
-    ledger::Report,
+    ledger::{Feature, Report},
     time::{Instant, WallTime},
 };
 use holdfast_common::clock;
@@ -96,7 +96,7 @@ impl Instances {
                 (live.generation, live.version) == (placement.generation, placement.version)
             };
             // A job that doesn't run may have ended.
-            let may_begin = wanted.spec.is_service() || stored.level < 3;
+            let may_begin = wanted.spec.is_service() || !Feature::JobAttempts.is_in(stored.level);
             if may_run && live.map_or(may_begin, is_same) {
                 tracing::warn!(
                     workload = key.0,

@@ -5,7 +5,7 @@ use super::{Instances, Key};
 use cluster_core::{
     ids::InstanceId,
     instance::{self, Exit, Outcome},
-    ledger::{Cause, Clue, Report},
+    ledger::{Cause, Clue, Feature, Report},
     time::Instant,
 };
 use holdfast_common::clock;
@@ -96,7 +96,7 @@ impl Instances {
         for (instance, count) in due {
             let Some((workload, index)) = self.of_instance.get(&instance) else { continue };
             tracing::warn!(workload, index, %instance, count, "the kernel killed processes for lack of memory");
-            if self.level >= 3 {
+            if Feature::KillReports.is_in(self.level) {
                 self.report_of(instance, Report::MemoryKills { count });
             }
         }

@@ -27,7 +27,7 @@ mod tasks;
 use cluster_core::{
     ids::{BootId, Generation, InstanceId, LeaseEpoch},
     instance::{Cause, Effect, Event, Outcome, Placement, Policy, Slot},
-    ledger::{self, Body, LastWords, Ledger, Restoring, WorkloadSpec},
+    ledger::{self, Body, Feature, LastWords, Ledger, Restoring, WorkloadSpec},
     time::{Instant, WallTime},
 };
 use ended::EndedGenerations;
@@ -325,7 +325,7 @@ impl Instances {
 
     /// Whether the ledger follows where the newest data is.
     const fn follows_data(&self) -> bool {
-        self.level >= 3
+        Feature::NewestData.is_in(self.level)
     }
 
     /// Sentences for `status`.

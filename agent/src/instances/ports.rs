@@ -3,7 +3,7 @@
 use super::{Instances, Key, Wanted};
 use cluster_core::{
     ids::{Generation, InstanceId},
-    ledger::Report,
+    ledger::{Feature, Report},
     limits::ASSIGNED_PORTS,
 };
 use std::{
@@ -18,7 +18,11 @@ const TRIES: usize = 500;
 impl Instances {
     /// The names of the assigned ports of this slot that another program has.
     pub(super) fn taken_ports(&self, key: &Key) -> Vec<String> {
-        self.wanted.get(key).filter(|_| self.level >= 3).map(taken).unwrap_or_default()
+        self.wanted
+            .get(key)
+            .filter(|_| Feature::ReassignedPorts.is_in(self.level))
+            .map(taken)
+            .unwrap_or_default()
     }
 
     /// Asks the ledger for other ports in place of these.

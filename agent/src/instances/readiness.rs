@@ -3,7 +3,7 @@
 use super::{Instances, Key};
 use cluster_core::{
     ids::{Generation, InstanceId},
-    ledger::{READY_CHECK, Report},
+    ledger::{Feature, READY_CHECK, Report},
     time::Instant,
 };
 use holdfast_common::clock;
@@ -28,8 +28,10 @@ impl Instances {
     /// Reports that a new instance isn't ready. This must come before the report that it runs, or it would count as
     /// healthy in between.
     pub(super) fn report_not_ready(&self, key: &Key, generation: Generation, instance: InstanceId) {
-        let wanted =
-            self.wanted.get(key).filter(|_| self.level >= 3 && self.of_instance.contains_key(&instance));
+        let wanted = self
+            .wanted
+            .get(key)
+            .filter(|_| Feature::Readiness.is_in(self.level) && self.of_instance.contains_key(&instance));
         let Some(output) = wanted.and_then(|wanted| drivers::waits_for(&wanted.spec)) else { return };
         if ClientFiles::of(instance).count_readiness().is_ok() {
             let check = READY_CHECK.to_owned();
@@ -41,7 +43,7 @@ impl Instances {
 
     /// Reports what the client processes have found since the last call.
     pub(super) fn report_readiness(&mut self, now: Instant) {
-        for (instance, news) in self.clients.read(now, self.level >= 3) {
+        for (instance, news) in self.clients.read(now, Feature::Readiness.is_in(self.level)) {
             match news {
                 News::Started { excused } => self.begin_checks(instance, excused),
                 News::StopTimeout(ms) => drop(self.report_of(instance, Report::StopTimeout { ms })),

@@ -3,7 +3,7 @@
 use super::{Instances, Key};
 use cluster_core::{
     ids::InstanceId,
-    ledger::{READY_CHECK, Workload},
+    ledger::{Feature, READY_CHECK, Workload},
     time::Instant,
 };
 use holdfast_workload::drivers;
@@ -52,8 +52,9 @@ impl Instances {
             let wanted = self.of_instance.get(instance).and_then(|key| self.wanted.get(key));
             let Some(wanted) = wanted.filter(|_| !self.serving.is_healthy(*instance)) else { continue };
             let has_passed = |check: &str| self.passed.get(instance).is_some_and(|all| all.contains(check));
-            let is_ready =
-                self.level < 3 || drivers::waits_for(&wanted.spec).is_none() || has_passed(READY_CHECK);
+            let is_ready = !Feature::Readiness.is_in(self.level)
+                || drivers::waits_for(&wanted.spec).is_none()
+                || has_passed(READY_CHECK);
             if is_ready && wanted.spec.checks.iter().all(|check| has_passed(&check.probe.to_string())) {
                 self.serving.note_healthy(*instance);
             }

@@ -5,7 +5,7 @@ use cluster_core::{
     ids::InstanceId,
     instance::{Event, Outcome, Placement},
     lease::LONG_LEASE_MS,
-    ledger::Driver,
+    ledger::{Driver, Feature},
     time::Instant,
 };
 use holdfast_guard::spec::{GuardSpec, LogLimits, Origin, Steps, StopMethod};
@@ -129,7 +129,7 @@ impl Instances {
             outside: Vec::new(),
             completes: placement.completes,
             // A recovery at an earlier level doesn't revoke the leases of the nodes that are left.
-            freeze_for_ms: if placement.epoch.is_short() && self.level >= 3 {
+            freeze_for_ms: if placement.epoch.is_short() && Feature::Pausing.is_in(self.level) {
                 spec.freeze_for_ms()
             } else {
                 0

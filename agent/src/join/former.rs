@@ -1,7 +1,7 @@
 //! The cluster that this host belonged to before `holdfast join`: what leaving it costs, and the end of what runs for it.
 
 use super::{agent::HostAgent, failed};
-use crate::cluster::recovery::left_behind;
+use crate::cluster::disaster_recovery::left_behind;
 use holdfast_cli::CliError;
 use holdfast_common::{clock, limits::LOOP_QUEUE};
 use holdfast_config::AgentConfig;
@@ -130,7 +130,7 @@ pub async fn end_processes(data_dir: &Path) -> Result<(), CliError> {
     let stopped =
         left_behind::end_all(&supervisor, &mut guards, Supervisor::stop_with_default_timeout, STOP_WITHIN);
     stopped.await.map_err(failed)?;
-    holdfast_keeper::handle::end(supervisor.dir()).map_err(failed)?;
+    holdfast_keeper_client::handle::end(supervisor.dir()).map_err(failed)?;
     if has_instances && !contacts::load(data_dir).is_empty() {
         // The former cluster may run them on other hosts.
         report_disabled(&disable_all().await);

@@ -16,7 +16,7 @@ use agent::HostAgent;
 use directory::Staging;
 use futures::{FutureExt as _, future::LocalBoxFuture};
 use holdfast_cli::{CliError, JoinArgs, Joined, confirm, text::clean};
-use holdfast_common::recovery_files;
+use holdfast_common::disaster_recovery_files;
 use holdfast_config::join_settings::JoinSettings;
 use settings::Settings;
 use std::fmt::Write as _;
@@ -90,7 +90,7 @@ async fn join(args: JoinArgs, token: Option<String>) -> Result<Joined, CliError>
         staging.replace_certificate()?;
     }
     if is_left_behind {
-        recovery_files::request_rejoin(&config.data_dir).map_err(failed)?;
+        disaster_recovery_files::request_rejoin(&config.data_dir).map_err(failed)?;
     }
     settings.save(&text)?;
     drop((lock, hold, staging));

@@ -5,16 +5,18 @@ use crate::{context::LoopContext, leader};
 use cluster_core::{
     fencing::{Effect, Fencer, Input, WRONG_DEVICE, wanted},
     ids::{LeaseEpoch, NodeId, RequestId},
-    ledger::{AgentState, Body, Ledger, Node, NodeState},
+    ledger::{AgentState, Body, Feature, Ledger, Node, NodeProfile, NodeState},
     time::{Instant, WallTime},
 };
 use holdfast_config::fencing::Device;
 use holdfast_fencing::{FencingError, Power, covers, program_name, status, switch_off, switch_on};
+use holdfast_peer::calls;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::task::JoinSet;
 
 const FIRST_TEST_AFTER: Duration = Duration::from_secs(15);
 const TEST_EVERY: Duration = Duration::from_mins(5);
+const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 /// A host that was switched off is declared dead within this time.
 const DIES_WITHIN: Duration = Duration::from_secs(10);
 
@@ -122,19 +124,25 @@ impl FencingTasks {
                 }
             }
         }
-        if now < self.test_due || !self.test.is_empty() || ledger.next_level() < 2 {
+        if now < self.test_due || !self.test.is_empty() || !ledger.may_use(Feature::Fencing) {
             return;
         }
         self.test_due = now + TEST_EVERY;
         let is_up = |node: &&Node| node.state == NodeState::Alive && node.agent.state == AgentState::Up;
         let nodes = ledger.nodes.iter().filter(|(_, node)| is_up(node) && covers(device, &node.profile.name));
-        let nodes: Vec<(NodeId, LeaseEpoch, String)> =
-            nodes.map(|(id, node)| (*id, node.epoch, node.profile.name.clone())).collect();
-        let device = device.clone();
+        let nodes: Vec<(NodeId, LeaseEpoch, NodeProfile)> =
+            nodes.map(|(id, node)| (*id, node.epoch, node.profile.clone())).collect();
+        let (context, device) = (self.context.clone(), device.clone());
         self.test.spawn(async move {
             let mut tested = Vec::new();
-            for (node, epoch, name) in nodes {
-                tested.push(Tested { node, epoch, result: status(&device, &name).await });
+            for (node, epoch, profile) in nodes {
+                let result = status(&device, &profile.name).await;
+                // The host may have lost power since the test began. Only a later sign of life refutes its device.
+                if matches!(result, Ok(Some(Power::Off))) && !answers(&context, node, &profile.address).await
+                {
+                    continue;
+                }
+                tested.push(Tested { node, epoch, result });
             }
             tested
         });
@@ -197,6 +205,17 @@ impl FencingTasks {
             }
         });
     }
+}
+
+/// Whether the node's agent answers a request that is sent now.
+async fn answers(context: &LoopContext, node: NodeId, address: &str) -> bool {
+    if node == context.me() {
+        return true;
+    }
+    let (Some(cluster), Ok(channel)) = (context.membership.cluster(), context.peers.channel(address)) else {
+        return false;
+    };
+    calls::ping(channel, cluster, ANSWERS_WITHIN).await.is_ok_and(|answered| answered == node)
 }
 
 /// Waits until the ledger says that a node is dead whose host was switched off. Before, it may only have lost its lease.

@@ -1,12 +1,11 @@
 //! Handles calls from other agents: checks each call and passes it to the state machine or task that answers it.
 
-use super::duplicates::ensure_only_process;
-use super::{fault::Faults, gossip_handler::GossipHandler};
+use super::{duplicates::ensure_only_process, fault::Faults, gossip_handler::GossipHandler};
 use crate::{
     cluster::{
+        bootstrap::{self, SharedFounding, waiting_event},
+        disaster_recovery::QuorumRecovery,
         follow,
-        join::{self, SharedFounding, waiting_event},
-        recovery::QuorumRecovery,
         timekeeper::time_for_others,
         transport::kind_of,
     },
@@ -43,6 +42,7 @@ use holdfast_node::{
 };
 use holdfast_peer::{
     calls::{AgentDescription, DiscoveryMessage, PledgeAnswer, PledgeMessage},
+    disaster_recovery::{FollowerState, RecoveryStep, ReplacedCluster},
     drills::{DrillAction, FaultOrder},
     enrolment::{EnrolRequest, Signed},
     findings::SentReport,
@@ -51,7 +51,6 @@ use holdfast_peer::{
     process::Process,
     read_index::ReadIndexAnswer,
     recording::{Frame, Observation},
-    recovery::{FollowerState, RecoveryStep, ReplacedCluster},
     refused::Refused,
     sender::{NodeProof, Sender},
     server::PeerHandler,
@@ -282,7 +281,7 @@ impl PeerHandler for Handler {
                     |(id, logged): (&NodeId, &String)| (*id, now_at(id).unwrap_or_else(|| logged.clone()));
                 (live.leader, live.voters.iter().map(place).collect())
             };
-            let mine = join::meeting(&self.identity, self.incarnation, cluster);
+            let mine = bootstrap::meeting(&self.identity, self.incarnation, cluster);
             let members = self.acquaintances();
             let second_addresses = self.second_addresses();
             Ok(DiscoveryMessage {

@@ -4,7 +4,7 @@
 
 use super::settings;
 use crate::{
-    cluster::{copied_directory::copy_error, recovery::plan::RecoveryPlan},
+    cluster::{copied_directory::copy_error, disaster_recovery::plan::RecoveryPlan},
     error::AgentError,
 };
 use holdfast_access::signer::Signer;

@@ -12,7 +12,7 @@ pub use crate::error::AgentError;
 pub use check::check;
 
 use crate::{
-    cluster::{self, copied_directory::CopyCheck, profile, recovery::Restart},
+    cluster::{self, copied_directory::CopyCheck, disaster_recovery::Restart, profile},
     event_loop::{self, Ending, EventLoop, last_resort::LastResort},
     input::Input,
     instances, peer_calls, start_pause, stop,
@@ -85,7 +85,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     let cluster =
         cluster::start(tasks, &base, config, &startup.dir, settings, restart.clone(), &runtimes.requests);
     let (contacts, prober, answers) =
-        holdfast_keeper::start_probing(local).await.map_err(AgentError::Probing)?;
+        holdfast_keeper_client::start_probing(local).await.map_err(AgentError::Probing)?;
     base.relay(tasks, answers, Input::Probed);
     let local_users = startup.dir.local_access(config, tls.is_some());
     let access = holdfast_access::start(tasks, local, config, tls, &startup.signer, local_users);

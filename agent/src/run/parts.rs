@@ -10,8 +10,8 @@ use crate::{
 use holdfast_access::AccessControl;
 use holdfast_api::{backend::Backend, web::WebState};
 use holdfast_config::AgentConfig;
-use holdfast_exports::{Exports, Positions};
-use holdfast_keeper::{
+use holdfast_export_feed::{Exports, Positions};
+use holdfast_keeper_client::{
     contacts::Contacts,
     handle::{Keeper, KeeperEvent},
     prober::Prober,
@@ -65,13 +65,13 @@ pub fn start_exports(
     runtimes: &Runtimes,
 ) -> Positions {
     let _run_there = runtimes.requests.enter();
-    let parts = holdfast_exports::Parts {
+    let parts = holdfast_export_feed::Parts {
         local: base.local.clone(),
         guards: base.supervisor.dir().to_owned(),
         replica: base.replica.clone(),
         consensus: base.consensus.clone(),
     };
-    holdfast_exports::start(tasks, exports, parts)
+    holdfast_export_feed::start(tasks, exports, parts)
 }
 
 /// The handles that only the event loop needs.

@@ -5,8 +5,8 @@ use crate::{
     base::Base,
     cluster::{
         copied_directory::{CopyCheck, copy_error},
+        disaster_recovery::{left_behind, plan},
         duplicate_identity, profile,
-        recovery::{left_behind, plan},
         transport::RaftTransport,
     },
     error::AgentError,
@@ -23,7 +23,7 @@ use holdfast_common::{TlsFiles, clock, limits::LOOP_QUEUE};
 use holdfast_config::AgentConfig;
 use holdfast_consensus::Consensus;
 use holdfast_guard::{keeper::secret::KeeperSecret, spec::GuardEvent};
-use holdfast_keeper::handle::{Keeper, KeeperEvent, Setup};
+use holdfast_keeper_client::handle::{Keeper, KeeperEvent, Setup};
 use holdfast_node::{
     Identity, LocalNode,
     data_dir::DataDir,

@@ -12,7 +12,7 @@ use super::shutdown_turn::ShutdownTurn;
 use crate::input::Input;
 use cluster_core::{
     ids::{NodeId, RequestId, SessionId},
-    ledger::{Body, Ledger, NodeState, Scheduling},
+    ledger::{Body, Feature, Ledger, NodeState, Scheduling},
     shutdown_turn::Turn,
 };
 use holdfast_common::{StorageError, files};
@@ -88,7 +88,7 @@ impl HostStop {
         let began = Instant::now();
         // What ends from now on can't start here again. So it moves without a snapshot before its stop, and waits for
         // this host if the last one fails.
-        if self.replica.read(|ledger| ledger.next_level()) >= 3
+        if self.replica.read(|ledger| ledger.may_use(Feature::AnnouncedShutdown))
             && !matches!(timeout(DRAIN_WRITTEN_WITHIN, self.announce()).await, Ok(Ok(())))
         {
             tracing::warn!("the cluster doesn't know that this host stops");

@@ -11,6 +11,7 @@ use holdfast_guard::{
     spec::{Confinement, GuardEvent, GuardSpec, LogLimits, Origin, StopMethod},
     state::State,
 };
+pub use holdfast_wait::until_async as until;
 use holdfast_workload::supervisor::Supervisor;
 use std::{
     collections::BTreeMap,
@@ -19,10 +20,10 @@ use std::{
     process::Command,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     thread::{self, JoinHandle},
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::sync::mpsc;
 
@@ -159,6 +160,12 @@ pub fn install_script(text: &str, to: &Path) {
     install(&source, to);
 }
 
+/// An id that no other test uses, because it names a cgroup, and a scan of /proc looks for it.
+fn unique_instance() -> InstanceId {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    InstanceId(u64::from(std::process::id()) << 32 | NEXT.fetch_add(1, Ordering::Relaxed))
+}
+
 /// The agent's side of guards: a supervisor and a deadline page.
 pub struct Rig {
     pub dir: tempfile::TempDir,
@@ -214,10 +221,8 @@ impl Rig {
 
     pub fn spec(&mut self, command: &[&str]) -> GuardSpec {
         self.instances += 1;
-        // Unique among all tests, so that a scan of /proc can tell them apart.
-        let unique = u64::from(std::process::id()) << 32 | (Arc::as_ptr(&self.page) as u64 & 0xffff_ff00);
         GuardSpec {
-            instance: InstanceId(unique.wrapping_add(self.instances)),
+            instance: unique_instance(),
             workload: "web".into(),
             index: u32::try_from(self.instances).unwrap(),
             generation: Generation(7),
@@ -320,14 +325,6 @@ impl Rig {
             self.last_stamp_ms("stamps").is_some() && self.last_stamp_ms("stamps.parent").is_some()
         })
         .await;
-    }
-}
-
-pub async fn until(what: &str, condition: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !condition() {
-        assert!(began.elapsed() < PATIENCE, "{what}: not within {PATIENCE:?}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 

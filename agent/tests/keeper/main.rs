@@ -24,7 +24,7 @@ use holdfast_guard::{
     },
     page::{self, PageReader},
 };
-use holdfast_keeper::handle::{Keeper, KeeperError, KeeperEvent, Setup};
+use holdfast_keeper_client::handle::{Keeper, KeeperError, KeeperEvent, Setup};
 use node::*;
 use peer::*;
 use rustix::process::Signal;

@@ -15,7 +15,8 @@ use holdfast_guard::{
     page::PageReader,
     sys::ProcessId,
 };
-use holdfast_keeper::handle::{Keeper, KeeperEvent, Setup};
+use holdfast_keeper_client::handle::{Keeper, KeeperEvent, Setup};
+pub use holdfast_wait::until_async as until;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs,
@@ -163,14 +164,6 @@ pub async fn attach(setup: &Setup) -> (Keeper, mpsc::Receiver<KeeperEvent>) {
 
 pub fn signal(process: ProcessId, signal: Signal) {
     kill_process(Pid::from_raw(process.pid.cast_signed()).unwrap(), signal).unwrap();
-}
-
-pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let give_up = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < give_up, "{what}: not within {PATIENCE:?}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 pub fn is_alive(process: ProcessId) -> bool {

@@ -11,7 +11,7 @@ use holdfast_guard::keeper::{
     protocol::{Route, ToAgent},
     secret::KeeperSecret,
 };
-use holdfast_keeper::handle::KeeperEvent;
+use holdfast_keeper_client::handle::KeeperEvent;
 use std::{
     cell::Cell,
     net::{SocketAddr, UdpSocket},

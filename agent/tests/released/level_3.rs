@@ -16,7 +16,7 @@ use cluster_core::{
 
 const HOUR_MS: u64 = 3_600_000;
 
-fn command(level: u16, request: u64, at_ms: u64, body: Body) -> Command {
+pub fn command(level: u16, request: u64, at_ms: u64, body: Body) -> Command {
     let (actor, proposed_at) = ("local".to_owned(), WallTime(1_700_000_000_000 + at_ms));
     Command { level, actor, request: RequestId(request), proposed_at, caller: None, content: 0, body }
 }

@@ -5,8 +5,12 @@
 
 mod level_3;
 mod level_3_database;
+mod level_4;
 
-use cluster_core::{ids::LogId, ledger::Ledger};
+use cluster_core::{
+    ids::LogId,
+    ledger::{Ledger, Reply},
+};
 use holdfast_common::ports::free_ports;
 use holdfast_ledger_file::codec;
 use serde_json::Value;
@@ -73,19 +77,25 @@ fn a_log_of_level_3_gives_the_same_ledger_after_each_entry() {
     assert_eq!(replay("log-3.bin"), level_3::commands().len());
 }
 
-/// Shows how the log of a new feature level is made. `log-3.bin` itself is released, and never changes.
 #[test]
-#[ignore = "writes target/tmp/log-3.bin, as a sample for a new feature level"]
-fn write_log_3() {
+fn a_log_of_level_4_gives_the_same_ledger_after_each_entry() {
+    assert_eq!(replay("log-4.bin"), level_4::commands().len());
+}
+
+/// `log-4.bin` may get further entries until its level is released.
+#[test]
+#[ignore = "writes target/tmp/log-4.bin"]
+fn write_log_4() {
     let (mut file, mut ledger) = (vec![0; 4], Ledger::new());
-    for (index, command) in (1..).zip(level_3::commands()) {
-        println!("{index}: {:?}", ledger.apply(LogId { term: 1, index }, &command).unwrap());
+    for (index, command) in (1..).zip(level_4::commands()) {
+        let reply = ledger.apply(LogId { term: 1, index }, &command).unwrap();
+        assert!(!matches!(reply, Reply::Rejected(_)), "entry {index}: {reply:?}");
         let bytes = codec::encode_command(&command);
         file.extend(u32::try_from(bytes.len()).unwrap().to_le_bytes());
         file.extend(bytes);
         file.extend(hash(&codec::encode_ledger(&ledger)).to_le_bytes());
     }
-    fs::write(Path::new(env!("CARGO_TARGET_TMPDIR")).join("log-3.bin"), file).unwrap();
+    fs::write(Path::new(env!("CARGO_TARGET_TMPDIR")).join("log-4.bin"), file).unwrap();
 }
 
 #[test]

@@ -6,41 +6,28 @@
 //! Not here: the records of attempts and deliveries (the ledger), and providers, secrets and the wording of messages
 //! (the agent).
 
-mod channels;
 mod common_alerts;
 pub(crate) mod condition;
 mod config;
-pub(crate) mod delivery_state;
+pub mod delivery;
 mod expiry;
 mod expression;
 pub(crate) mod facts;
-mod groups;
 mod hours;
-mod incidents;
-mod keep;
 mod matching;
 pub mod measured;
 mod notice;
-pub mod outbox;
-mod pipeline;
 pub mod possible;
-mod rate_limit;
 mod re2;
 mod recurrence;
 pub mod rule_check;
 pub mod rules;
 pub mod selector;
-mod suppression;
 #[cfg(test)]
 mod tests;
 mod text;
-mod text_data;
-mod text_ends;
-mod text_jobs;
-mod text_nodes;
 mod upkeep;
 pub mod user_rules;
-mod watchdog;
 
 pub use condition::{Condition, Facts, VARIABLES};
 pub use expiry::EXTENSION_WORTH_MS;
@@ -52,22 +39,19 @@ pub use notice::{NOTICE_VERSION, Notice, NoticeTexts, message_id};
 pub use upkeep::{DISK_FILLING, DISK_HAS_ROOM};
 pub use user_rules::{RULE_LABELS_MAX, check_rule, check_rule_name};
 
-use crate::calendar::Calendar;
 use crate::{
+    calendar::Calendar,
     ids::NodeId,
     ledger::{self, Alert, Body, Ledger, SendOutcome},
     recovery::RecoveryView,
     time::{Instant, WallTime},
 };
 use core::time::Duration;
+use delivery::{keep::Keep, outbox::Outbox, pipeline::Pipeline, watchdog::Watchdog};
 use expiry::Expiry;
-use keep::Keep;
-use outbox::Outbox;
-use pipeline::Pipeline;
 use rules::Rules;
 use std::collections::{BTreeMap, BTreeSet};
 use user_rules::UserRules;
-use watchdog::Watchdog;
 
 /// A proposal that the ledger doesn't show after this long is made again. The ledger rejects a duplicate.
 pub const PROPOSE_AGAIN: Duration = Duration::from_secs(1);

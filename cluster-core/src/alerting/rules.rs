@@ -11,17 +11,18 @@ mod data;
 mod databases;
 mod jobs;
 mod outage;
+mod stops;
 mod troubles;
 mod unplaceable;
 mod workloads;
 
-use super::{channels::Channels, common_alerts, text, text_ends, text_nodes, upkeep};
+use super::{common_alerts, delivery::channels::Channels, text, upkeep};
 use crate::{
     diagnosis::VERDICT_WITHIN,
     ids::{FailureId, NodeId},
     ledger::{
-        AgentState, Alert, Body, Failure, Ledger, Mark, Method, Node, NodeState, Scheduling, Severity,
-        Subject,
+        AgentState, Alert, Body, Failure, Feature, Ledger, Mark, Method, Node, NodeState, Scheduling,
+        Severity, Subject,
     },
     recovery::{
         Heard, RecoveryView,
@@ -77,8 +78,11 @@ pub const BACKUPS_MISSED: u32 = 2;
 /// its own alert only once it lasts this long. The first death and the first lost lease during a quarantine don't wait.
 pub const QUARANTINED_FOR: Duration = Duration::from_mins(1);
 
+/// The name of the alert about an instance that takes long to stop.
+pub const SLOW_STOP: &str = "SlowStop";
+
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
-pub const BUILT_IN: [&str; 32] = [
+pub const BUILT_IN: [&str; 33] = [
     "NodeDead",
     "LeaseLost",
     "AgentDown",
@@ -86,6 +90,7 @@ pub const BUILT_IN: [&str; 32] = [
     "QuorumLost",
     "WorkloadDown",
     "CrashLoop",
+    SLOW_STOP,
     "JobFailed",
     "JobOverdue",
     "Unplaceable",
@@ -190,6 +195,7 @@ impl Rules {
         evaluation.outage();
         evaluation.unplaceable();
         evaluation.instances();
+        evaluation.slow_stops();
         evaluation.updates();
         evaluation.overdue_runs();
         evaluation.addresses();
@@ -209,7 +215,7 @@ impl Rules {
         let mut changes = Vec::new();
         for (key, alert) in firing {
             if is_built_in(alert) && !holding.contains(*key) {
-                let summary = text_ends::ended(ledger, alert);
+                let summary = text::ends::ended(ledger, alert);
                 let key = (*key).to_owned();
                 changes.push((key.clone(), Body::AlertEnded { dedup_key: key, summary }));
             }
@@ -270,7 +276,7 @@ impl Evaluation<'_> {
     fn has_cause(&mut self, key: &str, failure: &Failure) -> bool {
         let age = Some(self.age_ms(failure.declared_at));
         failure.diagnosis.is_some()
-            || !self.view.ledger.has_level(2)
+            || !self.view.ledger.has(Feature::Diagnoses)
             || self.holds_for(&format!("{key}/cause"), CAUSE_TEXT_WAIT, age)
     }
 
@@ -371,7 +377,7 @@ impl Evaluation<'_> {
             let after = if self.is_quarantined(node) { after.max(QUARANTINED_FOR) } else { after };
             if self.holds_for(&key, after, age) {
                 let signs = self.view.live.signs.get(&node).map_or(&[][..], Vec::as_slice);
-                self.drafts.push((key, text_nodes::agent(ledger, node, signs)));
+                self.drafts.push((key, text::nodes::agent(ledger, node, signs)));
             }
         }
     }
@@ -437,13 +443,13 @@ impl Evaluation<'_> {
                         let key = format!("NodeSick/{id}");
                         if self.holds_for(&key, sick_after, None) {
                             let why = self.view.live.sick.get(id).map(|sick| &sick.why);
-                            self.drafts.push((key, text_nodes::sick(ledger, *id, why)));
+                            self.drafts.push((key, text::nodes::sick(ledger, *id, why)));
                         }
                     }
                     Some(Heard::Suspect) | None => {
                         let key = format!("NodeSuspect/{id}");
                         if self.holds_for(&key, suspect_after, None) {
-                            self.drafts.push((key, text_nodes::suspect(ledger, *id)));
+                            self.drafts.push((key, text::nodes::suspect(ledger, *id)));
                         }
                     }
                     Some(Heard::Alive) => {}
@@ -453,7 +459,7 @@ impl Evaluation<'_> {
             if node.scheduling == Scheduling::Quarantined && node.state != NodeState::Left {
                 let key = format!("Quarantined/{id}");
                 self.holding.insert(key.clone());
-                self.drafts.push((key, text_nodes::quarantined(ledger, *id)));
+                self.drafts.push((key, text::nodes::quarantined(ledger, *id)));
             }
         }
     }
@@ -469,7 +475,7 @@ impl Evaluation<'_> {
             let failed = node.fence_failure.is_some();
             let after = if failed { Duration::ZERO } else { FENCE_LATE_AFTER };
             if (failed || ledger.must_be_fenced(*id)) && self.holds_for(&key, after, since) {
-                self.drafts.push((key, text_nodes::fence_failed(ledger, *id)));
+                self.drafts.push((key, text::nodes::fence_failed(ledger, *id)));
             }
         }
     }

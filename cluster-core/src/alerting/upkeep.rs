@@ -6,7 +6,7 @@
 //!
 //! Not here: a disk so full that the node can't do its work, which the node reports itself (`NodeSick`).
 
-use super::{rules::Draft, text_nodes};
+use super::{rules::Draft, text::nodes};
 use crate::{
     ids::NodeId,
     ledger::{Ledger, NodeState},
@@ -43,8 +43,8 @@ impl Finding {
 
     pub fn draft(self, ledger: &Ledger) -> Option<Draft> {
         match self {
-            Self::Disk(node, used) => Some(text_nodes::disk(ledger, node, used)),
-            Self::Certificate(node, ends) => Some(text_nodes::certificate(ledger, node, ends)),
+            Self::Disk(node, used) => Some(nodes::disk(ledger, node, used)),
+            Self::Certificate(node, ends) => Some(nodes::certificate(ledger, node, ends)),
             Self::Unknown => None,
         }
     }

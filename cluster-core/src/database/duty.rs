@@ -1,9 +1,9 @@
 //! What each server of a database does. Its agent passes that on whenever it changes.
 
-use super::Database;
+use super::{Database, copies::Admission};
 use crate::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
-    ledger::{DATABASE_PORT, DataMark, DatabaseSpec, Fork, Loss},
+    ledger::{ArchiveState, DATABASE_PORT, DataMark, DatabaseSpec, Fork, Loss},
 };
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,28 @@ pub struct Orders {
     pub duty: Duty,
     /// Its agent writes the snapshots.
     pub writes_snapshots: bool,
+    /// The names of the cluster's other databases. The server must not touch their data.
+    #[serde(default)]
+    pub other_databases: Vec<String>,
+}
+
+impl Orders {
+    /// For examining a host before the workload exists. The ids of the nodes only stand for their number.
+    #[must_use]
+    pub fn preview(spec: DatabaseSpec, servers: u32) -> Self {
+        Self {
+            spec,
+            version: 0,
+            takes_over: false,
+            me: NodeId(0),
+            others: (1..u64::from(servers)).map(NodeId).collect(),
+            hosts: Vec::new(),
+            secret: String::new(),
+            duty: Duty::Wait,
+            writes_snapshots: false,
+            other_databases: Vec::new(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +78,11 @@ pub struct Lead {
     pub prepares_switch: bool,
     /// The download of this order replaces its data first.
     pub restores: Option<u64>,
+    /// An earlier primary may have confirmed commits that this data lacks.
+    #[serde(default)]
+    pub may_lack_commits: bool,
+    #[serde(default)]
+    pub archive: ArchiveState,
 }
 
 /// The primary, as its standbys need to know it.
@@ -70,6 +97,8 @@ pub struct Source {
     pub forks: Vec<Fork>,
     /// An operator's order to make a new copy. Zero: none.
     pub rebuild: u64,
+    #[serde(default)]
+    pub admission: Admission,
 }
 
 /// How a server's data becomes that of a standby.
@@ -115,6 +144,10 @@ impl Database<'_> {
             secret: self.roles.secret.clone(),
             duty: self.duty(me, instance),
             writes_snapshots: self.spec.backup.is_some() && self.backup_server() == Some(me),
+            other_databases: Database::all(self.ledger)
+                .filter(|other| other.name() != self.name())
+                .map(|other| other.name().to_owned())
+                .collect(),
         }
     }
 
@@ -123,7 +156,7 @@ impl Database<'_> {
         let Some(primary) = self.primary() else { return Duty::Hold { after: self.generation() } };
         let generation = primary.generation;
         if primary.node != me {
-            return self.source(me).map_or(Duty::Wait, Duty::Follow);
+            return self.source(me, instance).map_or(Duty::Wait, Duty::Follow);
         }
         match (primary.instance == instance, primary.steps_down) {
             (false, _) => Duty::Wait,
@@ -136,11 +169,13 @@ impl Database<'_> {
                 confirmer: self.roles.confirming.node(),
                 prepares_switch: self.roles.switch.is_some(),
                 restores: self.roles.ready_restore().map(|restore| restore.order),
+                may_lack_commits: self.roles.forks.last().is_some_and(|fork| fork.loss != Loss::Nothing),
+                archive: self.roles.archive,
             }),
         }
     }
 
-    fn source(&self, me: NodeId) -> Option<Source> {
+    fn source(&self, me: NodeId, instance: InstanceId) -> Option<Source> {
         let (primary, leading) = self.leading()?;
         // A copy that is rebuilt must not be the one that has every commit.
         let rebuild = self.roles.rebuilds.get(&me).filter(|_| self.roles.confirming.node() != Some(me));
@@ -152,6 +187,7 @@ impl Database<'_> {
             can_rewind: leading.is_source,
             forks: self.roles.forks.clone(),
             rebuild: rebuild.copied().unwrap_or_default(),
+            admission: self.admission(me, instance),
         })
     }
 }

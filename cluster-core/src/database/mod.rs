@@ -2,9 +2,12 @@
 //! confirmed commit is promoted. docs/adr/0020-databases.md has the argument.
 //!
 //! Everything here is computed from the ledger. `duty` says what each server does, `succession` who may be promoted,
-//! `steps` what the leader writes next, and `troubles` what people are told.
+//! `copies` whether a host still has the data that the ledger relies on, `standbys` which standby is best, `steps` what
+//! the leader writes next, and `troubles` what people are told.
 
+pub mod copies;
 pub mod duty;
+mod standbys;
 pub mod steps;
 pub mod succession;
 #[cfg(test)]

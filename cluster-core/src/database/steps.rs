@@ -3,15 +3,11 @@
 use super::{Database, succession::Held};
 use crate::{
     ids::NodeId,
-    ledger::{
-        AgentState, Confirming, Lose, Loss, MOVE_AFTER, NodeState, Primary, RoleChange, ServerState, Slot,
-        Switch,
-    },
+    ledger::{AgentState, Confirming, Lose, Loss, MOVE_AFTER, NodeState, Primary, RoleChange, Slot, Switch},
     recovery::{
         Heard, LiveView,
         placement::{is_candidate, needs},
         places::{fulfils, is_excluded},
-        slot_needs::{Need, need},
     },
     time::WallTime,
 };
@@ -29,6 +25,10 @@ const PLACED_WITHIN: Duration = Duration::from_secs(5);
 const PREPARED_WITHIN: Duration = Duration::from_secs(15);
 /// A switch is given up if its standby hasn't caught up by then.
 const SWITCH_WITHIN: Duration = Duration::from_secs(30);
+/// How long a stalled primary is kept. Meanwhile a standby on the same storage reports its own stall.
+const STALLED_FOR: Duration = Duration::from_secs(8);
+/// After a stop of all servers, how long the promotion waits for the last primary. Only it has the unlogged tables.
+const RESUMES_WITHIN: Duration = Duration::from_secs(5);
 
 /// A change that is written once it has been the next one for `after`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +60,10 @@ impl Database<'_> {
             None => steps.extend(self.promotion()),
             // A change of the record would only forbid a promotion, unless the primary carries it out.
             Some((primary, _)) if primary.steps_down || !self.is_reached(live, primary.node) => {}
+            Some((primary, _)) if self.is_stalled(primary.node) => {
+                let change = RoleChange::PrimaryStalled { generation: primary.generation };
+                steps.extend(self.replacement_of_stalled_primary().map(|_| after(STALLED_FOR, change)));
+            }
             Some((primary, _)) => steps.extend(self.confirmation().into_iter().chain(self.switch(primary))),
         }
         steps
@@ -73,7 +77,8 @@ impl Database<'_> {
 
     fn promotion(&self) -> Option<Step> {
         let successors = self.successors();
-        let wanted = self.roles.switch.map(|switch| switch.to);
+        let resuming = self.resuming_primary();
+        let wanted = self.roles.switch.map(|switch| switch.to).or(resuming);
         let is_wanted =
             |(held, loss): &&(Held<'_>, Loss)| Some(held.server.node) == wanted && *loss == Loss::Nothing;
         let (held, loss) =
@@ -92,52 +97,27 @@ impl Database<'_> {
             _ if old.is_none() && self.servers().count() < self.workload.indexes().count() => PLACED_WITHIN,
             Loss::Seconds if old.is_some_and(is_awaited) => RESTARTS_WITHIN,
             Loss::Seconds if self.nodes().any(is_awaited) => REPORTS_WITHIN,
+            _ if resuming.is_some_and(is_awaited) => RESUMES_WITHIN,
             _ if wanted.is_some_and(is_awaited) => REPORTS_WITHIN,
             _ => Duration::ZERO,
         };
         Some(after(pause, RoleChange::Promoted { after: self.generation(), node, instance }))
     }
 
-    /// Whether a planned change is to end the server on this node.
-    fn is_to_end(&self, node: NodeId) -> bool {
-        self.server(node).is_some_and(|server| {
-            matches!(need(self.ledger, self.workload, server.index), Need::Evict { .. })
-        })
-    }
-
-    /// Whether this standby could confirm commits, or take over, now.
-    #[must_use]
-    pub fn is_fit(&self, node: NodeId) -> bool {
-        self.streams(node) && self.ledger.is_back(node) && !self.roles.rebuilds.contains_key(&node)
-    }
-
-    /// The standby that is best for confirming and taking over. One in another zone survives the loss of the primary's.
-    #[must_use]
-    pub fn best_standby(&self) -> Option<NodeId> {
-        let (primary, leading) = self.leading()?;
-        let zone = |node: NodeId| self.ledger.nodes.get(&node).map(|node| &node.profile.zone);
-        self.nodes().filter(|node| self.is_fit(*node)).min_by_key(|node| {
-            let is_wanted = self.roles.switch.is_some_and(|switch| switch.to == *node);
-            let is_present = self.roles.confirming.node() == Some(*node);
-            let lag_ms = leading.standbys.get(node).map(|standby| standby.lag_ms);
-            (!is_wanted, self.is_to_end(*node), !is_present, zone(*node) == zone(primary.node), lag_ms)
-        })
-    }
-
-    /// Whether the standby has lost the primary, and the primary hasn't noticed. Then it has crashed or is stuck, and this
-    /// standby must stay the one that may take over.
-    fn misses_primary(&self, node: NodeId) -> bool {
-        let state = self.server(node).and_then(|server| server.report()).map(|report| &report.state);
-        let seen = self.leading().and_then(|(_, leading)| leading.standbys.get(&node));
-        matches!(state, Some(ServerState::Follows { streams: false, .. }))
-            && seen.is_some_and(|standby| standby.streams)
-            && self.ledger.is_back(node)
+    /// The last primary, if it has stopped in order, and all servers were placed again since.
+    fn resuming_primary(&self) -> Option<NodeId> {
+        let old = self.roles.primary.as_ref().filter(|old| old.stopped_at.is_some() && !old.steps_down)?;
+        self.servers().all(|server| server.placement.generation > old.generation).then_some(old.node)
     }
 
     fn confirmation(&self) -> Option<Step> {
         let (present, round) = (self.roles.confirming.node(), self.roles.round);
         let node = self.best_standby().filter(|_| self.spec.lose == Lose::Nothing);
         let change = RoleChange::ConfirmerChosen { round, node };
+        if self.confirming_copy_is_replaced() {
+            // The new copy may follow only after this change, and must prove that it has every commit.
+            return Some(now(change));
+        }
         if node == present || present.is_some_and(|present| self.misses_primary(present)) {
             return None;
         }
@@ -158,7 +138,8 @@ impl Database<'_> {
 
     fn switch(&self, primary: &Primary) -> Option<Step> {
         let Some(Switch { to, since }) = self.roles.switch else {
-            let to = self.best_standby().filter(|to| self.is_to_end(primary.node) && !self.is_to_end(*to))?;
+            let to =
+                self.best_next_primary().filter(|to| self.is_to_end(primary.node) && !self.is_to_end(*to))?;
             // A server that is to restart for a new setting does so after all standbys.
             let is_last = self.nodes().all(|node| node == primary.node || !self.is_to_end(node));
             let must_leave =
@@ -166,7 +147,10 @@ impl Database<'_> {
             return (is_last || must_leave).then_some(now(RoleChange::SwitchOrdered { to: Some(to) }));
         };
         let is_ready = self.spec.lose == Lose::Seconds || self.roles.confirming == Confirming::Standby(to);
-        Some(match is_ready && self.is_fit(to) {
+        // A host that shuts down stops its primary in any case.
+        let cannot_wait = self.ledger.nodes.get(&primary.node).is_some_and(|node| node.stops);
+        let has_replayed = cannot_wait || !self.has_backlog(to);
+        Some(match is_ready && has_replayed && self.is_fit(to) {
             true => {
                 let is_prepared = primary.leading.as_ref().is_some_and(|leading| leading.is_prepared);
                 after(

@@ -2,8 +2,8 @@
 
 use super::{Database, Server};
 use crate::{
-    ids::{Generation, NodeId},
-    ledger::{Confirming, DataMark, Lose, Loss, Primary, Revocation, ServerState},
+    ids::{CopyId, Generation, NodeId},
+    ledger::{DataMark, Lose, Loss, Primary, Revocation, ServerState},
 };
 use core::cmp::Reverse;
 
@@ -15,7 +15,10 @@ const BEHIND_MS: u64 = 30_000;
 pub struct Held<'l> {
     pub server: Server<'l>,
     pub data: Option<DataMark>,
+    pub copy: Option<CopyId>,
     pub position: u64,
+    /// The position is only a lower bound.
+    pub may_have_more: bool,
 }
 
 impl Held<'_> {
@@ -45,7 +48,13 @@ impl<'l> Database<'l> {
         let held = |server: Server<'l>| {
             let report = server.report().filter(|_| self.workload.wants(server.index))?;
             let ServerState::Holds { after, position } = report.state else { return None };
-            (after == self.generation()).then_some(Held { server, data: report.data, position })
+            (after == self.generation()).then_some(Held {
+                server,
+                data: report.data,
+                copy: report.copy,
+                position,
+                may_have_more: report.may_have_more,
+            })
         };
         let mut held: Vec<Held<'l>> = self.servers().filter_map(held).collect();
         held.sort_by_key(|held| Reverse(held.progress()));
@@ -63,24 +72,37 @@ impl<'l> Database<'l> {
                 .map(|one| (one, Loss::Accepted))
                 .collect();
         }
-        let loss = |one: &Held<'l>| {
-            let loss = match (&self.roles.primary, self.roles.system) {
-                _ if self.roles.is_in_doubt => None,
-                (Some(old), Some(system)) => self.loss_after(old, system, one),
-                // It has never accepted a write.
-                (Some(old), None) => {
-                    let may_create =
-                        self.spec.from.is_none() && self.roles.forks.is_empty() && one.data.is_none();
-                    (old.node == one.server.node || may_create).then_some(Loss::Nothing)
-                }
-                (None, _) => (self.first_primary(&held) == Some(one.server.node)).then_some(Loss::Nothing),
-            };
-            let is_accepted = self.roles.consent.is_some_and(|consent| consent.to == one.server.node);
-            loss.or_else(|| (is_accepted && self.has_data(one)).then_some(Loss::Accepted))
-        };
-        let mut successors: Vec<_> = held.iter().filter_map(|one| Some((*one, loss(one)?))).collect();
+        let mut successors = Vec::new();
+        for candidate in &held {
+            let loss = self.known_loss(candidate, &held).or_else(|| self.accepted_loss(candidate));
+            successors.extend(loss.map(|loss| (*candidate, loss)));
+        }
         successors.sort_by_key(|(_, loss)| *loss);
         successors
+    }
+
+    /// What the promotion of this server may lose. `None`: only an operator may promote it.
+    fn known_loss(&self, candidate: &Held<'_>, all: &[Held<'_>]) -> Option<Loss> {
+        if self.roles.is_in_doubt {
+            return None;
+        }
+        let node = candidate.server.node;
+        let Some(old) = &self.roles.primary else {
+            return (self.first_primary(all) == Some(node)).then_some(Loss::Nothing);
+        };
+        let Some(system) = self.roles.system else {
+            // The database has never served, so any empty server may create a new one.
+            let may_create =
+                self.spec.from.is_none() && self.roles.forks.is_empty() && candidate.data.is_none();
+            let is_same_data = old.node == node && candidate.is_copy(old.copy);
+            return (is_same_data || may_create).then_some(Loss::Nothing);
+        };
+        self.loss_after(old, system, candidate)
+    }
+
+    fn accepted_loss(&self, candidate: &Held<'_>) -> Option<Loss> {
+        let is_accepted = self.roles.consent.is_some_and(|consent| consent.to == candidate.server.node);
+        (is_accepted && self.has_data(candidate)).then_some(Loss::Accepted)
     }
 
     /// Whether the server has data of this database, however old.
@@ -91,20 +113,34 @@ impl<'l> Database<'l> {
     }
 
     fn loss_after(&self, old: &Primary, system: u64, held: &Held<'_>) -> Option<Loss> {
-        let (node, data) = (held.server.node, held.data.filter(|data| data.system == system)?);
+        let data = held.data.filter(|data| data.system == system)?;
         if data.generation != old.generation {
-            // Its promotion ended before it began.
-            let parent = self.roles.forks.last().filter(|_| node == old.node && old.leading.is_none())?;
-            return (parent.generation == data.generation && held.position >= parent.position)
-                .then_some(Loss::Nothing);
+            return self.promotion_was_interrupted(old, held).then_some(Loss::Nothing);
         }
         let has_last_record = old.stopped_at.is_some_and(|last| held.position > last);
-        if node == old.node || self.roles.confirming == Confirming::Standby(node) || has_last_record {
+        if has_last_record || self.is_complete_copy(old, held) {
             return Some(Loss::Nothing);
         }
-        let standby = old.leading.as_ref()?.standbys.get(&node)?;
-        (self.spec.lose == Lose::Seconds && standby.streams && standby.lag_ms < BEHIND_MS)
-            .then_some(Loss::Seconds)
+        self.lacks_only_seconds(old, held).then_some(Loss::Seconds)
+    }
+
+    /// Whether this server was promoted, and stopped before it had marked its data with the new generation.
+    fn promotion_was_interrupted(&self, old: &Primary, held: &Held<'_>) -> bool {
+        let Some(parent) = self.roles.forks.last() else { return false };
+        let is_same_data = held.server.node == old.node && held.is_copy(old.copy);
+        let is_unchanged = parent.generation == held.generation() && held.position >= parent.position;
+        old.leading.is_none() && is_same_data && is_unchanged
+    }
+
+    /// What a standby has received is safe, even if it hadn't replayed it.
+    fn lacks_only_seconds(&self, old: &Primary, held: &Held<'_>) -> bool {
+        let node = held.server.node;
+        let Some(standby) = old.leading.as_ref().and_then(|leading| leading.standbys.get(&node)) else {
+            return false;
+        };
+        let was_close = standby.streams && standby.receive_lag_ms.unwrap_or(standby.lag_ms) < BEHIND_MS;
+        let is_same_data = held.is_copy(self.roles.following_copies.get(&node).copied());
+        self.spec.lose == Lose::Seconds && was_close && is_same_data
     }
 
     /// The first primary of this workload.
@@ -123,23 +159,17 @@ impl<'l> Database<'l> {
             return from.filter(|_| known.all(|system| system == given.system));
         }
         let best = held.first().filter(|_| held.len() == self.servers().count())?;
-        let is_known = match system(best) {
-            // A server that can't start may have the data that people mean.
-            None => {
-                let are_empty =
-                    held.len() == self.nodes().count() && held.iter().all(|one| one.data.is_none());
-                self.spec.from.is_none() && self.roles.system.is_none() && are_empty
-            }
-            Some(_)
-                if held.iter().any(|one| {
-                    Some(one.server.node) == self.roles.former_primary && system(one) == system(best)
-                }) =>
-            {
-                true
-            }
-            best => {
-                held.len() == self.workload.indexes().count() && held.iter().all(|one| system(one) == best)
-            }
+        let is_known = if system(best).is_some() {
+            let is_same_database = |one: &Held<'_>| system(one) == system(best);
+            let was_primary = |one: &Held<'_>| Some(one.server.node) == self.roles.former_primary;
+            let has_former_primary = held.iter().any(|one| was_primary(one) && is_same_database(one));
+            let has_every_copy =
+                held.len() == self.workload.indexes().count() && held.iter().all(is_same_database);
+            has_former_primary || has_every_copy
+        } else {
+            // A server that can't start may have the data that the operator means.
+            let are_empty = held.len() == self.nodes().count() && held.iter().all(|one| one.data.is_none());
+            self.spec.from.is_none() && self.roles.system.is_none() && are_empty
         };
         is_known.then_some(best.server.node)
     }

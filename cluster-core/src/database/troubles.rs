@@ -43,7 +43,7 @@ impl Database<'_> {
         }
         let Some((primary, leading)) = self.leading() else {
             let down = Trouble { kind: Kind::Down, node: None, text: self.why_down() };
-            return [down].into_iter().chain(self.failing()).collect();
+            return [down].into_iter().chain(self.failing()).chain(self.outdated_copies()).collect();
         };
         let (name, on) = (self.name(), self.ledger.node_name(primary.node));
         let has_standby = match self.spec.lose {
@@ -76,6 +76,9 @@ impl Database<'_> {
             match report.state {
                 _ if !report.trouble.is_empty() => {}
                 ServerState::Copies { .. } | ServerState::Rewinds | ServerState::Starting => {}
+                _ if standby.lag_ms >= BEHIND_MS && standby.receive_lag_ms == Some(0) => {
+                    add(Kind::Behind, alerts::STANDBY_REPLAYS_LATE.with(&[&name, &at, &span(standby.lag_ms)]))
+                }
                 _ if standby.lag_ms >= BEHIND_MS => {
                     add(Kind::Behind, alerts::STANDBY_BEHIND.with(&[&name, &at, &span(standby.lag_ms)]))
                 }
@@ -107,6 +110,39 @@ impl Database<'_> {
         })
     }
 
+    /// The nodes of the last primary and of its confirming standby. Empty if the roles aren't known.
+    fn nodes_with_every_commit(&self) -> Vec<NodeId> {
+        let are_known = self.roles.system.is_some() && !self.roles.is_in_doubt;
+        let Some(old) = self.roles.primary.as_ref().filter(|_| are_known) else { return Vec::new() };
+        match self.roles.confirming {
+            Confirming::Standby(standby) => vec![old.node, standby],
+            Confirming::Nobody | Confirming::Next(_) => vec![old.node],
+        }
+    }
+
+    /// Whether the server on this node still starts or replays its WAL, without a problem.
+    fn is_getting_ready(&self, node: NodeId) -> bool {
+        let Some(server) = self.server(node) else { return false };
+        let has_problem = server.report().is_some_and(|report| !report.trouble.is_empty());
+        self.ledger.is_back(node) && !has_problem && self.held().iter().all(|held| held.server.node != node)
+    }
+
+    /// The hosts that should have every commit, and have returned with other data.
+    fn outdated_copies(&self) -> Vec<Trouble> {
+        if self.primary().is_some() || self.roles.ready_restore().is_some() || !self.successors().is_empty() {
+            return Vec::new();
+        }
+        let complete = self.nodes_with_every_commit();
+        let nodes =
+            self.held().into_iter().map(|held| held.server.node).filter(|node| complete.contains(node));
+        let trouble = |node| {
+            let text =
+                alerts::OUTDATED_COPY.with(&[&self.name(), &self.ledger.node_name(node), &self.spec.path]);
+            Trouble { kind: Kind::Fails, node: Some(node), text }
+        };
+        nodes.map(trouble).collect()
+    }
+
     fn why_down(&self) -> Text {
         let (name, held) = (self.name(), self.held());
         let named = |node: NodeId| self.ledger.node_name(node);
@@ -123,16 +159,16 @@ impl Database<'_> {
             return alerts::PROMOTING.with(&[&name, &named(restore.node)]);
         }
         let has_copy = held.iter().any(|held| self.has_data(held));
-        if let Some(old) =
-            self.roles.primary.as_ref().filter(|_| self.roles.system.is_some() && !self.roles.is_in_doubt)
-        {
-            let standby = match self.roles.confirming {
-                Confirming::Standby(standby) => Some(named(standby)),
-                Confirming::Nobody | Confirming::Next(_) => None,
+        let complete = self.nodes_with_every_commit();
+        if !complete.is_empty() {
+            let waiting_helps = complete.iter().any(|node| self.is_getting_ready(*node));
+            let text = if has_copy && !waiting_helps {
+                &alerts::AWAITS_DATA_OR_CONSENT
+            } else {
+                &alerts::AWAITS_DATA
             };
-            let complete: Vec<String> = [named(old.node)].into_iter().chain(standby).collect();
-            return if has_copy { &alerts::AWAITS_DATA_OR_CONSENT } else { &alerts::AWAITS_DATA }
-                .with(&[&name, &complete.join(", ")]);
+            let names: Vec<String> = complete.into_iter().map(named).collect();
+            return text.with(&[&name, &names.join(", ")]);
         }
         let foreign = held.iter().find(|held| held.data.is_some_and(|data| data.generation == Generation(0)));
         let is_reported = !held.is_empty() && held.len() == self.servers().count();

@@ -9,7 +9,7 @@ use crate::{
     diagnosis::{self, Diagnoser, Recording},
     ids::{LeaseEpoch, LogId, NodeId},
     lease::{Account, LostLeases, Observed, VoterConfig},
-    ledger::{Body, Death, Ledger, Node, NodeState},
+    ledger::{Body, Death, Feature, Ledger, Node, NodeState},
     recovery::{self, Heard, Recovery},
     time::{Instant, WallTime},
     time_source::{SET_BACK_MS, TOLERATED_MS},
@@ -289,7 +289,7 @@ impl Leader {
         // A clock that is behind may only stand still, as nothing was written.
         let ahead_ms = ledger.clock.since_ms(wall);
         let is_ahead = ahead_ms > SET_BACK_MS && now >= self.set_back_due;
-        if !ledger.has_level(2) || !(was_moved || is_ahead) {
+        if !ledger.has(Feature::ClusterTime) || !(was_moved || is_ahead) {
             return;
         }
         if is_ahead {
@@ -374,7 +374,9 @@ impl Leader {
         effects: &mut Vec<Effect>,
     ) {
         // A diagnosis is an entry of feature level 2.
-        let Some(diagnoser) = self.diagnoser.as_mut().filter(|_| inputs.view.ledger.next_level() >= 2) else {
+        let Some(diagnoser) =
+            self.diagnoser.as_mut().filter(|_| inputs.view.ledger.may_use(Feature::Diagnoses))
+        else {
             return;
         };
         let mut decided = Vec::new();

@@ -1,14 +1,13 @@
-//! Applies log entries to the ledger. `apply` dispatches each command to a handler; each family of commands has a file
-//! of its own, `apply_*.rs`.
+//! Applies log entries to the ledger. `apply` dispatches each command to a handler in the folder of its subject.
 //!
 //! Deterministic: equal logs give equal ledgers. Total: no command panics. A rejected command changes only the clock
-//! (apply_clock.rs), the position, the feature level and the remembered requests.
+//! (clock.rs), the position, the feature level and the remembered requests.
 
 use super::{
+    Event, EventType, Feature,
     command::{Body, Command, FEATURE_LEVEL, Reply},
     rejection::{Rejection, RejectionReason},
     state::{Cluster, Ledger, Settings},
-    state_failure::{Event, EventType},
 };
 use crate::{
     ids::{ClusterId, LogId, NodeId},
@@ -238,7 +237,7 @@ impl Ledger {
 
     fn leader_elected(&mut self, entry: &Entry<'_>, node: NodeId) -> Outcome {
         self.leader = Some(node);
-        if self.has_level(3) && self.nodes.values().any(|node| node.death.is_some()) {
+        if self.has(Feature::ElectionDuringLoss) && self.nodes.values().any(|node| node.death.is_some()) {
             self.elected_during_loss = entry.now;
         }
         let name = self.node_name(node);
@@ -258,7 +257,7 @@ impl Ledger {
         if self.events.len() >= EVENTS_MAX {
             self.events.pop_front();
             // Ledgers of level 1 are encoded without it.
-            self.forgotten_events += u64::from(self.has_level(2));
+            self.forgotten_events += u64::from(self.has(Feature::StableEventNumbers));
         }
         let event = Event {
             index: entry.id,

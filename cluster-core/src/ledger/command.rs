@@ -3,17 +3,10 @@
 //! A command contains everything that `apply` needs, including the time and random values.
 
 use super::{
+    AccessChange, AlertingConfig, BackupSpec, Caller, Diagnosis, LinkKey, Report, SavedContent, SavedOrigin,
+    Severity, Silence, Snapshot, Subject, Why, WorkloadSpec,
     rejection::Rejection,
-    report::Report,
     state::{AgentState, NodeProfile, Settings, VoterSettings},
-    state_access::{AccessChange, Caller},
-    state_alert::{Severity, Silence, Why},
-    state_alerting::{AlertingConfig, LinkKey},
-    state_backup::Snapshot,
-    state_diagnosis::Diagnosis,
-    state_failure::Subject,
-    state_restore::{SavedContent, SavedOrigin},
-    state_spec::{BackupSpec, WorkloadSpec},
 };
 use crate::{
     ids::{
@@ -415,7 +408,7 @@ pub enum Body {
     /// Feature level 3.
     RoleChanged {
         name: String,
-        change: super::state_database::RoleChange,
+        change: super::RoleChange,
     },
     /// The host of the node shuts down. Feature level 3.
     NodeStops {

@@ -1,18 +1,12 @@
 //! Feature levels: which rules `apply` follows, and when a newer set of rules may come into force.
 //!
 //! Builds of different levels run side by side during an upgrade, and must compute the same ledger from the same log.
-//! So a rule that changes what an entry does is written for a level: `if self.has_level(2) { new } else { old }`. The
-//! leader writes entries of a level once every living node can apply it. From the first such entry on the level is in
-//! force, for every later entry.
+//! So a rule that changes what an entry does is a [`Feature`] of a level, and is written
+//! `if self.has(Feature::NAME) { new } else { old }`. The leader writes entries of a level once every living node can
+//! apply it. From the first such entry on the level is in force, for every later entry.
 
 use super::{
-    apply::reject,
-    command::{Body, FEATURE_LEVEL, SendOutcome},
-    rejection::{Rejection, RejectionReason},
-    report::Report,
-    state::{Ledger, NodeProfile, NodeState},
-    state_check::READY_CHECK,
-    state_spec::{KeepLonger, WorkloadSpec},
+    Body, FEATURE_LEVEL, Feature, Ledger, NodeProfile, NodeState, Rejection, RejectionReason, apply::reject,
 };
 use crate::time::span;
 
@@ -23,10 +17,16 @@ impl Ledger {
         Self { format: 1, ..Self::default() }
     }
 
-    /// Whether the rules of this feature level are in force.
+    /// Whether the feature's level is in force.
     #[must_use]
-    pub const fn has_level(&self, level: u16) -> bool {
-        self.level >= level
+    pub const fn has(&self, feature: Feature) -> bool {
+        feature.is_in(self.level)
+    }
+
+    /// Whether the next entry may use the feature. That entry then brings the feature's level into force.
+    #[must_use]
+    pub fn may_use(&self, feature: Feature) -> bool {
+        feature.is_in(self.next_level())
     }
 
     /// The level of the next entry that a leader with this ledger writes: the highest that every living node can apply.
@@ -71,7 +71,7 @@ impl Ledger {
     #[must_use]
     pub fn with_storable_texts(&self, mut body: Body) -> Body {
         match &mut body {
-            _ if self.has_level(3) => {}
+            _ if self.has(Feature::TextIds) => {}
             Body::AlertRaised { summary, description, .. } => {
                 summary.remove_ids();
                 description.remove_ids();
@@ -85,16 +85,16 @@ impl Ledger {
 
     /// Formats a duration for a text that the ledger keeps. Level 1 writes milliseconds.
     pub(super) fn span(&self, ms: u64) -> String {
-        if self.has_level(2) { span(ms) } else { format!("{ms} ms") }
+        if self.has(Feature::ReadableEvents) { span(ms) } else { format!("{ms} ms") }
     }
 
     pub(super) fn raise_level(&mut self, level: u16) {
         // At level 1, snapshots keep the format of the first release.
         if level > self.level.max(1) {
-            let had_level_3 = self.has_level(3);
+            let were_ordered = self.has(Feature::OrderedRequests);
             self.level = level;
             self.format = level;
-            if self.has_level(3) && !had_level_3 {
+            if self.has(Feature::OrderedRequests) && !were_ordered {
                 self.order_requests();
             }
         }
@@ -112,110 +112,5 @@ impl Ledger {
             profile.feature_level
         );
         Err(reject(RejectionReason::Outdated, message))
-    }
-}
-
-impl Body {
-    /// The lowest feature level that has this kind of entry. List new kinds here, and new fields that change what an
-    /// entry does.
-    #[must_use]
-    pub fn needed_level(&self) -> u16 {
-        match self {
-            Self::Evicted { stays: true, .. }
-            | Self::LossAccepted(_)
-            | Self::FailureUnacknowledged { .. }
-            | Self::JobsLimited { .. }
-            | Self::InstanceKept { .. }
-            | Self::RunFailed { .. }
-            | Self::HostLost { .. }
-            | Self::HostRenews { .. }
-            | Self::LongLeaseRevoked { .. }
-            | Self::Recovered { lost_minority: true, .. }
-            | Self::DataSaved { .. }
-            | Self::DataDiscarded { .. }
-            | Self::SnapshotsGone { .. }
-            | Self::StoreTakenOver { .. }
-            | Self::NodeStops { .. }
-            | Self::RoleChanged { .. }
-            | Self::AgentStops { .. }
-            | Self::ActionRecorded { .. }
-            | Self::InstanceReported {
-                report:
-                    Report::StartedFrom { .. }
-                    | Report::StartedEmpty
-                    | Report::Paused { .. }
-                    | Report::StopTimeout { .. }
-                    | Report::MemoryKills { .. }
-                    | Report::PortsChosen { .. }
-                    | Report::Finished
-                    | Report::Addresses { .. }
-                    | Report::Server(_)
-                    | Report::SnapshotFound { .. },
-                ..
-            } => 3,
-            Self::InstanceReported { report: Report::Checked { check, .. }, .. } if check == READY_CHECK => 3,
-            Self::AlertRaised { summary, description, .. } if summary.has_ids() || description.has_ids() => 3,
-            Self::AlertEnded { summary, .. } if summary.has_ids() => 3,
-            Self::FailureDiagnosed { diagnosis, .. }
-                if diagnosis.summary.has_ids() || diagnosis.recommended.has_ids() =>
-            {
-                3
-            }
-            Self::NodeUp { profile, .. } if !profile.second_address.is_empty() => 3,
-            Self::Placed { epoch, .. } if !epoch.is_short() => 3,
-            Self::WorkloadsApplied { specs, .. } if !specs.iter().all(WorkloadSpec::is_of_level_2) => 3,
-            Self::LedgerRestoreBegun { origin, .. } if !origin.ids.is_empty() => 3,
-            Self::LedgerBackupSet { backup: Some(backup) } if backup.keep_longer != KeepLonger::default() => {
-                3
-            }
-            Self::LedgerRestorePart { content, .. } if content.access.is_some() => 3,
-            Self::VotersSet { .. }
-            | Self::VotersChanged { .. }
-            | Self::Recovered { .. }
-            | Self::FailureRecovered { .. }
-            | Self::FailureDiagnosed { .. }
-            | Self::WorkloadRolledBack { .. }
-            | Self::UpdateFinished { .. }
-            | Self::WorkloadMoved { .. }
-            | Self::BackupOrdered { .. }
-            | Self::RestoreOrdered { .. }
-            | Self::PreparationOrdered { .. }
-            | Self::Prepared { .. }
-            | Self::RunDue { .. }
-            | Self::Placed { restore: true, .. }
-            | Self::WorkloadRestarted { .. }
-            | Self::PostedEnded { .. }
-            | Self::LedgerRestoreBegun { .. }
-            | Self::LedgerRestorePart { .. }
-            | Self::LedgerRestoreFinished { .. }
-            | Self::LedgerRestoreCancelled { .. }
-            | Self::LedgerBackupSet { .. }
-            | Self::LedgerBackedUp { .. }
-            | Self::LedgerBackupFailed { .. }
-            | Self::ExportsAdvanced { .. }
-            | Self::NodeConfirmedOff { .. }
-            | Self::NodeFenceFailed { .. }
-            | Self::NodeFenceWorks { .. }
-            | Self::NodeRanOn { .. }
-            | Self::AccessChanged(_)
-            | Self::AlertPosted { began_at: Some(_), .. }
-            | Self::AlertPosted { runbook: Some(_), .. }
-            | Self::MessageDone {
-                outcome: SendOutcome::Partial { .. } | SendOutcome::SentToSome { .. },
-                ..
-            } => 2,
-            Self::InstanceReported {
-                report:
-                    Report::Checked { .. }
-                    | Report::Completed
-                    | Report::LastWords(_)
-                    | Report::BackedUp { .. }
-                    | Report::BackupFailed { .. },
-                ..
-            } => 2,
-            Self::WorkloadsApplied { specs, .. } if specs.iter().any(|spec| !spec.is_of_level_1()) => 2,
-            Self::AlertingApplied { config, .. } => config.needed_level(),
-            _ => 1,
-        }
     }
 }

@@ -1,12 +1,10 @@
 //! Queries that several modules need. Nothing here changes the ledger.
 
 use super::{
-    apply_recovery::NO_INDEX,
+    Failure, FailureState, Feature, InstanceState, Kind, Placement, READY_CHECK, Slot, Subject, Update,
+    Workload, WorkloadSpec,
     state::{AgentState, DeathRecord, HeldInstance, Ledger, Node, NodeState, PastRecovery},
-    state_check::READY_CHECK,
-    state_failure::{Failure, FailureState, Subject},
-    state_spec::{Kind, WorkloadSpec},
-    state_workload::{InstanceState, Placement, Slot, Update, Workload},
+    voters::disaster_recovery::NO_INDEX,
 };
 use crate::{
     diagnosis::DRILL,
@@ -41,7 +39,7 @@ impl Ledger {
     /// Whether the workload is a job whose attempts the ledger counts.
     #[must_use]
     pub const fn counts_attempts(&self, workload: &Workload) -> bool {
-        self.has_level(3) && !workload.spec.is_service()
+        self.has(Feature::JobAttempts) && !workload.spec.is_service()
     }
 
     /// The workload at this target, as programs name it: by its name, or by a port that only it has. `except`: the
@@ -126,7 +124,8 @@ impl Ledger {
     pub fn blocking_epoch(&self, workload: &str, index: u32) -> Option<LeaseEpoch> {
         let spec = &self.workloads.get(workload)?.spec;
         let singleton = spec.runs_once();
-        let has_data = self.has_level(3) && spec.kind == Kind::Replicas && spec.data.is_some();
+        let has_data =
+            self.has(Feature::ExclusiveInstances) && spec.kind == Kind::Replicas && spec.data.is_some();
         // The workload may have been deleted since, and applied again as one that may run twice.
         let may_run_twice = !singleton && !has_data && spec.recovery.keep_on_isolation;
         let excludes = |held: &HeldInstance| match may_run_twice {
@@ -171,7 +170,12 @@ impl Ledger {
         let placement = slot.placement.as_ref()?;
         let since = placement.serves_since(workload.spec_of(placement))?;
         // One that ran on while it was away serves since its return.
-        Some(failure.started_at.filter(|_| self.has_level(3)).map_or(since, |returned| since.max(returned)))
+        Some(
+            failure
+                .started_at
+                .filter(|_| self.has(Feature::LongLease))
+                .map_or(since, |returned| since.max(returned)),
+        )
     }
 
     /// The subject's failure that hasn't ended.

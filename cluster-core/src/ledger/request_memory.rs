@@ -4,6 +4,7 @@
 //! minutes by the ledger's clock, which is wrong if a leader's clock is.
 
 use super::{
+    Feature,
     apply::reject,
     command::{Command, Reply, is_unknown},
     rejection::{Rejection, RejectionReason},
@@ -90,7 +91,7 @@ impl Ledger {
     /// when it is repeated.
     #[must_use]
     pub fn reply_to(&self, request: RequestId) -> Option<&Reply> {
-        if self.has_level(3) {
+        if self.has(Feature::OrderedRequests) {
             return self.request_memory.answered.get(&request).map(|answered| &answered.reply);
         }
         let (time, reply) = self.requests.get(&request)?;
@@ -123,7 +124,7 @@ impl Ledger {
         if request == RequestId(0) {
             return;
         }
-        if self.has_level(3) {
+        if self.has(Feature::OrderedRequests) {
             self.request_memory.insert(Answered { request, entry, content, reply: reply.clone() });
             return;
         }

@@ -1,19 +1,14 @@
-//! The replicated state: plain data, equal on all agents. The rules are in the `apply` files.
+//! The replicated state: plain data, equal on all agents. The rules are in each subject's folder.
 
 use super::{
-    agent_process::AgentProcess,
-    away::Away,
+    Access, Alert, AlertingConfig, ChannelState, Event, Failure, FailureTotals, JobLimit, LedgerBackup,
+    LedgerRestore, LinkKey, Message, Method, RetiredData, Silence, Subject,
+    away::state::Away,
     command::{Promise, Reply},
+    nodes::agent_process::AgentProcess,
     request_memory::RequestMemory,
     shared::Shared,
-    state_access::Access,
-    state_alert::{Alert, ChannelState, Message, Silence},
-    state_alerting::{AlertingConfig, LinkKey},
-    state_backup::{LedgerBackup, RetiredData},
-    state_failure::{Event, Failure, FailureTotals, Method, Subject},
-    state_restore::LedgerRestore,
-    state_run::JobLimit,
-    workloads::Workloads,
+    workloads::index::Workloads,
 };
 use crate::{
     ids::{

@@ -1,18 +1,17 @@
 //! Checks of names, sizes and values that depend on each other. They are the last ones before the ledger: the command
-//! line has made them before, and can name file and line. validate_alerting.rs checks the alerting configuration.
-//! Whether a change is allowed in the present state is up to the `apply` files.
+//! line has made them before, and can name file and line. alerts/validate_config.rs checks the alerting configuration.
+//! Whether a change is allowed in the present state is decided in the folder of its subject.
 
-use super::state_recovery::MoveAfter;
 use super::{
+    Driver, Feature, Kind, MoveAfter, WorkloadSpec,
+    addresses::apply,
     apply::reject,
-    apply_address,
     rejection::{Rejection, RejectionReason},
     state::{NodeProfile, Settings},
-    state_spec::{Driver, Kind, WorkloadSpec},
-    validate_runtime,
+    workloads::validate_runtime,
 };
-use crate::lease::LONG_LEASE_MS;
 use crate::{
+    lease::LONG_LEASE_MS,
     limits::{
         CHECKS_MAX, COMMAND_BYTES, ENVIRONMENT_BYTES, LABELS_MAX, NAME_BYTES, NODE_NAME_BYTES, PORTS_MAX,
         REPLICAS_MAX, VALUE_BYTES,
@@ -94,15 +93,16 @@ pub(super) fn spec(spec: &WorkloadSpec, lease_ms: u64, level: u16, span: impl Fn
         format!("workload {name}: priority {} is out of range: 0 to 100", spec.priority)
     })?;
     let ports = &spec.ports;
-    let allowed = |(name, port): (&String, &u16)| is_name(name) && (*port != 0 || level >= 2);
+    let allowed =
+        |(name, port): (&String, &u16)| is_name(name) && (*port != 0 || Feature::AssignedPorts.is_in(level));
     ensure(ports.len() <= PORTS_MAX && ports.iter().all(allowed), || {
-        let not_0 = if level < 2 { ", and not 0" } else { "" };
+        let not_0 = if !Feature::AssignedPorts.is_in(level) { ", and not 0" } else { "" };
         format!("workload {name}: ports are at most {PORTS_MAX}, named with a-z, 0-9 and -{not_0}")
     })?;
     check_exec(spec)?;
     validate_runtime::check(spec)?;
-    apply_address::check(spec)?;
-    super::validate_database::check(spec)?;
+    apply::check(spec)?;
+    super::databases::validate_spec::check(spec)?;
     check_checks(spec)?;
     let recovery = &spec.recovery;
     ensure(recovery.backoff_min_ms <= recovery.backoff_max_ms, || {

@@ -5,7 +5,7 @@ use super::{Key, Round, Wait};
 use crate::{
     ids::{LeaseEpoch, NodeId},
     lease::{LONG_LEASE, LeaseKind},
-    ledger::{Away, Body, Ledger, NodeState, WorkloadSpec},
+    ledger::{Away, Body, Feature, Ledger, NodeState, WorkloadSpec},
     voters,
 };
 use core::time::Duration;
@@ -23,7 +23,7 @@ const REPORTS_WITHIN: Duration = Duration::from_secs(3);
 #[must_use]
 pub fn lease_for(ledger: &Ledger, spec: &WorkloadSpec) -> LeaseKind {
     match spec.lease() {
-        _ if !ledger.has_level(3) => LeaseKind::Short,
+        _ if !ledger.has(Feature::LongLease) => LeaseKind::Short,
         LeaseKind::Short if voters::is_pair(ledger) => LeaseKind::Long,
         kind => kind,
     }

@@ -38,5 +38,6 @@ const fn identify(change: &RoleChange) -> (u8, u64) {
         RoleChange::SwitchOrdered { .. }
         | RoleChange::RebuildOrdered { .. }
         | RoleChange::LossAccepted { .. } => (6, 0),
+        RoleChange::PrimaryStalled { generation } => (7, generation.0),
     }
 }

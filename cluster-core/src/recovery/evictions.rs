@@ -8,7 +8,7 @@ use super::{
 use crate::{
     database::Database,
     ids::Generation,
-    ledger::{Body, Workload},
+    ledger::{Body, Feature, Workload},
 };
 use std::collections::BTreeSet;
 
@@ -44,7 +44,7 @@ impl Round<'_, '_> {
             return;
         }
         let stays = workload.spec.data.is_some()
-            && self.view.ledger.next_level() >= 3
+            && self.view.ledger.may_use(Feature::NewestData)
             && slot_needs::stays(self.choices, workload, index);
         let next = slot_needs::next_node(self.choices, workload, index);
         let mut is_due = |since, pause| self.has_lasted(Wait::Ready(generation, since), since, pause);

@@ -62,6 +62,8 @@ pub(crate) struct Play {
     pub mute_voters: BTreeSet<NodeId>,
     /// Nodes that are alive but receive no news of the ledger.
     pub deaf: BTreeSet<NodeId>,
+    /// Workloads whose instances don't exit when they are told to stop.
+    pub hangs_at_stop: BTreeSet<String>,
     /// Workloads that never come up: their node gives up at once.
     pub broken: BTreeSet<String>,
     /// Workloads that run for this many milliseconds after each start. Then their node gives up.
@@ -141,6 +143,7 @@ impl Play {
             ending: BTreeSet::new(),
             mute_voters: BTreeSet::new(),
             deaf: BTreeSet::new(),
+            hangs_at_stop: BTreeSet::new(),
             broken: BTreeSet::new(),
             dies_after: BTreeMap::new(),
             answers_after: BTreeMap::new(),
@@ -380,7 +383,7 @@ impl Play {
             }
         }
         for (name, index, placement) in ending {
-            if self.ending.insert(placement.generation) {
+            if !self.hangs_at_stop.contains(name) && self.ending.insert(placement.generation) {
                 if self.ledger.workloads[name].spec.data.is_some() && !placement.stays {
                     let (node, generation) = (placement.node, placement.generation);
                     reports.push((self.now + 30, Happens::Save(node, name.to_owned(), index, generation)));

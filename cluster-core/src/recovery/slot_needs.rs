@@ -9,9 +9,9 @@ use super::{choices::Choices, jobs, placement, places};
 use crate::{
     ids::{FailureId, Generation, LeaseEpoch, NodeId},
     ledger::{
-        DataPlace, DataRole, DataSpec, Driver, Failure, FailureState, InstanceState, JobLimit, Kind, Ledger,
-        Lost, Mark, Node, NodeState, Placement, Readiness, Restore, Role, Scheduling, Slot, Subject, Wait,
-        Workload,
+        DataPlace, DataRole, DataSpec, Driver, Failure, FailureState, Feature, InstanceState, JobLimit, Kind,
+        Ledger, Lost, Mark, Node, NodeState, Placement, Readiness, Restore, Role, Scheduling, Slot, Subject,
+        Wait, Workload,
     },
     time::WallTime,
 };
@@ -282,7 +282,7 @@ fn host_stops(ledger: &Ledger, placement: &Placement) -> bool {
 }
 
 fn keeps_data(ledger: &Ledger, workload: &Workload) -> bool {
-    ledger.has_level(3) && workload.spec.data.is_some()
+    ledger.has(Feature::NewestData) && workload.spec.data.is_some()
 }
 
 /// Whether the successor of this instance starts on the same node with the same data.
@@ -423,7 +423,7 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
 /// Whether the instance is outdated by a change that doesn't touch its process, and its node still fits.
 #[must_use]
 pub fn may_keep(ledger: &Ledger, workload: &Workload, placement: &Placement) -> bool {
-    if !ledger.has_level(3) || !workload.is_outdated(placement) {
+    if !ledger.has(Feature::KeptInstances) || !workload.is_outdated(placement) {
         return false;
     }
     let (old, new) = (workload.spec_of(placement), &workload.spec);

@@ -18,7 +18,7 @@ mod tests;
 use crate::{
     ids::{LogId, NodeId},
     lease::{LONG_LEASE, VoterConfig},
-    ledger::{DataPlace, Ledger, NodeState, Revocation, Role, VoterSettings, Wait},
+    ledger::{DataPlace, Feature, Ledger, NodeState, Revocation, Role, VoterSettings, Wait},
     recovery::RecoveryView,
     time::{Instant, WallTime, span},
 };
@@ -105,7 +105,7 @@ impl VoterPlanner {
         self.update(now, raft);
         let ledger = view.ledger;
         // Older agents know no configuration with two groups.
-        if ledger.next_level() < 2 || raft.config.groups.is_empty() {
+        if !ledger.may_use(Feature::VoterChanges) || raft.config.groups.is_empty() {
             return None;
         }
         if raft.config.groups.len() > 1 {
@@ -200,7 +200,7 @@ fn revokes_soon(ledger: &Ledger, wall: WallTime) -> bool {
 pub fn is_pair(ledger: &Ledger) -> bool {
     let mut listed = ledger.nodes.values().filter(|node| node.state != NodeState::Left);
     let is_two = listed.clone().take(3).count() == 2;
-    ledger.has_level(3)
+    ledger.has(Feature::VotingPair)
         && is_two
         && settings(ledger).count > 1
         && listed.all(|node| node.profile.role == Role::Member)

@@ -37,10 +37,12 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
                 seeds = number(first)?..number(end)?;
             }
             "--break" => options.put_back = value()?.parse::<Break>()?,
+            "--database" => options.database = true,
             "--trace" => options.trace = true,
             _ => return Err(format!("\"{word}\" isn't known\n{USAGE}")),
         }
     }
+    options.database |= matches!(options.put_back, Break::NoCopyIds | Break::UnguardedPrimary);
     if seeds.is_empty() {
         return Err(format!("no seed was given\n{USAGE}"));
     }
@@ -66,7 +68,8 @@ fn run_seeds(arguments: &Arguments) -> Vec<Outcome> {
                     }
                     let outcome = run(seed, &arguments.options);
                     if let Some(violation) = &outcome.violation {
-                        println!("cargo sim --seed {seed}   # {violation}");
+                        let database = if arguments.options.database { " --database" } else { "" };
+                        println!("cargo sim{database} --seed {seed}   # {violation}");
                     }
                     outcomes.lock().expect("no thread panics while it holds the lock").push(outcome);
                 }
@@ -137,6 +140,14 @@ fn main() -> ExitCode {
         all(|s| s.thaws),
         all(|s| s.long_revocations),
     );
+    if arguments.options.database {
+        println!(
+            "{} promotions, {} confirmed records, {} disks vanished or returned",
+            all(|s| s.promotions),
+            all(|s| s.confirmed_records),
+            all(|s| s.disk_swaps)
+        );
+    }
     if let [only] = outcomes.as_slice() {
         println!("trace {:016x}", only.hash);
     }

@@ -8,7 +8,7 @@ use cluster_core::{
 use holdfast_config::alerting::{condition, matchers as reader};
 use holdfast_notify::{
     message::{Language, Style, sample},
-    words,
+    wording::words,
 };
 
 pub const CONDITION: Target = Target { name: "condition", run: condition, examples: conditions };

@@ -11,7 +11,7 @@ use holdfast_config::{
     Context,
     alerting::{self, findings, message},
     alertmanager::{self, Secrets},
-    load_text, scenario, workload, workload_message,
+    load_text, scenario, workload,
 };
 use holdfast_notify::preview;
 use std::{fs, path::Path};
@@ -40,7 +40,7 @@ pub fn agent_file(data: &[u8]) {
 pub fn workload_file(data: &[u8]) {
     let Some(specs) = text(data).and_then(|text| workload::parse("f", &text).ok()) else { return };
     let specs: Vec<WorkloadSpec> =
-        specs.iter().filter_map(|spec| workload_message::from_wire(spec).ok()).collect();
+        specs.iter().filter_map(|spec| workload::message::from_wire(spec).ok()).collect();
     for times in specs.iter().filter_map(|spec| Times::of(spec.schedule.as_ref()?).ok()) {
         let (_, _) = (times.after(NOW), times.last_until(NOW));
     }

@@ -4,7 +4,7 @@ use super::{Target, texts};
 use holdfast_logs::{
     Line, Rules,
     analyze::{Analyzer, Options},
-    join::Joiner,
+    multiline::Joiner,
     secrets,
     watch::{Settings, Watcher},
     without_colors,

@@ -16,7 +16,7 @@ use cluster_core::{
 };
 use core::time::Duration;
 use holdfast_consensus::{RaftRpc, check_payload};
-use holdfast_peer::{calls, convert, drills, findings, following, gossip, recording, recovery};
+use holdfast_peer::{calls, convert, disaster_recovery, drills, findings, following, gossip, recording};
 use holdfast_proto::internal as pb;
 use holdfast_recording::{Recorder, summary};
 use prost::Message;
@@ -155,7 +155,7 @@ pub fn call(data: &[u8]) {
         }
         8 => drop(pb::ObserveRequest::decode(data).map(recording::observation_from_wire)),
         9 => drop(pb::ConfirmDrillRequest::decode(data).map(drills::drill_action)),
-        10 => drop(pb::FollowRecoveryRequest::decode(data).map(|r| recovery::step_from_request(&r))),
+        10 => drop(pb::FollowRecoveryRequest::decode(data).map(|r| disaster_recovery::step_from_request(&r))),
         _ => {
             let mut reader = following::Reader::default();
             for message in messages(data) {

@@ -3,10 +3,13 @@
 use super::{Target, texts};
 use holdfast_notify::{
     channel::{
-        alertmanager, aliyun_sms, dingtalk, discord, feishu, matrix, opsgenie, pagerduty, slack,
-        smpp_session::Session, teams, telegram, tencent_sms, twilio, victorops, wecom, zabbix,
+        alertmanager,
+        chat::{dingtalk, discord, feishu, matrix, slack, teams, telegram, wecom},
+        paging::{opsgenie, pagerduty, victorops},
+        sms::{aliyun_sms, smpp_session::Session, tencent_sms, twilio},
+        zabbix,
     },
-    http::{self, Answer, Classifier},
+    network::http::{self, Answer, Classifier},
 };
 use reqwest::header::{DATE, HeaderMap, HeaderValue, RETRY_AFTER};
 use std::{io::Cursor, pin::pin, task::Context, task::Waker};

@@ -1,17 +1,23 @@
 //! `cargo sim --model`: checks all scenarios, or finds a mistake that is put back.
 
-use super::{LARGE, Mistake, SMALL, pause};
+use super::{LARGE, Mistake, SMALL, pause, roles};
 
 /// Checks the scenarios, and prints each result. Returns whether there is no fault.
 ///
 /// # Errors
 /// An argument is unknown.
 pub fn command(words: &[String]) -> Result<bool, String> {
-    let name = match words {
+    let is_database = words.first().is_some_and(|word| word == "--database");
+    let name = match &words[usize::from(is_database)..] {
         [] => None,
         [option, name] if option == "--break" => Some(name.as_str()),
-        _ => return Err("usage: cargo sim --model [--break NAME]".to_owned()),
+        _ => return Err("usage: cargo sim --model [--database] [--break NAME]".to_owned()),
     };
+    let of_roles =
+        roles::MISTAKES.iter().find(|(known, _)| Some(*known) == name).map(|(_, mistake)| *mistake);
+    if of_roles.is_some() || (is_database && name.is_none()) {
+        return Ok(check_roles(of_roles));
+    }
     let of_pause =
         pause::MISTAKES.iter().find(|(known, _)| Some(*known) == name).map(|(_, mistake)| *mistake);
     let mistake = name.filter(|_| of_pause.is_none()).map(str::parse::<Mistake>).transpose()?;
@@ -36,6 +42,22 @@ pub fn command(words: &[String]) -> Result<bool, String> {
     }
     println!("no fault in {total} states");
     Ok(true)
+}
+
+fn check_roles(mistake: Option<roles::Mistake>) -> bool {
+    for scenario in roles::SMALL.iter().chain(&roles::LARGE) {
+        let checked = scenario.check(mistake);
+        let result = if checked.fault.is_some() { "a fault" } else { "no fault" };
+        println!(
+            "{}: {result} in {} states, {} of them after a failover",
+            scenario.name, checked.states, checked.failed_over
+        );
+        if let Some(lines) = checked.fault {
+            print_fault(&lines);
+            return false;
+        }
+    }
+    true
 }
 
 fn print_fault(lines: &[String]) {

@@ -55,7 +55,9 @@ impl FromStr for Mistake {
         let known = MISTAKES.iter().find(|(known, _)| *known == name);
         known.map(|(_, mistake)| *mistake).ok_or_else(|| {
             let of_pause = super::pause::MISTAKES.iter().map(|(name, _)| *name);
-            let names: Vec<&str> = MISTAKES.iter().map(|(name, _)| *name).chain(of_pause).collect();
+            let of_roles = super::roles::MISTAKES.iter().map(|(name, _)| *name);
+            let names: Vec<&str> =
+                MISTAKES.iter().map(|(name, _)| *name).chain(of_pause).chain(of_roles).collect();
             format!("--break doesn't know \"{name}\"; the model has {}", names.join(", "))
         })
     }

@@ -1,5 +1,5 @@
 //! An exhaustive model of a guard that freezes its workload at the deadline, and thaws it after a renewal
-//! (`agent/guard/src/guard/pause.rs`). The guard may be stopped between any two of its steps, for any time.
+//! (`agent/run/guard/src/guard/pause.rs`). The guard may be stopped between any two of its steps, for any time.
 //!
 //! The property: whenever the workload can execute user code, the lease is valid. The kernel's timer fires before the
 //! deadline that it was armed for. The workload may take any time to enter the freezer, and until then a system call in

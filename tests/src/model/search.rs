@@ -13,8 +13,8 @@ use std::{
 
 /// What the search needs of a model.
 pub trait Model {
-    type State: Copy;
-    type Step: Copy;
+    type State: Clone;
+    type Step: Clone;
 
     fn first_states(&self) -> Vec<Self::State>;
 
@@ -73,7 +73,7 @@ pub fn search<M: Model>(model: &M, mut visit: impl FnMut(&M::State)) -> Found<M>
         Some(Found { states: origins.len(), fault: Some(trace) })
     };
     for (step, state) in (0..).zip(&first_states) {
-        if let Some(found) = reached(Origin { before: u32::MAX, step }, *state, &mut layer) {
+        if let Some(found) = reached(Origin { before: u32::MAX, step }, state.clone(), &mut layer) {
             return found;
         }
     }
@@ -100,12 +100,12 @@ fn retrace<M: Model>(model: &M, first: &[M::State], origins: &[Origin], fault: S
         path.push(at.step as usize);
         at = origins[at.before as usize];
     }
-    let first = first[at.step as usize];
+    let first = &first[at.step as usize];
     let mut steps: Vec<(M::Step, M::State)> = Vec::new();
     for step in path.into_iter().rev() {
         let mut next = Vec::new();
-        model.add_steps(&steps.last().map_or(first, |(_, state)| *state), &mut next);
-        steps.push(next[step]);
+        model.add_steps(steps.last().map_or(first, |(_, state)| state), &mut next);
+        steps.push(next.swap_remove(step));
     }
     Trace { steps, fault }
 }

@@ -5,9 +5,11 @@
 //! moment; a node returns beside pages of an earlier epoch and is cut off again; work is moved after a confirmed stop,
 //! and its old node restarts before it learns of that. Those that concern a change of voters are in `votes`.
 //!
-//! `away` has those for instances that outlive the short lease. Not here: what must hold (`check`).
+//! `away` has those for instances that outlive the short lease, and `database` those for databases.
+//! Not here: what must hold (`check`).
 
 mod away;
+mod database;
 mod votes;
 
 use super::{
@@ -45,6 +47,8 @@ pub enum Later {
     /// The host of the long lease is cut off for about as long as that lasts.
     LongOutage,
     Order(Box<Body>),
+    /// This host and that of the primary lose power. This one boots with its other disk.
+    PowerFailure(NodeId),
 }
 
 impl World {
@@ -54,6 +58,10 @@ impl World {
         }
         let wait = self.rng.ms(150, 2_500);
         self.after(wait, Event::Chaos);
+        self.random_fault();
+    }
+
+    fn random_fault(&mut self) {
         let node = self.pick_node();
         let last = self.rng.ms(300, 6_000);
         let until = self.now + last;
@@ -95,7 +103,11 @@ impl World {
 
     pub(super) fn chaos_later(&mut self, later: Later) {
         match later {
-            Later::Shift { .. } | Later::Cut { .. } | Later::CrashAgent(_) | Later::Stop(_)
+            Later::Shift { .. }
+            | Later::Cut { .. }
+            | Later::CrashAgent(_)
+            | Later::Stop(_)
+            | Later::PowerFailure(_)
                 if self.is_over() => {}
             Later::Mend(cut) => self.net.mend(cut),
             Later::Shift { mut held_up, voter, cut } => {
@@ -111,6 +123,7 @@ impl World {
             Later::Undrain(node) => self.order(Body::NodeUndrained { node }),
             Later::CrashAgent(node) => self.crash_agent(node),
             Later::Stop(node) => self.pause(node, true),
+            Later::PowerFailure(node) => self.power_failure(node),
             Later::LongOutage => self.long_outage(),
             Later::Order(body) => self.order(*body),
         }
@@ -120,6 +133,7 @@ impl World {
     pub(super) fn heal(&mut self) {
         self.trace(|| "all faults end".to_owned());
         self.net.heal();
+        self.database.order_delays.clear();
         for node in genesis::nodes() {
             self.host(node).slow_disk_until = Instant::ZERO;
             self.resume(node);

@@ -18,7 +18,7 @@ use cluster_core::{
     time::WallTime,
     timing::LAN,
 };
-use std::rc::Rc;
+use std::{collections::BTreeMap, rc::Rc, sync::LazyLock};
 
 pub const NODES: u64 = 5;
 /// A workload that is deleted, and applied again as another kind.
@@ -30,6 +30,13 @@ const FIRST_SESSION: SessionId = SessionId(1);
 #[must_use]
 pub fn nodes() -> Vec<NodeId> {
     (1..=NODES).map(NodeId).collect()
+}
+
+#[must_use]
+pub fn node_at(address: &str) -> NodeId {
+    static ADDRESSES: LazyLock<BTreeMap<String, NodeId>> =
+        LazyLock::new(|| nodes().into_iter().map(|node| (profile(node).address, node)).collect());
+    ADDRESSES[address]
 }
 
 #[must_use]
@@ -47,26 +54,23 @@ pub fn set_voters(count: usize) -> Body {
     Body::VotersSet { voters: VoterSettings { count, timeout_ms: VOTER_TIMEOUT_MS } }
 }
 
-/// The disk that every node has at the start.
+/// The workloads of a run without a database.
 #[must_use]
-pub fn disk(voters: usize) -> Disk {
-    let mut bodies = vec![founded(voters)];
-    bodies.extend(nodes().into_iter().map(|node| Body::NodeUp {
-        node,
-        profile: profile(node),
-        boot: first_boot(node),
-        session: FIRST_SESSION,
-        incarnation: Incarnation(0),
-        replaces: None,
-        returning: None,
-    }));
-    let specs = vec![
+pub fn services() -> Vec<WorkloadSpec> {
+    vec![
         workload("one", Kind::Singleton, 1),
         workload("two", Kind::Singleton, 1),
         workload("many", Kind::Replicas, 2),
         waiting(true),
         workload(CHANGING, Kind::Replicas, 2),
-    ];
+    ]
+}
+
+/// The disk that every node has at the start.
+#[must_use]
+pub fn disk(voters: usize, specs: Vec<WorkloadSpec>) -> Disk {
+    let mut bodies = vec![founded(voters)];
+    bodies.extend(nodes().into_iter().map(node_up));
     bodies.push(Body::WorkloadsApplied { specs, if_version: None });
     bodies.push(set_voters(voters));
     let (mut ledger, mut log) = (Ledger::default(), Log::default());
@@ -88,6 +92,19 @@ pub fn disk(voters: usize) -> Disk {
         log.push(Entry { term: 1, payload: Payload::Command(Rc::new(command)) });
     }
     Disk { raft: RaftDisk { term: 1, voted_for: None, log }, snapshot: ledger, ..Disk::default() }
+}
+
+#[must_use]
+pub fn node_up(node: NodeId) -> Body {
+    Body::NodeUp {
+        node,
+        profile: profile(node),
+        boot: first_boot(node),
+        session: FIRST_SESSION,
+        incarnation: Incarnation(0),
+        replaces: None,
+        returning: None,
+    }
 }
 
 /// The first entry.

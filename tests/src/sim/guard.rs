@@ -76,6 +76,19 @@ impl Guard {
         Some(lease::kill_at(deadline, now))
     }
 
+    /// Changes the lease that it watches, at the request of a database server. Refuses a lease without enough time left.
+    pub fn watch(&mut self, epoch: LeaseEpoch, disk: &Disk, now: Clocks) -> bool {
+        let deadline =
+            disk.pages.get(&epoch).and_then(|page| lease::accept(page, (epoch, self.boot), now, LAN.lease));
+        if epoch != LeaseEpoch::NONE && !deadline.is_some_and(|deadline| lease::has_room(deadline, now)) {
+            return false;
+        }
+        self.placement.epoch = epoch;
+        self.deadline = None;
+        self.armed += 1;
+        true
+    }
+
     /// Whether the workload must be frozen now.
     #[must_use]
     pub fn must_freeze(&self, now: Clocks) -> bool {

@@ -107,6 +107,9 @@ impl World {
         self.stats.starts_beside_old_pages += u64::from(beside);
         self.trace(|| format!("n{} starts {} {}, generation {}", id.0, key.0, key.1, placement.generation));
         self.executes(id, instance);
+        if key.0 == crate::database::NAME {
+            self.database.start_server(id, instance);
+        }
         self.notify_agent(id, GuardNews::Started { instance });
     }
 
@@ -148,24 +151,33 @@ impl World {
     }
 
     pub(super) fn read_page(&mut self, id: NodeId, instance: InstanceId) {
+        if !self.host(id).guards_stopped && self.pause_if_due(id, instance) {
+            self.arm_timer(id, instance);
+        }
+        if self.host(id).guards.contains_key(&instance) {
+            let again = self.rng.ms(GUARD_LOOKS_MS.0, GUARD_LOOKS_MS.1);
+            self.after(again, Event::GuardLook { host: id, instance });
+        }
+    }
+
+    /// Sets the guard's timer, if its page has a new deadline.
+    pub(super) fn arm_timer(&mut self, id: NodeId, instance: InstanceId) {
         let (now, put_back) = (self.now, self.options.put_back);
-        let stopped = self.host(id).guards_stopped || !self.pause_if_due(id, instance);
         let host = self.host(id);
         let clocks = host.clock.read(now);
         let Some(guard) = host.guards.get_mut(&instance) else { return };
-        if !stopped && let Some(kill_at) = guard.look(&host.disk, clocks, put_back) {
+        if let Some(kill_at) = guard.look(&host.disk, clocks, put_back) {
             let armed = guard.armed;
             let left = host.clock.until_boot(now, kill_at);
             let late = self.rng.us(0, KILL_LATE_US);
             self.after(left + late, Event::GuardKill { host: id, instance, armed });
         }
-        let again = self.rng.ms(GUARD_LOOKS_MS.0, GUARD_LOOKS_MS.1);
-        self.after(again, Event::GuardLook { host: id, instance });
     }
 
     /// Ends a guard together with its process tree.
     pub(super) fn guard_ends(&mut self, id: NodeId, instance: InstanceId, outcome: Ending) {
         let Some(guard) = self.host(id).guards.remove(&instance) else { return };
+        self.database.remove_server(instance);
         if guard.running {
             self.at_most_once.ended(&guard.key.0, instance);
             self.trace(|| {

@@ -3,11 +3,14 @@
 //! Real: membership, leadership with all its parts, leases (their holder, the records of voters, the guard's rule), the
 //! ledger, and instance slots. Simulated: the network, clocks, disks, processes, guards, and Raft (see raft.rs). `check`
 //! has one checker for each promise. Not here: sockets, real time and load, which the lab tests.
+//!
+//! With `Options::database`, the cluster runs a database with standbys (`database/`).
 
 mod agent;
 mod chaos;
 pub mod check;
 mod clock;
+mod database;
 pub(crate) mod genesis;
 mod guard;
 mod hosts;
@@ -61,10 +64,14 @@ pub enum Break {
     ForgetsDeletedReplica,
     /// A guard thaws its workload before it arms the timer.
     ThawBeforeTimer,
+    /// Database servers report no id of their copy, so old data on a disk that returns is taken for current data.
+    NoCopyIds,
+    /// A database server becomes the primary without its guard watching the lease.
+    UnguardedPrimary,
 }
 
-/// The names on the command line. The model of leases has the same names for the same mistakes.
-pub const BREAKS: [(&str, Break); 14] = [
+/// The names on the command line. The models have the same names for the same mistakes.
+pub const BREAKS: [(&str, Break); 16] = [
     ("guard-accepts-any-epoch", Break::GuardAcceptsAnyEpoch),
     ("voter-acks-before-replay", Break::VoterAcksBeforeReplay),
     ("forgets-ended-generations", Break::ForgetsEndedGenerations),
@@ -79,6 +86,8 @@ pub const BREAKS: [(&str, Break); 14] = [
     ("wrong-lease", Break::WrongLease),
     ("forgets-deleted-replica", Break::ForgetsDeletedReplica),
     ("thaw-before-timer", Break::ThawBeforeTimer),
+    ("no-copy-ids", Break::NoCopyIds),
+    ("unguarded-primary", Break::UnguardedPrimary),
 ];
 
 impl FromStr for Break {
@@ -96,6 +105,8 @@ impl FromStr for Break {
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     pub put_back: Break,
+    /// The cluster runs a database, and more faults concern its servers and disks.
+    pub database: bool,
     /// Prints every event.
     pub trace: bool,
     /// How long faults occur. Then all of them end.
@@ -108,6 +119,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             put_back: Break::Nothing,
+            database: false,
             trace: false,
             trouble: Duration::from_secs(40),
             calm: Duration::from_secs(25),

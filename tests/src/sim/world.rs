@@ -9,6 +9,7 @@ use super::{
     chaos::Later,
     check::{self, Acknowledged, AtMostOnce, Confirmed, Violation},
     clock::Clock,
+    database::DatabaseWorld,
     genesis,
     guard::Guard,
     net::Net,
@@ -48,6 +49,7 @@ pub(super) enum Event {
     GuardLook { host: NodeId, instance: InstanceId },
     GuardKill { host: NodeId, instance: InstanceId, armed: u64 },
     GuardStopped { host: NodeId, instance: InstanceId },
+    DatabaseTick,
     Chaos,
     Later(Later),
     Heal,
@@ -96,6 +98,11 @@ pub struct Stats {
     pub thaws: u64,
     /// Long leases that were revoked.
     pub long_revocations: u64,
+    /// Database servers that began to accept writes.
+    pub promotions: u64,
+    pub confirmed_records: u64,
+    /// Data disks that vanished or returned.
+    pub disk_swaps: u64,
 }
 
 /// The outcome of a run.
@@ -114,6 +121,7 @@ pub(super) struct World {
     pub options: Options,
     pub hosts: BTreeMap<NodeId, Host>,
     pub net: Net,
+    pub database: DatabaseWorld,
     pub stats: Stats,
     queue: BinaryHeap<Reverse<(Instant, u64)>>,
     events: BTreeMap<u64, Event>,
@@ -136,6 +144,13 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
         // A long lease that was revoked late must still run out.
         world.run_until(end + LONG_LEASE + options.calm);
     }
+    if world.violation.is_none()
+        && let Some(node) = world.host_with_hidden_commits()
+    {
+        // Waiting is right here. The fault ends when an operator mounts the right disk.
+        world.reboot_with_other_disk(node);
+        world.run_until(world.now + options.calm);
+    }
     if world.violation.is_none() {
         world.violation = world.verdict().err();
     }
@@ -152,7 +167,14 @@ impl World {
         }
         let nodes = genesis::nodes();
         let votes = if rng.percent(60) { 3 } else { 5 };
-        let disk = genesis::disk(votes);
+        let strict = options.database && rng.percent(25);
+        let specs = if options.database {
+            let servers = if rng.percent(50) { 2 } else { 3 };
+            vec![crate::database::workload(servers, strict)]
+        } else {
+            genesis::services()
+        };
+        let disk = genesis::disk(votes, specs);
         let beginning =
             disk.raft.log.entries_from(1).map(|(at, entry)| (at, entry.payload.clone())).collect();
         let mut world = Self {
@@ -160,6 +182,7 @@ impl World {
             options,
             hosts: BTreeMap::new(),
             net: Net::default(),
+            database: DatabaseWorld::new(strict),
             stats: Stats::default(),
             queue: BinaryHeap::new(),
             events: BTreeMap::new(),
@@ -197,6 +220,9 @@ impl World {
         }
         world.after(Duration::from_secs(3), Event::Chaos);
         world.after(options.trouble, Event::Heal);
+        if options.database {
+            world.after(TICK, Event::DatabaseTick);
+        }
         if has_long_outage {
             world.after(rng.ms(3_000, 15_000), Event::Later(Later::LongOutage));
         }
@@ -260,6 +286,7 @@ impl World {
             Event::GuardStopped { host, instance } => (11, host.0, instance.0),
             Event::Chaos | Event::Later(_) => (12, 0, 0),
             Event::Heal => (13, 0, 0),
+            Event::DatabaseTick => (14, 0, 0),
         };
         for word in [self.now.as_nanos(), kind, a, b] {
             self.hash = (self.hash ^ word).wrapping_mul(0x0000_0100_0000_01b3).rotate_left(7);
@@ -299,8 +326,11 @@ impl World {
                 }
             }
             Event::GuardStopped { host, instance } => {
+                self.stop_server(instance);
                 self.guard_ends(host, instance, ran(Cause::Stopped));
             }
+            Event::DatabaseTick => self.database_tick(),
+            Event::Chaos if self.options.database => self.database_chaos(),
             Event::Chaos => self.chaos(),
             Event::Later(later) => self.chaos_later(later),
             Event::Heal => self.heal(),
@@ -438,6 +468,9 @@ impl World {
             let mut guards = self.hosts[&node].guards.values().filter(|g| g.running && !g.is_frozen);
             guards.any(|g| g.key == (name.to_owned(), index) && g.placement.generation == generation)
         };
+        if self.options.database {
+            check::database_recovers(&leader.ledger, self.now.since(self.database.confirmed_at))?;
+        }
         check::it_ends(&leader.ledger, runs)?;
         let running = self.hosts.values().flat_map(|host| host.guards.values()).count();
         check::nothing_is_left(&leader.ledger, running)?;

@@ -1,6 +1,6 @@
 //! The Debian package on a machine with a real systemd: first installation, upgrade, removal and purge.
 
-#[path = "../../../agent/systemd/tests/machine/mod.rs"]
+#[path = "../../../agent/run/systemd/tests/machine/mod.rs"]
 mod machine;
 
 use holdfast_tests::{lab, peers::installed};

@@ -15,11 +15,11 @@ use cluster_core::{
     limits::{ALERTING_WAIT_MAX_MS, RATE_MESSAGES_MAX},
 };
 use holdfast_notify::{
-    channel::{TYPES, telegram::CHAT_ID},
+    channel::{TYPES, chat::telegram::CHAT_ID},
     channel_type::ChannelType,
     sender,
     settings::{Field, SettingError, Shape, TIMEZONE},
-    zone::Zone,
+    wording::zone::Zone,
 };
 use std::collections::BTreeMap;
 

@@ -11,8 +11,8 @@ use cluster_core::{
     ledger::{AlertingConfig, Channel, SecretRef, Setting},
     time::WallTime,
 };
+use holdfast_command_check::{command, file};
 use holdfast_notify::{channel::TYPES, settings::Shape};
-use holdfast_program::{command, file};
 use serde::Serialize;
 use std::{
     collections::BTreeSet,
@@ -300,7 +300,7 @@ impl Found<'_> {
     }
 }
 
-/// Divides a sentence of `holdfast_program` into the mistake and the advice.
+/// Divides a sentence of `holdfast_command_check` into the mistake and the advice.
 fn split_advice(sentence: &str) -> (&str, &str) {
     sentence.split_once(": write ").map_or_else(
         || sentence.rsplit_once(": ").unwrap_or((sentence, "correct it")),

@@ -15,7 +15,7 @@ use cluster_core::{
         Severity, Watchdog, Weekday,
     },
 };
-use holdfast_notify::{link, proxy::is_proxy, sender, settings};
+use holdfast_notify::{link, network::proxy::is_proxy, sender, settings};
 use holdfast_proto::v1;
 use std::collections::BTreeMap;
 

@@ -9,7 +9,7 @@ use cluster_core::{
     ledger::{SecretRef, Watchdog},
     limits::{WATCHDOG_EVERY_MS, WATCHDOG_LEAST_MS},
 };
-use holdfast_notify::{proxy::is_proxy, settings};
+use holdfast_notify::{network::proxy::is_proxy, settings};
 
 const EVERY_MS: u64 = 60_000;
 pub(super) const KEYS: [&str; 3] = ["url", "every", "proxy"];

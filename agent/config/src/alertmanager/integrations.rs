@@ -5,10 +5,9 @@
 use super::{
     http::{self, Connection, text},
     notes::{Notes, is_true},
-    toml::duration,
     yaml::{Node, Value},
 };
-use crate::alerting::TIMEOUT_MS;
+use crate::{alerting::TIMEOUT_MS, duration};
 use std::{collections::BTreeMap, path::Path};
 
 #[derive(Clone, Debug)]
@@ -365,9 +364,9 @@ fn webhook(config: &Config<'_>, notes: &mut Notes) -> Result<Settings, String> {
         let timeout_ms = asked_ms.clamp(*TIMEOUT_MS.start(), *TIMEOUT_MS.end());
         if timeout_ms != asked_ms {
             let what = "webhook_configs: timeout is out of range";
-            notes.add(config.node.line, what, format!("{} is used instead", duration(timeout_ms)));
+            notes.add(config.node.line, what, format!("{} is used instead", duration::to_text(timeout_ms)));
         }
-        settings.push(("timeout", Setting::Text(duration(timeout_ms))));
+        settings.push(("timeout", Setting::Text(duration::to_text(timeout_ms))));
     }
     Ok(settings)
 }

@@ -7,8 +7,9 @@ use super::{
     reader::{Reader, Route},
     receivers::Receivers,
     routes::Listed,
-    toml::{comment, duration, list, quote},
+    toml::{comment, list, quote},
 };
+use crate::duration;
 use cluster_core::limits::COMPARED_LABELS_MAX;
 
 /// The defaults that differ from Alertmanager's.
@@ -105,8 +106,9 @@ impl Writer<'_> {
             ("group_interval", route.group_interval),
             ("repeat", route.repeat.map(|ms| ms.max(1_000))),
         ];
-        lines
-            .extend(waits.into_iter().filter_map(|(key, ms)| Some(format!("{key} = \"{}\"", duration(ms?)))));
+        lines.extend(
+            waits.into_iter().filter_map(|(key, ms)| Some(format!("{key} = \"{}\"", duration::to_text(ms?)))),
+        );
         if continues {
             lines.push("continue = true".to_owned());
         }

@@ -156,18 +156,10 @@ impl Drop for Frozen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Instant;
+    use holdfast_wait::until;
 
     fn state(pid: u32) -> Option<char> {
         holdfast_common::proc_stat::field(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?, 3)
-    }
-
-    fn until(pid: u32, wanted: char) {
-        let began = Instant::now();
-        while state(pid) != Some(wanted) {
-            assert!(began.elapsed() < Duration::from_secs(10), "{:?} instead of {wanted}", state(pid));
-            std::thread::sleep(Duration::from_millis(5));
-        }
     }
 
     #[test]
@@ -176,10 +168,10 @@ mod tests {
         let (leash, end) = Leash::of(ProcessId::of(stopped.id()).unwrap()).unwrap();
         let mut freezer = Command::new("sleep").arg("60").stdin(Stdio::from(end)).spawn().unwrap();
         let frozen = Frozen::stop(ProcessId::of(stopped.id()).unwrap()).unwrap();
-        until(stopped.id(), 'T');
+        until("the process is stopped", || state(stopped.id()) == Some('T'));
         freezer.kill().unwrap();
         freezer.wait().unwrap();
-        until(stopped.id(), 'S');
+        until("the process continues", || state(stopped.id()) == Some('S'));
         drop((leash, frozen));
         stopped.kill().unwrap();
         stopped.wait().unwrap();

@@ -9,7 +9,7 @@ use cluster_core::{
     recovery::Facts,
     time::WallTime,
 };
-use holdfast_logs::{Level, Line, Rules, join::Joiner, known::Severity, secrets, watch};
+use holdfast_logs::{Level, Line, Rules, known::Severity, multiline::Joiner, secrets, watch};
 use holdfast_peer::recording::LogCount;
 use holdfast_workload::known_messages::{cause, clause};
 

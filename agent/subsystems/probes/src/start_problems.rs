@@ -1,9 +1,14 @@
-//! Looks for what the start of a workload needs on this host: user, group, directory, programs, secrets and subnets. Runs nothing.
+//! Looks for what the start of a workload needs on this host: user, group, directory, programs, secrets and subnets.
+//! It runs no program of the workload, except for a trial of PostgreSQL's settings.
 
 use crate::thread;
-use cluster_core::ledger::{AddressProblem, Driver, Probe, Secret, WorkloadSpec};
+use cluster_core::{
+    database::duty::Orders,
+    ledger::{AddressProblem, DATABASE_PORT, Driver, Probe, Secret, WorkloadSpec},
+};
+use holdfast_command_check::explain_missing;
 use holdfast_common::user::{DEFAULT_PATH, User, find_group};
-use holdfast_program::explain_missing;
+use holdfast_database::{postgresql, protocol::Settings};
 use std::{
     fs,
     io::{self, Read as _},
@@ -25,9 +30,30 @@ pub struct Problem {
 
 /// # Errors
 /// Why the host couldn't be examined.
-pub async fn find(specs: Vec<WorkloadSpec>) -> Result<Vec<Problem>, String> {
+pub async fn find(specs: Vec<WorkloadSpec>, node: String) -> Result<Vec<Problem>, String> {
     // A directory service or a file system may hang.
-    thread::run(move || specs.iter().flat_map(problems_of).collect()).await
+    thread::run(move || {
+        specs
+            .iter()
+            .flat_map(|spec| [problems_of(spec), problems_of_database(spec, &node)].concat())
+            .collect()
+    })
+    .await
+}
+
+fn problems_of_database(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
+    let (Some(database), Some(port)) = (&spec.database, spec.ports.get(DATABASE_PORT)) else {
+        return Vec::new();
+    };
+    let settings =
+        Settings { mount_record: None, ..Settings::of(&spec.name, database, *port, Path::new("/")) };
+    let takes_over = database.from.as_deref() == Some(node);
+    let orders = Orders { takes_over, ..Orders::preview((**database).clone(), spec.replicas) };
+    let findings = postgresql::examine(&settings, &orders);
+    let problem =
+        |text, certain| Problem { workload: spec.name.clone(), text: format!("postgresql: {text}"), certain };
+    let refusals = findings.refusals.iter().map(|text| problem(text, true));
+    refusals.chain(findings.warnings.iter().map(|text| problem(text, false))).collect()
 }
 
 fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
@@ -58,6 +84,7 @@ fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
             search.check_program("check.exec", command, false);
         }
     }
+    search.found.extend(crate::data_links::problems_of(spec));
     search.found
 }
 
@@ -185,7 +212,9 @@ impl Search<'_> {
             }
             Ok(_) => {}
         }
-        let Some(fault) = holdfast_program::file::fault(file, self.dir) else { return self.forbidden(file) };
+        let Some(fault) = holdfast_command_check::file::fault(file, self.dir) else {
+            return self.forbidden(file);
+        };
         needed.extend(interpreter(file).map(|name| self.dir.join(name)).filter(|path| !path.exists()));
         Some(Fault { what: fault.text, certain: fault.certain })
     }
@@ -270,7 +299,7 @@ fn interpreter(script: &Path) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_config::{workload::parse, workload_message::from_wire};
+    use holdfast_config::workload::{message::from_wire, parse};
     use std::os::unix::fs::PermissionsExt as _;
 
     /// The problems of a workload with these keys. `@` stands for a directory with some files; `?` marks doubt.

@@ -1,6 +1,6 @@
 //! What this host can run. The node publishes it, so that the cluster places no work where it couldn't start.
 
-use crate::units::{self, ADOPTED_WITHIN, Named, Place};
+use crate::units::{self, ADOPTED_WITHIN, Named, Permitted, Place};
 use cluster_core::{
     database::Database,
     ids::{NodeId, SessionId},
@@ -87,6 +87,7 @@ async fn examine(
     // Only those of an earlier agent: this one may be removed, too.
     let mut disabled = holdfast_systemd::disabled();
     let mut stops_first = false;
+    let mut permitted = Permitted::default();
     loop {
         if !disabled.is_empty() && local.read(|ledger| node_of(ledger, local.identity.session)).is_some() {
             units::enable_again(&mut disabled, &units).await;
@@ -116,6 +117,7 @@ async fn examine(
         for _ in 0..pause.as_secs() / SEARCH_EVERY.as_secs() {
             tokio::time::sleep(SEARCH_EVERY).await;
             let now = named();
+            permitted.update(&now).await;
             if now != units
                 || local.read(database_versions) != versions
                 || engine.has_changed().unwrap_or(false)

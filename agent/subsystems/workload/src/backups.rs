@@ -2,7 +2,11 @@
 //! instance has a task, which ends with it. The work is done by child processes (`holdfast data …`).
 
 use crate::child;
-use cluster_core::{ids::InstanceId, ledger::Snapshot, time::WallTime};
+use cluster_core::{
+    ids::InstanceId,
+    ledger::{DataLink, Snapshot},
+    time::WallTime,
+};
 use holdfast_backup::{DataState, KnownSnapshot, Settings, without_credentials};
 use holdfast_common::{clock, user::DEFAULT_PATH};
 use serde::de::DeserializeOwned;
@@ -59,6 +63,8 @@ pub enum DataEvent {
     StartedFrom(WallTime),
     /// It has never written anything.
     StartedEmpty,
+    /// These symbolic links point out of its data directory now.
+    Links(Vec<DataLink>),
 }
 
 pub struct Backups {
@@ -158,6 +164,18 @@ impl Follower {
         }
     }
 
+    /// Reports the symbolic links out of the data directory, unless the ledger has the same ones.
+    async fn report_links(&self, settings: &Settings) {
+        let Some(known) = settings.known.as_ref().and_then(|known| known.links.as_ref()) else { return };
+        let search = run::<Vec<DataLink>>(&self.exe, "links", settings, &[]);
+        // If the directory can't be read, the snapshot fails and reports that.
+        if let Ok(Ok(found)) = timeout(STATE_WITHIN, search).await
+            && found != *known
+        {
+            self.report(DataEvent::Links(found)).await;
+        }
+    }
+
     /// The snapshot of a backup that failed only afterwards, such as in its `after` hook.
     async fn find_unreported(&self, settings: &Settings) -> Option<Snapshot> {
         let known = settings.known.as_ref()?.newest.as_ref().map(|newest| newest.taken_at);
@@ -176,6 +194,7 @@ impl Follower {
         if let Err(why) = finish_interrupted(exe, &settings).await {
             tracing::warn!(instance = %self.instance, why, "an interrupted backup can't be finished");
         }
+        self.report_links(&settings).await;
         let newest = list(exe, &settings, &data.variables).await.map(|all| {
             // An older snapshot must not replace the known one. The next backup says what is wrong with the store.
             let is_complete = settings.missing_snapshot(all.iter().map(|found| found.taken_at)).is_none();
@@ -209,6 +228,7 @@ impl Follower {
             let order = *orders.borrow_and_update();
             let settings = self.settings.borrow().clone();
             let began = Instant::now();
+            self.report_links(&settings).await;
             let result = save(exe, "backup", &settings, &data.variables).await;
             has_one |= matches!(result, Ok(Some(_)));
             due = match result {

@@ -8,7 +8,7 @@ use std::process::Command;
 const LOGGED_LINES: usize = 5;
 
 /// Runs the command to its end, and returns its output. It is killed when this future is dropped. restic, which it may
-/// have started, then removes its locks and ends by itself.
+/// have started, then exits by itself, and its locks are removed.
 ///
 /// # Errors
 /// The last line that it printed.

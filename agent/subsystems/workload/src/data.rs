@@ -4,11 +4,11 @@ use cluster_core::{
     database::Database,
     ids::{Generation, NodeId},
     ledger::{
-        BackupSpec, BackupStatus, DATABASE_PORT, Driver, Hook, Ledger, NodeState, Slot, Workload,
+        BackupSpec, BackupStatus, DATABASE_PORT, Driver, Feature, Hook, Ledger, NodeState, Slot, Workload,
         WorkloadSpec,
     },
 };
-use holdfast_backup::{Known, KnownSnapshot, Settings};
+use holdfast_backup::{DatabaseFiles, Known, KnownSnapshot, Settings};
 use holdfast_database::protocol;
 use holdfast_guard::sys::OWN_PROGRAM;
 use holdfast_node::Identity;
@@ -54,6 +54,7 @@ pub fn settings(
         // Those of a container are inside of it.
         group: spec.exec.group.clone().filter(|_| spec.driver == Driver::Exec),
         working_dir: spec.exec.working_dir.clone().filter(|_| spec.driver == Driver::Exec),
+        numeric_owners: matches!(spec.driver, Driver::Docker(_)),
         env: spec.exec.env.clone(),
 
         former_stores: slot.map(|slot| former_stores(slot, &backup.to)).unwrap_or_default(),
@@ -63,7 +64,7 @@ pub fn settings(
 
         state_dir: Some(here.data_dir.join("data")),
         known: slot
-            .filter(|_| ledger.has_level(3))
+            .filter(|_| ledger.has(Feature::NewestData))
             .map(|slot| known(ledger, slot, data.may_lose_ms(), &data.path, here)),
         ..of_store(ledger, &spec.name, backup, here)
     })
@@ -73,9 +74,11 @@ pub fn settings(
 #[must_use]
 pub fn of_database(database: &Database<'_>, here: Here<'_>) -> Option<Settings> {
     let (backup, status) = (database.spec.backup.as_ref()?, &database.roles.backup);
-    let hook = |command: &str| {
-        Some(Hook { command: vec![OWN_PROGRAM.to_owned(), command.to_owned()], timeout_ms: COPIED_WITHIN_MS })
-    };
+    // Agents of older releases can't restore an archive, so snapshots stay directories until all are upgraded.
+    let streams = database.ledger.has(Feature::StreamedSnapshots);
+    let own = |command: &str| vec![OWN_PROGRAM.to_owned(), command.to_owned()];
+    let hook =
+        |command: &str| (!streams).then(|| Hook { command: own(command), timeout_ms: COPIED_WITHIN_MS });
     let port = *database.workload.spec.ports.get(DATABASE_PORT)?;
     let server = protocol::Settings::of(database.name(), database.spec, port, &here.data_dir.join(GUARDS));
     let former = Some(status.store.clone()).filter(|store| !store.is_empty() && *store != backup.to);
@@ -84,6 +87,11 @@ pub fn of_database(database: &Database<'_>, here: Here<'_>) -> Option<Settings> 
         path: server.snapshot_dir().display().to_string(),
         before: hook(protocol::COPY_COMMAND),
         after: hook(protocol::DROP_COMMAND),
+        stream: streams.then(|| own(protocol::STREAM_COMMAND)),
+        database: Some(DatabaseFiles {
+            owner: protocol::DOWNLOAD_OWNER.to_owned(),
+            excluded: protocol::NOT_RESTORED.map(str::to_owned).into(),
+        }),
         is_dump: true,
         env: [(protocol::VARIABLE.to_owned(), serde_json::to_string(&server).ok()?)].into(),
         former_stores: former.into_iter().collect(),
@@ -158,5 +166,8 @@ fn known(ledger: &Ledger, slot: &Slot, may_lose_ms: u64, path: &str, here: Here<
         last_sign,
         may_lose_ms,
         accept_loss: slot.loss_accepted.is_some_and(|accepted| accepted.any_data),
+        links: ledger
+            .has(Feature::DataLinks)
+            .then(|| slot.backup.iter().flat_map(|backup| backup.links.clone()).collect()),
     }
 }

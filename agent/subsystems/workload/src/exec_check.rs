@@ -208,7 +208,7 @@ async fn run_on_host(command: &[String], process: &Process, limit: Duration) -> 
         let user = process.user.as_ref().map(find).transpose()?;
         let not_started = |error: io::Error| {
             let path = process.env.get("PATH").map_or(user::DEFAULT_PATH, String::as_str);
-            holdfast_program::explain(command, Path::new("/"), path, &error)
+            holdfast_command_check::explain(command, Path::new("/"), path, &error)
                 .unwrap_or_else(|| format!("can't start {program}: {error}"))
         };
         let mut command = user::command(program, arguments, user, &process.env);

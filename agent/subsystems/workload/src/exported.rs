@@ -13,7 +13,7 @@ use cluster_core::{
     limits::clip,
 };
 use holdfast_metrics::exposition::{BYTES_MAX, Format, History, Page, Selected, parse};
-use holdfast_notify::http::root_cause;
+use holdfast_notify::network::http::root_cause;
 use reqwest::Client;
 use std::{
     collections::BTreeMap,

@@ -12,7 +12,7 @@ use cluster_core::{
 };
 use holdfast_common::clock;
 use holdfast_guard::guard::check::Answer;
-use holdfast_notify::http::shown;
+use holdfast_notify::network::http::shown;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,

@@ -9,8 +9,8 @@ use holdfast_common::addresses::authority;
 use holdfast_guard::guard::{EXCEEDED_MEMORY, WENT_TO_BACKGROUND};
 use holdfast_logs::{
     Level, Line, Rules,
-    join::Joiner,
     known::{self, Match},
+    multiline::Joiner,
     secrets, without_colors,
 };
 

@@ -1,5 +1,5 @@
 //! Gets this node ready for instances that are about to move here, while they still run elsewhere: downloads the image,
-//! and checks that the snapshots can be read.
+//! and checks that the snapshots can be read and that the user who will own the data exists.
 
 use crate::{
     abilities::Abilities,
@@ -9,7 +9,7 @@ use crate::{
 };
 use cluster_core::{
     ids::Generation,
-    ledger::{Body, Ledger, Mark, Readiness, WorkloadSpec},
+    ledger::{Body, Driver, Ledger, Mark, Readiness, WorkloadSpec},
     time::WallTime,
 };
 use holdfast_backup::Settings;
@@ -77,11 +77,20 @@ async fn prepare(
         download(&exe, &settings).await?;
     }
     let Some(settings) = settings else { return Ok(()) };
+    if spec.driver == Driver::Exec {
+        check_user(settings.clone()).await?;
+    }
     let found = backups::list(&exe, &settings, &drivers::store_variables(&spec)).await?;
     match settings.missing_snapshot(found.iter().map(|found| found.taken_at)) {
         Some(newest) => Err(backups::lacks(&settings, newest)),
         None => Ok(()),
     }
+}
+
+async fn check_user(settings: Settings) -> Result<(), String> {
+    // A directory service may be slow.
+    let found = tokio::task::spawn_blocking(move || settings.find_user()).await;
+    found.map_err(|error| error.to_string())?.map(drop).map_err(|error| error.to_string())
 }
 
 async fn download(exe: &Path, settings: &holdfast_docker::Settings) -> Result<(), String> {

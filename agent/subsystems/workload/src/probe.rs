@@ -1,7 +1,7 @@
 //! Probes a service once over the network, as a health check asks for it.
 
 use cluster_core::{ledger::Probe, time::span_of};
-use holdfast_notify::http::{root_cause, shown};
+use holdfast_notify::network::http::{root_cause, shown};
 use reqwest::{Client, redirect::Policy};
 use std::{sync::LazyLock, time::Duration};
 use tokio::net::TcpStream;

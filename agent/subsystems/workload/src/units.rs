@@ -112,7 +112,35 @@ pub async fn take_over(unit: &str, place: Place, adopted_by: Instant) -> Result<
         tracing::warn!(unit, "stopped a unit that ran without a lease");
     }
     let runs = runs && place == Place::Undecided;
+    if !runs {
+        suspend_triggers(unit).await;
+    }
     Ok(Unit { control_group: holdfast_systemd::cgroup(unit).await?, runs })
+}
+
+/// The units that were permitted to start on this host at the last check.
+#[derive(Debug, Default)]
+pub struct Permitted(BTreeSet<String>);
+
+impl Permitted {
+    /// Stops the triggers of units that have lost their permission. When a lease expires, the client process is killed
+    /// and can't do that.
+    pub async fn update(&mut self, named: &BTreeMap<String, Place>) {
+        for unit in named.keys() {
+            if holdfast_systemd::is_start_permitted(unit) {
+                self.0.insert(unit.clone());
+            } else if self.0.remove(unit) {
+                suspend_triggers(unit).await;
+            }
+        }
+        self.0.retain(|unit| named.contains_key(unit));
+    }
+}
+
+async fn suspend_triggers(unit: &str) {
+    if let Err(error) = holdfast_systemd::suspend_triggers(unit).await {
+        tracing::warn!(unit, %error, "can't stop the socket, path and timer units of a unit that may not run here");
+    }
 }
 
 /// Whether the unit still runs without a lease at this time. The guard that gives it one may just be starting.

@@ -8,7 +8,7 @@ use crate::{
 };
 use cluster_core::{
     ids::{Generation, NodeId},
-    ledger::{Body, DataPlace, InstanceState, Ledger, LeftData, Mark, Slot, Workload},
+    ledger::{Body, DataPlace, Feature, InstanceState, Ledger, LeftData, Mark, Slot, Workload},
     time::WallTime,
 };
 use holdfast_backup::Settings;
@@ -63,7 +63,7 @@ impl UnsavedData {
     /// Begins to save what the ledger shows as unsaved on this node, and ends what isn't needed any more.
     pub fn update(&mut self, ledger: &Ledger, here: Here<'_>) {
         let mut wanted = BTreeMap::new();
-        if ledger.has_level(3) {
+        if ledger.has(Feature::NewestData) {
             for (name, workload) in ledger.workloads.marked(Mark::Data) {
                 for (index, slot) in &workload.slots {
                     for (generation, job) in jobs(ledger, workload, *index, slot, here) {

@@ -3,7 +3,7 @@
 
 use super::{DECISION_AFTER, Evaluation, WORKLOAD_DOWN_AFTER};
 use crate::{
-    alerting::text_data,
+    alerting::text,
     ledger::{DataPlace, Ledger, Mark, Slot, Workload},
     recovery::waits_for_data::why_it_waits,
 };
@@ -18,7 +18,7 @@ impl Evaluation<'_> {
                     let key = format!("DataLeft/{name}/{index}/{}", left.generation);
                     self.holding.insert(key.clone());
                     if !self.firing.contains_key(key.as_str()) {
-                        self.drafts.push((key, text_data::left(ledger, name, *index, left)));
+                        self.drafts.push((key, text::data::left(ledger, name, *index, left)));
                     }
                 }
                 if !workload.wants(*index) || slot.idle {
@@ -35,7 +35,7 @@ impl Evaluation<'_> {
                 }
                 self.holding.insert(key.clone());
                 if let Some(why) = why_it_waits(ledger, workload, slot) {
-                    self.drafts.push((key, text_data::waits(ledger, name, *index, newest.node, &why)));
+                    self.drafts.push((key, text::data::waits(ledger, name, *index, newest.node, &why)));
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use super::{Evaluation, WORKLOAD_DOWN_AFTER};
 use crate::{
-    alerting::{text, text_jobs},
+    alerting::text,
     ids::FailureId,
     ledger::{Action, Failure, InstanceState, Mark, Slot, Workload},
 };
@@ -19,7 +19,7 @@ impl Evaluation<'_> {
         } else if let Some(step) = given_up {
             if self.has_cause(&failed, failure) {
                 self.holding.insert(failed.clone());
-                self.drafts.push((failed, text_jobs::failed(ledger, workload, id, failure, &step.detail)));
+                self.drafts.push((failed, text::jobs::failed(ledger, workload, id, failure, &step.detail)));
             }
         } else if let Some(end) = slot.run.last_end.as_ref().filter(|_| slot.last == InstanceState::Failed) {
             // Its next attempt finds no node.
@@ -37,7 +37,7 @@ impl Evaluation<'_> {
             if let Some(overdue) = workload.overdue.as_ref().filter(|_| !workload.deleted) {
                 let key = format!("JobOverdue/{name}/{}", overdue.since.0);
                 self.holding.insert(key.clone());
-                self.drafts.push((key, text_jobs::overdue(name, overdue)));
+                self.drafts.push((key, text::jobs::overdue(name, overdue)));
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use super::Evaluation;
 use crate::{
-    alerting::text_nodes,
+    alerting::text,
     diagnosis::{Sign, SignKind},
     ids::NodeId,
     ledger::{AgentState, Cause, NodeState},
@@ -44,7 +44,7 @@ impl Evaluation<'_> {
                 let after =
                     if cause == Cause::NetworkLossy && was_cut { LOSS_AFTER_CUT } else { TROUBLE_AFTER };
                 if self.holds_for(&key, after, None) {
-                    self.drafts.push((key, text_nodes::trouble(view.ledger, *node, sign)));
+                    self.drafts.push((key, text::nodes::trouble(view.ledger, *node, sign)));
                 }
             }
         }
@@ -59,7 +59,7 @@ impl Evaluation<'_> {
     fn unusual(&mut self, node: NodeId, sign: &Sign) {
         let key = format!("Unusual/{node}/{}", sign.subject);
         if self.holds_for(&key, Duration::ZERO, None) {
-            self.drafts.push((key, text_nodes::unusual(self.view.ledger, node, sign)));
+            self.drafts.push((key, text::nodes::unusual(self.view.ledger, node, sign)));
         }
     }
 }

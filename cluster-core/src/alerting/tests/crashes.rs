@@ -72,7 +72,7 @@ fn leader_crashes_lose_no_alert_and_repeat_few() {
         let twice: usize = sendings.values().map(|count| count - 1).sum();
         // One crash interrupts at most the attempts in progress, and each may be repeated once.
         assert!(
-            twice <= crashes * CHANNELS.len() * outbox::MAX_IN_FLIGHT,
+            twice <= crashes * CHANNELS.len() * crate::alerting::delivery::outbox::MAX_IN_FLIGHT,
             "seed {seed}: {twice} repetitions"
         );
         repeated += twice;

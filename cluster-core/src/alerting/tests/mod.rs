@@ -14,6 +14,7 @@ mod pipeline;
 mod posted;
 mod rules;
 mod sending;
+mod stops;
 mod suppression;
 mod texts;
 

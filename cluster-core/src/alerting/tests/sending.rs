@@ -1,14 +1,9 @@
 //! Scenarios: sending messages, with intents, attempts, answers that are late or missing, and leaders that are lost in
 //! between.
 
-use super::{
-    super::{
-        outbox::{MAX_IN_FLIGHT, SEND_WITHIN},
-        *,
-    },
-    after_loss, notification,
-};
+use super::{super::*, after_loss, notification};
 use crate::{
+    alerting::delivery::outbox::{MAX_IN_FLIGHT, SEND_WITHIN},
     ledger::{NotificationState, Phase},
     recovery::harness::{Play, singleton},
 };

@@ -30,7 +30,7 @@ fn a_level_is_written_once_every_living_node_can_apply_it() {
     assert_eq!(script.ledger.next_level(), 1);
     join(&mut script, "n3", 2);
     assert_eq!(script.ledger.next_level(), 2);
-    assert!(!script.ledger.has_level(2), "no entry of that level was applied yet");
+    assert!(script.ledger.level < 2, "no entry of that level was applied yet");
     assert_eq!((script.ledger.format, script.ledger.level), (1, 0));
 }
 
@@ -40,7 +40,7 @@ fn a_level_in_force_stays_and_keeps_older_builds_out() {
     join(&mut script, "n1", 2);
     script.level = 2;
     script.ok(Body::LeaderElected { node: id("n1") });
-    assert!(script.ledger.has_level(2));
+    assert!(script.ledger.level >= 2);
     assert_eq!(script.ledger.format, 2, "a build of level 1 must not read this ledger");
     script.level = 1;
     let Reply::Rejected(refused) = join(&mut script, "n2", 1) else { panic!("an older build joined") };

@@ -2,34 +2,14 @@
 //!
 //! Nodes are called n1, n2, …, and have the ids 1, 2, …. The entries of a script have the indexes 1, 2, ….
 
-mod access;
-mod addresses;
-mod alerts;
 mod arbitrary;
 mod arbitrary_leases;
-mod audit;
-mod checks;
-mod confirmed_off;
-mod exports;
-mod failures;
-mod health;
-mod instances;
-mod leases;
 mod levels;
-mod links;
-mod messages;
-mod nodes;
-mod planned;
-mod posted;
 mod random_commands;
-mod recovery;
 mod requests;
-mod restore;
-mod silences;
-mod workloads;
 
-use super::*;
-use crate::{
+pub(super) use super::*;
+pub(super) use crate::{
     ids::{
         BootId, FailureId, Generation, Incarnation, InstanceId, LeaseEpoch, LogId, NodeId, RequestId,
         SessionId,
@@ -44,7 +24,7 @@ pub(crate) struct Script {
     /// As in [`Command`].
     pub content: u64,
     pub level: u16,
-    index: u64,
+    pub(super) index: u64,
 }
 
 /// Whether the ledgers differ only in what a rejected entry changes as well: the clock, the position and the feature

@@ -42,7 +42,11 @@ fn next(
     let present = Some(DataMark { system: database.roles.system?, generation: database.generation() });
     let (state, data) = match database.duty(server.node, server.placement.instance) {
         Duty::Wait => return None,
-        Duty::Hold { after } => (ServerState::Holds { after, position: 0 }, known.data.or(present)),
+        Duty::Hold { after } => {
+            let leading = database.roles.primary.as_ref().and_then(|primary| primary.leading.as_ref());
+            let position = leading.map_or(0, |leading| leading.reached);
+            (ServerState::Holds { after, position }, known.data.or(present))
+        }
         Duty::StepDown { generation } => (ServerState::SteppedDown { generation, stopped_at: None }, present),
         Duty::Follow(source)
             if known.state == (ServerState::Follows { generation: source.generation, streams: false }) =>

@@ -139,4 +139,9 @@ templates! {
     219 PRIMARY_LOST "the database {0} has lost its primary"
     220 PASSWORDS_DIFFER "the passwords of the database {0} differ between {1} and its primary on {2}; make their files the same, or logins fail after a switch"
     221 TWO_DATABASES "the database {0} can't begin: {1} has another one in {2} than the other hosts. Stop the workload, and remove that directory there; or take `from` out"
+    222 OUTDATED_COPY "the data of the database {0} in {2} on {1} is missing, or older than it was: check that the right disk is mounted"
+    223 STANDBY_REPLAYS_LATE "the standby of the database {0} on {1} receives all commits, but replays them {2} late"
+    250 SLOW_STOP "{0} has been stopping on {1} for more than a minute"
+    251 SLOW_STOP_ADVICE "`holdfast workload logs {0}` shows what the instance is doing. `recovery.stop_timeout` limits the time for a stop."
+    252 SLOW_STOP_OVER "{0} is no longer stopping on {1}"
 }

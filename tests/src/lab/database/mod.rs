@@ -6,6 +6,7 @@ pub mod patroni;
 
 use super::{Lab, LabError, command, network, process, wait::wait_until};
 use client::Client;
+use connection::Connection;
 use serde::Deserialize;
 use std::{
     fs,
@@ -127,6 +128,14 @@ impl Lab {
             fs::write(file, format!("local all all trust\n{TRUST}"))
                 .map_err(LabError::io("let the client in"))?;
         }
+        // Each server tries the new rules before it uses them.
+        for host in hosts.clone().filter(|host| self.postmaster(*host).is_some()) {
+            let used = self.hosts[host].directory.join("run-postgresql/settings-5432/pg_hba.conf");
+            wait_until("the client to be admitted", WHOLE_WITHIN, || match fs::read_to_string(&used) {
+                Ok(rules) if rules.contains(TRUST) => Ok(()),
+                other => Err(format!("{other:?}")),
+            })?;
+        }
         let client = Client::start(&self.hub(), &hosts.map(server).chain([service()]).collect::<Vec<_>>());
         client.until_it_writes(Some(service()), WHOLE_WITHIN)?;
         Ok(client)
@@ -200,6 +209,26 @@ impl Lab {
         let sockets = self.hosts[host].directory.join("run-postgresql");
         let arguments = ["--host", &sockets.to_string_lossy(), "-qAtX", "--dbname=lab", "--command", sql];
         Ok(as_postgres("psql", &arguments)?.lines().map(str::to_owned).collect())
+    }
+
+    /// Begins a transaction of the client's user with these statements. It lasts until the result is dropped.
+    pub fn open_transaction(&self, host: usize, sql: &str) -> Result<Connection, LabError> {
+        let hub = self.hub();
+        let begin = || {
+            command::move_thread(&hub).map_err(std::io::Error::other)?;
+            let mut connection = Connection::open(server(host), WHOLE_WITHIN)?;
+            let error = connection.query(&format!("begin; {sql}"))?.error;
+            error.map_or(Ok(connection), |error| Err(std::io::Error::other(error)))
+        };
+        let begun = std::thread::scope(|scope| scope.spawn(begin).join().expect("it doesn't panic"));
+        begun.map_err(LabError::io("begin a transaction"))
+    }
+
+    /// Appends a line to `postgresql.conf` in a host's data directory.
+    pub fn add_setting(&self, host: usize, line: &str) -> Result<(), LabError> {
+        use std::io::Write as _;
+        let file = fs::File::options().append(true).open(self.data_of(host).join("postgresql.conf"));
+        file.and_then(|mut file| writeln!(file, "{line}")).map_err(LabError::io("add a setting"))
     }
 
     /// Checks the promises to the client, with the rows on this host.

@@ -3,7 +3,7 @@
 
 use super::{
     FIVE, check_at_most_once,
-    disk::{Disk, Stop},
+    hosts::disk::{Disk, Stop},
     in_empty_lab, start_stampers, start_stampers_of_each_lease,
 };
 use crate::{

@@ -12,8 +12,8 @@ const CALMS_DOWN: Duration = Duration::from_secs(5);
 /// The duration of each run.
 const WATCHED: Duration = Duration::from_secs(30);
 const WATCHED_SHORT: Duration = Duration::from_secs(5);
-/// A generous limit, since most of it is the code of a debug build. The target is 25 MB, for a release build.
-const MOST_RESIDENT_MB: f64 = 260.0;
+/// For an agent and its keeper of a release build. Most of it is the program, so a debug build exceeds it.
+const MOST_RESIDENT_MB: f64 = 100.0;
 
 /// Measures the cost of each agent and its keeper, first without workloads, then with one singleton per host.
 pub fn idle(report: &mut Report, count: usize) -> Result<(), LabError> {
@@ -57,7 +57,9 @@ fn cost(lab: &mut Lab, watched: Duration, work: &str, report: &mut Report) -> Re
         let cost = Cost::median(&of);
         let what = format!("{hosts} agents, {work}, {role} ({}, median): {}", of.len(), cost.brief());
         let mut run = Run::new(what);
-        run.check(cost.resident_mb < MOST_RESIDENT_MB, || "too much memory for an idle agent".into());
+        run.check(cost.resident_mb < MOST_RESIDENT_MB, || {
+            "too much memory for an idle agent of a release build; HOLDFAST_BIN chooses the build".into()
+        });
         report.add(run);
     }
     Ok(())

@@ -3,12 +3,14 @@
 mod acknowledged;
 mod at_most_once;
 mod confirmed;
+mod database_recovers;
 mod it_ends;
 mod quorum;
 
 pub use acknowledged::Acknowledged;
 pub use at_most_once::AtMostOnce;
 pub use confirmed::Confirmed;
+pub use database_recovers::database_recovers;
 pub use it_ends::{has_wanted_voters, it_ends, nothing_is_left};
 pub use quorum::committed_by_quorum;
 

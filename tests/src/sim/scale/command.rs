@@ -15,8 +15,8 @@ use std::sync::{
 };
 
 /// The usage of the whole program, with the commands of both simulators.
-pub const USAGE: &str = "usage: cargo sim --seed N [--trace] | --seeds FIRST..END [--break NAME]\n       \
-                         cargo sim --model [--break NAME]\n       \
+pub const USAGE: &str = "usage: cargo sim [--database] --seed N [--trace] | --seeds FIRST..END [--break NAME]\n       \
+                         cargo sim --model [--database] [--break NAME]\n       \
                          cargo sim scale [--nodes N] [--minutes M] [--loss PERCENT] [--starved PERCENT] [--crashes N] \
                          [--break NAME] [--seed S] [--trace]\n       \
                          cargo sim crash|loss|lossy|oneway|bootstrap|bytes [--nodes N] [--minutes M] [--seed S] [--trace]\n       \

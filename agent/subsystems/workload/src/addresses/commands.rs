@@ -113,7 +113,7 @@ async fn call(command: Command, limit: Duration) -> Result<(), String> {
         Ok(Ok(output)) => output,
         Ok(Err(error)) => {
             let path = std::env::var("PATH").unwrap_or_default();
-            let why = holdfast_program::explain(&words, std::path::Path::new("/"), &path, &error);
+            let why = holdfast_command_check::explain(&words, std::path::Path::new("/"), &path, &error);
             return Err(clip(&why.unwrap_or_else(|| error.to_string()), ERROR_BYTES));
         }
         Err(_) => return Err(format!("it didn't end within {limit:?}")),

@@ -10,7 +10,8 @@ use crate::lab::{
 };
 use std::{fs, os::unix::fs::MetadataExt as _, process::Command, time::Instant};
 
-const FROM: &str = "from = \"n2\"\n";
+/// The lab has a login rule for its user, so an adopted database admits that user elsewhere only by `allow`.
+const FROM: &str = "from = \"n2\"\nallow = [\"10.77.0.0/16\"]\n";
 const OWNER: usize = 1;
 const TRIALS: [(&str, Trial); 4] =
     [("log in", log_in), ("settings", settings), ("rebuild", rebuild), ("drain", drain)];
@@ -35,7 +36,7 @@ fn life(lab: &mut Lab, report: &mut Report) -> Result<(), LabError> {
 }
 
 /// Runs a statement with a server that Holdfast knows nothing of.
-fn alone(lab: &Lab, host: usize, database: &str, sql: &str) -> Result<String, LabError> {
+pub fn alone(lab: &Lab, host: usize, database: &str, sql: &str) -> Result<String, LabError> {
     let mut server = crate::lab::database::command_of_postgres(&installation()?.0.join("bin/postgres"));
     server.arg("--single").arg("-D").arg(lab.data_of(host)).arg(database);
     command::output(server, Some(sql), WHOLE_WITHIN).map(|done| done.stdout + &done.stderr)
@@ -185,7 +186,7 @@ fn restore(lab: &Lab) -> Result<Run, LabError> {
     Ok(run)
 }
 
-fn delete(lab: &Lab) -> Result<(), LabError> {
+pub fn delete(lab: &Lab) -> Result<(), LabError> {
     lab.ask(0, &["workload", "delete", "db"])?;
     wait_until("the workload to be gone", WHOLE_WITHIN, || {
         lab.database(0).map_or(Ok(()), |state| Err(format!("{state:?}")))

@@ -1,20 +1,24 @@
 //! Mixed faults, one after the other: no confirmed row is missing or there twice, and no two primaries accept a write.
 
-use super::{Trial, print_story, try_out};
+use super::{
+    Trial,
+    disks::{self, SmallDisks},
+    print_story, try_out,
+};
 use crate::lab::{
-    Lab, LabError, command,
+    Lab, LabError,
     database::{Roles, WHOLE_WITHIN, client::Client, server},
     process, random,
     report::{Report, Run},
     scenario::{FIVE, in_empty_lab},
+    wait::wait_until,
 };
-use std::{fs, io::Write as _, path::PathBuf, thread::sleep, time::Duration};
+use std::{fs, thread::sleep, time::Duration};
 
-const DISK: &str = "size=1g";
 /// Longer than all waits before a decision.
-const LASTS: Duration = Duration::from_secs(7);
+pub const LASTS: Duration = Duration::from_secs(7);
 
-const FAULTS: [(&str, Trial); 14] = [
+const FAULTS: [(&str, Trial); 21] = [
     ("host off", |lab, client, roles, _| lab.power_off(roles.primary).and_then(|()| writes(client))),
     ("host cut", |lab, client, roles, _| {
         lab.net().silence(roles.primary).and_then(|()| takes_over(client, roles))
@@ -33,7 +37,14 @@ const FAULTS: [(&str, Trial); 14] = [
     ("standby killed", |lab, client, roles, _| {
         kill(lab.postmaster(roles.confirming)).and_then(|()| writes(client))
     }),
-    ("disk full", disk_full),
+    ("disk full", disks::full),
+    ("disk of primary hangs", disks::primary_hangs),
+    ("disk of standby hangs", disks::standby_hangs),
+    ("disks all hang", disks::all_hang),
+    ("disk returns with old data", disks::old_data_returns),
+    ("reader on standby", reader_on_standby),
+    ("setting mistyped", setting_mistyped),
+    ("setting lowers a limit", limit_lowered),
     ("two hosts at once", two_hosts),
     ("both standbys off", |lab, client, roles, _| {
         lab.power_off(roles.confirming)
@@ -46,17 +57,6 @@ const FAULTS: [(&str, Trial); 14] = [
     ("all hosts off", |lab, _, _, _| (0..lab.hosts.len()).try_for_each(|host| lab.power_off(host))),
 ];
 
-/// File systems in memory, which can be filled.
-struct SmallDisks(Vec<PathBuf>);
-
-impl Drop for SmallDisks {
-    fn drop(&mut self) {
-        for disk in &self.0 {
-            let _gone = command::tool(&["umount", "--lazy", &disk.to_string_lossy()], None);
-        }
-    }
-}
-
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     report.note(format!("seed {}", report.ask.seed()));
     let chosen: Vec<_> = FAULTS.into_iter().filter(|(name, _)| name.contains(&report.ask.only)).collect();
@@ -68,10 +68,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     let faults: Vec<_> = (0..count).flat_map(round).take(count).collect();
     in_empty_lab(FIVE, |lab| {
         lab.install_postgresql()?;
-        let disks = SmallDisks(lab.hosts.iter().map(|host| host.disk()).collect());
-        for disk in &disks.0 {
-            command::tool(&["mount", "-t", "tmpfs", "-o", DISK, "tmpfs", &disk.to_string_lossy()], None)?;
-        }
+        let _disks = SmallDisks::mount(lab)?;
         lab.found()?;
         lab.apply_database("settings = { wal_keep_size = \"64MB\", max_wal_size = \"128MB\" }")?;
         let client = lab.open_database()?;
@@ -89,13 +86,13 @@ fn lasts() -> Result<(), LabError> {
     Ok(())
 }
 
-fn writes(client: &Client) -> Result<(), LabError> {
+pub fn writes(client: &Client) -> Result<(), LabError> {
     // A process that was just killed may still have confirmed one.
     sleep(Duration::from_millis(200));
     client.until_it_writes(None, WHOLE_WITHIN).map(drop)
 }
 
-fn takes_over(client: &Client, roles: Roles) -> Result<(), LabError> {
+pub fn takes_over(client: &Client, roles: Roles) -> Result<(), LabError> {
     client.until_it_writes(Some(server(roles.confirming)), WHOLE_WITHIN).map(drop)
 }
 
@@ -114,22 +111,6 @@ fn frozen(lab: &mut Lab, client: &Client, roles: Roles, _: &mut Run) -> Result<(
     let taken_over = takes_over(client, roles);
     all.iter().for_each(|pid| process::signal(*pid, libc::SIGCONT));
     lab.net().plug(roles.primary, true).and(taken_over)
-}
-
-fn disk_full(lab: &mut Lab, client: &Client, roles: Roles, _: &mut Run) -> Result<(), LabError> {
-    let filler = lab.disk_of(roles.primary).join("filler");
-    let mut file = fs::File::create(&filler).map_err(LabError::io("fill a disk"))?;
-    while file.write_all(&[1; 1 << 16]).is_ok() {}
-    // The server ends when it needs another file for its records.
-    let needs_file = "select pg_switch_wal(), pg_logical_emit_message(true, '', '')";
-    let has_ended = (0..32).any(|_| lab.sql(roles.primary, needs_file).is_err());
-    let written = if has_ended {
-        takes_over(client, roles)
-    } else {
-        Err(LabError::Failed("the disk isn't full".into()))
-    };
-    drop(file);
-    fs::remove_file(filler).map_err(LabError::io("empty a disk")).and(written)
 }
 
 /// The third server may lack commits, so nobody is promoted until one of both is back.
@@ -169,4 +150,45 @@ fn two_promotions(lab: &mut Lab, client: &Client, roles: Roles, _: &mut Run) -> 
     lab.power_off(roles.confirming)?;
     lab.power_on(roles.primary)?;
     lasts()
+}
+
+/// The replay waits for a reader's lock when the primary is lost, and would do so for ever.
+pub fn reader_on_standby(lab: &mut Lab, client: &Client, roles: Roles, _: &mut Run) -> Result<(), LabError> {
+    lab.sql(roles.confirming, "alter system set max_standby_streaming_delay = -1")?;
+    lab.sql(roles.confirming, "select pg_reload_conf()")?;
+    lab.sql(roles.primary, "set role lab; create table if not exists sales ()")?;
+    until_found(lab, roles.confirming, "select 1 from pg_tables where tablename = 'sales'")?;
+    let _reader = lab.open_transaction(roles.confirming, "select * from sales")?;
+    lab.sql(roles.primary, "truncate sales")?;
+    until_found(lab, roles.confirming, "select 1 from pg_locks where not granted")?;
+    lab.power_off(roles.primary)?;
+    takes_over(client, roles)
+}
+
+fn until_found(lab: &Lab, host: usize, sql: &str) -> Result<(), LabError> {
+    wait_until(sql, WHOLE_WITHIN, || match lab.sql(host, sql) {
+        Ok(rows) if !rows.is_empty() => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+}
+
+/// PostgreSQL would ignore each reload, and with it the promotion.
+fn setting_mistyped(lab: &mut Lab, client: &Client, roles: Roles, _: &mut Run) -> Result<(), LabError> {
+    let file = lab.data_of(roles.confirming).join("postgresql.conf");
+    let before = fs::read(&file).map_err(LabError::io("read settings"))?;
+    lab.add_setting(roles.confirming, "wrok_mem = 16MB")?;
+    lab.until_database(roles.primary, "the mistake to be named", |state| {
+        state.problems.concat().contains("wrok_mem")
+    })?;
+    lab.power_off(roles.primary)?;
+    takes_over(client, roles)?;
+    fs::write(file, before).map_err(LabError::io("correct settings"))
+}
+
+/// The primary is switched for its restart, and then needs its successor's higher limit.
+fn limit_lowered(lab: &mut Lab, client: &Client, roles: Roles, _: &mut Run) -> Result<(), LabError> {
+    lab.sql(roles.primary, "alter system set max_connections = 50")?;
+    takes_over(client, roles)?;
+    lab.until_whole()?;
+    lab.sql(roles.primary, "alter system reset max_connections").map(drop)
 }

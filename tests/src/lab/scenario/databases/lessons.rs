@@ -10,7 +10,7 @@ use crate::lab::{
     scenario::of,
     wait::wait_until,
 };
-use std::{thread::sleep, time::Duration};
+use std::{os::unix::fs::MetadataExt as _, thread::sleep, time::Duration};
 
 const LESSONS: [(&str, Trial); 6] = [
     ("cancelled commit", cancelled_commit),
@@ -22,8 +22,8 @@ const LESSONS: [(&str, Trial); 6] = [
 ];
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
-    let keys =
-        "settings = { max_slot_wal_keep_size = \"64MB\", wal_keep_size = \"32MB\", max_wal_size = \"64MB\" }";
+    let keys = "settings = { max_slot_wal_keep_size = \"64MB\", wal_keep_size = \"32MB\", max_wal_size = \"64MB\", \
+         log_error_verbosity = \"verbose\" }";
     with_database(of(3), keys, |lab, client| {
         (0..count).flat_map(|_| LESSONS).try_for_each(|lesson| try_out(lab, client, report, lesson))
     })
@@ -49,11 +49,35 @@ fn cancelled_commit(lab: &mut Lab, client: &Client, roles: Roles, run: &mut Run)
     lab.power_off(roles.primary)?;
     lab.net().heal()?;
     client.until_it_writes(Some(service()), WHOLE_WITHIN)?;
-    mend(lab, client)?;
+    return_to_busy_primary(lab, client, roles, run)?;
     for host in 0..lab.hosts.len() {
         let found = lab.sql(host, "select n from numbers where n = -1")?;
         run.check(found.is_empty(), || format!("{} has a row that no standby had", lab.hosts[host].name));
     }
+    Ok(())
+}
+
+/// The former primary waits for a free connection. Then it is rewound instead of copied, and keeps its own settings.
+fn return_to_busy_primary(
+    lab: &mut Lab,
+    client: &Client,
+    roles: Roles,
+    run: &mut Run,
+) -> Result<(), LabError> {
+    let base = lab.data_of(roles.primary).join("base");
+    let inode = || base.metadata().map(|found| found.ino()).ok();
+    let before = inode();
+    lab.add_setting(roles.primary, "work_mem = 7MB")?;
+    lab.sql(roles.confirming, "alter database postgres connection limit 0")?;
+    lab.power_on(roles.primary)?;
+    lab.until_database(roles.confirming, "the refusal to be named", |state| {
+        state.problems.concat().contains("too many connections")
+    })?;
+    lab.sql(roles.confirming, "alter database postgres connection limit -1")?;
+    mend(lab, client)?;
+    run.check(inode() == before, || "the former primary has made a new copy".to_owned());
+    let found = lab.sql(roles.primary, "show work_mem")?;
+    run.check(found == ["7MB"], || format!("after the rewind, work_mem is {found:?}"));
     Ok(())
 }
 
@@ -118,17 +142,8 @@ fn slot_is_limited(lab: &mut Lab, client: &Client, roles: Roles, run: &mut Run) 
 
 /// All hosts lose power during a transaction with many subtransactions. No standby lets anybody in then.
 fn many_subtransactions(lab: &mut Lab, _: &Client, roles: Roles, _: &mut Run) -> Result<(), LabError> {
-    let hub = lab.hub();
-    let begin = || {
-        command::move_thread(&hub).map_err(std::io::Error::other)?;
-        let mut connection = Connection::open(server(roles.primary), WHOLE_WITHIN)?;
-        connection
-            .query(&format!("begin; {}", "savepoint one; insert into numbers values (-2);".repeat(200)))?;
-        Ok(connection)
-    };
-    let open: std::io::Result<Connection> =
-        std::thread::scope(|scope| scope.spawn(begin).join().expect("it doesn't panic"));
-    let _open = open.map_err(LabError::io("begin a transaction"))?;
+    let _open =
+        lab.open_transaction(roles.primary, &"savepoint one; insert into numbers values (-2);".repeat(200))?;
     for host in [roles.primary, roles.confirming, roles.other] {
         lab.sql(host, "checkpoint")?;
         sleep(Duration::from_millis(500));

@@ -1,10 +1,12 @@
 //! PostgreSQL with standbys, under a client that notes each confirmed row.
 
 pub mod care;
+mod disks;
 pub mod faults;
 pub mod image;
 pub mod lessons;
 pub mod times;
+pub mod tuned;
 pub mod versus;
 
 use super::{Plan, in_empty_lab};

@@ -1,0 +1,101 @@
+//! Parses the commands around an instance, `[workload.NAME.hooks]`, and its data, `[workload.NAME.data]`.
+
+use super::{COMMAND_SHAPE, command, time};
+use crate::{
+    alerting::secret,
+    document::{FileError, Section},
+    mistakes::Mistakes,
+};
+use cluster_core::ledger::{BackupSpec, DataSpec, Hook, Hooks, KeepLonger, Secret, SecretRef};
+use holdfast_common::store::is_store;
+
+const DEFAULT_TIMEOUT_MS: u64 = 30_000;
+const LONGEST_MS: u64 = 86_400_000;
+/// Snapshots that stay if the file doesn't say how many, and the most that may.
+const DEFAULT_KEPT: u32 = 12;
+const MOST_KEPT: u32 = 10_000;
+
+const DATA_KEYS: [&str; 3] = ["path", "backup", "may_lose"];
+const BACKUP_KEYS: [&str; 6] = ["every", "keep", "to", "password", "before", "after"];
+
+pub(crate) fn hooks(workload: &Section<'_>, mistakes: &mut Mistakes) -> Hooks {
+    let keys = ["pre_start", "post_start", "pre_stop", "post_stop"];
+    let Some(section) = mistakes.table(workload, "hooks", &keys) else { return Hooks::default() };
+    let [pre_start, post_start, pre_stop, post_stop] = keys.map(|key| hook(&section, key, mistakes));
+    Hooks { pre_start, post_start, pre_stop, post_stop }
+}
+
+fn hook(section: &Section<'_>, key: &str, mistakes: &mut Mistakes) -> Option<Hook> {
+    let keys = ["command", "timeout"];
+    let hook = mistakes.table(section, key, &keys)?;
+    let command = command(&hook, &keys, mistakes);
+    if command.iter().any(|word| word.contains('\0')) {
+        mistakes.add(hook.bad("command", format!("no argument can hold a zero byte; {COMMAND_SHAPE}")));
+    }
+    let timeout_ms = mistakes.or_default(time(&hook, "timeout", 10..=LONGEST_MS));
+    Some(Hook { command, timeout_ms: timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS) })
+}
+
+pub(crate) fn data(workload: &Section<'_>, mistakes: &mut Mistakes) -> Option<DataSpec> {
+    let section = mistakes.table(workload, "data", &DATA_KEYS)?;
+    let path = path(&section).map_err(|mistake| mistakes.required(&section, "path", &DATA_KEYS, mistake));
+    if !section.has("backup") {
+        let what = "has no backup, so its data couldn't move; add backup = { every = \"10m\", to = \"/mnt/backup\" }";
+        mistakes.required(&section, "backup", &DATA_KEYS, section.wrong(what));
+    }
+    let backup = mistakes.table(&section, "backup", &BACKUP_KEYS).map(|table| backup(&table, mistakes));
+    let may_lose_ms = mistakes.or_default(time(&section, "may_lose", 0..=366 * LONGEST_MS));
+    Some(DataSpec { path: path.unwrap_or_default(), may_lose_ms, backup: backup? })
+}
+
+fn path(section: &Section<'_>) -> Result<String, FileError> {
+    let path = section.text("path")?.unwrap_or_default();
+    if !path.starts_with('/') || path.trim_end_matches('/').is_empty() {
+        return Err(section.bad("path", "write the absolute path of the directory, like \"/srv/checkout\""));
+    }
+    if path.split('/').any(|name| [".", ".."].contains(&name)) {
+        return Err(section.bad("path", "write the path of the directory without \".\" and \"..\""));
+    }
+    let names: Vec<&str> = path.split('/').filter(|name| !name.is_empty()).collect();
+    Ok(format!("/{}", names.join("/")))
+}
+
+pub(crate) fn backup(backup: &Section<'_>, mistakes: &mut Mistakes) -> BackupSpec {
+    let to = mistakes.value(backup.text("to")).map(Option::unwrap_or_default);
+    if to.as_ref().is_some_and(|to| !is_store(to)) {
+        let what = "write a directory that all nodes can reach, like \"/mnt/backup\", or a store such as \
+                    \"s3://BUCKET/PREFIX\"";
+        mistakes.required(backup, "to", &BACKUP_KEYS, backup.bad("to", what));
+    }
+    let password = match mistakes.or_default(secret(backup, "password")) {
+        None => None,
+        Some(SecretRef::File(path)) => Some(Secret::File(path)),
+        Some(SecretRef::Env(name)) => Some(Secret::Env(name)),
+        Some(SecretRef::Inline(_)) => {
+            let what = "it would be stored in the cluster; write { file = \"/path\" } or { env = \"NAME\" }";
+            mistakes.add(backup.bad("password", what));
+            None
+        }
+    };
+    let (keep, keep_longer) = keep(backup, mistakes);
+    BackupSpec {
+        every_ms: mistakes.or_default(time(backup, "every", 10_000..=31 * LONGEST_MS)).unwrap_or(3_600_000),
+        keep: keep.unwrap_or(DEFAULT_KEPT),
+        keep_longer,
+        to: to.unwrap_or_default(),
+        password,
+        before: hook(backup, "before", mistakes),
+        after: hook(backup, "after", mistakes),
+    }
+}
+
+/// How many snapshots stay: a number, or `{ last, hourly, daily, weekly }`.
+fn keep(backup: &Section<'_>, mistakes: &mut Mistakes) -> (Option<u32>, KeepLonger) {
+    let Ok(Some(table)) = backup.section("keep") else {
+        return (mistakes.or_default(backup.number_in("keep", 1..=MOST_KEPT)), KeepLonger::default());
+    };
+    mistakes.only(&table, &["last", "hourly", "daily", "weekly"]);
+    let [hourly, daily, weekly] = ["hourly", "daily", "weekly"]
+        .map(|key| mistakes.or_default(table.number_in(key, 0..=MOST_KEPT)).unwrap_or(0));
+    (mistakes.or_default(table.number_in("last", 1..=MOST_KEPT)), KeepLonger { hourly, daily, weekly })
+}

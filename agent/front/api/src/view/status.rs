@@ -1,0 +1,491 @@
+//! Summarizes the cluster's health, with a reason for each problem that says what to do about it.
+//!
+//! - Critical: there is no leader, or a workload has no running instance although it should.
+//! - Degraded: a node is dead, suspect, sick or quarantined, an agent or a voter is down, an instance is missing, a
+//!   failure is open, a stop takes long, a workload has been starting for long without a running instance, the owner of
+//!   an address can't use it, or notifications can't be delivered.
+//! - Healthy: everything else, including what an operator has planned, such as drained nodes, and stopped or starting
+//!   workloads.
+
+use super::{ApiView, EffectiveState, answer_size::shrink_to_fit};
+use cluster_core::{
+    alerting::rules::SLOW_STOP,
+    ids::NodeId,
+    lease::is_enough,
+    ledger::{Node, NodeState, Notification, NotificationState, Scheduling, Subject, Workload},
+};
+use holdfast_node::snapshot::{LiveNode, LiveState};
+use holdfast_proto::v1;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// Maximum number of reasons. If there are more, the last one says how many.
+const REASONS: usize = 32;
+/// Maximum number of items that a reason names. Further ones are only counted.
+const NAMED: usize = 5;
+
+/// For this long after an operator's command, an instance counts as starting and not as down.
+const STARTS_WITHIN_MS: u64 = 30_000;
+/// An instance counts as missing once its stop takes this long, unless the workload's file allows more.
+const STOPS_WITHIN_MS: u64 = 300_000;
+
+/// The reasons, and the worst health of all of them.
+pub(super) struct Verdict {
+    health: v1::Health,
+    /// The critical ones first: some systems show only the first sentence.
+    pub reasons: Vec<String>,
+    critical: usize,
+}
+
+impl Verdict {
+    pub fn add(&mut self, health: v1::Health, reason: String) {
+        self.health = self.health.max(health);
+        if health == v1::Health::Critical {
+            self.reasons.insert(self.critical, reason);
+            self.critical += 1;
+        } else {
+            self.reasons.push(reason);
+        }
+    }
+
+    fn finish(mut self) -> Self {
+        if self.reasons.len() > REASONS {
+            let more = self.reasons.len() - (REASONS - 1);
+            self.reasons.truncate(REASONS - 1);
+            self.reasons.push(format!("There are {more} more reasons; see `holdfast failure list --open`."));
+        }
+        self
+    }
+}
+
+impl ApiView<'_> {
+    /// `consistent`: whether the state was read through the leader.
+    #[must_use]
+    pub fn status(&self, consistent: bool) -> v1::GetStatusResponse {
+        let mut status = self.status_with(self.workloads(), consistent);
+        shrink_to_fit(&mut status);
+        status
+    }
+
+    /// As [`ApiView::status`], for programs on this agent: complete, but without the specifications of workloads.
+    #[must_use]
+    pub fn summary(&self, consistent: bool) -> v1::GetStatusResponse {
+        self.status_with(self.workload_states(), consistent)
+    }
+
+    fn status_with(&self, workloads: Vec<v1::Workload>, consistent: bool) -> v1::GetStatusResponse {
+        let nodes = self.nodes();
+        let verdict = self.verdict(&nodes, &workloads, consistent);
+        let cluster = self.ledger.cluster.as_ref();
+        let cluster_id = cluster.map(|c| c.id).or(self.live.cluster);
+        v1::GetStatusResponse {
+            cluster: cluster.map_or(&self.me.cluster_name, |c| &c.name).clone(),
+            cluster_id: cluster_id.map(|id| id.to_string()),
+            health: verdict.health.into(),
+            reasons: verdict.reasons,
+            leader: self.live.leader.map(|id| self.name(id)),
+            term: self.live.term,
+            view_epoch: self.ledger.view_epoch.0,
+            voters: count(self.live.voters.len()),
+            voters_online: count(self.voters_online().len()),
+            observed_by: self.me.name.clone(),
+            consistent,
+            nodes,
+            workloads,
+            open_failures: count(self.ledger.unended_failures().count()),
+            alerts_firing: count(self.alerts_firing()),
+            notifications_failed: count(self.notifications_failed().len()),
+        }
+    }
+
+    fn verdict(&self, nodes: &[v1::Node], workloads: &[v1::Workload], consistent: bool) -> Verdict {
+        let mut verdict = Verdict { health: v1::Health::Healthy, reasons: Vec::new(), critical: 0 };
+        if let Some(refusal) =
+            self.live.refusal.as_ref().filter(|_| self.live.leader.is_none() || !consistent)
+        {
+            verdict.add(v1::Health::Critical, refusal.clone());
+            return verdict;
+        }
+        // Without a leader they are its cause, and come first.
+        let mismatch = if self.live.leader.is_some() { v1::Health::Degraded } else { v1::Health::Critical };
+        self.live.mismatches.iter().for_each(|sentence| verdict.add(mismatch, sentence.clone()));
+        self.check_leader(&mut verdict);
+        self.check_voters(&mut verdict);
+        self.check_workloads(workloads, &mut verdict);
+        self.check_addresses(&mut verdict);
+        self.database_reasons().into_iter().for_each(|(health, text)| verdict.add(health, text));
+        self.check_stops(workloads, &mut verdict);
+        self.check_slow_stops(&mut verdict);
+        self.check_backups(workloads, &mut verdict);
+        self.check_left_data(&mut verdict);
+        self.check_ledger(&mut verdict);
+        self.check_nodes(nodes, &mut verdict);
+        self.check_away(&mut verdict);
+        self.check_unconfirmed(&mut verdict);
+        self.check_fences(&mut verdict);
+        self.check_names(&mut verdict);
+        self.check_clocks(&mut verdict);
+        self.check_versions(&mut verdict);
+        self.check_leases(&mut verdict);
+        self.check_scheduling(&mut verdict);
+        self.check_jobs(&mut verdict);
+        self.check_failures(&mut verdict);
+        self.check_alerting(&mut verdict);
+        if !consistent {
+            let copy = format!(
+                "This answer is what {} knows by itself and was not read through the leader: it may be old.",
+                self.me.name
+            );
+            verdict.reasons.push(copy);
+        }
+        for unreached in &self.live.unreached {
+            verdict.add(v1::Health::Degraded, unreached.why.clone());
+        }
+        verdict.reasons.extend(self.live.notes.iter().cloned());
+        verdict.reasons.extend(self.address_notes());
+        verdict.reasons.extend(self.link_warnings());
+        verdict.finish()
+    }
+
+    fn check_leader(&self, verdict: &mut Verdict) {
+        if self.live.leader.is_some() {
+            return;
+        }
+        let me = &self.me.name;
+        if self.live.is_starting {
+            let text = format!(
+                "No leader is known yet: the agent of {me} has just started and looks for its cluster; ask again in \
+                 a few seconds."
+            );
+            return verdict.add(v1::Health::Degraded, text);
+        }
+        if self.live.voters.is_empty() && !self.live.mismatches.is_empty() {
+            return;
+        }
+        if self.live.voters.is_empty() {
+            let name = &self.me.cluster_name;
+            let text = if self.live.cluster.is_some() {
+                format!(
+                    "There is no leader: {me} belongs to cluster {name} and reaches none of its voters; nothing is \
+                     moved or changed meanwhile; start or reconnect their agents."
+                )
+            } else {
+                format!(
+                    "There is no leader: {me} hasn't founded or joined a cluster yet; check its join.seeds and \
+                     join.expect, and that the other agents run."
+                )
+            };
+            return verdict.add(v1::Health::Critical, text);
+        }
+        let (all, needed) = (self.live.voters.len(), self.live.voters.len() / 2 + 1);
+        let online = self.voters_online();
+        let missing: Vec<String> =
+            self.live.voters.keys().filter(|id| !online.contains(id)).map(|id| self.name(*id)).collect();
+        let rejected = self.live.unreached.iter().find(|unreached| unreached.by_tls);
+        let cause = if online.len() >= needed {
+            "an election should end within seconds".to_owned()
+        } else if let Some(rejected) = rejected {
+            rejected.why.trim_end_matches('.').to_owned()
+        } else {
+            format!(
+                "start or reconnect the agents of {}, or, if their disks are lost for good, run `holdfast raft recover` \
+                 on {me}",
+                listed(&missing)
+            )
+        };
+        let text = format!(
+            "There is no leader: {me} hears {} of {all} voters and {needed} are needed; nothing is moved or changed \
+             meanwhile; {cause}.",
+            online.len()
+        );
+        verdict.add(v1::Health::Critical, text);
+        if !is_enough(&self.live.voter_groups, |voter| online.contains(&voter)) {
+            let text = "Without enough voters no lease is renewed: replicas and daemons run on, databases and jobs end after \
+            a minute, and other singletons are paused or ended.";
+            verdict.reasons.push(text.to_owned());
+        }
+        let answers = |m: &Arc<LiveNode>| m.node != self.me.node && m.state == LiveState::Alive;
+        if all > 1 && rejected.is_none() && !self.live.members.values().any(answers) {
+            let text = format!(
+                "If all hosts have new addresses, start the agent of {me} once with `holdfast agent --join HOST`."
+            );
+            verdict.reasons.push(text);
+        }
+    }
+
+    /// Reports voters that are down while there is a leader. The leader gives their votes to other nodes, if there are
+    /// any.
+    fn check_voters(&self, verdict: &mut Verdict) {
+        let (online, all) = (self.voters_online(), self.live.voters.len());
+        if self.live.leader.is_none() {
+            return;
+        }
+        if online.len() >= all {
+            let alive = self.ledger.nodes.values().filter(|node| node.state == NodeState::Alive).count();
+            if alive == 2 {
+                let text = match self.live.voters.keys().next() {
+    Some(only) if all == 1 => format!("If {} is lost, all singletons stop", self.name(*only)),
+    _ => "If either of the two hosts is lost, the other one keeps its own work, but takes nothing over without \
+          `holdfast raft recover`".to_owned(),
+};
+                verdict
+                    .reasons
+                    .push(format!("{text}: add a third host, or a witness, which runs no workloads."));
+            }
+            return;
+        }
+        // A voter has no name if it was lost while the cluster was founded, or if its node was removed.
+        let named = |id: NodeId| self.ledger.nodes.contains_key(&id) || self.live.members.contains_key(&id);
+        let missing = || self.live.voters.iter().filter(|(id, _)| !online.contains(id));
+        let known: Vec<String> =
+            missing().filter(|(id, _)| named(**id)).map(|(id, _)| self.name(*id)).collect();
+        let unknown: Vec<String> =
+            missing().filter(|(id, _)| !named(**id)).map(|(_, address)| address.clone()).collect();
+        let could_vote = |(id, node): (&NodeId, &Node)| {
+            node.scheduling == Scheduling::Eligible
+                && !self.live.voters.contains_key(id)
+                && self.is_online(*id)
+        };
+        let mut advice = Vec::new();
+        if !known.is_empty() {
+            let agents = if known.len() == 1 { "agent" } else { "agents" };
+            advice.push(format!("start the {agents} of {} again", listed(&known)));
+        }
+        if self.ledger.nodes.iter().any(could_vote) {
+            advice.push("otherwise another node soon votes instead".to_owned());
+        } else if unknown.is_empty() {
+            advice.push("or add a node that can vote instead".to_owned());
+        } else {
+            advice.push(format!("add a node that can vote instead of the lost one at {}", listed(&unknown)));
+        }
+        let needed = all / 2 + 1;
+        let loss = match online.len().saturating_sub(needed) {
+            0 => "if one more is lost, all singletons stop".to_owned(),
+            spare => format!("if {} more are lost, all singletons stop", spare + 1),
+        };
+        let text =
+            format!("Only {} of {all} voters are online, and {loss}: {}.", online.len(), advice.join("; "));
+        verdict.add(v1::Health::Degraded, text);
+    }
+
+    fn check_workloads(&self, workloads: &[v1::Workload], verdict: &mut Verdict) {
+        for workload in workloads {
+            // Otherwise the verdict would change with each restart.
+            let failing = workload.instances.iter().filter(|i| i.keeps_failing && runs(i)).count();
+            let running = workload.running.saturating_sub(u32::try_from(failing).unwrap_or(u32::MAX));
+            let (name, desired) = (&workload.name, workload.desired);
+            if running >= desired {
+                continue;
+            }
+            let known = self.ledger.workloads.get(name);
+            let should_run = |i: &&v1::Instance| known.is_some_and(|known| self.should_run(known, i.index));
+            let runs = |i: &&v1::Instance| runs(i) && !i.keeps_failing;
+            let missing = || workload.instances.iter().filter(should_run).filter(|i| !runs(i));
+            if workload.starting {
+                let starting: Vec<String> = missing().map(missing_instance).collect();
+                let text = format!("Workload {name} is starting: {}.", listed(&starting));
+                let is_slow = |i: &v1::Instance| {
+                    known.is_some_and(|known| self.since_order_ms(known, i.index) >= STARTS_WITHIN_MS)
+                };
+                let is_down_for_long = running == 0 && missing().any(is_slow);
+                verdict.add(if is_down_for_long { v1::Health::Degraded } else { v1::Health::Healthy }, text);
+                continue;
+            }
+            let missing: Vec<String> = missing().map(missing_instance).collect();
+            let missing = listed(&missing);
+            let (health, what) = match running {
+                0 => (v1::Health::Critical, format!("No instance of workload {name} is running")),
+                _ => (v1::Health::Degraded, format!("Workload {name} runs {running} of {desired} instances")),
+            };
+            verdict.add(health, format!("{what}: {missing}; see `holdfast workload show {name}`."));
+        }
+    }
+
+    /// Reports writes that are missing since an instance went on with an older snapshot.
+    fn check_left_data(&self, verdict: &mut Verdict) {
+        for (health, text) in self.left_data() {
+            match health {
+                v1::Health::Healthy => verdict.reasons.push(text),
+                health => verdict.add(health, text),
+            }
+        }
+    }
+
+    /// Reports data without a new snapshot. Without one, its instance may not start on another node either.
+    fn check_backups(&self, workloads: &[v1::Workload], verdict: &mut Verdict) {
+        for workload in workloads {
+            for (instance, why) in
+                workload.instances.iter().filter_map(|i| Some((i, i.backup_error.as_ref()?)))
+            {
+                let (name, index) = (&workload.name, instance.index);
+                let text = format!(
+                    "The data of {name} can't be backed up, so a lost host may lose it: {why}; try `holdfast backup now \
+                     {name} --index {index}`."
+                );
+                verdict.add(v1::Health::Degraded, text);
+            }
+        }
+    }
+
+    /// Reports a restore of the ledger that isn't finished, and backups of it that fail.
+    fn check_ledger(&self, verdict: &mut Verdict) {
+        if let Some(restore) = &self.ledger.restore {
+            let text = format!(
+                "The ledger of cluster {} is only partly restored, so no workload runs: repeat `holdfast raft snapshot \
+                 restore`, or give it up with `holdfast raft snapshot restore --cancel`.",
+                restore.origin.cluster
+            );
+            verdict.add(v1::Health::Degraded, text);
+        }
+        let failed = self.ledger.backup.as_ref().and_then(|backup| backup.status.error.as_ref());
+        if let Some(why) = failed {
+            let text = format!(
+                "The ledger can't be backed up: {why}; the leader tries again within 5 minutes, and `holdfast raft \
+                 snapshot save FILE` writes a copy by hand."
+            );
+            verdict.add(v1::Health::Degraded, text);
+        }
+    }
+
+    /// Reports stopped workloads that may still be running on nodes that can't receive commands.
+    fn check_stops(&self, workloads: &[v1::Workload], verdict: &mut Verdict) {
+        for workload in workloads.iter().filter(|w| w.stopped) {
+            let placed = self.ledger.workloads.get(&workload.name).into_iter().flat_map(|w| w.slots.values());
+            let on: Vec<String> = placed
+                .filter_map(|slot| slot.placement.as_ref())
+                .filter_map(|p| Some(format!("{} ({})", self.name(p.node), self.unreachable(p.node)?)))
+                .collect();
+            if !on.is_empty() {
+                let text = format!(
+                    "Workload {} was stopped but may still be running: these nodes haven't confirmed it and can't \
+                     receive commands: {}.",
+                    workload.name,
+                    listed(&on)
+                );
+                verdict.add(v1::Health::Degraded, text);
+            }
+        }
+    }
+
+    /// Whether an instance is starting after an operator's command (apply, start, restart or drain): it hasn't failed,
+    /// and the command is less than `STARTS_WITHIN_MS` ago. What the workload needs around its
+    /// start is added, and what an old instance needs to stop.
+    pub(super) fn is_starting(&self, workload: &str, index: u32) -> bool {
+        let Some(found) = self.ledger.workloads.get(workload) else { return false };
+        let slot = found.slots.get(&index);
+        let failed = slot.is_some_and(|slot| slot.failure.is_some() || slot.lost.is_some());
+        let cut_off = slot.and_then(|s| s.placement.as_ref()).is_some_and(|p| {
+            self.state(p.node) == EffectiveState::Dead || self.unreachable(p.node).is_some()
+        });
+        let waited_ms = self.since_order_ms(found, index);
+        let stops = slot.and_then(|s| s.placement.as_ref()).filter(|p| p.evicted.is_some());
+        let stop_ms = stops.map_or(0, |placement| found.stops_within_ms(placement));
+        let is_placed = slot.is_some_and(|slot| slot.placement.is_some());
+        let prepare_ms = if is_placed { found.spec.prepares_within_ms() } else { 0 };
+        let within_ms = STARTS_WITHIN_MS + prepare_ms + stop_ms;
+        let has_node = is_placed || self.may_be_placed();
+        let stop_hangs = stops.is_some() && waited_ms >= STOPS_WITHIN_MS.max(found.spec.stops_within_ms());
+        !failed && !cut_off && !stop_hangs && has_node && waited_ms < within_ms
+    }
+
+    /// The time since the command that last made this instance start.
+    fn since_order_ms(&self, workload: &Workload, index: u32) -> u64 {
+        let ordered_at = workload.slots.get(&index).map(|slot| slot.ordered_at).unwrap_or_default();
+        self.now.since_ms(ordered_at.max(workload.created_at))
+    }
+
+    /// Only the leader knows how long a stop has taken, so this follows its alerts.
+    fn check_slow_stops(&self, verdict: &mut Verdict) {
+        let firing = self.ledger.alerts.values().filter(|alert| alert.ends_at.is_none());
+        for alert in firing.filter(|alert| alert.name == SLOW_STOP && alert.valid_until.is_none()) {
+            verdict.add(v1::Health::Degraded, format!("A stop is slow: {}.", alert.summary));
+        }
+    }
+
+    fn check_failures(&self, verdict: &mut Verdict) {
+        let open: Vec<String> = self
+            .ledger
+            .open_failures()
+            .map(|(id, failure)| match failure.subject {
+                Subject::Node(_) => format!("{id} (node {})", failure.name),
+                Subject::Workload(_, index) => format!("{id} (workload {}, index {index})", failure.name),
+            })
+            .collect();
+        if !open.is_empty() {
+            let text =
+                format!("Open failures, by their ids: {}; see `holdfast failure show ID`.", listed(&open));
+            verdict.add(v1::Health::Degraded, text);
+        }
+    }
+
+    fn check_alerting(&self, verdict: &mut Verdict) {
+        let mut of_channel: BTreeMap<&str, Vec<&Notification>> = BTreeMap::new();
+        for (_, notice) in self.notifications_failed() {
+            of_channel.entry(&notice.channel).or_default().push(notice);
+        }
+        for (channel, notices) in of_channel {
+            let text = format!(
+                "Channel {channel} doesn't deliver ({}): {}; see `holdfast alert list`, and try `holdfast alert test \
+                 {channel}`.",
+                delivery_counts(&notices),
+                notices.iter().max_by_key(|notice| notice.message).map_or("", |latest| &latest.reason),
+            );
+            verdict.add(v1::Health::Degraded, text);
+        }
+        if self.ledger.alerting.routes.iter().all(|route| route.channels.is_empty()) {
+            let text = "No alert route is set, so nobody is told of failures; apply one with \
+                        `holdfast alert apply FILE`.";
+            verdict.reasons.push(text.to_owned());
+        }
+    }
+
+    /// Voters whose agents are up, as far as this agent knows, including itself. A host can't vote without its agent.
+    pub fn voters_online(&self) -> Vec<NodeId> {
+        self.live.voters.keys().copied().filter(|id| self.is_online(*id)).collect()
+    }
+
+    /// Whether this node's agent is up, as far as this agent knows.
+    #[must_use]
+    pub fn is_online(&self, id: NodeId) -> bool {
+        let heard = id == self.me.node || self.live.members.contains_key(&id);
+        let state = self.state(id);
+        heard && state == EffectiveState::Alive && self.agent(id, state) == v1::AgentState::Up
+    }
+}
+
+pub(super) fn runs(instance: &v1::Instance) -> bool {
+    instance.state() == v1::InstanceState::Running
+}
+
+fn missing_instance(instance: &v1::Instance) -> String {
+    let state = match instance.state() {
+        v1::InstanceState::Running if instance.keeps_failing => "failing".to_owned(),
+        state => state.as_str_name().trim_start_matches("INSTANCE_STATE_").to_lowercase(),
+    };
+    let node = instance.node.as_ref().map(|n| format!(" on {n}")).unwrap_or_default();
+    let detail = instance.detail.as_ref().map(|d| format!(" ({d})")).unwrap_or_default();
+    format!("index {} is {state}{node}{detail}", instance.index)
+}
+
+fn delivery_counts(notices: &[&Notification]) -> String {
+    let given_up = notices.iter().filter(|notice| notice.state == NotificationState::Failed).count();
+    let counted = |n: usize, verb: [&str; 2]| match n {
+        0 => None,
+        1 => Some(format!("1 notification {}", verb[0])),
+        n => Some(format!("{n} notifications {}", verb[1])),
+    };
+    let waiting = counted(notices.len() - given_up, ["is being retried", "are being retried"]);
+    let given_up = counted(given_up, ["was given up", "were given up"]);
+    waiting.into_iter().chain(given_up).collect::<Vec<_>>().join(" and ")
+}
+
+pub(super) fn listed(things: &[String]) -> String {
+    match things.len() {
+        0 => "nothing".to_owned(),
+        n if n <= NAMED => things.join(", "),
+        n => format!("{} and {} others", things[..NAMED].join(", "), n - NAMED),
+    }
+}
+
+fn count(n: usize) -> u32 {
+    u32::try_from(n).unwrap_or(u32::MAX)
+}

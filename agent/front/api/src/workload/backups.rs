@@ -1,0 +1,138 @@
+//! Snapshots of workloads' data. The node that runs the instance, or ran it last, reads the list from the repository.
+
+use crate::{
+    errors,
+    logs::{last_on, placed_on},
+    request::{
+        call::{Call, MAX_HOPS},
+        leader::{Api, client},
+    },
+    view::backup,
+};
+use cluster_core::{
+    database::Database,
+    ids::Generation,
+    ledger::{Ledger, LeftData, Snapshot},
+};
+use holdfast_backup::Settings;
+use holdfast_proto::v1::{self, workload_service_client::WorkloadServiceClient};
+use holdfast_workload::{
+    backups,
+    data::{self, Here},
+    drivers,
+};
+use std::path::Path;
+use tokio::time;
+use tonic::{Code, Status, transport::Channel};
+
+pub async fn list(
+    api: &Api,
+    call: Call,
+    request: v1::ListBackupsRequest,
+) -> Result<v1::ListBackupsResponse, Status> {
+    let v1::ListBackupsRequest { name, index } = request;
+    let me = api.backend.identity.node;
+    let node = match api
+        .backend
+        .read(|ledger| Database::named(ledger, &name).map(|database| database.restoring_server()))
+    {
+        Some(server) => server,
+        None => placed_on(api, &name, index)?,
+    };
+    let node = node.or_else(|| api.backend.read(|ledger| last_on(ledger, &name, index))).unwrap_or(me);
+    let address = api.live().address_of(node, &api.backend.ledger);
+    if let Some(address) = address.filter(|_| node != me && call.hops < MAX_HOPS) {
+        let mut client = client!(WorkloadServiceClient<Channel>, api.channel(&address)?);
+        let request = call.forward_request(v1::ListBackupsRequest { name, index });
+        return client.list_backups(request).await.map(tonic::Response::into_inner);
+    }
+    let found = api.backend.read(|ledger| {
+        let workload = ledger.workloads.get(&name)?;
+        let here = Here::from(&api.backend.identity);
+        let of_database =
+            Database::of(ledger, workload).and_then(|database| data::of_database(&database, here));
+        let settings = of_database
+            .or_else(|| data::settings(ledger, workload, &workload.spec, index, Generation(0), here))?;
+        Some((settings, drivers::store_variables(&workload.spec)))
+    });
+    let (settings, variables) = found.ok_or_else(|| {
+        let text = match api.backend.read(|ledger| Database::named(ledger, &name).is_some()) {
+            true => format!("{name} has no snapshots: its file has no section postgresql.backup"),
+            false => format!("workload {name} has no data: its file has no section data"),
+        };
+        errors::status(Code::FailedPrecondition, "NO_DATA", text)
+    })?;
+    let unreadable = |why: &str| {
+        let text = format!("{} can't read the snapshots of {name}: {why}", api.backend.identity.name);
+        errors::status(Code::Unavailable, "BACKUPS_UNREADABLE", text)
+    };
+    let read = time::timeout(call.remaining(), read_store(&api.backend.exe, settings, &variables)).await;
+    let all = read
+        .map_err(|_| unreadable("the store takes too long to answer"))?
+        .map_err(|why| unreadable(&why))?;
+    Ok(v1::ListBackupsResponse { backups: all.iter().map(|found| backup(&name, index, found)).collect() })
+}
+
+/// The snapshots in the workload's store. If it has none, those in the store that has the newest one.
+async fn read_store(exe: &Path, settings: Settings, variables: &[String]) -> Result<Vec<Snapshot>, String> {
+    let all = backups::list(exe, &settings, variables).await?;
+    let newest = settings.known.as_ref().and_then(|known| known.newest.clone());
+    match newest.filter(|newest| all.is_empty() && !newest.store.is_empty()) {
+        None => Ok(all),
+        Some(newest) if newest.store == settings.repository => Err(backups::lacks(&settings, &newest)),
+        Some(newest) => {
+            backups::list(exe, &Settings { repository: newest.store, ..settings }, variables).await
+        }
+    }
+}
+
+/// The data that was left behind with this id, which may be shortened.
+///
+/// # Errors
+/// There is none.
+pub fn left<'l>(ledger: &'l Ledger, name: &str, index: u32, id: &str) -> Result<&'l LeftData, Status> {
+    let slot = ledger.slot(name, index);
+    let is_it = |left: &&LeftData| {
+        let snapshot = left.snapshot.as_ref().is_some_and(|snapshot| snapshot.id == id);
+        !id.is_empty() && (snapshot || left.id() == id)
+    };
+    slot.and_then(|slot| slot.left.iter().find(is_it)).ok_or_else(|| {
+        let text =
+            format!("{name} has left no data with the id {id} behind: see `holdfast backup left {name}`");
+        errors::status(Code::NotFound, "DATA_NOT_FOUND", text)
+    })
+}
+
+/// Finds the snapshot that an operator wants to restore, before anything is stopped for it.
+///
+/// # Errors
+/// The instance has no such snapshot, or the store can't be read.
+pub async fn find(api: &Api, call: &Call, name: &str, index: u32, id: &str) -> Result<String, Status> {
+    let kept = api.backend.read(|ledger| left(ledger, name, index, id).cloned());
+    if let Ok(kept) = kept {
+        return kept.snapshot.map(|snapshot| snapshot.id).ok_or_else(|| {
+            let (node, why) = (&kept.node_name, kept.error.map(|why| format!(": {why}")).unwrap_or_default());
+            let text =
+                format!("this data isn't saved yet{why}; it is on {node}, whose agent saves it when it can");
+            errors::status(Code::FailedPrecondition, "NOT_SAVED", text)
+        });
+    }
+    let request = v1::ListBackupsRequest { name: name.to_owned(), index };
+    let listed = list(api, call.clone(), request).await?;
+    let is_it =
+        |backup: &v1::Backup| !id.is_empty() && (backup.id.starts_with(id) || id.starts_with(&backup.id));
+    if listed.backups.iter().any(is_it) {
+        return Ok(id.to_owned());
+    }
+    let text = format!("{name} has no snapshot {id}: `holdfast backup list {name}` shows what there is");
+    Err(errors::status(Code::NotFound, "SNAPSHOT_NOT_FOUND", text))
+}
+
+/// Checks that the store answers, before an instance is stopped for a restore.
+///
+/// # Errors
+/// The snapshots can't be read.
+pub async fn check_readable(api: &Api, call: &Call, name: &str, index: u32) -> Result<(), Status> {
+    let request = v1::ListBackupsRequest { name: name.to_owned(), index };
+    list(api, call.clone(), request).await.map(drop)
+}

@@ -1,0 +1,65 @@
+//! The orders of operators about the roles of a database. The ledger checks them.
+
+use crate::{
+    errors,
+    request::{call::Call, leader::Api},
+};
+use cluster_core::{
+    database::Database,
+    ids::NodeId,
+    ledger::{Body, RoleChange},
+};
+use holdfast_proto::v1;
+use tonic::Status;
+
+/// `None` for an empty text.
+fn find(api: &Api, node: &str) -> Result<Option<NodeId>, Status> {
+    let found = || api.with_view(|view| view.find_node(node)).ok_or_else(|| errors::node_not_found(node));
+    (!node.is_empty()).then(found).transpose()
+}
+
+async fn write(
+    api: &Api,
+    call: &Call,
+    name: &str,
+    change: impl Fn() -> Result<RoleChange, Status> + Sync,
+) -> Result<(), Status> {
+    api.write(call, || Ok(Body::RoleChanged { name: name.to_owned(), change: change()? })).await.map(drop)
+}
+
+pub async fn switch(
+    api: &Api,
+    call: &Call,
+    message: &v1::SwitchPrimaryRequest,
+) -> Result<v1::PlanAction, Status> {
+    let to = find(api, &message.to)?;
+    let is_there = api.backend.read(|ledger| {
+        let primary = Database::named(ledger, &message.name)
+            .filter(|database| database.roles.switch.is_none())?
+            .leading()?
+            .0;
+        Some(Some(primary.node) == to && !primary.steps_down)
+    });
+    if is_there == Some(true) {
+        return Ok(v1::PlanAction::Unchanged);
+    }
+    write(api, call, &message.name, || Ok(RoleChange::SwitchOrdered { to })).await?;
+    Ok(v1::PlanAction::Update)
+}
+
+pub async fn rebuild(api: &Api, call: &Call, message: &v1::RebuildStandbyRequest) -> Result<(), Status> {
+    let node = || {
+        find(api, &message.node)?.ok_or_else(|| errors::invalid("NO_NODE", "name the node of the standby"))
+    };
+    write(api, call, &message.name, || Ok(RoleChange::RebuildOrdered { node: node()? })).await
+}
+
+pub async fn promote(api: &Api, call: &Call, message: &v1::PromoteStandbyRequest) -> Result<(), Status> {
+    if !message.accept_loss {
+        return Err(errors::invalid(
+            "LOSS_NOT_ACCEPTED",
+            "this may lose confirmed commits, so accept_loss must be set",
+        ));
+    }
+    write(api, call, &message.name, || Ok(RoleChange::LossAccepted { to: find(api, &message.to)? })).await
+}

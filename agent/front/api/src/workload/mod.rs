@@ -1,0 +1,419 @@
+//! `WorkloadService`: workloads, commands to them, and their logs.
+
+mod backups;
+mod data_paths;
+mod databases;
+pub mod moves;
+pub(super) mod plan;
+mod plan_hosts;
+mod plan_links;
+mod specs;
+
+use crate::{
+    errors, logs,
+    request::{
+        action::{is_started, update_unless},
+        call::Call,
+        leader::{Api, client},
+        page,
+        read::Reading,
+    },
+};
+use cluster_core::ledger::{Body, Ledger, LossScope, Reply, Workload};
+use futures::stream::BoxStream;
+use holdfast_proto::v1::{
+    self, workload_service_client::WorkloadServiceClient, workload_service_server::WorkloadService,
+};
+use tonic::{Code, Request, Response, Status, transport::Channel};
+
+pub struct WorkloadApi(pub Api);
+
+fn at(channel: Channel) -> WorkloadServiceClient<Channel> {
+    client!(WorkloadServiceClient<Channel>, channel)
+}
+
+#[tonic::async_trait]
+impl WorkloadService for WorkloadApi {
+    async fn apply_workloads(
+        &self,
+        request: Request<v1::ApplyWorkloadsRequest>,
+    ) -> Result<Response<v1::ApplyWorkloadsResponse>, Status> {
+        let handle = async |call: Call, message: v1::ApplyWorkloadsRequest| self.apply(&call, message).await;
+        let forward = |channel, request| async move { at(channel).apply_workloads(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn list_workloads(
+        &self,
+        request: Request<v1::ListWorkloadsRequest>,
+    ) -> Result<Response<v1::ListWorkloadsResponse>, Status> {
+        let answer = |reading: &Reading<'_>, _: &Call, message: v1::ListWorkloadsRequest| {
+            let page = reading.view(|view| {
+                let names: Vec<&String> = view.ledger.workloads.keys().collect();
+                let show = |name: &&String| view.workload(name, &view.ledger.workloads[*name]);
+                page::paginate(names, |name| (*name).clone(), message.page_size, &message.page_token, show)
+            })?;
+            Ok(v1::ListWorkloadsResponse { workloads: page.items, next_page_token: page.next })
+        };
+        let forward = |channel, request| async move { at(channel).list_workloads(request).await };
+        self.0.read(request, forward, answer).await
+    }
+
+    async fn get_workload(
+        &self,
+        request: Request<v1::GetWorkloadRequest>,
+    ) -> Result<Response<v1::GetWorkloadResponse>, Status> {
+        let answer = |_: &Reading<'_>, _: &Call, message: v1::GetWorkloadRequest| {
+            Ok(v1::GetWorkloadResponse { workload: Some(self.show(&message.name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).get_workload(request).await };
+        self.0.read(request, forward, answer).await
+    }
+
+    async fn stop_workload(
+        &self,
+        request: Request<v1::StopWorkloadRequest>,
+    ) -> Result<Response<v1::StopWorkloadResponse>, Status> {
+        let handle = async |call: Call, message: v1::StopWorkloadRequest| {
+            let v1::StopWorkloadRequest { name, accept_loss } = message;
+            let action = self.0.action(&call, |ledger| {
+                update_unless(!accept_loss && ledger.workloads.get(&name).is_some_and(|known| known.stopped))
+            });
+            self.accept_loss(&call, &name, None, accept_loss).await?;
+            self.write_command(&call, &name, Body::WorkloadStopped { name: name.clone() }).await?;
+            Ok(v1::StopWorkloadResponse { workload: Some(self.show(&name)?), action })
+        };
+        let forward = |channel, request| async move { at(channel).stop_workload(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn start_workload(
+        &self,
+        request: Request<v1::StartWorkloadRequest>,
+    ) -> Result<Response<v1::StartWorkloadResponse>, Status> {
+        let handle = async |call: Call, message: v1::StartWorkloadRequest| {
+            let v1::StartWorkloadRequest { name, accept_loss } = message;
+            let action = self.0.action(&call, |ledger| {
+                update_unless(!accept_loss && ledger.workloads.get(&name).is_some_and(is_started))
+            });
+            self.accept_loss(&call, &name, None, accept_loss).await?;
+            self.write_command(&call, &name, Body::WorkloadStarted { name: name.clone() }).await?;
+            Ok(v1::StartWorkloadResponse { workload: Some(self.show(&name)?), action })
+        };
+        let forward = |channel, request| async move { at(channel).start_workload(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn restart_workload(
+        &self,
+        request: Request<v1::RestartWorkloadRequest>,
+    ) -> Result<Response<v1::RestartWorkloadResponse>, Status> {
+        let handle = async |call: Call, message: v1::RestartWorkloadRequest| {
+            let name = message.name;
+            self.write_command(&call, &name, Body::WorkloadRestarted { name: name.clone() }).await?;
+            Ok(v1::RestartWorkloadResponse { workload: Some(self.show(&name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).restart_workload(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn rollback_workload(
+        &self,
+        request: Request<v1::RollbackWorkloadRequest>,
+    ) -> Result<Response<v1::RollbackWorkloadResponse>, Status> {
+        let handle = async |call: Call, message: v1::RollbackWorkloadRequest| {
+            let v1::RollbackWorkloadRequest { name, version } = message;
+            let back = || {
+                self.0.backend.read(|ledger| {
+                    let workload = known(ledger, &name)?;
+                    let spec = workload.earlier(version).and_then(|earlier| earlier.spec.as_deref());
+                    spec.map_or(Ok(()), |spec| specs::check_units(ledger, std::slice::from_ref(spec)))
+                })?;
+                Ok(Body::WorkloadRolledBack { name: name.clone(), to: version, failed: None })
+            };
+            self.0.write(&call, back).await?;
+            Ok(v1::RollbackWorkloadResponse { workload: Some(self.show(&name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).rollback_workload(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn migrate_workload(
+        &self,
+        request: Request<v1::MigrateWorkloadRequest>,
+    ) -> Result<Response<v1::MigrateWorkloadResponse>, Status> {
+        let handle = async |call: Call, message: v1::MigrateWorkloadRequest| {
+            let v1::MigrateWorkloadRequest { name, index, to, accept_loss } = message;
+            let moved = || {
+                let to = match to.as_str() {
+                    "" => None,
+                    to => Some(
+                        self.0
+                            .with_view(|view| view.find_node(to))
+                            .ok_or_else(|| errors::node_not_found(to))?,
+                    ),
+                };
+                let live = self.0.live();
+                // For a database the ledger names the right command.
+                let is_database = |ledger: &cluster_core::ledger::Ledger| {
+                    ledger.workloads.get(&name).is_some_and(|found| found.spec.database.is_some())
+                };
+                self.0.backend.read(|ledger| {
+                    if is_database(ledger) { Ok(()) } else { moves::check(ledger, &live, &name, index, to) }
+                })?;
+                Ok(Body::WorkloadMoved { name: name.clone(), index, to })
+            };
+            self.0.write(&call, moved).await?;
+            // Only now, so that a move that is refused leaves no consent behind.
+            self.accept_loss(&call, &name, index, accept_loss).await?;
+            Ok(v1::MigrateWorkloadResponse { workload: Some(self.show(&name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).migrate_workload(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn switch_primary(
+        &self,
+        request: Request<v1::SwitchPrimaryRequest>,
+    ) -> Result<Response<v1::SwitchPrimaryResponse>, Status> {
+        let handle = async |call: Call, message: v1::SwitchPrimaryRequest| {
+            let action = databases::switch(&self.0, &call, &message).await?.into();
+            Ok(v1::SwitchPrimaryResponse { workload: Some(self.show(&message.name)?), action })
+        };
+        let forward = |channel, request| async move { at(channel).switch_primary(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn rebuild_standby(
+        &self,
+        request: Request<v1::RebuildStandbyRequest>,
+    ) -> Result<Response<v1::RebuildStandbyResponse>, Status> {
+        let handle = async |call: Call, message: v1::RebuildStandbyRequest| {
+            databases::rebuild(&self.0, &call, &message).await?;
+            Ok(v1::RebuildStandbyResponse { workload: Some(self.show(&message.name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).rebuild_standby(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn promote_standby(
+        &self,
+        request: Request<v1::PromoteStandbyRequest>,
+    ) -> Result<Response<v1::PromoteStandbyResponse>, Status> {
+        let handle = async |call: Call, message: v1::PromoteStandbyRequest| {
+            databases::promote(&self.0, &call, &message).await?;
+            Ok(v1::PromoteStandbyResponse { workload: Some(self.show(&message.name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).promote_standby(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn delete_workload(
+        &self,
+        request: Request<v1::DeleteWorkloadRequest>,
+    ) -> Result<Response<v1::DeleteWorkloadResponse>, Status> {
+        let handle = async |call: Call, message: v1::DeleteWorkloadRequest| {
+            let name = message.name;
+            self.write_command(&call, &name, Body::WorkloadDeleted { name: name.clone() }).await?;
+            Ok(v1::DeleteWorkloadResponse {})
+        };
+        let forward = |channel, request| async move { at(channel).delete_workload(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn backup_workload(
+        &self,
+        request: Request<v1::BackupWorkloadRequest>,
+    ) -> Result<Response<v1::BackupWorkloadResponse>, Status> {
+        let handle = async |call: Call, message: v1::BackupWorkloadRequest| {
+            let v1::BackupWorkloadRequest { name, index, start_over } = message;
+            if start_over {
+                let gone = Body::SnapshotsGone { workload: name.clone(), index };
+                let prepare = || self.0.backend.read(|ledger| known(ledger, &name).map(|_| gone.clone()));
+                self.0.write_beside(&call, prepare).await?;
+            }
+            self.write_command(&call, &name, Body::BackupOrdered { name: name.clone(), index }).await?;
+            Ok(v1::BackupWorkloadResponse { workload: Some(self.show(&name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).backup_workload(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn restore_workload(
+        &self,
+        request: Request<v1::RestoreWorkloadRequest>,
+    ) -> Result<Response<v1::RestoreWorkloadResponse>, Status> {
+        let handle = async |call: Call, message: v1::RestoreWorkloadRequest| {
+            let v1::RestoreWorkloadRequest { name, index, snapshot } = message;
+            let snapshot = match snapshot {
+                Some(id) => Some(backups::find(&self.0, &call, &name, index, &id).await?),
+                None => {
+                    backups::check_readable(&self.0, &call, &name, index).await?;
+                    None
+                }
+            };
+            let body = Body::RestoreOrdered { name: name.clone(), index, snapshot };
+            self.write_command(&call, &name, body).await?;
+            Ok(v1::RestoreWorkloadResponse { workload: Some(self.show(&name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).restore_workload(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn discard_data(
+        &self,
+        request: Request<v1::DiscardDataRequest>,
+    ) -> Result<Response<v1::DiscardDataResponse>, Status> {
+        let handle = async |call: Call, message: v1::DiscardDataRequest| {
+            let v1::DiscardDataRequest { name, index, id } = message;
+            let discard = || {
+                let left =
+                    self.0.backend.read(|ledger| Ok(backups::left(ledger, &name, index, &id)?.generation));
+                left.map(|generation| Body::DataDiscarded { workload: name.clone(), index, generation })
+            };
+            self.0.write(&call, discard).await?;
+            Ok(v1::DiscardDataResponse { workload: Some(self.show(&name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).discard_data(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn take_over_snapshots(
+        &self,
+        request: Request<v1::TakeOverSnapshotsRequest>,
+    ) -> Result<Response<v1::TakeOverSnapshotsResponse>, Status> {
+        let handle = async |call: Call, message: v1::TakeOverSnapshotsRequest| {
+            let unknown = |_| {
+                let text = format!("{:?} is no id of a cluster: 16 hexadecimal digits", message.cluster);
+                errors::status(Code::InvalidArgument, "INVALID", text)
+            };
+            let cluster = message.cluster.parse().map_err(unknown)?;
+            self.0.write(&call, || Ok(Body::StoreTakenOver { cluster })).await?;
+            Ok(v1::TakeOverSnapshotsResponse {})
+        };
+        let forward = |channel, request| async move { at(channel).take_over_snapshots(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn list_backups(
+        &self,
+        request: Request<v1::ListBackupsRequest>,
+    ) -> Result<Response<v1::ListBackupsResponse>, Status> {
+        Call::check_origin(&request, &self.0.backend)?;
+        let call = Call::of(&request, &self.0.backend);
+        let respond = self.0.catch_up(&call).await;
+        backups::list(&self.0, call, request.into_inner()).await.map(respond)
+    }
+
+    async fn examine_workloads(
+        &self,
+        request: Request<v1::ExamineWorkloadsRequest>,
+    ) -> Result<Response<v1::ExamineWorkloadsResponse>, Status> {
+        Call::check_origin(&request, &self.0.backend)?;
+        let problems = plan_hosts::examine(&self.0, specs::workloads(request.into_inner().specs)?).await?;
+        Ok(Response::new(v1::ExamineWorkloadsResponse {
+            node: self.0.backend.identity.name.clone(),
+            problems,
+        }))
+    }
+
+    type StreamLogsStream = BoxStream<'static, logs::Item>;
+
+    /// Forwarded to the node that stores the log.
+    async fn stream_logs(
+        &self,
+        request: Request<v1::StreamLogsRequest>,
+    ) -> Result<Response<Self::StreamLogsStream>, Status> {
+        Call::check_origin(&request, &self.0.backend)?;
+        let call = Call::of(&request, &self.0.backend);
+        let respond = self.0.catch_up(&call).await;
+        logs::stream(&self.0, call, request.into_inner()).await.map(respond)
+    }
+}
+
+impl WorkloadApi {
+    async fn apply(
+        &self,
+        call: &Call,
+        message: v1::ApplyWorkloadsRequest,
+    ) -> Result<v1::ApplyWorkloadsResponse, Status> {
+        let (mut specs, if_version) = (specs::workloads(message.specs)?, message.if_version);
+        if self.0.backend.read(Ledger::next_level) < 3 {
+            // A released file may name the usual time, and must not have to wait for the end of an upgrade.
+            specs.iter_mut().for_each(|spec| spec.recovery.stop_timeout_is_set = false);
+        }
+        let check = || {
+            self.0.backend.read(|ledger| {
+                ledger.check_specs_bytes(&specs).map_err(|error| errors::rejection(&error))?;
+                data_paths::check(ledger, &specs)?;
+                specs::check_units(ledger, &specs)
+            })
+        };
+        if message.dry_run {
+            self.0.confirm(call).await?;
+            check()?;
+            let (live, actor) = (self.0.live(), &call.sender.name);
+            let mut changes = self
+                .0
+                .backend
+                .read(|ledger| plan::dry_run(ledger, &live, actor, specs.clone(), if_version))?;
+            plan_hosts::add_problems(&self.0, call, &specs, &mut changes).await;
+            return Ok(v1::ApplyWorkloadsResponse { changes });
+        }
+        let adoptions = plan_hosts::check_adoptions(&self.0, call, &specs).await?;
+        let before = self.0.backend.read(|ledger| plan::versions(ledger, &specs));
+        let body = || check().map(|()| Body::WorkloadsApplied { specs: specs.clone(), if_version });
+        match self.0.write(call, body).await? {
+            Reply::Versions(after) => {
+                let mut changes = plan::changes(&before, &after);
+                self.0.backend.read(|ledger| {
+                    plan::correct_repeated(ledger, call.request, &mut changes);
+                    plan::add_warnings(ledger, &mut changes);
+                });
+                plan_links::add_warnings(&self.0, call, &specs, &mut changes).await;
+                for change in &mut changes {
+                    let adoption = adoptions.iter().find(|adoption| adoption.workload == change.workload);
+                    change.notes.extend(adoption.into_iter().flat_map(|adoption| adoption.notes.clone()));
+                }
+                Ok(v1::ApplyWorkloadsResponse { changes })
+            }
+            _ => Err(errors::reused_request_id()),
+        }
+    }
+
+    /// Writes that these instances may go on without their newest data, if the request says so.
+    async fn accept_loss(
+        &self,
+        call: &Call,
+        name: &str,
+        index: Option<u32>,
+        is_accepted: bool,
+    ) -> Result<(), Status> {
+        if !is_accepted {
+            return Ok(());
+        }
+        let scope = LossScope::Workload(name.to_owned(), index);
+        let prepare =
+            || self.0.backend.read(|ledger| known(ledger, name).map(|_| Body::LossAccepted(scope.clone())));
+        self.0.write_beside(call, prepare).await
+    }
+
+    async fn write_command(&self, call: &Call, name: &str, body: Body) -> Result<(), Status> {
+        let prepare = || self.0.backend.read(|ledger| known(ledger, name).map(|_| body.clone()));
+        self.0.write(call, prepare).await.map(drop)
+    }
+
+    fn show(&self, name: &str) -> Result<v1::Workload, Status> {
+        let live = self.0.live();
+        let found = self.0.with_view(|view| {
+            let workload = view.ledger.workloads.get(name)?;
+            let placement = moves::unplaced(view.ledger, &live, name);
+            Some(v1::Workload { placement, ..view.workload(name, workload) })
+        });
+        found.ok_or_else(|| errors::workload_not_found(name))
+    }
+}
+
+fn known<'a>(ledger: &'a Ledger, name: &str) -> Result<&'a Workload, Status> {
+    ledger.workloads.get(name).ok_or_else(|| errors::workload_not_found(name))
+}

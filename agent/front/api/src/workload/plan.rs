@@ -1,0 +1,192 @@
+//! The changes that applying workloads makes. A dry run finds them on a copy of the ledger.
+
+use crate::{errors, request::leader::accepted};
+use cluster_core::{
+    ids::{LogId, NodeId, RequestId},
+    ledger::{Body, Command, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, WorkloadSpec},
+    recovery::{
+        self, Heard, LiveView, RecoveryView,
+        placement::{WhyNot, explain},
+        places::fulfils,
+        slot_needs::may_keep,
+    },
+};
+use holdfast_common::clock;
+use holdfast_node::snapshot::{ClusterSnapshot, LiveState};
+use holdfast_proto::v1;
+use std::collections::BTreeMap;
+use tonic::{Code, Status};
+
+/// Nodes whose reason is named for each instance that would wait.
+const NODES_EXPLAINED: usize = 10;
+
+/// The versions of those workloads that exist already.
+pub fn versions(ledger: &Ledger, specs: &[WorkloadSpec]) -> BTreeMap<String, u64> {
+    let known = specs.iter().filter_map(|spec| Some((&spec.name, ledger.workloads.get(&spec.name)?)));
+    known.filter(|(_, w)| !w.deleted).map(|(name, w)| (name.clone(), w.version)).collect()
+}
+
+pub fn changes(before: &BTreeMap<String, u64>, after: &[(String, u64)]) -> Vec<v1::PlannedChange> {
+    let change = |(name, version): &(String, u64)| v1::PlannedChange {
+        workload: name.clone(),
+        action: match before.get(name) {
+            None => v1::PlanAction::Create,
+            Some(old) if old == version => v1::PlanAction::Unchanged,
+            Some(_) => v1::PlanAction::Update,
+        }
+        .into(),
+        version: *version,
+        nodes: Vec::new(),
+        notes: Vec::new(),
+        cannot_start: false,
+        stopped: false,
+    };
+    after.iter().map(change).collect()
+}
+
+/// Corrects the changes of a request that is repeated: the versions from before contain them already.
+pub fn correct_repeated(ledger: &Ledger, request: RequestId, planned: &mut [v1::PlannedChange]) {
+    let Some(created) = ledger.created_by(request) else { return };
+    let unchanged = planned.iter_mut().filter(|change| change.action() == v1::PlanAction::Unchanged);
+    for change in unchanged.filter(|change| change.version == created) {
+        let is_first = ledger.workloads.get(&change.workload).is_none_or(|known| known.versions.len() <= 1);
+        let action = if is_first { v1::PlanAction::Create } else { v1::PlanAction::Update };
+        change.set_action(action);
+    }
+}
+
+/// Adds a note to each workload that won't run: it is stopped, or no node can be found for it as it is.
+pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
+    for change in planned {
+        let Some(workload) = ledger.workloads.get(&change.workload) else { continue };
+        change.stopped = workload.stopped;
+        if workload.stopped {
+            let name = &change.workload;
+            change
+                .notes
+                .push(format!("it is stopped, and stays stopped until `holdfast workload start {name}`"));
+        }
+        let require = &workload.spec.placement.require;
+        let may_run = |node: &&Node| node.state != NodeState::Left && node.profile.role == Role::Member;
+        if !ledger.nodes.values().filter(may_run).any(|node| fulfils(require, node)) {
+            change.notes.push(format!("no node fulfils placement.require: {require}"));
+        }
+        let hosts = ledger.nodes.values().filter(|node| node.state != NodeState::Left).count();
+        if hosts == 2 && workload.spec.database.is_some() {
+            let note = "with two hosts, the loss of either stops all writes until `holdfast raft recover`: add a third host, or a witness";
+            change.notes.push(note.to_owned());
+        }
+    }
+}
+
+/// Applies the specifications to a copy of the ledger. The result also names the nodes on which new instances would be placed now.
+pub fn dry_run(
+    ledger: &Ledger,
+    live: &ClusterSnapshot,
+    actor: &str,
+    specs: Vec<WorkloadSpec>,
+    if_version: Option<u64>,
+) -> Result<Vec<v1::PlannedChange>, Status> {
+    let before = versions(ledger, &specs);
+    let (copy, reply) = apply_to_copy(ledger, actor, Body::WorkloadsApplied { specs, if_version })?;
+    let Reply::Versions(after) = reply else {
+        unreachable!("the ledger answers an apply with versions, not {reply:?}")
+    };
+    let mut planned = changes(&before, &after);
+    let heard = heard(live);
+    let view = RecoveryView { ledger: &copy, live: &heard };
+    let mut places = recovery::plan(&view);
+    add_warnings(&copy, &mut planned);
+    for change in &mut planned {
+        add_nodes(&view, &mut places, change);
+        change.notes.extend(repeats_job(ledger, &copy, &change.workload).map(str::to_owned));
+        // The new version isn't known before the entry is written.
+        if change.action() != v1::PlanAction::Unchanged {
+            change.version = before.get(&change.workload).copied().unwrap_or(0);
+        }
+    }
+    Ok(planned)
+}
+
+/// Applies an entry to a copy of the ledger. A rejection is an error.
+pub fn apply_to_copy(ledger: &Ledger, actor: &str, body: Body) -> Result<(Ledger, Reply), Status> {
+    let mut copy = ledger.clone();
+    let at = LogId { index: copy.applied.index + 1, ..copy.applied };
+    let command = Command {
+        level: ledger.next_level(),
+        actor: actor.to_owned(),
+        request: RequestId::default(),
+        proposed_at: clock::wall(),
+        caller: None,
+        content: 0,
+        body,
+    };
+    let reply = copy.apply(at, &command);
+    let reply = reply.map_err(|e| errors::status(Code::Internal, "UNSUPPORTED_LEVEL", e.to_string()))?;
+    Ok((copy, accepted(reply)?))
+}
+
+/// A note if the change makes a `once` job run again.
+fn repeats_job(before: &Ledger, after: &Ledger, name: &str) -> Option<&'static str> {
+    let (old, new) = (before.workloads.get(name)?, after.workloads.get(name)?);
+    let slot = old.slots.get(&0).filter(|_| old.spec.kind == Kind::Once && old.desired() > 0)?;
+    match &slot.placement {
+        _ if !old.spec.changes_program(&new.spec) => None,
+        Some(_) => Some("the job runs now: it would be stopped, and begin anew"),
+        None => slot.idle.then_some("the job would run again"),
+    }
+}
+
+type Places = BTreeMap<(String, u32), Result<NodeId, WhyNot>>;
+
+fn add_nodes(view: &RecoveryView<'_>, places: &mut Places, change: &mut v1::PlannedChange) {
+    let ledger = view.ledger;
+    let Some(workload) = ledger.workloads.get(&change.workload) else {
+        return;
+    };
+    for index in workload.indexes().filter(|index| workload.wants(*index)) {
+        match places.remove(&(change.workload.clone(), index)) {
+            // The instance stays on its node, or waits for something else than a node.
+            None => change.nodes.push(String::new()),
+            Some(Ok(node)) => change.nodes.push(ledger.node_name(node)),
+            Some(Err(why)) if why.is_unexamined() => {
+                change.nodes.push(String::new());
+                change.notes.push(format!("index {index} starts once the nodes have looked for its unit"));
+            }
+            Some(Err(why)) => {
+                change.nodes.push(String::new());
+                change.notes.push(format!("index {index} would wait: {why}"));
+                let reasons = explain(view, &change.workload, index);
+                let reasons = reasons.iter().take(NODES_EXPLAINED);
+                change
+                    .notes
+                    .extend(reasons.map(|(node, reason)| format!("{}: {reason}", ledger.node_name(*node))));
+            }
+        }
+    }
+    let placed = workload.slots.values().filter_map(|slot| slot.placement.as_ref());
+    let is_replaced =
+        |placement: &&Placement| workload.is_outdated(placement) && !may_keep(ledger, workload, placement);
+    let outdated = placed.filter(is_replaced).count();
+    if outdated > 0 && !ledger.counts_attempts(workload) {
+        let most = workload.spec.update.max_unavailable;
+        change.notes.push(format!("{outdated} of its instances would be replaced, {most} at a time"));
+    }
+    let is_surplus = |(index, slot): &(&u32, &Slot)| !workload.wants(**index) && slot.placement.is_some();
+    let surplus = workload.slots.iter().filter(is_surplus).count();
+    if surplus > 0 {
+        change.notes.push(format!("{surplus} of its instances would be stopped"));
+    }
+}
+
+/// The state of the members, as the leader uses it for placement.
+pub(crate) fn heard(live: &ClusterSnapshot) -> LiveView {
+    let me = live.leader.filter(|_| live.is_leader).map(|id| (id, Heard::Alive));
+    let heard = live.members.iter().filter_map(|(id, member)| match member.state {
+        LiveState::Alive if member.sick.is_some() => Some((*id, Heard::Sick)),
+        LiveState::Alive => Some((*id, Heard::Alive)),
+        LiveState::Suspect => Some((*id, Heard::Suspect)),
+        LiveState::Dead | LiveState::Left => None,
+    });
+    LiveView { heard: me.into_iter().chain(heard).collect(), ..LiveView::default() }
+}

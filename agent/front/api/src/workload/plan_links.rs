@@ -1,0 +1,118 @@
+//! Warns of symbolic links out of the data directories of workloads that were just applied. A dry run reports them
+//! with the other problems of hosts.
+
+use super::plan_hosts::{ask, nodes_for, without_values};
+use crate::request::{call::Call, leader::Api};
+use cluster_core::{ids::NodeId, ledger::WorkloadSpec};
+use holdfast_probes::data_links;
+use holdfast_proto::v1;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::timeout;
+
+/// A slower node is left out: `status` shows its links once the workload runs there.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+
+pub async fn add_warnings(api: &Api, call: &Call, specs: &[WorkloadSpec], changes: &mut [v1::PlannedChange]) {
+    let mut questions: BTreeMap<NodeId, Vec<WorkloadSpec>> = BTreeMap::new();
+    for spec in specs.iter().filter(|spec| spec.data.is_some()) {
+        let Some(change) = changes.iter().find(|change| change.workload == spec.name) else { continue };
+        for node in api.backend.read(|ledger| nodes_for(ledger, spec, change)) {
+            questions.entry(node).or_default().push(without_values(spec));
+        }
+    }
+    let within = ANSWER_WITHIN.min(call.remaining() / 2);
+    let answers = questions.into_iter().map(|(node, specs)| async move {
+        let answer = timeout(within, ask(api, call, node, specs)).await;
+        (node, answer.ok().and_then(Result::ok).unwrap_or_default())
+    });
+    let answers = futures::future::join_all(answers).await;
+    for change in changes {
+        let mut nodes_by_warning: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (node, problems) in &answers {
+            for problem in problems {
+                if problem.workload == change.workload && key_of(problem) == Some(data_links::KEY) {
+                    nodes_by_warning
+                        .entry(&problem.text)
+                        .or_default()
+                        .push(api.with_view(|view| view.name(*node)));
+                }
+            }
+        }
+        for (warning, nodes) in nodes_by_warning {
+            change.notes.push(format!("warning: on {}: {warning}", nodes.join(", ")));
+        }
+    }
+}
+
+/// The key of the workload's file that a problem is about.
+fn key_of(problem: &v1::StartProblem) -> Option<&str> {
+    problem.text.split_once(':').map(|(key, _)| key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Agents as _, Viewed as _};
+    use cluster_core::{
+        ids::InstanceId,
+        ledger::{Body, DataLink, Report},
+    };
+    use holdfast_config::workload::{message::from_wire, parse};
+    use holdfast_node::{
+        snapshot::ClusterSnapshot,
+        testing::{SharedLedger, TestCluster},
+    };
+    use holdfast_proto::v1::workload_service_client::WorkloadServiceClient;
+    use holdfast_transport::client::endpoint;
+
+    fn shop(path: &str) -> v1::WorkloadSpec {
+        let file = format!(
+            "[workload.shop]\nexec.command = ['sh']\ndata = {{ path = '{path}', backup.to = '/mnt/backup' }}"
+        );
+        parse("shop.toml", &file).unwrap().remove(0)
+    }
+
+    #[tokio::test]
+    async fn apply_warns_of_a_link() {
+        let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink("/disk/uploads", dir.path().join("uploads")).unwrap();
+        let stage = TestCluster::founded();
+        let shared = SharedLedger::of(&stage);
+        let agent = shared.agent(1, ClusterSnapshot { is_leader: true, ..stage.live.clone() });
+        let channel = endpoint(&agent.serve().await, None).unwrap().connect().await.unwrap();
+        let mut client = WorkloadServiceClient::new(channel);
+        for dry_run in [true, false] {
+            let specs = vec![shop(dir.path().to_str().unwrap())];
+            let request = v1::ApplyWorkloadsRequest { specs, dry_run, ..Default::default() };
+            let notes = client.apply_workloads(request).await.unwrap().into_inner().changes.remove(0).notes;
+            let warnings = notes.iter().filter(|note| note.contains("is a symbolic link to /disk/uploads"));
+            assert_eq!(warnings.count(), 1, "{notes:?}");
+        }
+    }
+
+    #[test]
+    fn status_warns_until_the_link_is_gone() {
+        let mut stage = TestCluster::founded();
+        stage.play(Body::WorkloadsApplied {
+            specs: vec![from_wire(&shop("/srv/shop")).unwrap()],
+            if_version: None,
+        });
+        stage.place("shop", 2);
+        let generation = stage.ledger.workloads["shop"].slots[&0].placement.as_ref().unwrap().generation;
+        for links in [vec![DataLink::new("/srv/shop/uploads", "/disk/uploads")], Vec::new()] {
+            let expected = links.len();
+            let body = Body::InstanceReported {
+                node: NodeId(2),
+                workload: "shop".into(),
+                index: 0,
+                generation,
+                instance: InstanceId(9),
+                report: Report::DataLinks { links },
+            };
+            assert_eq!(body.needed_level(), 4);
+            stage.play(body);
+            let reasons = stage.view().status(true).reasons;
+            assert_eq!(reasons.iter().filter(|reason| reason.contains("/disk/uploads")).count(), expected);
+        }
+    }
+}

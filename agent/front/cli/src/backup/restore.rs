@@ -1,0 +1,197 @@
+//! `holdfast backup restore`: says what a snapshot replaces, and waits until the instance runs with it.
+
+use crate::{
+    client::CliClient,
+    confirm,
+    error::CliError,
+    session::Session,
+    text::{absolute, or_dash},
+    workload::state,
+};
+use clap::Args;
+use holdfast_proto::v1::{
+    Backup, GetWorkloadRequest, Instance, InstanceState, ListBackupsRequest, RestoreWorkloadRequest, Workload,
+};
+use std::time::{Duration, Instant};
+
+const POLL: Duration = Duration::from_millis(500);
+/// A failure that is older than the order is over after this time, at the latest.
+const BEGINS_WITHIN: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, Args, PartialEq, Eq)]
+pub struct RestoreArgs {
+    pub workload: String,
+    /// The id of a snapshot, from `backup list` or `backup left`; the newest snapshot if it's left out
+    #[arg(long, value_name = "ID")]
+    pub snapshot: Option<String>,
+    /// The index of the instance
+    #[arg(long, default_value_t = 0)]
+    pub index: u32,
+    /// Don't ask for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Don't wait until the instance runs with the restored data
+    #[arg(long)]
+    pub no_wait: bool,
+}
+
+pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -> Result<u8, CliError> {
+    let RestoreArgs { workload: name, snapshot, index, yes, no_wait } = args;
+    if !yes {
+        if confirm::has_terminal() {
+            let request = GetWorkloadRequest { name: name.clone() };
+            let workload = client.get_workload(request).await?.workload.unwrap_or_default();
+            if let Some(instance) = workload.instances.iter().find(|instance| instance.index == index) {
+                let chosen = chosen(client, &workload.name, instance, snapshot.as_deref()).await?;
+                // All servers of a database get it.
+                let instance = if workload.database.is_some() { &Instance::default() } else { instance };
+                eprintln!("{}", replaced(&workload.name, instance, chosen.as_ref()));
+            }
+        }
+        // A script that gives no answer needs no `--yes`.
+        if confirm::yes_or_no("Restore it?").await? == Some(false) {
+            return Err(CliError::Declined(format!("{} was not restored", or_dash(&name))));
+        }
+    }
+    let request = RestoreWorkloadRequest { name, index, snapshot: snapshot.clone() };
+    let mut workload = client.restore_workload(request).await?.workload.unwrap_or_default();
+    let name = or_dash(&workload.name);
+    let which = snapshot.map_or("the newest snapshot".to_owned(), |id| format!("snapshot {}", or_dash(&id)));
+    if no_wait || workload.stopped {
+        let when = if workload.stopped { "at its next start" } else { "as soon as it has stopped" };
+        session.answer(&workload, |_| {
+            format!(
+                "The data of {name} is replaced by {which} {when}; holdfast workload logs {name} shows the progress.\n"
+            )
+        })?;
+        return Ok(0);
+    }
+    if workload.database.is_some() {
+        return crate::workload::database::await_restore(session, client, &workload.name, &which)
+            .await
+            .map(|()| 0);
+    }
+    let (before, ordered_at) = (generation(&workload, index), Instant::now());
+    let mut has_begun = false;
+    let place = loop {
+        has_begun |= generation(&workload, index) > before || ordered_at.elapsed() > BEGINS_WITHIN;
+        match outcome(&workload, index, before, has_begun) {
+            Some(Ok(place)) => break place,
+            Some(Err(why)) => return Err(CliError::Failed(why)),
+            None => tokio::time::sleep(POLL).await,
+        }
+        workload = client.follow_workload(&workload.name).await?;
+    };
+    session.answer(&workload, |_| format!("{name} runs on {place} with the data of {which}.\n"))?;
+    Ok(0)
+}
+
+/// The snapshot that will be restored, with its time.
+async fn chosen(
+    client: &CliClient,
+    name: &str,
+    instance: &Instance,
+    id: Option<&str>,
+) -> Result<Option<Backup>, CliError> {
+    let Some(id) = id else { return Ok(instance.backup.clone()) };
+    if let Some(left) = instance.left.iter().find(|left| left.id == id) {
+        return Ok(left.backup.clone());
+    }
+    let request = ListBackupsRequest { name: name.to_owned(), index: instance.index };
+    let backups = client.list_backups(request).await?.backups;
+    Ok(backups.into_iter().find(|backup| backup.id.starts_with(id) || id.starts_with(&backup.id)))
+}
+
+/// What the snapshot replaces, for the question.
+fn replaced(name: &str, instance: &Instance, chosen: Option<&Backup>) -> String {
+    let (name, node) = (or_dash(name), instance.newest_data.as_ref().map(|newest| newest.node.as_str()));
+    let place =
+        instance.node.as_deref().or(node).map_or(String::new(), |node| format!(" on {}", or_dash(node)));
+    let Some(backup) = chosen else {
+        return format!("The data of {name}{place} will be replaced by a snapshot.");
+    };
+    let taken = backup.taken_at.as_ref().map_or("an unknown time".to_owned(), absolute);
+    format!(
+        "The data of {name}{place} will be replaced by the snapshot {} of {taken}. What was written since then will be \
+         missing.",
+        or_dash(&backup.id)
+    )
+}
+
+fn generation(workload: &Workload, index: u32) -> u64 {
+    let instance = workload.instances.iter().find(|instance| instance.index == index);
+    instance.and_then(|instance| instance.generation).unwrap_or_default()
+}
+
+/// Where the instance runs again, or why it doesn't, once that is known. `before` is its generation before the restore.
+/// Until `has_begun`, what it shows is older than the order.
+fn outcome(workload: &Workload, index: u32, before: u64, has_begun: bool) -> Option<Result<String, String>> {
+    let name = or_dash(&workload.name);
+    let failed = |why: &str| Some(Err(format!("{name} doesn't run with the restored data: {why}")));
+    if let Some(what) = state::interruption(workload) {
+        return failed(&format!("it {what}"));
+    }
+    let Some(instance) = workload.instances.iter().find(|instance| instance.index == index) else {
+        return failed("the instance was removed");
+    };
+    let why = or_dash(instance.detail.as_deref().unwrap_or_default());
+    let is_new = instance.generation.is_some_and(|new| new > before);
+    match (instance.state(), &instance.node) {
+        (InstanceState::Running | InstanceState::Completed, Some(node)) if is_new => Some(Ok(or_dash(node))),
+        _ if !has_begun => None,
+        (InstanceState::Failed, _) => failed(&why),
+        _ if !workload.placement.is_empty() => {
+            let reasons = workload.placement.iter().filter(|unplaced| unplaced.index == index);
+            let reasons: Vec<String> =
+                reasons.map(|u| format!("{}: {}", or_dash(&u.node), or_dash(&u.reason))).collect();
+            failed(&format!("no node can run it ({})", reasons.join("; ")))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_proto::v1::NewestData;
+    use prost_types::Timestamp;
+
+    fn workload(node: Option<&str>, state: InstanceState, generation: u64) -> Workload {
+        let instance = Instance {
+            node: node.map(Into::into),
+            state: state.into(),
+            generation: Some(generation),
+            detail: Some("the snapshot can't be read".into()),
+            ..Instance::default()
+        };
+        Workload { name: "shop".into(), instances: vec![instance], ..Workload::default() }
+    }
+
+    #[test]
+    fn the_instance_must_run_again() {
+        let state = |node, state, generation| outcome(&workload(node, state, generation), 0, 5, true);
+        assert_eq!(state(Some("n1"), InstanceState::Running, 5), None, "it hasn't stopped yet");
+        assert_eq!(state(None, InstanceState::Stopped, 0), None);
+        assert_eq!(state(Some("n1"), InstanceState::Starting, 6), None);
+        assert_eq!(state(Some("n1"), InstanceState::Running, 6), Some(Ok("n1".into())));
+        let why = "shop doesn't run with the restored data: the snapshot can't be read";
+        assert_eq!(state(None, InstanceState::Failed, 0), Some(Err(why.into())));
+        let before = outcome(&workload(None, InstanceState::Failed, 0), 0, 5, false);
+        assert_eq!(before, None, "it had failed before the restore");
+        let stopped = Workload { stopped: true, ..workload(None, InstanceState::Stopped, 0) };
+        assert!(outcome(&stopped, 0, 5, true).is_some_and(|outcome| outcome.is_err()));
+    }
+
+    #[test]
+    fn says_what_is_replaced() {
+        let taken_at = Some(Timestamp { seconds: 60, nanos: 0 });
+        let backup = Backup { id: "ab12".into(), taken_at, ..Backup::default() };
+        let newest_data = Some(NewestData { node: "n2".into(), ..NewestData::default() });
+        let instance = Instance { newest_data, ..Instance::default() };
+        assert_eq!(
+            replaced("shop", &instance, Some(&backup)),
+            "The data of shop on n2 will be replaced by the snapshot ab12 of 1970-01-01 00:01:00.000 UTC. What was \
+             written since then will be missing."
+        );
+    }
+}

@@ -1,0 +1,230 @@
+//! `holdfast workload switch`, `rebuild` and `promote`, and what `workload show` says of a database.
+
+use crate::{
+    client::CliClient,
+    error::CliError,
+    session::Session,
+    table::{Cell, Table},
+    text::{NOTHING, RenderContext, Tone, or_dash, span, word},
+};
+use clap::Args;
+use holdfast_proto::v1::{
+    Database, DatabaseLoss, GetNodeRequest, PlanAction, PostgresqlSpec, PromoteStandbyRequest,
+    RebuildStandbyRequest, ServerRole, SwitchPrimaryRequest, Workload,
+};
+use std::time::{Duration, Instant};
+
+const POLL: Duration = Duration::from_millis(50);
+/// How long a command waits while nothing changes.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+#[derive(Clone, Debug, Args, PartialEq, Eq)]
+pub struct SwitchArgs {
+    pub workload: String,
+    /// The node of the next primary, by name or id (default: the standby that confirms commits)
+    #[arg(long, value_name = "NODE")]
+    pub to: Option<String>,
+}
+
+#[derive(Clone, Debug, Args, PartialEq, Eq)]
+pub struct RebuildArgs {
+    pub workload: String,
+    /// The node of the standby, by name or id
+    pub node: String,
+    /// Don't wait until it follows again
+    #[arg(long)]
+    pub no_wait: bool,
+}
+
+#[derive(Clone, Debug, Args, PartialEq, Eq)]
+pub struct PromoteArgs {
+    pub workload: String,
+    /// The node of the next primary, by name or id (default: the one that has most)
+    #[arg(long, value_name = "NODE")]
+    pub to: Option<String>,
+    /// Go on without the commits that only the missing servers have
+    #[arg(long, required = true)]
+    pub accept_loss: bool,
+}
+
+pub async fn switch(session: &Session, client: &CliClient, args: SwitchArgs) -> Result<(), CliError> {
+    let name = args.workload;
+    let before = client.follow_workload(&name).await?.database.unwrap_or_default();
+    let answer = client
+        .switch_primary(SwitchPrimaryRequest { name: name.clone(), to: args.to.unwrap_or_default() })
+        .await?;
+    let (action, ordered) = (answer.action(), answer.workload.unwrap_or_default());
+    if action == PlanAction::Unchanged {
+        return session.changed(&ordered, action, has_primary);
+    }
+    let to = ordered.database.and_then(|database| database.switching_to);
+    let done = wait(client, &name, |now| now.primary.is_some() && now.switching_to.is_none()).await?;
+    let now = done.database.clone().unwrap_or_default();
+    if now.generation == before.generation || to.is_some_and(|to| now.primary != Some(to)) {
+        return Err(CliError::Failed(format!(
+            "the switch has failed: {}; `holdfast events` says why",
+            has_primary(&done).trim_end_matches(['.', '\n'])
+        )));
+    }
+    session.changed(&done, action, has_primary)
+}
+
+pub async fn rebuild(session: &Session, client: &CliClient, args: RebuildArgs) -> Result<(), CliError> {
+    let RebuildArgs { workload: name, node, no_wait } = args;
+    let ordered =
+        client.rebuild_standby(RebuildStandbyRequest { name: name.clone(), node: node.clone() }).await?;
+    let node = client.get_node(GetNodeRequest { node }).await?.node.unwrap_or_default().name;
+    let follows = |now: &Database| {
+        now.servers
+            .iter()
+            .any(|server| server.node == node && !server.rebuilding && server.role() == ServerRole::Standby)
+    };
+    let (workload, state) = match no_wait {
+        true => (ordered.workload.unwrap_or_default(), "makes a new copy"),
+        false => (wait(client, &name, follows).await?, "has a new copy, and follows"),
+    };
+    session.changed(&workload, PlanAction::Update, |_| {
+        format!("The standby of {} on {} {state}.\n", or_dash(&name), or_dash(&node))
+    })
+}
+
+pub async fn promote(session: &Session, client: &CliClient, args: PromoteArgs) -> Result<(), CliError> {
+    let PromoteArgs { workload: name, to, accept_loss } = args;
+    client
+        .promote_standby(PromoteStandbyRequest {
+            name: name.clone(),
+            to: to.unwrap_or_default(),
+            accept_loss,
+        })
+        .await?;
+    let done = wait(client, &name, |now| now.primary.is_some()).await?;
+    let kept = "A server that returns with later commits keeps its data beside its directory.\n";
+    session.changed(&done, PlanAction::Update, |workload| has_primary(workload) + kept)
+}
+
+pub async fn await_restore(
+    session: &Session,
+    client: &CliClient,
+    name: &str,
+    which: &str,
+) -> Result<(), CliError> {
+    let done = wait(client, name, |now| now.restoring_on.is_none()).await?;
+    if let Some(why) = done.database.as_ref().and_then(|database| database.restore_error.as_ref()) {
+        return Err(CliError::Failed(format!("{} keeps its data: {}", or_dash(name), or_dash(why))));
+    }
+    let rest =
+        format!("It has the data of {which}. Each server keeps the replaced data beside its directory.\n");
+    session.answer(&done, |workload| has_primary(workload) + &rest)
+}
+
+/// Waits until the servers have carried out a change of the file, with their restarts.
+pub async fn await_settings(client: &CliClient, name: &str) -> Result<(), CliError> {
+    let now = wait(client, name, |now| now.settled).await?.database.unwrap_or_default();
+    match now.servers.iter().any(|server| server.has_trouble) {
+        true => Err(CliError::Failed(format!(
+            "{} is applied, but {}",
+            or_dash(name),
+            or_dash(&now.problems.join("; "))
+        ))),
+        false => Ok(()),
+    }
+}
+
+fn has_primary(workload: &Workload) -> String {
+    let primary =
+        workload.database.as_ref().and_then(|database| database.primary.as_deref()).unwrap_or_default();
+    format!("{} accepts writes on {}.\n", or_dash(&workload.name), or_dash(primary))
+}
+
+async fn wait(
+    client: &CliClient,
+    name: &str,
+    is_done: impl Fn(&Database) -> bool,
+) -> Result<Workload, CliError> {
+    let (mut seen, mut since) = (Database::default(), Instant::now());
+    loop {
+        let workload = client.follow_workload(name).await?;
+        let now = workload.database.clone().unwrap_or_default();
+        if is_done(&now) {
+            return Ok(workload);
+        }
+        let downloads = now.servers.iter().any(|server| {
+            Some(&server.node) == now.restoring_on.as_ref() && server.role() != ServerRole::Absent
+        });
+        let copies = downloads || now.servers.iter().any(|server| server.role() == ServerRole::Copying);
+        if now.servers != seen.servers || copies {
+            (seen, since) = (now, Instant::now());
+        } else if since.elapsed() >= PATIENCE {
+            let problems: String =
+                now.problems.iter().map(|problem| format!("; {}", or_dash(problem))).collect();
+            return Err(CliError::Failed(format!(
+                "it isn't done yet, and goes on{problems}; see `holdfast workload show {}`",
+                or_dash(name)
+            )));
+        }
+        tokio::time::sleep(if copies { POLL * 10 } else { POLL }).await;
+    }
+}
+
+/// The role of the server on this node, for the table of workloads.
+pub fn role_on(database: &Database, node: &str) -> Option<String> {
+    let server = database.servers.iter().find(|server| server.node == node)?;
+    let percent = server.copied_percent.map(|percent| format!(" {percent}%")).unwrap_or_default();
+    Some(word(server.role().as_str_name(), "SERVER_ROLE") + &percent)
+}
+
+pub fn describe(spec: &PostgresqlSpec, lines: &mut Vec<(&str, String)>) {
+    lines.push(("Database", format!("PostgreSQL {} in {}", spec.version, or_dash(&spec.path))));
+    lines.extend(spec.image.iter().map(|image| ("Image", or_dash(image))));
+    lines.extend(
+        spec.backup.iter().map(|backup| {
+            ("Snapshots", format!("every {} to {}", span(backup.every_ms), or_dash(&backup.to)))
+        }),
+    );
+    let commits = match (spec.lose(), spec.strict) {
+        (DatabaseLoss::Seconds, _) => "wait for no standby; a lost primary may lose the last seconds",
+        (_, true) => "wait for a standby, also while there is none",
+        (_, false) => "wait for a standby; after 5 s without one, the primary goes on alone",
+    };
+    lines.push(("Commits", commits.to_owned()));
+    let sorted = |mut texts: Vec<String>| {
+        texts.sort_unstable();
+        or_dash(&texts.join(", "))
+    };
+    lines.push(("Users", sorted(spec.users.keys().cloned().collect())));
+    lines.push(("Databases", sorted(spec.databases.keys().cloned().collect())));
+    lines.push(("Settings", sorted(spec.settings.keys().cloned().collect())));
+}
+
+pub fn servers(database: &Database, view: RenderContext) -> String {
+    let mut table = Table::new(&["NODE", "ROLE", "LAG", "NOTE"]);
+    for server in &database.servers {
+        let node = Some(&server.node);
+        let notes = [
+            (database.confirming.as_ref() == node, "confirms each commit"),
+            (database.switching_to.as_ref() == node, "becomes the primary"),
+            (server.rebuilding, "is to make a new copy"),
+            (database.restoring_on.as_ref() == node, "restores a snapshot"),
+            (server.needs_restart, "is to restart for a new setting"),
+        ];
+        let kept = server.kept_path.as_ref().map(|path| format!("keeps replaced data in {}", or_dash(path)));
+        let notes: Vec<&str> = notes
+            .into_iter()
+            .filter_map(|(holds, note)| holds.then_some(note))
+            .chain(kept.as_deref())
+            .collect();
+        let tone = if matches!(server.role(), ServerRole::Primary | ServerRole::Standby) {
+            Tone::Good
+        } else {
+            Tone::Warn
+        };
+        let lag = server
+            .lag_ms
+            .map_or_else(|| NOTHING.to_owned(), |ms| if ms == 0 { "under 4 s".to_owned() } else { span(ms) });
+        let role = Cell::toned(role_on(database, &server.node).unwrap_or_default(), tone);
+        table.row([or_dash(&server.node).into(), role, lag.into(), notes.join("; ").into()]);
+    }
+    let problems: String =
+        database.problems.iter().map(|problem| format!("Problem: {}\n", or_dash(problem))).collect();
+    table.render(0, view.color) + &problems
+}

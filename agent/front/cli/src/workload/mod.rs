@@ -1,0 +1,202 @@
+//! The commands `holdfast workload …`.
+
+pub(super) mod addresses;
+mod apply;
+mod changes;
+pub(super) mod database;
+mod files;
+mod logs;
+mod migrate;
+mod prune;
+pub(super) mod show;
+mod spec_text;
+pub(super) mod state;
+mod stop;
+mod wait;
+mod warnings;
+
+use super::{
+    action::IfExists,
+    error::CliError,
+    session::{Session, pages},
+    text::or_dash,
+};
+use crate::client::CliClient;
+use apply::ApplyArgs;
+use clap::Subcommand;
+use database::{PromoteArgs, RebuildArgs, SwitchArgs};
+use holdfast_proto::v1::{
+    DeleteWorkloadRequest, GetWorkloadRequest, ListWorkloadsRequest, PlanAction, RestartWorkloadRequest,
+    RollbackWorkloadRequest, StartWorkloadRequest, Workload, WorkloadKind,
+};
+use logs::LogsArgs;
+use migrate::MigrateArgs;
+use show::{history, show, table, workload_row};
+use stop::StopArgs;
+
+#[derive(Clone, Debug, Subcommand, PartialEq, Eq)]
+pub enum WorkloadCommand {
+    /// Create or update the workloads in the files
+    Apply(ApplyArgs),
+    /// All workloads and where they run
+    List,
+    /// Everything about one workload
+    Show { workload: String },
+    /// Print the output of an instance
+    Logs(LogsArgs),
+    /// Stop all instances, wait until they have ended, and keep the workload
+    Stop(StopArgs),
+    /// Start a stopped workload, and retry at once what failed or was given up
+    Start {
+        workload: String,
+        /// Start from the newest snapshot now, without what was written after it, although its host may return
+        #[arg(long)]
+        accept_loss: bool,
+        /// Wait until it is healthy, or until a `once` job has ended; then the exit code is the job's
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Replace the instances one at a time, which also spreads them over the nodes again
+    Restart { workload: String },
+    /// Move the instances to other nodes, one at a time
+    Migrate(MigrateArgs),
+    /// Make a standby of a database its primary, without a loss, and wait until it accepts writes
+    Switch(SwitchArgs),
+    /// Make a standby of a database copy the primary's data anew
+    Rebuild(RebuildArgs),
+    /// Let a database go on with a server that may lack confirmed commits
+    Promote(PromoteArgs),
+    /// The versions that were applied
+    History { workload: String },
+    /// Go back to an earlier version
+    Rollback {
+        workload: String,
+        /// The version to go back to; the last one that differs from the current one if it isn't given
+        #[arg(long, value_name = "VERSION")]
+        to: Option<u64>,
+    },
+    /// Stop all instances and delete the workload
+    Delete {
+        workload: String,
+        #[command(flatten)]
+        if_exists: IfExists,
+    },
+}
+
+pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliError> {
+    if let WorkloadCommand::Apply(args) = command {
+        return apply::apply(session, args).await;
+    }
+    let client = session.connect().await?;
+    match command {
+        WorkloadCommand::List => list(session, &client).await?,
+        WorkloadCommand::Show { workload } => {
+            let answer = client.get_workload(GetWorkloadRequest { name: workload }).await?;
+            session.answer(&answer.workload.unwrap_or_default(), |w| show(w, session.view))?;
+        }
+        WorkloadCommand::Logs(args) => logs::print(session, &client, args).await?,
+        WorkloadCommand::Stop(args) => return stop::stop(session, &client, args).await,
+        WorkloadCommand::Start { workload, accept_loss, wait } => {
+            let answer = client.start_workload(StartWorkloadRequest { name: workload, accept_loss }).await?;
+            let nodes = state::nodes(&client).await;
+            let (action, workload) = (answer.action(), answer.workload.unwrap_or_default());
+            session.changed(&workload, action, |w| state::started(w, &nodes))?;
+            if wait {
+                wait::wait_for_start(&client, &workload).await?;
+            }
+        }
+        WorkloadCommand::Restart { workload } => {
+            let answer = client.restart_workload(RestartWorkloadRequest { name: workload }).await?;
+            let nodes = state::nodes(&client).await;
+            let text = |w: &Workload| {
+                if let Some(text) = state::not_restarted(w) {
+                    return text;
+                }
+                let missing = state::missing(w, &nodes).map_or_else(String::new, |text| text + "\n");
+                let place = match w.kind() {
+                    WorkloadKind::Daemon => "each stays on its node",
+                    _ if w.database.is_some() => "the primary is switched before its turn",
+                    _ => "each may move to another node",
+                };
+                format!("{} is restarting, one instance at a time; {place}.\n{missing}", or_dash(&w.name))
+            };
+            answer.workload.iter().for_each(stop::warn_of_lost_nodes);
+            let workload = answer.workload.unwrap_or_default();
+            let action =
+                state::not_restarted(&workload).map_or(PlanAction::Update, |_| PlanAction::Unchanged);
+            session.changed(&workload, action, text)?;
+        }
+        WorkloadCommand::Migrate(args) => return migrate::migrate(session, &client, args).await,
+        WorkloadCommand::Switch(args) => database::switch(session, &client, args).await?,
+        WorkloadCommand::Rebuild(args) => database::rebuild(session, &client, args).await?,
+        WorkloadCommand::Promote(args) => database::promote(session, &client, args).await?,
+        WorkloadCommand::History { workload } => {
+            let answer = client.get_workload(GetWorkloadRequest { name: workload }).await?;
+            let versions = answer.workload.unwrap_or_default().versions;
+            session.answer_list("versions", &versions, |versions| history(versions, session.view))?;
+        }
+        WorkloadCommand::Rollback { workload, to } => {
+            let request = RollbackWorkloadRequest { name: workload, version: to };
+            let answer = client.rollback_workload(request).await?;
+            let text = |w: &Workload| {
+                let note = w.versions.last().and_then(|version| version.note.clone()).unwrap_or_default();
+                let stopped = if w.stopped { format!("{}.\n", state::stopped(w)) } else { String::new() };
+                format!("{} goes {}, as version {}.\n{stopped}", or_dash(&w.name), or_dash(&note), w.version)
+            };
+            answer.workload.iter().for_each(stop::warn_of_lost_nodes);
+            session.changed(&answer.workload.unwrap_or_default(), PlanAction::Update, text)?;
+        }
+        WorkloadCommand::Delete { workload, if_exists } => {
+            delete(session, &client, &workload, if_exists).await?
+        }
+        WorkloadCommand::Apply(_) => {
+            unreachable!("handled above, or rejected by the parser")
+        }
+    }
+    Ok(0)
+}
+
+async fn delete(
+    session: &Session,
+    client: &CliClient,
+    name: &str,
+    if_exists: IfExists,
+) -> Result<(), CliError> {
+    let known = client.get_workload(GetWorkloadRequest { name: name.to_owned() }).await;
+    let deleted = client.delete_workload(DeleteWorkloadRequest { name: name.to_owned() }).await;
+    match deleted.map_err(CliError::from) {
+        Err(error) if if_exists.excuses(&error) => return session.absent("workload", name),
+        deleted => deleted?,
+    };
+    let known = known.ok().and_then(|known| known.workload).unwrap_or_default();
+    stop::warn_of_lost_nodes(&known);
+    let name = or_dash(name);
+    if known.instances.iter().any(|instance| !instance.left.is_empty()) {
+        eprintln!(
+            "holdfast: data that {name} left behind is kept, and is listed again if it is applied again"
+        );
+    }
+    session.acted(PlanAction::Delete, &format!("{name} is deleted; its instances stop."))
+}
+
+pub async fn all(client: &CliClient) -> Result<Vec<Workload>, CliError> {
+    pages(|page_token| async move {
+        let answer = client.list_workloads(ListWorkloadsRequest { page_size: 0, page_token }).await?;
+        Ok((answer.workloads, answer.next_page_token))
+    })
+    .await
+}
+
+async fn list(session: &Session, client: &CliClient) -> Result<(), CliError> {
+    let workloads = all(client).await?;
+    session.answer_list("workloads", &workloads, |workloads| {
+        if workloads.is_empty() {
+            return "No workload yet; add some with holdfast workload apply FILE.\n".into();
+        }
+        let mut table = table();
+        for workload in workloads {
+            workload_row(&mut table, workload, session.view);
+        }
+        table.render(0, session.view.color)
+    })
+}

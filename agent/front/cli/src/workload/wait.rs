@@ -1,0 +1,411 @@
+//! `holdfast workload apply --wait`: follows changes until all instances are healthy, or the change is taken back. A
+//! `once` workload must have completed; if it fails, the command ends with its exit code.
+
+use super::state;
+use crate::{
+    client::{CliClient, ClientError},
+    error::CliError,
+    error_json,
+    text::{or_dash, span},
+};
+use holdfast_proto::v1::{
+    CheckState, Instance, InstanceState, PlanAction, PlannedChange, VersionState, Workload, WorkloadKind,
+};
+use std::time::{Duration, Instant};
+
+const POLL: Duration = Duration::from_millis(500);
+/// After this time, a person should know what it waits for.
+const TOLD_AFTER: Duration = Duration::from_secs(5);
+/// The longest time without a word.
+const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(30);
+/// The most nodes that are named then.
+const NODES_NAMED: usize = 5;
+/// A change takes at most `healthy_within` for each instance, and this time.
+const GRACE: Duration = Duration::from_secs(60);
+/// The same if an instance keeps failing, or has no node. The leader needs this long to take the change back.
+const GRACE_AFTER_FAILURE: Duration = Duration::from_secs(5);
+/// A host takes an address within a second, and reports another device after two.
+const ADDRESS_WITHIN: Duration = Duration::from_secs(8);
+const HEALTHY: &str = "is healthy";
+
+/// Waits for each change, and says how it has ended. A stopped workload doesn't end the wait for the others.
+///
+/// # Errors
+/// The first change that was taken back, failed, or isn't finished in time. Otherwise the workloads that are stopped.
+pub async fn wait(client: &CliClient, changes: &[PlannedChange]) -> Result<(), CliError> {
+    let mut stopped = Vec::new();
+    for change in changes {
+        if let End::Stopped(what) = follow(client, change, false).await? {
+            stopped.push(what);
+        }
+    }
+    if stopped.is_empty() { Ok(()) } else { Err(CliError::Failed(stopped.join("\n"))) }
+}
+
+enum End {
+    Done,
+    /// The change can't take effect before an operator starts the workload.
+    Stopped(String),
+}
+
+/// `was_started`: the workload is known not to have been stopped when the wait began.
+async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: bool) -> Result<End, CliError> {
+    let (began, name) = (Instant::now(), or_dash(&change.workload));
+    // An earlier change may still be under way.
+    let mut waited = change.action() != PlanAction::Unchanged;
+    let mut told: Option<(String, Instant)> = None;
+    // An instance that is restarted again and again shows its reason only at times.
+    let mut last_obstacle = None;
+    loop {
+        let workload = client.follow_workload(&change.workload).await.map_err(|error| lost(&name, error))?;
+        if let Some(error) = failed_job(&workload, change.version) {
+            return Err(error);
+        }
+        if let Some(what) = state::interruption(&workload).filter(|_| was_started || workload.deleted) {
+            return Err(CliError::Failed(format!("{name} {what}")));
+        }
+        if let Some(what) = why_stopped(&workload, change.version, waited) {
+            return Ok(End::Stopped(what));
+        }
+        was_started = true;
+        let why = workload
+            .database
+            .as_ref()
+            .and_then(|database| database.problems.last())
+            .map(|problem| or_dash(problem))
+            .or_else(|| obstacle(&workload));
+        match outcome(&workload, change.version) {
+            Some(Ok(state)) => {
+                if workload.database.is_some() && !workload.stopped {
+                    super::database::await_settings(client, &workload.name).await?;
+                }
+                wait_for_addresses(client, &workload).await?;
+                // The wait leaves out what can't run now, such as a daemon on a node that is away.
+                let missing = state::missing(&workload, &state::nodes(client).await);
+                let state = if missing.is_some() && state == HEALTHY { "is applied" } else { state };
+                let done = waited.then(|| format!("{name} {state} in version {}", change.version));
+                for sentence in done.into_iter().chain(missing) {
+                    eprintln!("{sentence}");
+                }
+                return Ok(End::Done);
+            }
+            // The last change was taken back, and the specification before it is unchanged.
+            Some(Err(_)) if !waited => return Ok(End::Done),
+            Some(Err(why)) => return Err(CliError::Failed(format!("{name}: {why}"))),
+            None => {}
+        }
+        waited = true;
+        last_obstacle = why.clone().or(last_obstacle);
+        let elapsed = span(began.elapsed().as_secs() * 1_000);
+        if began.elapsed() > limit(&workload) && !runs_once(&workload) {
+            let why = last_obstacle.unwrap_or_else(|| progress(&workload, change.version));
+            return Err(CliError::Failed(format!("{name} isn't healthy after {elapsed}: {why}")));
+        }
+        let why = why.unwrap_or_else(|| progress(&workload, change.version));
+        let is_news = told.as_ref().is_none_or(|(last, at)| *last != why || at.elapsed() >= TOLD_AGAIN_AFTER);
+        if is_news && began.elapsed() >= TOLD_AFTER {
+            eprintln!("Still waiting after {elapsed}: {why}");
+            told = Some((why, Instant::now()));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Waits until a host has each address of a workload that serves.
+async fn wait_for_addresses(client: &CliClient, workload: &Workload) -> Result<(), CliError> {
+    let (began, name, mut workload) = (Instant::now(), or_dash(&workload.name), workload.clone());
+    while let Some(error) = missing_address(&workload) {
+        if began.elapsed() > ADDRESS_WITHIN {
+            return Err(CliError::Failed(error));
+        }
+        tokio::time::sleep(POLL).await;
+        workload = client.follow_workload(&workload.name).await.map_err(|error| lost(&name, error))?;
+    }
+    workload
+        .addresses
+        .iter()
+        .filter_map(|address| address.problems.first())
+        .for_each(|problem| eprintln!("{}", or_dash(problem)));
+    Ok(())
+}
+
+fn missing_address(workload: &Workload) -> Option<String> {
+    let missing =
+        workload.addresses.iter().find(|address| address.nodes.is_empty() && workload.healthy > 0)?;
+    let name = or_dash(&workload.name);
+    let mut sentences = vec![format!("{name} runs, but no host has its address {}.", or_dash(&missing.ip))];
+    sentences.extend(missing.problems.first().map(|problem| or_dash(problem)));
+    if workload.versions.len() > 1 {
+        sentences.push(format!("`holdfast workload rollback {name}` takes the change back."));
+    }
+    Some(sentences.join(" "))
+}
+
+/// The error if the workload can't be asked for.
+fn lost(name: &str, error: ClientError) -> CliError {
+    let error = CliError::from(error);
+    CliError::Failed(match error_json::code(&error) {
+        "not_found" => format!("{name} was deleted meanwhile"),
+        _ => format!("{name} was applied, but this command can't follow it any more: {error}"),
+    })
+}
+
+/// Says that the workload is stopped, if this version would have to run first. `is_new`: as for [`is_stopped_job`].
+fn why_stopped(workload: &Workload, version: u64, is_new: bool) -> Option<String> {
+    if is_stopped_job(workload, is_new) {
+        let name = or_dash(&workload.name);
+        return Some(format!(
+            "{name} is stopped, and hasn't completed; holdfast workload start --wait {name} runs it"
+        ));
+    }
+    (workload.stopped && outcome(workload, version).is_none())
+        .then(|| format!("{}; version {version} is applied, and runs from then on", state::stopped(workload)))
+}
+
+/// Whether it is a job whose run has begun. It may take as long as it needs.
+fn runs_once(workload: &Workload) -> bool {
+    let has_begun = |instance: &Instance| instance.state() == InstanceState::Running || instance.attempts > 0;
+    workload.kind() == WorkloadKind::Once && workload.instances.iter().any(has_begun)
+}
+
+/// The error for a `once` job whose run in this version has failed for good, also if the file was unchanged.
+fn failed_job(workload: &Workload, version: u64) -> Option<CliError> {
+    let is_current = workload.versions.last().is_some_and(|last| last.version == version);
+    let is_job = workload.kind() == WorkloadKind::Once && !workload.stopped && is_current;
+    let failed = workload.instances.iter().find(|instance| is_job && instance.run_failed)?;
+    let why = or_dash(failed.detail.as_deref().unwrap_or_default());
+    Some(CliError::JobFailed {
+        message: format!("{} has failed: {why}", or_dash(&workload.name)),
+        exit_code: failed.exit_code,
+    })
+}
+
+/// Whether it is a `once` job that is stopped instead of being done. `is_new`: an earlier completion doesn't count.
+fn is_stopped_job(workload: &Workload, is_new: bool) -> bool {
+    let has_completed = !is_new && workload.instances.iter().any(|instance| instance.completed_at.is_some());
+    workload.kind() == WorkloadKind::Once && workload.stopped && !has_completed
+}
+
+/// As [`wait`], for a workload that was just started.
+///
+/// # Errors
+/// It has failed, or isn't healthy in time.
+pub async fn wait_for_start(client: &CliClient, workload: &Workload) -> Result<(), CliError> {
+    let version = workload.versions.last().map_or(workload.version, |last| last.version);
+    let action = PlanAction::Update.into();
+    let change =
+        PlannedChange { workload: workload.name.clone(), version, action, ..PlannedChange::default() };
+    follow(client, &change, true).await.map(drop)
+}
+
+/// How far it is, while nothing is wrong.
+fn progress(workload: &Workload, version: u64) -> String {
+    let name = or_dash(&workload.name);
+    if let Some(job) = workload.instances.first().filter(|_| workload.kind() == WorkloadKind::Once) {
+        return match &job.node {
+            Some(node) => format!("{name} runs on {}, attempt {}", or_dash(node), job.attempts.max(1)),
+            None => format!("{name} hasn't started yet"),
+        };
+    }
+    let is_new = |i: &&Instance| i.version == Some(version) && i.state() == InstanceState::Running;
+    let (new, all) = (workload.instances.iter().filter(is_new).count(), workload.desired);
+    let mut text = format!(
+        "{name} has {new} of {all} instances in version {version}, and {} are healthy",
+        workload.healthy
+    );
+    let not_passing = workload.checks.iter().filter(|check| check.state() != CheckState::Passing);
+    if let Some((index, output)) =
+        not_passing.filter_map(|check| Some((check.index, check.output.as_ref()?))).next()
+    {
+        text = format!("{text}; the check of instance {index} says: {}", or_dash(output));
+    }
+    text
+}
+
+/// Why an instance isn't healthy yet. `None` if nothing is known to be wrong.
+fn obstacle(workload: &Workload) -> Option<String> {
+    if !workload.placement.is_empty() {
+        return Some(no_node(workload));
+    }
+    let has_failed = |i: &Instance| {
+        i.keeps_failing || matches!(i.state(), InstanceState::Failed | InstanceState::Unhealthy)
+    };
+    let waits = |i: &Instance| {
+        matches!(i.state(), InstanceState::Starting | InstanceState::Lost | InstanceState::Pending)
+    };
+    let explain = |instance: &Instance| {
+        let detail = instance.detail.as_deref().filter(|detail| !detail.is_empty())?;
+        Some(format!("instance {} of {}: {}", instance.index, or_dash(&workload.name), or_dash(detail)))
+    };
+    let instances = workload.instances.iter();
+    instances.clone().filter(|i| has_failed(i)).chain(instances.filter(|i| waits(i))).find_map(explain)
+}
+
+/// Why an instance finds no node.
+fn no_node(workload: &Workload) -> String {
+    let index = workload.placement.first().map(|unplaced| unplaced.index);
+    let reasons =
+        workload.placement.iter().filter(|unplaced| Some(unplaced.index) == index).take(NODES_NAMED);
+    let reasons: Vec<String> = reasons
+        .map(|unplaced| format!("{}: {}", or_dash(&unplaced.node), or_dash(&unplaced.reason)))
+        .collect();
+    format!("no node can run {} ({})", or_dash(&workload.name), reasons.join("; "))
+}
+
+fn limit(workload: &Workload) -> Duration {
+    let update = workload.spec.as_ref().and_then(|spec| spec.update);
+    let has_failed = !workload.placement.is_empty() || workload.instances.iter().any(|i| i.keeps_failing);
+    let grace = if has_failed && update.is_some() { GRACE_AFTER_FAILURE } else { GRACE };
+    grace
+        + Duration::from_millis(update.map_or(0, |update| update.healthy_within_ms)) * workload.desired.max(1)
+}
+
+/// What became of a version, once that is known.
+fn outcome(workload: &Workload, version: u64) -> Option<Result<&'static str, String>> {
+    let Some(known) = workload.versions.iter().find(|known| known.version == version) else {
+        return Some(
+            Err("the version is no longer known; holdfast workload history shows the others".into()),
+        );
+    };
+    match known.state() {
+        VersionState::Updating => None,
+        VersionState::RolledBack => {
+            let why = or_dash(known.note.as_deref().unwrap_or_default());
+            Some(Err(format!("version {version} was taken back: {why}")))
+        }
+        VersionState::Earlier => Some(Err("it was changed again".into())),
+        VersionState::Current | VersionState::Unspecified => in_force(workload),
+    }
+}
+
+/// The same for a version that no change replaces any more.
+fn in_force(workload: &Workload) -> Option<Result<&'static str, String>> {
+    if workload.stopped {
+        return Some(Ok("stays stopped"));
+    }
+    match workload.kind() {
+        WorkloadKind::Cron => Some(Ok("runs at its next time")),
+        WorkloadKind::Once => {
+            let all = |wanted: InstanceState| {
+                !workload.instances.is_empty()
+                    && workload.instances.iter().all(|instance| instance.state() == wanted)
+            };
+            if all(InstanceState::Completed) {
+                return Some(Ok("has completed"));
+            }
+            // Older releases count no attempts, and repeat it for ever.
+            let gives_up =
+                workload.instances.iter().any(|instance| instance.keeps_failing && instance.attempts == 0);
+            (gives_up && all(InstanceState::Failed)).then(|| Err(obstacle(workload).unwrap_or_default()))
+        }
+        _ => (workload.healthy >= workload.desired).then_some(Ok(HEALTHY)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_proto::v1::{Unplaced, WorkloadVersion};
+
+    #[test]
+    fn a_wait_for_a_node_is_explained() {
+        let unplaced =
+            |index, node: &str| Unplaced { index, node: node.into(), reason: "its port is taken".into() };
+        let placement = vec![unplaced(0, "n1"), unplaced(0, "n2"), unplaced(1, "n1")];
+        let workload = Workload { name: "web".into(), placement, ..Workload::default() };
+        assert_eq!(no_node(&workload), "no node can run web (n1: its port is taken; n2: its port is taken)");
+    }
+
+    #[test]
+    fn a_version_ends_healthy_or_taken_back() {
+        let workload = |state: VersionState| {
+            let note = Some("it exits".to_owned());
+            let version =
+                WorkloadVersion { version: 7, state: state.into(), note, ..WorkloadVersion::default() };
+            Workload { versions: vec![version], desired: 2, healthy: 2, ..Workload::default() }
+        };
+        assert_eq!(outcome(&workload(VersionState::Updating), 7), None);
+        assert_eq!(outcome(&workload(VersionState::Current), 7), Some(Ok("is healthy")));
+        let missing = Workload { healthy: 1, ..workload(VersionState::Current) };
+        assert_eq!(outcome(&missing, 7), None, "one instance isn't healthy");
+        let taken_back = outcome(&workload(VersionState::RolledBack), 7);
+        assert_eq!(taken_back, Some(Err("version 7 was taken back: it exits".to_owned())));
+        assert!(outcome(&workload(VersionState::Current), 8).is_some_and(|outcome| outcome.is_err()));
+    }
+
+    #[test]
+    fn a_job_that_has_failed_gives_its_exit_code() {
+        let exit_code_of = |run_failed: bool, exit_code: Option<i32>| {
+            let instance = Instance { attempts: 1, run_failed, exit_code, ..Instance::default() };
+            let versions = vec![WorkloadVersion { version: 7, ..WorkloadVersion::default() }];
+            let kind = WorkloadKind::Once.into();
+            let job = Workload { kind, instances: vec![instance], versions, ..Workload::default() };
+            failed_job(&job, 7).map(|error| error.exit_code())
+        };
+        assert_eq!(exit_code_of(false, Some(42)), None, "it has another attempt");
+        assert_eq!(exit_code_of(true, Some(42)), Some(42));
+        assert_eq!(exit_code_of(true, None), Some(1), "its deadline has passed");
+        assert_eq!(exit_code_of(true, Some(0)), Some(1), "a hook has failed");
+    }
+
+    #[test]
+    fn a_stopped_workload_isnt_waited_for() {
+        let workload = |state: VersionState| {
+            let versions =
+                vec![WorkloadVersion { version: 7, state: state.into(), ..WorkloadVersion::default() }];
+            Workload { name: "web".into(), stopped: true, versions, ..Workload::default() }
+        };
+        let why = why_stopped(&workload(VersionState::Updating), 7, true).unwrap();
+        assert!(
+            why.starts_with("web is stopped, and stays stopped until `holdfast workload start web`"),
+            "{why}"
+        );
+        assert_eq!(why_stopped(&workload(VersionState::Current), 7, false), None, "this version has run");
+    }
+
+    #[test]
+    fn a_failure_is_named_before_a_wait() {
+        let instance = |index, state: InstanceState, detail: &str| Instance {
+            index,
+            state: state.into(),
+            detail: Some(detail.into()),
+            ..Instance::default()
+        };
+        let instances = vec![
+            instance(0, InstanceState::Lost, "waits for n2"),
+            instance(1, InstanceState::Failed, "code 3"),
+        ];
+        let mut workload = Workload { name: "web".into(), instances, ..Workload::default() };
+        assert_eq!(obstacle(&workload).unwrap(), "instance 1 of web: code 3");
+        workload.instances.pop();
+        assert_eq!(obstacle(&workload).unwrap(), "instance 0 of web: waits for n2");
+    }
+
+    #[test]
+    fn a_stopped_job_isnt_done() {
+        let job = |completed_at| {
+            let instances = vec![Instance { completed_at, ..Instance::default() }];
+            Workload { kind: WorkloadKind::Once.into(), stopped: true, instances, ..Workload::default() }
+        };
+        let earlier = Some(holdfast_proto::timestamp(1));
+        assert!(is_stopped_job(&job(None), false) && is_stopped_job(&job(earlier), true));
+        assert!(!is_stopped_job(&job(earlier), false), "its file is unchanged since it completed");
+    }
+
+    #[test]
+    fn a_job_must_have_completed() {
+        let job = |state: InstanceState, restarted: bool| {
+            let detail = Some("ended with exit code 1".to_owned());
+            let instance =
+                Instance { state: state.into(), detail, keeps_failing: restarted, ..Instance::default() };
+            let kind = WorkloadKind::Once.into();
+            Workload { name: "migrate".into(), kind, instances: vec![instance], ..Workload::default() }
+        };
+        assert_eq!(in_force(&job(InstanceState::Starting, false)), None);
+        assert_eq!(in_force(&job(InstanceState::Running, false)), None);
+        assert_eq!(in_force(&job(InstanceState::Completed, false)), Some(Ok("has completed")));
+        assert_eq!(in_force(&job(InstanceState::Failed, false)), None, "it is started again");
+        let failed = in_force(&job(InstanceState::Failed, true)).unwrap().unwrap_err();
+        assert_eq!(failed, "instance 0 of migrate: ended with exit code 1");
+    }
+}

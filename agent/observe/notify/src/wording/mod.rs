@@ -1,0 +1,12 @@
+//! The text of a message: its language, layout and markup.
+
+pub(super) mod brevity;
+mod layout;
+pub mod markdown;
+pub mod phrases;
+pub(super) mod sms_variable;
+pub mod subject;
+pub(super) mod translation;
+pub mod variables;
+pub mod words;
+pub mod zone;

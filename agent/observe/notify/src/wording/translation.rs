@@ -1,0 +1,20 @@
+//! Translates the summaries and descriptions of notices into a channel's language. Every channel type gets them so,
+//! also those that send JSON to programs.
+
+use crate::message::Language;
+use cluster_core::{
+    alerting::Notice,
+    limits::{DESCRIPTION_BYTES, SENTENCE_BYTES, clip},
+};
+
+/// The translations have the same limits as the stored texts.
+pub fn translate(notices: &mut [Notice], language: Language) {
+    if language == Language::En {
+        return;
+    }
+    for notice in notices {
+        let Some(texts) = &notice.texts else { continue };
+        notice.summary = clip(&holdfast_language::translate(&texts.summary), SENTENCE_BYTES);
+        notice.description = clip(&holdfast_language::translate(&texts.description), DESCRIPTION_BYTES);
+    }
+}

@@ -1,0 +1,138 @@
+//! `holdfast database-server`: the child of a guard, and the parent of a database's server. It outlives the agent, which
+//! sends it orders and passes its reports to the ledger.
+//!
+//! `role` carries out the orders, whatever the database is. `engine` is what it needs of a database, and `postgresql`
+//! provides that. docs/adr/0020-databases.md has the design.
+
+mod background;
+mod disk;
+mod engine;
+mod link;
+mod mount;
+pub mod postgresql;
+pub mod protocol;
+mod role;
+
+use cluster_core::{ids::LeaseEpoch, ledger::ServerReport};
+use holdfast_guard::role_lease;
+use link::Link;
+use postgresql::{Postgresql, error::Error};
+use protocol::{Message, Settings, VARIABLE};
+use role::{Role, RoleError};
+use std::{
+    io,
+    os::unix::net::UnixListener,
+    process::ExitCode,
+    sync::atomic::{AtomicBool, Ordering},
+    time::{Duration, Instant},
+};
+
+/// Clients may wait while a role changes, so then the server is asked often, but not for ever.
+const CHANGING_EVERY: Duration = Duration::from_millis(10);
+const CHANGING_FOR: Duration = Duration::from_secs(5);
+const SETTLED_EVERY: Duration = Duration::from_millis(200);
+const OPEN_AGAIN: Duration = Duration::from_secs(5);
+
+static IS_TO_STOP: AtomicBool = AtomicBool::new(false);
+
+extern "C" fn ask_to_stop(_signal: libc::c_int) {
+    IS_TO_STOP.store(true, Ordering::Relaxed);
+}
+
+/// Must be called before any thread exists.
+#[must_use]
+pub fn main(command: &str) -> ExitCode {
+    match run(command) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(why) => {
+            say(&why.to_string());
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Adds a line to the output of the instance.
+fn say(text: &str) {
+    use std::io::Write as _;
+    let _lost = writeln!(std::io::stderr(), "holdfast: {text}");
+}
+
+fn run(command: &str) -> Result<(), Box<dyn std::error::Error>> {
+    let text = std::env::var(VARIABLE).map_err(|_| "only a guard starts this command")?;
+    let settings: Settings = serde_json::from_str(&text).map_err(|error| format!("{VARIABLE}: {error}"))?;
+    match command {
+        protocol::COMMAND => {}
+        protocol::ADOPTION_COMMAND => return Ok(postgresql::adoption::steps::main(&settings)?),
+        _ => return Ok(postgresql::snapshot::run(&settings, command)?),
+    }
+    // SAFETY: the handler only stores a flag.
+    unsafe { libc::signal(libc::SIGTERM, ask_to_stop as *const () as libc::sighandler_t) };
+    let link = Link::start(UnixListener::bind(&settings.socket).map_err(Error::file(&settings.socket))?);
+    let Some(first) = wait_until_way_is_clear(&settings, &link) else { return Ok(()) };
+    let mut role = Role::new(Postgresql::open(&settings, &first)?, role_lease::ask);
+    role.order(first);
+    Ok(serve(role, &link)?)
+}
+
+/// An attempt to clear the way that has failed.
+struct Obstacle {
+    error: Error,
+    at: Instant,
+    /// Of the workload.
+    version: u64,
+}
+
+impl Obstacle {
+    fn may_be_gone(&self, message: &Message) -> bool {
+        // Another attempt would stop the old server again.
+        let needs_change = matches!(self.error, Error::AdoptionFailed { .. });
+        message.orders.version != self.version || (!needs_change && self.at.elapsed() >= OPEN_AGAIN)
+    }
+}
+
+/// Returns the first orders, once nothing is in the server's way. Meanwhile it reports what is. `None`: this process is
+/// to stop.
+fn wait_until_way_is_clear(settings: &Settings, link: &Link) -> Option<Message> {
+    let mut newest = None;
+    let mut obstacle: Option<Obstacle> = None;
+    while !IS_TO_STOP.load(Ordering::Relaxed) {
+        newest = link.receive(SETTLED_EVERY).or(newest);
+        let Some(message) = &newest else { continue };
+        if obstacle.as_ref().is_some_and(|obstacle| !obstacle.may_be_gone(message)) {
+            continue;
+        }
+        let Err(error) = Postgresql::make_way(settings, &message.orders) else { return newest };
+        let trouble = error.to_string();
+        if obstacle.is_none_or(|last| last.error.to_string() != trouble) {
+            say(&trouble);
+            link.send(&ServerReport { trouble, ..ServerReport::default() });
+        }
+        obstacle = Some(Obstacle { error, at: Instant::now(), version: message.orders.version });
+    }
+    None
+}
+
+fn serve(
+    mut role: Role<Postgresql, impl FnMut(LeaseEpoch) -> io::Result<bool>>,
+    link: &Link,
+) -> Result<(), RoleError<Error>> {
+    let (mut last, mut changed_at) = (ServerReport::default(), Instant::now());
+    while !IS_TO_STOP.load(Ordering::Relaxed) {
+        let is_changing = role.is_changing() && changed_at.elapsed() < CHANGING_FOR;
+        if let Some(message) = link.receive(if is_changing { CHANGING_EVERY } else { SETTLED_EVERY }) {
+            role.order(message);
+            changed_at = Instant::now();
+        }
+        let report = role.step()?;
+        if report != last {
+            link.send(&report);
+            // A primary renews its positions regularly, which is no change of its role.
+            if std::mem::discriminant(&report.state) != std::mem::discriminant(&last.state) {
+                changed_at = Instant::now();
+            }
+            last = report;
+        }
+    }
+    link.send(&role.end()?);
+    Ok(())
+}

@@ -1,0 +1,160 @@
+//! The servers that Debian's packages start by themselves.
+
+use super::{
+    config::parse::Reader,
+    control::LockFile,
+    error::{Error, Result},
+    files::GENERATION,
+};
+use crate::{protocol::Settings, say};
+use std::{
+    fs,
+    io::{self, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+const CLUSTERS: &str = "/etc/postgresql";
+const USUAL_PORT: u16 = 5432;
+/// Objects that users have created have this number or a higher one.
+const FIRST_OF_USERS: u32 = 16_384;
+const DISABLED: &str =
+    "# Holdfast runs PostgreSQL here. To undo this, delete its workload and write auto.\ndisabled\n";
+
+/// A server with its settings in a directory below `CLUSTERS`.
+pub struct Cluster {
+    dir: PathBuf,
+    data: PathBuf,
+    port: u16,
+}
+
+impl Cluster {
+    fn all() -> impl Iterator<Item = Self> {
+        let dirs = entries(Path::new(CLUSTERS)).into_iter().flat_map(|version| entries(&version));
+        dirs.filter_map(|dir| {
+            let values = Reader::default().settings(&dir.join("postgresql.conf"));
+            let port = values.get("port").and_then(|port| port.parse().ok()).unwrap_or(USUAL_PORT);
+            Some(Self { dir, data: values.get("data_directory")?.into(), port })
+        })
+    }
+
+    pub fn with_data(data: &Path) -> Option<Self> {
+        Self::all().find(|cluster| cluster.has_data(data))
+    }
+
+    fn has_data(&self, data: &Path) -> bool {
+        self.data == data || self.data.canonicalize().is_ok_and(|own| Some(own) == data.canonicalize().ok())
+    }
+
+    pub fn main_file(&self) -> PathBuf {
+        self.dir.join("postgresql.conf")
+    }
+
+    fn unit(&self) -> String {
+        let name = self.dir.strip_prefix(CLUSTERS).unwrap_or(&self.dir).to_string_lossy().replace('/', "-");
+        format!("postgresql@{name}")
+    }
+
+    /// The directory belongs to the database's user, so a link isn't followed.
+    fn open_start_file(&self, options: &mut fs::OpenOptions) -> io::Result<fs::File> {
+        options.custom_flags(libc::O_NOFOLLOW).open(self.dir.join("start.conf"))
+    }
+
+    /// The text of `start.conf`.
+    pub fn start_mode(&self) -> Result<String> {
+        match self.open_start_file(fs::File::options().read(true)).and_then(io::read_to_string) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok("auto\n".to_owned()),
+            text => text.map_err(Error::file(&self.dir.join("start.conf"))),
+        }
+    }
+
+    pub fn set_start_mode(&self, text: &str) -> Result<()> {
+        self.open_start_file(fs::File::options().write(true).create(true).truncate(true))
+            .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))
+            .map_err(Error::file(&self.dir.join("start.conf")))
+    }
+
+    fn is_active(&self) -> Result<bool> {
+        let is_auto = |line: &str| line.split('#').next().is_some_and(|mode| mode.trim() == "auto");
+        Ok(self.start_mode()?.lines().any(is_auto) || LockFile::read(&self.data).is_live())
+    }
+
+    pub fn start(&self) {
+        self.systemctl("start");
+    }
+
+    /// Callers look at the server itself afterwards, because the host may have no systemd.
+    fn systemctl(&self, verb: &str) {
+        let mut command = Command::new("systemctl");
+        // From another PID namespace, systemd is only reached by the bus.
+        command.args([verb, &self.unit()]).env("SYSTEMCTL_FORCE_BUS", "1").env("SYSTEMD_IGNORE_CHROOT", "1");
+        let _checked_later = command.status();
+    }
+}
+
+/// The servers that have the directory or the port. Fails if one of them has data that isn't this workload's.
+pub fn in_the_way(settings: &Settings, adopts: bool) -> Result<Vec<Cluster>> {
+    let mut found = Vec::new();
+    for cluster in Cluster::all() {
+        let is_same = cluster.has_data(&settings.path);
+        if !(is_same || cluster.port == settings.port) || !cluster.is_active()? {
+            continue;
+        }
+        let is_ours = is_same && (adopts || cluster.data.join(GENERATION).exists());
+        if !is_ours && !is_untouched(&cluster.data) {
+            return Err(Error::DistributionServer { unit: cluster.unit(), data: cluster.data });
+        }
+        found.push(cluster);
+    }
+    Ok(found)
+}
+
+/// Stops and disables the servers that are in the way.
+pub fn make_way(settings: &Settings, adopts: bool) -> Result<()> {
+    for cluster in in_the_way(settings, adopts)? {
+        cluster.set_start_mode(DISABLED)?;
+        say(&format!(
+            "the server {} is stopped, and disabled in {}/start.conf",
+            cluster.unit(),
+            cluster.dir.display()
+        ));
+        cluster.systemctl("stop");
+    }
+    Ok(())
+}
+
+fn entries(dir: &Path) -> Vec<PathBuf> {
+    let mut found: Vec<PathBuf> =
+        fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    found.sort();
+    found
+}
+
+/// Whether nobody has created a database or a table since the installation.
+fn is_untouched(data: &Path) -> bool {
+    let is_of_user = |path: &PathBuf| {
+        let number = path.file_name().and_then(|name| name.to_str()?.parse::<u32>().ok());
+        number.is_some_and(|number| number >= FIRST_OF_USERS)
+    };
+    let databases = entries(&data.join("base"));
+    !databases.iter().any(|database| is_of_user(database) || entries(database).iter().any(is_of_user))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_or_a_database_of_a_user_is_data() {
+        for (file, untouched) in
+            [("5/1259", true), ("5/1259_fsm", true), ("5/16384", false), ("16390/1259", false)]
+        {
+            let data = tempfile::tempdir().unwrap();
+            let file = data.path().join("base").join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(&file, "").unwrap();
+            assert_eq!(is_untouched(data.path()), untouched, "{}", file.display());
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! PostgreSQL 13 to 18, from the packages of a distribution or from an image.
+//!
+//! `server` starts the server and keeps a session to it. `primary` and `standby` carry out the roles, `config` chooses the
+//! settings, `transfer` fills the data directory, and `adoption` deals with a server that was there before.
+
+pub(crate) mod adoption;
+mod config;
+mod control;
+mod copy_file;
+mod distribution;
+pub(crate) mod error;
+mod files;
+mod host;
+mod image;
+mod locales;
+mod own_files;
+mod primary;
+mod process;
+mod process_tree;
+mod remote;
+mod rewind;
+mod server;
+mod session;
+pub(crate) mod snapshot;
+mod standby;
+mod transfer;
+mod wal;
+
+pub use adoption::{Findings, examine};
+pub use host::lacks;
+
+use crate::{
+    background::is_over,
+    disk::StallWatch,
+    engine::{Availability, Condition, Engine, Following, Position, Progress, Transfer},
+    mount,
+    protocol::{Message, Settings},
+    say,
+};
+use cluster_core::{
+    database::duty::{Lead, Orders, Source},
+    ids::{CopyId, Generation, NodeId},
+    ledger::{DataMark, Leading},
+};
+use config::{Config, Part};
+use copy_file::CopyFile;
+use error::{Error, Result};
+use files::DataDir;
+use host::Host;
+use primary::Primary;
+use server::{LastExit, REVIEW_EVERY, Server};
+use std::time::Instant;
+
+/// Matches the results of `name_of`.
+const OWN_SLOTS: &str = "^holdfast_[0-9a-f]{16}$";
+
+/// The name of a standby's connection, and of its slot.
+fn name_of(node: NodeId) -> String {
+    format!("holdfast_{node}")
+}
+
+pub struct Postgresql {
+    host: Host,
+    dir: DataDir,
+    dir_checked_at: Option<Instant>,
+    has_tablespaces: bool,
+    disk: StallWatch,
+    config: Config,
+    /// The newest orders.
+    message: Message,
+    server: Option<Server>,
+    last_exit: Option<LastExit>,
+    standby: standby::State,
+    /// Set from the order to lead until the stop.
+    primary: Option<Primary>,
+    job: Option<transfer::Job>,
+}
+
+impl Postgresql {
+    /// Clears the way for the server, as root. After an error it may be called again.
+    pub(crate) fn make_way(settings: &Settings, orders: &Orders) -> Result<()> {
+        host::check_host(settings.image.is_none().then_some(settings.version))?;
+        mount::check(settings)?;
+        let owner = CopyFile::read(&settings.path)?.map(|file| file.workload);
+        if let Some(owner) = owner.filter(|owner| orders.other_databases.contains(owner)) {
+            return Err(Error::OtherWorkload(settings.path.clone(), owner));
+        }
+        image::fetch(settings)?;
+        if orders.takes_over && adoption::is_pending(&settings.path) {
+            adoption::adopt(settings, orders)?;
+        }
+        distribution::make_way(settings, orders.takes_over)?;
+        files::refuse_other_server(&settings.path)?;
+        if let Err(error) = mount::remember(settings) {
+            say(&format!("the mount point of the data can't be recorded: {error}"));
+        }
+        Ok(())
+    }
+
+    /// Makes this process one of the database's user.
+    pub(crate) fn open(settings: &Settings, message: &Message) -> Result<Self> {
+        let host = Host::prepare(settings)?;
+        if !message.orders.writes_snapshots {
+            snapshot::drop_interrupted(&host);
+        }
+        Ok(Self {
+            dir: DataDir::open(&host)?,
+            dir_checked_at: None,
+            has_tablespaces: false,
+            disk: StallWatch::new(host.aside.join("probe")),
+            config: Config::open(&host),
+            host,
+            message: message.clone(),
+            server: None,
+            last_exit: None,
+            standby: standby::State::default(),
+            primary: None,
+            job: None,
+        })
+    }
+
+    /// A primary that has stopped in order isn't started without need: a start as a standby empties unlogged tables.
+    fn position_without_start(&self) -> Option<Position> {
+        self.dir.clean_stop.map(|stop| Position::Exactly(stop.end))
+    }
+}
+
+impl Engine for Postgresql {
+    type Error = Error;
+
+    fn configure(&mut self, message: &Message) {
+        if self.message.orders.writes_snapshots && !message.orders.writes_snapshots {
+            snapshot::drop_interrupted(&self.host);
+        }
+        if let Some(server) = &mut self.server {
+            server.note_orders(&self.message.orders, &message.orders);
+        }
+        self.message = message.clone();
+    }
+
+    fn watch(&mut self) -> Result<()> {
+        self.disk.step();
+        self.reap()?;
+        self.check_primary_is_alive()?;
+        if is_over(self.dir_checked_at, REVIEW_EVERY) && !self.disk.is_slow() {
+            self.dir_checked_at = Some(Instant::now());
+            self.dir.look_for_kept_data();
+            self.has_tablespaces = files::has_tablespaces(&self.host.path);
+            if self.server.is_none() {
+                self.dir.verify()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn data(&self) -> Option<DataMark> {
+        self.dir.mark()
+    }
+
+    fn copy(&self) -> Option<CopyId> {
+        self.dir.copy_id()
+    }
+
+    fn mark(&mut self, generation: Generation) -> Result<()> {
+        self.dir.set_generation(generation)
+    }
+
+    fn create(&mut self) -> Result<()> {
+        self.create_database()
+    }
+
+    fn restore(&mut self) -> Result<()> {
+        self.restore_download()
+    }
+
+    fn stand_by(&mut self) -> Result<Availability> {
+        if self.position_without_start().is_some() {
+            return Ok(Availability::NotYet);
+        }
+        self.run_as(self.server.as_ref().map_or(Part::Holds, |server| server.part.clone()))
+    }
+
+    fn hold(&mut self) -> Result<Option<Position>> {
+        match self.position_without_start() {
+            Some(position) => Ok(Some(position)),
+            None => self.final_position(),
+        }
+    }
+
+    fn follow(&mut self, source: &Source) -> Result<Following> {
+        self.stream_from(source)
+    }
+
+    fn lead(&mut self, lead: &Lead) -> Result<Option<Leading>> {
+        self.run_primary(lead)
+    }
+
+    fn stop(&mut self) -> Option<u64> {
+        self.stop_server()
+    }
+
+    fn begin(&mut self, transfer: Transfer, source: &Source) -> Result<()> {
+        self.begin_transfer(transfer, source)
+    }
+
+    fn progress(&mut self) -> Progress<Error> {
+        self.advance_transfer().unwrap_or_else(Progress::Failed)
+    }
+
+    fn cancel(&mut self) {
+        if self.job.take().is_some() {
+            self.dir.discard_copy();
+        }
+    }
+
+    fn condition(&self) -> Condition {
+        let is_stalled = self.disk.is_stalled();
+        let mut problems = Vec::new();
+        if is_stalled {
+            problems.push(format!("writes to the disk of {} don't complete", self.host.path.display()));
+        }
+        if let Some(cause) = self.disk.failure() {
+            problems.push(format!("writes to the disk of {} may fail: {cause}", self.host.path.display()));
+        }
+        problems.extend(self.server.as_ref().and_then(Server::login_problem));
+        if self.primary.is_some() && self.has_tablespaces {
+            problems.push(Error::Tablespaces.to_string());
+        }
+        problems.extend(self.primary.iter().flat_map(Primary::problems));
+        problems.extend(self.standby.problem());
+        problems.extend(self.config.problems());
+        let is_making_accounts = self.primary.as_ref().is_some_and(Primary::is_making_accounts);
+        Condition {
+            needs_restart: self.server.as_ref().is_some_and(|server| server.needs_restart)
+                && self.config.can_restart(),
+            is_current: self.server.as_ref().is_some_and(|server| server.is_current) && !is_making_accounts,
+            is_stalled,
+            is_impaired: self.disk.failure().is_some()
+                || self.server.as_ref().is_some_and(Server::refuses_clients)
+                || self.config.lacks_tls(),
+            kept: self.dir.newest_kept.clone(),
+            problems,
+        }
+    }
+}

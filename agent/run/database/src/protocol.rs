@@ -1,0 +1,97 @@
+//! What the agent and the process around a server exchange. That process outlives the agent, so the formats are stable.
+//!
+//! On its socket, each line from the agent is a `Message` as JSON, and each line to the agent a `ServerReport`.
+
+use cluster_core::{database::duty::Orders, ledger::DatabaseSpec};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+pub const COMMAND: &str = "database-server";
+/// Prints a snapshot of the database as a tar archive.
+pub const STREAM_COMMAND: &str = "database-stream";
+/// The hooks of a snapshot before feature level 4: one copies the database into `Settings::snapshot_dir`, and one removes
+/// the copy.
+pub const COPY_COMMAND: &str = "database-copy";
+pub const DROP_COMMAND: &str = "database-drop-copy";
+/// Beside `Settings::snapshot_dir`: where the agent puts a snapshot that is to be restored.
+pub const DOWNLOAD: &str = "download";
+/// The user who owns the files in `DOWNLOAD`.
+pub const DOWNLOAD_OWNER: &str = "postgres";
+/// Files that describe one server. Without them, a restored directory starts as an ordinary database.
+pub const NOT_RESTORED: [&str; 3] = ["standby.signal", "holdfast-generation", "holdfast-copy"];
+/// Examines or prepares a database for its adoption.
+pub const ADOPTION_COMMAND: &str = "database-adoption";
+/// Has the `Settings`, as JSON.
+pub const VARIABLE: &str = "HOLDFAST_DATABASE";
+/// After a switch, the old primary stays stopped until it is told to follow, or for this long. If it started earlier,
+/// clients of its address would reach a standby, and its start would compete with the promotion for CPU time.
+pub const STAYS_DOWN: Duration = Duration::from_secs(2);
+
+/// What stays the same while the process runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    pub workload: String,
+    pub version: u32,
+    pub path: PathBuf,
+    pub port: u16,
+    pub socket: PathBuf,
+    /// The image with the programs, and the directory for its files.
+    pub image: Option<(String, PathBuf)>,
+    /// The socket of the container engine.
+    pub engine: Option<PathBuf>,
+    /// A symbolic link to the mount point that the data was last seen on.
+    #[serde(default)]
+    pub mount_record: Option<PathBuf>,
+}
+
+impl Settings {
+    /// Without what only the process around the server needs. `guards` is the agent's directory for guards.
+    #[must_use]
+    pub fn of(workload: &str, spec: &DatabaseSpec, port: u16, guards: &Path) -> Self {
+        Self {
+            workload: workload.to_owned(),
+            version: spec.version,
+            path: spec.path.clone().into(),
+            port,
+            socket: PathBuf::new(),
+            image: spec.image.clone().map(|image| (image, guards.with_file_name("images").join(workload))),
+            engine: None,
+            mount_record: Some(guards.with_file_name("data").join(format!("{workload}.disk"))),
+        }
+    }
+
+    /// Beside the data directory: copies that are being made, and data that was replaced.
+    #[must_use]
+    pub fn aside(&self) -> PathBuf {
+        PathBuf::from(format!("{}.holdfast", self.path.display()))
+    }
+
+    #[must_use]
+    pub fn snapshot_dir(&self) -> PathBuf {
+        self.aside().join("snapshot")
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Message {
+    pub orders: Orders,
+    /// The password of each user, or why the agent can't read it.
+    pub passwords: BTreeMap<String, Result<String, String>>,
+    /// The order of a restore whose download has ended, and how.
+    pub download: Option<(u64, Result<(), String>)>,
+}
+
+impl Message {
+    /// For `ServerReport::passwords`. Servers of different releases must find the same. `None`: there are no passwords.
+    #[must_use]
+    pub fn checksum(&self) -> Option<u16> {
+        let texts = self.passwords.values().map(|password| password.as_deref().unwrap_or_default());
+        let bytes = texts.flat_map(|text| text.bytes().chain([0]));
+        (!self.passwords.is_empty())
+            .then(|| bytes.fold(0_u16, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())))
+    }
+}

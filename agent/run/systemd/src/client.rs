@@ -1,0 +1,208 @@
+//! `holdfast systemd-client`: the guard's child, which stands for a unit of systemd.
+//!
+//! It has systemd start the unit, tells the agent when the unit is ready, and ends when the unit has ended. On SIGTERM,
+//! it stops the unit. If it is killed, the guard or its successor kills the unit's control group.
+
+use crate::{
+    drop_in,
+    follow::{Follower, State},
+    journal::Journal,
+    manager::SystemdError,
+    permission::{self, Granted},
+    report,
+    settings::Settings,
+    stop::{self, Stop, UnitStop},
+    triggers::{self, Selection},
+    unit_name,
+};
+use futures::FutureExt as _;
+use holdfast_guard::client_files::{Readiness, Status, StatusWriter};
+use std::{process::ExitCode, time::Duration};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+const FAILURE: u8 = 1;
+
+/// Runs the unit that the environment variable `HOLDFAST_DRIVER` names. Returns the exit code of its main process, 128
+/// and the number of the signal that ended it, or 1.
+#[must_use]
+pub fn run() -> ExitCode {
+    let code = Settings::from_environment().and_then(|settings| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime =
+            runtime.map_err(|e| format!("can't start the runtime: {e}; raise the limit of threads"))?;
+        runtime.block_on(run_unit(&settings)).map_err(|e| e.to_string())
+    });
+    code.map_or_else(
+        |error| {
+            report::line(error);
+            ExitCode::from(FAILURE)
+        },
+        ExitCode::from,
+    )
+}
+
+async fn run_unit(settings: &Settings) -> Result<u8, SystemdError> {
+    let unit = &settings.unit;
+    unit_name::check(unit)?;
+    let mut terminate = signal(SignalKind::terminate())
+        .map_err(|e| SystemdError::Unit(format!("can't receive SIGTERM: {e}; start {unit} again")))?;
+    permission::withdraw(unit)?;
+    stop::remove_overrides(unit);
+    let mut follower = Follower::connect(unit, settings.bus.as_deref()).await?;
+    drop_in::take_over_through(follower.manager().await?, unit).await?;
+    let (id, of_unit) = (follower.id().await?, follower.stop_settings().await?);
+    let mut status = UnitStatus::new(settings, &of_unit);
+    let state = follower.try_state().await?;
+    let adopts = settings.adopt && state.runs();
+    if !adopts && !state.has_ended() {
+        report::line(format_args!("{unit} was started without Holdfast: stopping it first"));
+        let stop = Stop::prepare(&mut follower, unit, settings.stop(), &of_unit).await;
+        stop.run(&mut follower).await?;
+        stop.finish(&mut follower).await;
+    }
+    if !adopts && terminate.recv().now_or_never().is_some() {
+        return Ok(0);
+    }
+    let granted = Granted::write(unit, &settings.permission)?;
+    let journal = Journal::follow(&id);
+    let code = run_permitted(settings, &granted, &mut follower, &mut terminate, &mut status, adopts).await;
+    drop(granted);
+    follower.suspend_triggers().await;
+    if let Some(journal) = journal {
+        journal.end().await;
+    }
+    code
+}
+
+async fn run_permitted(
+    settings: &Settings,
+    granted: &Granted,
+    follower: &mut Follower,
+    terminate: &mut Signal,
+    status: &mut UnitStatus,
+    adopts: bool,
+) -> Result<u8, SystemdError> {
+    let unit = &settings.unit;
+    if adopts {
+        report::line(format_args!("{unit} runs already: Holdfast takes it over without a restart"));
+    } else {
+        follower.resume_triggers(Selection::Sockets).await?;
+        report::line(format_args!("starting {unit}"));
+        follower.start().await?;
+    }
+    let mut shown = String::new();
+    let mut state = tokio::select! {
+        state = follower.state() => state,
+        _ = terminate.recv() => return stop_unit(settings, granted, follower, &status.of_unit).await,
+    };
+    while !state.has_ended() {
+        let now = format!("{unit} is {} ({})", state.active, state.sub);
+        if now != shown {
+            report::line(&now);
+            shown = now;
+            // Until now the unit may have had no control group.
+            if let Ok(of_unit) = follower.stop_settings().await {
+                status.of_unit = of_unit;
+            }
+            if state.is_active()
+                && let Err(error) = follower.resume_triggers(Selection::PathsAndTimers).await
+            {
+                report::line(format_args!("can't start the path and timer units of {unit}: {error}"));
+            }
+        }
+        status.update(unit, &state);
+        state = tokio::select! {
+            state = follower.changed() => state,
+            _ = terminate.recv() => return stop_unit(settings, granted, follower, &status.of_unit).await,
+        };
+    }
+    granted.forbid_starts();
+    let end = follower.end(&state).await?;
+    report::line(end.describe(unit));
+    Ok(end.exit_code())
+}
+
+async fn stop_unit(
+    settings: &Settings,
+    granted: &Granted,
+    follower: &mut Follower,
+    known: &UnitStop,
+) -> Result<u8, SystemdError> {
+    let unit = &settings.unit;
+    granted.forbid_starts();
+    report::line(format_args!("stopping {unit}"));
+    let stop = Stop::prepare(follower, unit, settings.stop(), known).await;
+    let ended = stop.run(follower).await?;
+    let end = follower.end(&ended).await;
+    stop.await_leftovers(follower, end.as_ref().is_ok_and(|end| end.result == "timeout")).await;
+    stop.finish(follower).await;
+    let end = end?;
+    if !end.main_process_ran() {
+        report::line(format_args!("{unit} was stopped while it was starting"));
+        return Ok(0);
+    }
+    report::line(end.describe(unit));
+    Ok(end.exit_code())
+}
+
+/// What the agent is told about the unit.
+struct UnitStatus {
+    writer: StatusWriter,
+    of_unit: UnitStop,
+}
+
+impl UnitStatus {
+    fn new(settings: &Settings, of_unit: &UnitStop) -> Self {
+        let mut status = Self { writer: StatusWriter::new(settings.files.clone()), of_unit: of_unit.clone() };
+        status.write(Readiness::Starting, waits_for(&settings.unit));
+        status
+    }
+
+    /// A unit that is stopping keeps its status: its end or its next start follows.
+    fn update(&mut self, unit: &str, state: &State) {
+        if state.is_active() {
+            self.write(Readiness::Ready, format!("{unit} is active"));
+        } else if state.active == "activating" {
+            self.write(Readiness::Starting, waits_for(unit));
+        }
+    }
+
+    fn write(&mut self, readiness: Readiness, output: String) {
+        let stop_timeout_ms = u64::try_from(self.of_unit.limit().as_millis()).ok();
+        self.writer.set(&Status { readiness, output, stop_timeout_ms });
+    }
+}
+
+/// What an instance of `unit` waits for while it isn't ready.
+#[must_use]
+pub fn waits_for(unit: &str) -> String {
+    format!("waits until systemd says that {unit} is active")
+}
+
+/// Whether `unit` runs without a lease, for example because its package started it.
+pub async fn runs_unpermitted(unit: &str) -> Result<bool, SystemdError> {
+    unit_name::check(unit)?;
+    let mut follower = Follower::connect(unit, None).await?;
+    Ok(!follower.try_state().await?.has_ended() && !permission::is_granted(unit))
+}
+
+/// Stops `unit` if it runs without a lease, for example because its package started it. Returns whether it did. For
+/// nodes on which the workload isn't placed. Call `take_over` first, so that nothing starts the unit again.
+///
+/// # Errors
+/// The unit hasn't ended after `patience`. systemd goes on stopping it, within the unit's own limits.
+pub async fn stop_unpermitted(unit: &str, patience: Duration) -> Result<bool, SystemdError> {
+    unit_name::check(unit)?;
+    let mut follower = Follower::connect(unit, None).await?;
+    if follower.try_state().await?.has_ended() || permission::is_granted(unit) {
+        return Ok(false);
+    }
+    // The unit must stop in any case. The caller learns of an error from `suspend_triggers`.
+    let _retried = triggers::suspend(follower.manager().await?, unit).await;
+    let stopped = tokio::time::timeout(patience, follower.stop(|| true)).await.map_err(|_| {
+        SystemdError::Unit(format!(
+            "{unit} was started without Holdfast, and is still stopping; run \"systemctl status {unit}\""
+        ))
+    });
+    stopped?.map(|_| true)
+}

@@ -1,0 +1,123 @@
+//! The summaries with which built-in alerts end. For the texts while they fire see `text`.
+
+use super::seconds;
+use crate::{
+    alerting::{common_alerts, rules::SLOW_STOP},
+    ledger::{Alert, CHANNEL_FAILING, Failure, Ledger, NodeState, Subject},
+    text::{
+        Template, Text,
+        catalogue::{alerts, ends},
+    },
+};
+
+/// The summary of the end of an alert.
+pub(in crate::alerting) fn ended(ledger: &Ledger, alert: &Alert) -> Text {
+    let label = |key: &str| alert.labels.get(key).map_or("it", String::as_str);
+    let failure = alert.failure.and_then(|id| ledger.failures.get(&id));
+    let is_wanted = match failure.map(|failure| &failure.subject) {
+        Some(Subject::Workload(name, index)) => {
+            ledger.workloads.get(name).is_some_and(|workload| workload.wants(*index))
+        }
+        _ => true,
+    };
+    // An instance in a crash loop may have failed again since. Then the duration of the first failure says little.
+    let is_latest = |failure: &&Failure| {
+        let newest = ledger.failures.values().rev().find(|other| other.subject == failure.subject);
+        newest.is_some_and(|newest| core::ptr::eq(newest, *failure))
+    };
+    let after = failure
+        .filter(is_latest)
+        .and_then(|failure| failure.recovered_at.map(|end| end.since_ms(failure.last_seen_at)))
+        .map(seconds);
+    let recovered = |name: &str, plain: &Template, timed: &Template| match &after {
+        Some(after) => timed.with(&[&name, after]),
+        None => plain.with(&[&name]),
+    };
+    let node = ledger.nodes.values().find(|node| node.profile.name == label("node"));
+    let known = node.is_some();
+    match alert.name.as_str() {
+        _ if common_alerts::is_common(alert) => ends::LAST_ENDED.with(&[&alert.summary]),
+        "NodeDead" if !known => ends::REMOVED.with(&[&label("node")]),
+        "NodeDead" => recovered(label("node"), &ends::BACK, &ends::BACK_AFTER),
+        "LeaseLost" | "AgentDown" if node.is_some_and(|node| node.state == NodeState::Dead) => {
+            ends::REPORTED_DEAD.with(&[&label("node")])
+        }
+        "LeaseLost" if !known => ends::REMOVED.with(&[&label("node")]),
+        "LeaseLost" => recovered(label("node"), &ends::HAS_LEASE, &ends::HAS_LEASE_AFTER),
+        "AgentDown" if !known => ends::REMOVED.with(&[&label("node")]),
+        "AgentDown" if node.is_some_and(|node| node.state == NodeState::Alive) => {
+            ends::AGENT_UP.with(&[&label("node")])
+        }
+        "AgentDown" => ends::LEFT.with(&[&label("node")]),
+        "QuorumAtRisk" => ends::QUORUM_SAFE.text(),
+        "QuorumLost" => ends::QUORUM_BACK.text(),
+        SLOW_STOP => alerts::SLOW_STOP_OVER.with(&[&label("workload"), &label("node")]),
+        "UpdateRolledBack" => ends::CHANGED_AGAIN.with(&[&label("workload")]),
+        "JobFailed" if is_wanted && failure.is_some_and(|failure| failure.recovered_at.is_some()) => {
+            ends::JOB_COMPLETED.with(&[&label("workload")])
+        }
+        "JobOverdue" if ledger.desired(label("workload")) > 0 => {
+            ends::NO_RUN_OVERDUE.with(&[&label("workload")])
+        }
+        "WorkloadDown"
+            if is_wanted
+                && ledger.workloads.get(label("workload")).is_some_and(|w| ledger.counts_attempts(w)) =>
+        {
+            ends::JOB_WAITS_NO_LONGER.with(&[&label("workload")])
+        }
+        "AddressTrouble" => ends::ADDRESS_WORKS.with(&[&label("address"), &label("workload")]),
+        "DatabaseDown" => ends::DATABASE_WRITES.with(&[&label("workload")]),
+        "NoStandby" | "StandbyBehind" | "DatabaseLogKept" | "DatabaseTrouble" => {
+            ends::SERVERS_WELL.with(&[&label("workload")])
+        }
+        "BackupOverdue" => ends::NEW_SNAPSHOT.with(&[&label("workload")]),
+        "LedgerBackupOverdue" => ends::NEW_LEDGER_BACKUP.text(),
+        "DataLeft" => ends::DATA_BACK.with(&[&label("workload")]),
+        "DataWaits" => ends::DATA_DECIDED.with(&[&label("workload")]),
+        "Unplaceable" => ends::PLACEABLE.with(&[&label("workload")]),
+        "FenceFailed" if node.is_some_and(|node| node.off.is_some()) => {
+            ends::HOST_OFF.with(&[&label("node")])
+        }
+        "FenceFailed" if node.is_some_and(|node| node.state == NodeState::Dead) => {
+            ends::BEING_FENCED.with(&[&label("node")])
+        }
+        "FenceFailed" if known => ends::FENCING_WORKS.with(&[&label("node")]),
+        "NodeSick"
+        | "FenceFailed"
+        | "NodeSuspect"
+        | "Quarantined"
+        | "DiskFilling"
+        | "CertificateExpiring"
+        | "NodeTrouble"
+        | "Unusual"
+            if !known =>
+        {
+            ends::REMOVED.with(&[&label("node")])
+        }
+        "NodeSick" => ends::FIT.with(&[&label("node")]),
+        "NodeSuspect" | "DiskFilling" | "CertificateExpiring" | "NodeTrouble" | "Unusual"
+            if node.is_some_and(|node| node.state != NodeState::Alive) =>
+        {
+            ends::DEAD_OR_LEFT.with(&[&label("node")])
+        }
+        "NodeSuspect" => ends::HEARD.with(&[&label("node")]),
+        "DiskFilling" => ends::DISKS_HAVE_ROOM.with(&[&label("node")]),
+        "NodeTrouble" => ends::TROUBLE_OVER.with(&[&label("node"), &alert.summary]),
+        "Unusual" => ends::USUAL.with(&[&alert.summary]),
+        "CertificateExpiring" => ends::NEW_CERTIFICATE.with(&[&label("node")]),
+        "Quarantined" => ends::QUARANTINE_OVER.with(&[&label("node")]),
+        CHANNEL_FAILING if ledger.alerting.channels.contains_key(label("channel")) => {
+            ends::CHANNEL_DELIVERS.with(&[&label("channel")])
+        }
+        CHANNEL_FAILING => ends::CHANNEL_REMOVED.with(&[&label("channel")]),
+        "RecipientRefused" if ledger.alerting.channels.contains_key(label("channel")) => {
+            ends::NO_REFUSALS.with(&[&label("channel")])
+        }
+        "RecipientRefused" => ends::CHANNEL_REMOVED.with(&[&label("channel")]),
+        "BrakeEngaged" => ends::BRAKE_RELEASED.text(),
+        _ if is_wanted && failure.is_some_and(|failure| failure.recovered_at.is_some()) => {
+            recovered(label("workload"), &ends::SERVES, &ends::SERVES_AFTER)
+        }
+        _ => alerts::NOT_WANTED.with(&[&label("workload")]),
+    }
+}

@@ -1,0 +1,114 @@
+//! Which standby should confirm commits, and which should be the next primary.
+
+use super::Database;
+use crate::{
+    ids::NodeId,
+    ledger::{Confirming, ServerState, Standby},
+    recovery::slot_needs::{Need, need},
+};
+
+/// What speaks against a standby, the most important first. The standby with the lowest value is chosen.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Drawbacks {
+    is_not_switched_to: bool,
+    is_to_end: bool,
+    is_impaired: bool,
+    delays_commits: bool,
+    /// During a change of the confirming standby, no standby could be promoted.
+    needs_change: bool,
+    /// A standby in another zone survives the loss of the primary's zone.
+    shares_zone: bool,
+    lag_ms: u64,
+}
+
+impl Database<'_> {
+    /// Whether this standby could confirm commits, or be promoted, now.
+    #[must_use]
+    pub fn is_fit(&self, node: NodeId) -> bool {
+        self.streams(node)
+            && self.ledger.is_back(node)
+            && !self.is_stalled(node)
+            && !self.roles.rebuilds.contains_key(&node)
+    }
+
+    /// The standby that is best for confirming commits.
+    #[must_use]
+    pub fn best_standby(&self) -> Option<NodeId> {
+        self.nodes().filter(|node| self.is_fit(*node)).min_by_key(|node| self.drawbacks(*node))
+    }
+
+    /// The standby that is best for a planned switch.
+    #[must_use]
+    pub fn best_next_primary(&self) -> Option<NodeId> {
+        let fit = self.nodes().filter(|node| self.is_fit(*node) && !self.would_serve_worse(*node));
+        fit.min_by_key(|node| (self.has_backlog(*node), self.drawbacks(*node)))
+    }
+
+    /// Whether a switch to this standby would fail clients that the primary can continue to serve.
+    #[must_use]
+    pub fn would_serve_worse(&self, node: NodeId) -> bool {
+        let shuts_down = |node| self.ledger.nodes.get(&node).is_some_and(|host| host.stops);
+        self.is_impaired(node)
+            && self
+                .primary()
+                .is_some_and(|primary| !self.is_impaired(primary.node) && !shuts_down(primary.node))
+    }
+
+    /// The confirming standby, if the primary's disk stalls and the standby's is known to work.
+    #[must_use]
+    pub fn replacement_of_stalled_primary(&self) -> Option<NodeId> {
+        let (primary, _) = self.leading()?;
+        let Confirming::Standby(node) = self.roles.confirming else { return None };
+        let report = self.server(node)?.report()?;
+        // A server that reports no copy is of release 0.2, which doesn't test its disk.
+        let has_every_commit = report.copy.is_some() && report.copy == self.roles.confirming_copy;
+        let runs = matches!(report.state, ServerState::Follows { .. }) && self.ledger.is_back(node);
+        (self.is_stalled(primary.node) && has_every_commit && runs && !report.is_stalled).then_some(node)
+    }
+
+    fn drawbacks(&self, node: NodeId) -> Drawbacks {
+        let zone = |node: NodeId| self.ledger.nodes.get(&node).map(|node| &node.profile.zone);
+        let standby = self.seen_by_primary(node);
+        Drawbacks {
+            is_not_switched_to: self.roles.switch.is_none_or(|switch| switch.to != node),
+            is_to_end: self.is_to_end(node),
+            is_impaired: self.is_impaired(node),
+            delays_commits: standby.receive_lag_ms.is_some_and(|lag_ms| lag_ms > 0),
+            needs_change: self.roles.confirming.node() != Some(node),
+            shares_zone: self.primary().is_some_and(|primary| zone(primary.node) == zone(node)),
+            lag_ms: standby.lag_ms,
+        }
+    }
+
+    fn seen_by_primary(&self, node: NodeId) -> Standby {
+        self.leading().and_then(|(_, leading)| leading.standbys.get(&node).copied()).unwrap_or_default()
+    }
+
+    pub(super) fn has_backlog(&self, node: NodeId) -> bool {
+        self.seen_by_primary(node).has_backlog
+    }
+
+    pub(super) fn is_stalled(&self, node: NodeId) -> bool {
+        self.server(node).and_then(|server| server.report()).is_some_and(|report| report.is_stalled)
+    }
+
+    fn is_impaired(&self, node: NodeId) -> bool {
+        self.server(node).and_then(|server| server.report()).is_some_and(|report| report.is_impaired)
+    }
+
+    /// Whether a planned change is to stop the server on this node.
+    pub(super) fn is_to_end(&self, node: NodeId) -> bool {
+        self.server(node).is_some_and(|server| {
+            matches!(need(self.ledger, self.workload, server.index), Need::Evict { .. })
+        })
+    }
+
+    /// Whether the standby has lost the primary, and the primary hasn't noticed. Then the primary has crashed or is
+    /// stuck, and this standby must stay the one that may be promoted.
+    pub(super) fn misses_primary(&self, node: NodeId) -> bool {
+        let state = self.server(node).and_then(|server| server.report()).map(|report| &report.state);
+        matches!(state, Some(ServerState::Follows { streams: false, .. }))
+            && self.seen_by_primary(node).streams
+            && self.ledger.is_back(node)
+    }
+}

@@ -1,0 +1,83 @@
+//! Hosts that return with other data than they had.
+
+use super::*;
+use crate::database::copies::Admission;
+
+const OTHER_COPY: Option<CopyId> = Some(CopyId(99));
+
+fn admission(story: &Story, node: &str) -> Admission {
+    let Duty::Follow(source) = story.duty(node) else { panic!("{node} isn't to follow") };
+    source.admission
+}
+
+#[test]
+fn another_copy_on_the_right_host_is_not_promoted() {
+    for (lose, node) in [(Lose::Nothing, "n1"), (Lose::Nothing, "n2"), (Lose::Seconds, "n3")] {
+        let mut story = Story::whole(|spec| spec.lose = lose);
+        let old = Some(story.database().generation());
+        story.loses("n1");
+        story.returns("n1");
+        story.holds(node, old, 100);
+        story.amends(node, |report| report.copy = OTHER_COPY);
+        assert_eq!(story.refuses(node), "DATA_ELSEWHERE");
+        story.holds(node, old, 100);
+        story.decide_within(Duration::MAX);
+        assert_eq!(story.primary().as_deref(), Some(node), "the right disk is back");
+    }
+}
+
+#[test]
+fn an_earlier_state_of_the_right_copy_is_not_promoted() {
+    let mut story = Story::whole(|_| ());
+    let old = Some(story.database().generation());
+    story.primary_amends(|leading| leading.reached = 100);
+    story.loses("n1");
+    story.holds("n2", old, 99);
+    assert_eq!(story.refuses("n2"), "DATA_ELSEWHERE");
+    assert!(story.trouble(Kind::Fails).contains("on n2 is missing, or older than it was"));
+    story.holds("n2", old, 100);
+    story.decide();
+    assert_eq!(story.primary().as_deref(), Some("n2"));
+}
+
+#[test]
+fn a_new_copy_follows_only_after_the_record_of_the_old_one_has_ended() {
+    let mut story = Story::whole(|spec| spec.strict = true);
+    story.loses("n3");
+    assert!(!admission(&story, "n2").admits(OTHER_COPY));
+    story.amends("n2", |report| {
+        report.state = ServerState::Starting;
+        report.copy = OTHER_COPY;
+    });
+    assert_eq!(admission(&story, "n2"), Admission::NotYet);
+    story.decide();
+    assert_eq!(story.database().roles.confirming, Confirming::Nobody);
+    assert!(admission(&story, "n2").admits(OTHER_COPY));
+}
+
+#[test]
+fn a_ledger_of_level_3_stores_nothing_that_release_0_2_would_drop() {
+    let mut ledger = Ledger::new();
+    ledger.level = 3;
+    let leads = |leading| ServerState::Leads { generation: Generation(1), leading };
+    let standby = Standby { receive_lag_ms: Some(0), has_backlog: true, ..Standby::default() };
+    let mut leading = Leading { reached: 5, standbys: [(id("n2"), standby)].into(), ..Leading::default() };
+    leading.archive.timeline = 2;
+    let report = ServerReport {
+        state: leads(leading),
+        copy: OTHER_COPY,
+        may_have_more: true,
+        is_stalled: true,
+        ..ServerReport::default()
+    };
+    let plain = Leading { standbys: [(id("n2"), Standby::default())].into(), ..Leading::default() };
+    assert_eq!(report.as_stored_in(&ledger), ServerReport { state: leads(plain), ..ServerReport::default() });
+}
+
+#[test]
+fn a_late_choice_of_a_standby_that_has_restarted_is_rejected() {
+    let mut story = Story::whole(|_| ());
+    let round = story.database().roles.round;
+    story.crashes("n3");
+    assert_eq!(story.0.refused(change(RoleChange::ConfirmerChosen { round, node: Some(id("n3")) })), "STALE");
+}

@@ -1,0 +1,369 @@
+//! Who may do what: authorities, tokens, roles and revoked certificates. The agent checks requests against them.
+
+use super::state::{Access, AccessChange, AccessRight, Authority, Issued, Token};
+use crate::{
+    ids::NodeId,
+    ledger::{
+        Feature, Ledger, Node, NodeState, Rejection, RejectionReason, Reply, SavedAccess,
+        apply::{Entry, Outcome, reject},
+    },
+    limits::{
+        ACCESS_NAME_BYTES, AUTHORITIES_MAX, CERTIFICATE_BYTES, CERTIFICATE_LASTS_MAX_MS, GRANTS_MAX,
+        NUMBER_MAX, TOKEN_USES_MAX, TOKENS_MAX,
+    },
+    time::{WallTime, span},
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long an expired token is listed.
+const EXPIRED_TOKEN_LISTED_MS: u64 = 24 * 3_600_000;
+
+impl Ledger {
+    pub(in crate::ledger) fn access_changed(&mut self, entry: &Entry<'_>, change: &AccessChange) -> Outcome {
+        match change {
+            AccessChange::AuthorityAdded { id, certificate, cross_signed, overlap_ms } => {
+                self.authority_added(entry, id, certificate, cross_signed.as_ref(), *overlap_ms)
+            }
+            AccessChange::SignerChanged { node, authority, has_key } => {
+                self.signer_changed(*node, authority, *has_key)
+            }
+            AccessChange::TokenCreated { id, name, right, hash, lasts_ms, uses } => {
+                check_name(name)?;
+                check_lifetime(*lasts_ms)?;
+                let token = Token {
+                    name: name.clone(),
+                    right: *right,
+                    hash: hash.clone(),
+                    created_by: entry.actor.to_owned(),
+                    created_at: entry.now,
+                    expires_at: WallTime(entry.now.0 + lasts_ms),
+                    uses: *uses,
+                    used_by: BTreeSet::new(),
+                };
+                self.token_created(entry, id, token)
+            }
+            AccessChange::TokenDeleted { id } => self.token_deleted(entry, id),
+            AccessChange::TokenUsed { id, node, name } => self.token_used(entry, id, *node, name),
+            AccessChange::CertificateIssued { name, role, lasts_ms, renews } => {
+                let ends_at = (!renews).then_some(WallTime(entry.now.0.saturating_add(*lasts_ms)));
+                check_lifetime(*lasts_ms)?;
+                self.certificate_issued(entry, name, Issued { role: *role, at: entry.now, ends_at })
+            }
+            AccessChange::CertificatesRevoked { name } => {
+                check_name(name)?;
+                self.forget_old_revocations(entry.now);
+                self.access.revoked_names.insert(name.clone(), entry.now);
+                self.access.issued.remove(name);
+                self.operator_event(entry, name, format!("the certificates of {name} were revoked"));
+                Ok(Reply::Done)
+            }
+            AccessChange::RightGranted { name, right } => self.right_granted(entry, name, *right),
+            AccessChange::Enforced => {
+                if !self.access.enforced {
+                    self.access.enforced = true;
+                    let summary = "certificates have only the rights that are granted to them from now on";
+                    self.operator_event(entry, "access", summary.to_owned());
+                }
+                Ok(Reply::Done)
+            }
+        }
+    }
+
+    fn certificate_issued(&mut self, entry: &Entry<'_>, name: &str, issued: Issued) -> Outcome {
+        check_name(name)?;
+        let known = &mut self.access.issued;
+        let counts = |issued: &Issued| issued.ends_at.is_none_or(|ends_at| ends_at > entry.now);
+        let others = known.iter().filter(|(other, issued)| *other != name && counts(issued)).count();
+        if others >= GRANTS_MAX {
+            let message =
+                format!("{GRANTS_MAX} people have certificates: revoke some with `holdfast cert revoke`");
+            return Err(reject(RejectionReason::TooManyCertificates, message));
+        }
+        known.retain(|_, issued| counts(issued));
+        known.insert(name.to_owned(), issued);
+        let until = match issued.ends_at {
+            Some(ends_at) => format!("for {}", span(ends_at.since_ms(entry.now))),
+            None => "until it is revoked".to_owned(),
+        };
+        let summary = format!("a certificate for {name} was issued: {}, {until}", issued.role.name());
+        self.operator_event(entry, name, summary);
+        Ok(Reply::Done)
+    }
+
+    fn authority_added(
+        &mut self,
+        entry: &Entry<'_>,
+        id: &str,
+        certificate: &str,
+        cross_signed: Option<&String>,
+        overlap_ms: u64,
+    ) -> Outcome {
+        let bytes = certificate.len() + cross_signed.map_or(0, String::len);
+        if bytes > CERTIFICATE_BYTES {
+            return Err(reject(RejectionReason::TooLarge, "the authority's certificate is too large"));
+        }
+        let access = &mut *self.access;
+        if access.authorities.iter().any(|known| known.id == id) {
+            return Ok(Reply::Done);
+        }
+        access.authorities.retain(|old| old.ends_at.is_none_or(|ends_at| ends_at > entry.now));
+        if access.authorities.len() >= AUTHORITIES_MAX {
+            // A stolen key must be replaceable at any time.
+            access.authorities.remove(0);
+        }
+        let ends_at = WallTime(entry.now.0 + overlap_ms);
+        for old in &mut access.authorities {
+            old.ends_at = Some(old.ends_at.map_or(ends_at, |earlier| earlier.min(ends_at)));
+        }
+        // Tokens name the authority that signed when they were made.
+        for token in access.tokens.values_mut().filter(|_| !access.authorities.is_empty()) {
+            token.expires_at = token.expires_at.min(ends_at);
+        }
+        let is_first = access.authorities.is_empty();
+        access.authorities.push(Authority {
+            id: id.to_owned(),
+            certificate: certificate.to_owned(),
+            cross_signed: cross_signed.cloned(),
+            added_at: entry.now,
+            ends_at: None,
+        });
+        access.signers.clear();
+        let summary = if is_first {
+            "an authority signs the cluster's certificates".to_owned()
+        } else {
+            format!("a new authority signs certificates; the old one counts for {} more", span(overlap_ms))
+        };
+        self.operator_event(entry, "access", summary);
+        Ok(Reply::Done)
+    }
+
+    fn signer_changed(&mut self, node: NodeId, authority: &str, has_key: bool) -> Outcome {
+        if self.access.authorities.last().is_none_or(|newest| newest.id != authority) {
+            return Err(reject(RejectionReason::Stale, "another authority signs now"));
+        }
+        self.listed(node)?;
+        if has_key {
+            self.access.signers.insert(node);
+        } else {
+            self.access.signers.remove(&node);
+        }
+        Ok(Reply::Done)
+    }
+
+    fn token_created(&mut self, entry: &Entry<'_>, id: &str, token: Token) -> Outcome {
+        if token.right == AccessRight::Join && !(1..=TOKEN_USES_MAX).contains(&token.uses) {
+            return Err(reject(RejectionReason::Invalid, format!("uses: give 1 to {TOKEN_USES_MAX}")));
+        }
+        let counts_only_usable = self.has(Feature::UsableTokenLimit);
+        let tokens = &mut self.access.tokens;
+        // Expired ones stay listed for a day, so that their use is refused with the reason.
+        let is_listed = |old: &Token| entry.now.since_ms(old.expires_at) < EXPIRED_TOKEN_LISTED_MS;
+        let counts = |old: &Token| if counts_only_usable { old.is_usable(entry.now) } else { is_listed(old) };
+        if tokens.values().filter(|old| counts(old)).count() >= TOKENS_MAX {
+            let message = format!("{TOKENS_MAX} tokens exist: delete some with `holdfast token delete ID`");
+            return Err(reject(RejectionReason::TooManyTokens, message));
+        }
+        if tokens.contains_key(id) {
+            return Err(reject(RejectionReason::Exists, "this token exists already"));
+        }
+        tokens.retain(|_, old| is_listed(old));
+        forget_ended_tokens(tokens, entry.now);
+        let right = match token.right {
+            AccessRight::Join => format!("lets {} nodes join", token.uses),
+            AccessRight::Role(role) => format!("has the role {}", role.name()),
+        };
+        let lasts = span(token.expires_at.since_ms(entry.now));
+        let summary = format!("token {id} ({}) was created: it {right}, for {lasts}", token.name);
+        tokens.insert(id.to_owned(), token);
+        self.operator_event(entry, "access", summary);
+        Ok(Reply::Done)
+    }
+
+    fn token_deleted(&mut self, entry: &Entry<'_>, id: &str) -> Outcome {
+        let Some(token) = self.access.tokens.remove(id) else {
+            return Err(reject(
+                RejectionReason::NotFound,
+                format!("there is no token {id}: see `holdfast token list`"),
+            ));
+        };
+        self.operator_event(entry, "access", format!("token {id} ({}) was deleted", token.name));
+        Ok(Reply::Done)
+    }
+
+    fn token_used(&mut self, entry: &Entry<'_>, id: &str, node: NodeId, name: &str) -> Outcome {
+        self.check_join_token(id, node, entry.now)?;
+        let is_taken = |other: NodeId, listed: &Node| other != node && listed.state != NodeState::Left;
+        if let Some((other, _)) = self.node_by_name(name).filter(|(other, listed)| is_taken(*other, listed)) {
+            let message = format!(
+                "another host of the cluster is named {name} (node {other}): give this one another name, or, if the \
+                 other is gone for good, run `holdfast node remove {name}`"
+            );
+            return Err(reject(RejectionReason::NameTaken, message));
+        }
+        if let Some(token) = self.access.tokens.get_mut(id) {
+            token.used_by.insert(node);
+        }
+        if let Some(until) = self.access.revoked_nodes.get_mut(&node) {
+            // It was removed, and is let in again. Only its earlier certificates stay refused.
+            *until = entry.now;
+        }
+        self.operator_event(entry, name, format!("{name} got a certificate with token {id}"));
+        Ok(Reply::Done)
+    }
+
+    /// Checks that the node may join with this token.
+    ///
+    /// # Errors
+    /// The token doesn't exist, isn't for nodes, has expired, or is used up.
+    pub fn check_join_token(&self, id: &str, node: NodeId, now: WallTime) -> Result<(), Rejection> {
+        let advice = "create a new one with `holdfast token create --role node`";
+        let Some(token) = self.access.tokens.get(id) else {
+            let message =
+                format!("this cluster has no token {id}: it was deleted or has long expired; {advice}");
+            return Err(reject(RejectionReason::UnknownToken, message));
+        };
+        if token.right != AccessRight::Join {
+            let message = format!("token {id} ({}) isn't for nodes; {advice}", token.name);
+            return Err(reject(RejectionReason::WrongToken, message));
+        }
+        if token.expires_at <= now {
+            let ago = span(now.since_ms(token.expires_at).max(1_000));
+            return Err(reject(
+                RejectionReason::TokenExpired,
+                format!("token {id} expired {ago} ago; {advice}"),
+            ));
+        }
+        let used = token.used_by.len();
+        if !token.used_by.contains(&node) && used >= usize::try_from(token.uses).unwrap_or(usize::MAX) {
+            let message = format!("token {id} was used by {used} nodes, as many as it is for; {advice}");
+            return Err(reject(RejectionReason::TokenUsedUp, message));
+        }
+        Ok(())
+    }
+
+    fn right_granted(&mut self, entry: &Entry<'_>, name: &str, right: Option<AccessRight>) -> Outcome {
+        check_name(name)?;
+        let grants = &mut self.access.grants;
+        if right.is_some() && grants.len() >= GRANTS_MAX && !grants.contains_key(name) {
+            return Err(reject(
+                RejectionReason::TooManyGrants,
+                format!("{GRANTS_MAX} names have a role: take some away"),
+            ));
+        }
+        let summary = match right {
+            Some(right) => {
+                grants.insert(name.to_owned(), right);
+                format!("{name} has the role {}", right.name())
+            }
+            None if grants.remove(name).is_none() => {
+                return Err(reject(
+                    RejectionReason::NotFound,
+                    format!("{name} has no role: see `holdfast access show`"),
+                ));
+            }
+            None => format!("{name} has no role any more"),
+        };
+        self.operator_event(entry, name, summary);
+        Ok(Reply::Done)
+    }
+
+    /// A removed node must not come back without a new token.
+    pub(in crate::ledger) fn revoke_node_certificates(&mut self, entry: &Entry<'_>, node: NodeId) {
+        let has_key = self.access.signers.remove(&node);
+        if !self.access.authorities.is_empty() {
+            self.forget_old_revocations(entry.now);
+            // With the authority's key, it could make itself later ones.
+            let until = if has_key { WallTime(NUMBER_MAX) } else { entry.now };
+            self.access.revoked_nodes.insert(node, until);
+        }
+    }
+
+    /// Certificates from before these revocations have expired.
+    fn forget_old_revocations(&mut self, now: WallTime) {
+        let counts = |at: WallTime| now.since_ms(at) < CERTIFICATE_LASTS_MAX_MS;
+        self.access.revoked_nodes.retain(|_, at| counts(*at));
+        self.access.revoked_names.retain(|_, at| counts(*at));
+    }
+}
+
+impl Access {
+    /// What this cluster refused to certificates. `None` if nothing.
+    pub(in crate::ledger) fn into_saved(self) -> Option<SavedAccess> {
+        let saved = SavedAccess {
+            enforced: self.enforced,
+            had_authority: !self.authorities.is_empty(),
+            grants: self.grants,
+            revoked_names: self.revoked_names,
+        };
+        (saved != SavedAccess::default()).then_some(saved)
+    }
+
+    /// Refuses from now on what the saved cluster refused, too. No certificate may do more than before, or than it might
+    /// do there.
+    pub fn restore(&mut self, saved: &SavedAccess) {
+        match (self.enforced, saved.enforced) {
+            (true, true) => {
+                let least = |name: &String, right: AccessRight| match (right, *saved.grants.get(name)?) {
+                    (AccessRight::Role(own), AccessRight::Role(theirs)) => {
+                        Some(AccessRight::Role(own.min(theirs)))
+                    }
+                    (own, theirs) => (own == theirs).then_some(own),
+                };
+                let own = core::mem::take(&mut self.grants);
+                let both = own.into_iter().filter_map(|(name, right)| Some((least(&name, right)?, name)));
+                self.grants = both.map(|(right, name)| (name, right)).collect();
+            }
+            (false, true) => self.grants.clone_from(&saved.grants),
+            (false, false) if saved.had_authority => {}
+            (false, false) => saved.grants.iter().for_each(|(name, right)| {
+                self.grants.entry(name.clone()).or_insert(*right);
+            }),
+            (true, false) => {}
+        }
+        self.enforced |= saved.enforced || (saved.had_authority && self.authorities.is_empty());
+        for (name, until) in &saved.revoked_names {
+            let known = self.revoked_names.entry(name.clone()).or_default();
+            *known = (*known).max(*until);
+        }
+    }
+}
+
+/// Keeps the newest `TOKENS_MAX` of the tokens that can't be used any more.
+fn forget_ended_tokens(tokens: &mut BTreeMap<String, Token>, now: WallTime) {
+    let ended = tokens.iter().filter(|(_, token)| !token.is_usable(now));
+    let mut ended: Vec<(WallTime, String)> =
+        ended.map(|(id, token)| (token.created_at, id.clone())).collect();
+    ended.sort_unstable();
+    for (_, id) in ended.iter().rev().skip(TOKENS_MAX) {
+        tokens.remove(id);
+    }
+}
+
+/// Checks the names and the number of rights of a saved cluster.
+pub(in crate::ledger) fn check_saved(access: &SavedAccess) -> Result<(), Rejection> {
+    if access.grants.len() > GRANTS_MAX {
+        return Err(reject(
+            RejectionReason::TooManyGrants,
+            format!("more than {GRANTS_MAX} names have a role"),
+        ));
+    }
+    access.grants.keys().chain(access.revoked_names.keys()).try_for_each(|name| check_name(name))
+}
+
+fn check_name(name: &str) -> Result<(), Rejection> {
+    if name.is_empty() || name.len() > ACCESS_NAME_BYTES || name.chars().any(char::is_control) {
+        let message = format!("a name has 1 to {ACCESS_NAME_BYTES} bytes, without control characters");
+        return Err(reject(RejectionReason::Invalid, message));
+    }
+    Ok(())
+}
+
+fn check_lifetime(lasts_ms: u64) -> Result<(), Rejection> {
+    if lasts_ms == 0 || lasts_ms > CERTIFICATE_LASTS_MAX_MS {
+        return Err(reject(
+            RejectionReason::Invalid,
+            format!("give a time of at most {}", span(CERTIFICATE_LASTS_MAX_MS)),
+        ));
+    }
+    Ok(())
+}

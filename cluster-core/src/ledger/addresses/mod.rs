@@ -1,0 +1,8 @@
+//! How clients reach a workload: its addresses, its ports, and the instances that serve.
+
+pub(super) mod apply;
+mod ports;
+pub(super) mod serving;
+pub(super) mod state;
+#[cfg(test)]
+mod tests;

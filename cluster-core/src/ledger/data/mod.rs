@@ -1,0 +1,10 @@
+//! The data of workloads: snapshots, and where the newest data of each instance is.
+
+mod apply;
+#[cfg(test)]
+mod links_tests;
+mod orders;
+pub(super) mod place;
+mod retired;
+mod snapshots;
+pub(super) mod state;

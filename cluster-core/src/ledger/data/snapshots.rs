@@ -1,0 +1,178 @@
+//! The snapshots of a workload's data: what the nodes report about them, and an operator's orders to write or restore
+//! one. The node that runs an instance writes its snapshots.
+
+use super::state::{BackupStatus, DataLink, Restoring, Snapshot};
+use crate::{
+    database::Database,
+    ledger::{
+        Feature, Ledger, Node, Rejection, RejectionReason, Reply, Slot,
+        apply::{Entry, Outcome, reject},
+        instances::apply::ReportedInstance,
+    },
+    limits::{DATA_LINKS_MAX, SENTENCE_BYTES, clip},
+    time::WallTime,
+};
+
+impl Ledger {
+    /// Orders a snapshot now.
+    pub(in crate::ledger) fn backup_ordered(&mut self, entry: &Entry<'_>, name: &str, index: u32) -> Outcome {
+        let ended = self.slot(name, index).filter(|slot| slot.placement.is_none());
+        let unsaved = ended.and_then(|slot| slot.data.as_ref()).filter(|newest| !newest.saved);
+        if let Some(away) = unsaved.filter(|newest| !self.nodes.get(&newest.node).is_some_and(Node::is_there))
+        {
+            let message = format!("the newest data of {name} is on {}, which is away", away.node_name);
+            return Err(reject(RejectionReason::NotWanted, message));
+        }
+        let is_unsaved = unsaved.is_some();
+        if let Some(database) = Database::named(self, name) {
+            check_database(&database)?;
+        } else {
+            let slot = self.slot_with_data(name, index)?;
+            if !is_unsaved && slot.placement.as_ref().is_none_or(|placement| placement.evicted.is_some()) {
+                let message = format!(
+                    "instance {index} of {name} doesn't run: its last snapshot was written when it was stopped"
+                );
+                return Err(reject(RejectionReason::NotWanted, message));
+            }
+        }
+        self.snapshots_mut(name, index)?.ordered_at = Some(entry.now);
+        // The leader orders one before each move.
+        if !entry.actor.starts_with("node:") {
+            self.operator_event(entry, name, format!("a snapshot of {name} is ordered"));
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Puts a snapshot in the place of the instance's data. A running instance is stopped for it.
+    pub(in crate::ledger) fn restore_ordered(
+        &mut self,
+        entry: &Entry<'_>,
+        name: &str,
+        index: u32,
+        snapshot: Option<&str>,
+    ) -> Outcome {
+        if Database::named(self, name).is_some() {
+            return self.database_restore_ordered(entry, name, snapshot);
+        }
+        let slot = self.slot_with_data(name, index)?;
+        // Stopping the instance writes another snapshot, which isn't meant.
+        let newest = slot.backup.as_ref().and_then(|backup| backup.newest.as_ref());
+        let Some(id) = snapshot.or(newest.map(|newest| newest.id.as_str())).map(str::to_owned) else {
+            let message = format!("instance {index} of {name} has no snapshot yet");
+            return Err(reject(RejectionReason::NotFound, message));
+        };
+        let id = clip(&id, SENTENCE_BYTES);
+        slot.restoring = Some(Restoring::Snapshot(id.clone()));
+        slot.moving = None;
+        slot.ordered_at = entry.now;
+        slot.placement.iter_mut().for_each(|placement| placement.evict("its data is restored"));
+        self.retry_unrecoverable(name);
+        self.operator_event(entry, name, format!("the data of {name} is restored from the snapshot {id}"));
+        Ok(Reply::Done)
+    }
+
+    /// What is known of the snapshots of an instance. The servers of a database share theirs.
+    pub(in crate::ledger) fn snapshots_mut(
+        &mut self,
+        name: &str,
+        index: u32,
+    ) -> Result<&mut BackupStatus, Rejection> {
+        let workload = self.workload_mut(name)?;
+        let has_backup = workload.spec.backup().is_some();
+        let none = |what: &str| {
+            reject(
+                RejectionReason::Invalid,
+                format!("{name} has no snapshots: its file has no section {what}"),
+            )
+        };
+        match &mut workload.roles {
+            Some(roles) if has_backup => Ok(&mut roles.backup),
+            Some(_) => Err(none("postgresql.backup")),
+            None => {
+                Ok(workload.slots.get_mut(&index).ok_or_else(|| none("data"))?.backup.get_or_insert_default())
+            }
+        }
+    }
+
+    /// As `snapshots_mut`, for reports. They also count after the deletion of the workload.
+    pub(super) fn reported_snapshots_mut(
+        &mut self,
+        reported: ReportedInstance<'_>,
+    ) -> Option<&mut BackupStatus> {
+        let workload = self.workloads.get_mut(reported.workload)?;
+        match &mut workload.roles {
+            Some(roles) => Some(&mut roles.backup),
+            None => Some(workload.slots.get_mut(&reported.index)?.backup.get_or_insert_default()),
+        }
+    }
+
+    pub(super) fn slot_with_data(&mut self, name: &str, index: u32) -> Result<&mut Slot, Rejection> {
+        let workload = self.workload_mut(name)?;
+        if workload.spec.data.is_none() {
+            return Err(reject(
+                RejectionReason::Invalid,
+                format!("{name} has no data: its file has no section data"),
+            ));
+        }
+        let desired = workload.desired();
+        let missing = || format!("{name} has {desired} instances, none with index {index}");
+        workload.slots.get_mut(&index).ok_or_else(|| reject(RejectionReason::NotFound, missing()))
+    }
+
+    pub(in crate::ledger) fn apply_backed_up(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        newest: &Snapshot,
+        order: Option<WallTime>,
+    ) {
+        let store =
+            if self.has(Feature::BackupAttempts) { self.store_of(reported.workload) } else { String::new() };
+        let Some(backup) = self.backup_mut(entry, reported, order) else { return };
+        (backup.newest, backup.error, backup.store) = (Some(newest.clone()), None, store);
+    }
+
+    pub(in crate::ledger) fn apply_backup_failed(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        reason: &str,
+        order: Option<WallTime>,
+    ) {
+        let Some(backup) = self.backup_mut(entry, reported, order) else { return };
+        backup.error = Some(clip(reason, SENTENCE_BYTES));
+    }
+
+    pub(in crate::ledger) fn apply_data_links(&mut self, reported: ReportedInstance<'_>, links: &[DataLink]) {
+        let Some(backup) = self.reported_snapshots_mut(reported) else { return };
+        let links = links.iter().take(DATA_LINKS_MAX);
+        backup.links = links.map(|link| DataLink::new(&link.path, &link.target)).collect();
+    }
+
+    /// `order` is carried out.
+    fn backup_mut(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        order: Option<WallTime>,
+    ) -> Option<&mut BackupStatus> {
+        let tried_at = self.has(Feature::BackupAttempts).then_some(entry.now);
+        let backup = self.reported_snapshots_mut(reported)?;
+        backup.tried_at = tried_at;
+        if backup.ordered_at == order {
+            backup.ordered_at = None;
+        }
+        Some(backup)
+    }
+}
+
+/// Checks that a server could write a snapshot now.
+fn check_database(database: &Database<'_>) -> Result<(), Rejection> {
+    let name = database.name();
+    if database.workload.stopped {
+        return Err(crate::ledger::databases::roles::is_stopped(name));
+    }
+    let no_primary =
+        || reject(RejectionReason::NotWanted, format!("{name} has no primary that accepts writes"));
+    database.backup_server().map(drop).ok_or_else(no_primary)
+}

@@ -1,0 +1,6 @@
+//! Databases with standbys: the roles of their servers, and what the servers report.
+
+pub(super) mod roles;
+mod servers;
+pub(super) mod state;
+pub(super) mod validate_spec;

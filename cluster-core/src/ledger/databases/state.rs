@@ -1,0 +1,443 @@
+//! Databases with standbys in the replicated state: what a file asks for, who has which role, and what the servers
+//! report. From feature level 3 on. The rules are in `crate::database`.
+
+use crate::{
+    ids::{CopyId, Generation, InstanceId, LeaseEpoch, NodeId},
+    ledger::{BackupSpec, BackupStatus, Feature, Ledger, Secret, is_default},
+    limits::{SENTENCE_BYTES, clip},
+    time::WallTime,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The name of a database's port in `WorkloadSpec::ports`.
+pub const DATABASE_PORT: &str = "postgresql";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseSpec {
+    /// The major version.
+    pub version: u32,
+    pub lose: Lose,
+    /// Commits wait while no standby confirms them.
+    pub strict: bool,
+    /// The data directory on each host.
+    pub path: String,
+    /// The node whose existing database is taken over.
+    pub from: Option<String>,
+    /// The password of each user.
+    pub users: BTreeMap<String, Secret>,
+    /// The owner of each database.
+    pub databases: BTreeMap<String, String>,
+    /// Networks from which users may log in, beside the subnets of the hosts.
+    pub allow: Vec<String>,
+    /// Settings of the server, by their own names.
+    pub settings: BTreeMap<String, String>,
+    /// The container image with the programs. `None`: they are installed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub image: Option<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backup: Option<BackupSpec>,
+}
+
+impl DatabaseSpec {
+    /// The keys in `NodeProfile::lacks` of a node that can't run it.
+    #[must_use]
+    pub fn needs(&self) -> Vec<String> {
+        let programs = match self.image {
+            Some(_) => ["postgresql:image".to_owned(), "docker".to_owned()],
+            None => [format!("postgresql:{}", self.version), "postgresql".to_owned()],
+        };
+        programs.into_iter().chain(self.backup.iter().map(|_| "backup".to_owned())).collect()
+    }
+}
+
+/// What the loss of the primary's host may cost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Lose {
+    #[default]
+    Nothing,
+    /// Commits wait for no standby.
+    Seconds,
+}
+
+/// The roles of a database's servers. A server's data stays with its node, so servers are named by their nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Roles {
+    /// Identifies the data of this database. `None` until a primary has served.
+    pub system: Option<u64>,
+    /// The password with which standbys log in. The first primary makes it.
+    pub secret: String,
+    /// The newest primary, also after its end.
+    pub primary: Option<Primary>,
+    pub confirming: Confirming,
+    /// Increases with each change of `confirming` that the primary must carry out.
+    pub round: u64,
+    /// The generations from which the present one descends, the oldest first.
+    pub forks: Vec<Fork>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub switch: Option<Switch>,
+    /// An operator accepts a loss for the next promotion.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub consent: Option<Consent>,
+    /// The servers that are to make a new copy, with the id of each order.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rebuilds: BTreeMap<NodeId, u64>,
+    /// Voters that were lost may have changed the roles. Only an operator can choose the next primary.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_in_doubt: bool,
+    /// It was deleted and applied again, and has a slot on the node of its last primary.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub former_primary: Option<NodeId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backup: BackupStatus,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restore: Option<DatabaseRestore>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub outages: DatabaseOutages,
+    /// The copy of the standby in `confirming`. From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub confirming_copy: Option<CopyId>,
+    /// The copy with which each node last followed a primary. From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub following_copies: BTreeMap<NodeId, CopyId>,
+    /// From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub archive: ArchiveState,
+}
+
+/// What the next primary must know to continue the administrator's archive of the WAL.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveState {
+    /// The highest timeline that a primary has used. An archive can't take a number twice.
+    pub timeline: u32,
+    /// All WAL before this position is archived. `None`: there is no archive, or nothing is known of it.
+    pub complete_before: Option<u64>,
+}
+
+impl Roles {
+    /// What stays true in another cluster. With `system`, the database never begins empty.
+    #[must_use]
+    pub fn without_nodes(self) -> Self {
+        let backup =
+            BackupStatus { newest: self.backup.newest, store: self.backup.store, ..BackupStatus::default() };
+        let archive = ArchiveState { timeline: self.archive.timeline, complete_before: None };
+        Self { system: self.system, secret: self.secret, backup, archive, ..Self::default() }
+    }
+
+    /// The restore whose snapshot is downloaded. Only its server may become the primary.
+    #[must_use]
+    pub fn ready_restore(&self) -> Option<&DatabaseRestore> {
+        self.restore.as_ref().filter(|restore| restore.download == Some(Ok(())))
+    }
+}
+
+/// An operator's order to go on with a snapshot. The database serves until one server has downloaded that.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseRestore {
+    pub order: u64,
+    pub node: NodeId,
+    /// `None`: the newest one.
+    pub snapshot: Option<String>,
+    /// How the download has ended.
+    pub download: Option<Result<(), String>>,
+}
+
+/// The times without a primary, other than planned ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseOutages {
+    /// Beginnings and ends, the oldest first. The last one may have no end yet.
+    pub spans: Vec<(WallTime, Option<WallTime>)>,
+    /// The number of earlier ones, and their length together.
+    pub folded: (u64, u64),
+}
+
+impl DatabaseOutages {
+    const KEPT: usize = 64;
+
+    pub(in crate::ledger) fn begin(&mut self, at: WallTime) {
+        if self.spans.last().is_none_or(|(_, to)| to.is_some()) {
+            self.spans.push((at, None));
+        }
+        if self.spans.len() > Self::KEPT {
+            let (from, to) = self.spans.remove(0);
+            self.folded =
+                (self.folded.0 + 1, self.folded.1.saturating_add(to.unwrap_or(from).since_ms(from)));
+        }
+    }
+
+    pub(in crate::ledger) fn end(&mut self, at: WallTime) {
+        self.spans.last_mut().into_iter().for_each(|(_, to)| *to = to.or(Some(at)));
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Primary {
+    pub node: NodeId,
+    /// The role ends with this run of the server.
+    pub instance: InstanceId,
+    pub generation: Generation,
+    /// The role ends with this lease.
+    pub epoch: LeaseEpoch,
+    pub since: WallTime,
+    /// Its last report. `None` until it accepts writes.
+    pub leading: Option<Leading>,
+    /// It is to stop, for a planned switch.
+    pub steps_down: bool,
+    /// Its node has confirmed that it accepts no writes any more.
+    pub has_ended: bool,
+    /// Where its last record begins, if it has stopped in order.
+    pub stopped_at: Option<u64>,
+    /// The copy that it runs. From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub copy: Option<CopyId>,
+}
+
+/// Which standby has every confirmed commit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Confirming {
+    /// None. Only the primary's host may continue.
+    #[default]
+    Nobody,
+    /// As `Nobody`, until commits wait for this standby and it has caught up.
+    Next(NodeId),
+    Standby(NodeId),
+}
+
+impl Confirming {
+    /// The standby that commits are to wait for.
+    #[must_use]
+    pub const fn node(self) -> Option<NodeId> {
+        match self {
+            Self::Nobody => None,
+            Self::Next(node) | Self::Standby(node) => Some(node),
+        }
+    }
+}
+
+/// The next generation went on from this position of `generation`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fork {
+    pub generation: Generation,
+    pub position: u64,
+    pub loss: Loss,
+}
+
+/// What may be missing after a promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Loss {
+    Nothing,
+    /// The last commits, as the file allows.
+    Seconds,
+    /// Any number of commits. An operator has accepted that.
+    Accepted,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Switch {
+    pub to: NodeId,
+    pub since: WallTime,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Consent {
+    pub to: NodeId,
+}
+
+/// What a server says of itself. It is reported when it changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerReport {
+    pub state: ServerState,
+    /// `None`: its directory is empty.
+    pub data: Option<DataMark>,
+    /// A setting waits for a restart.
+    pub needs_restart: bool,
+    /// The last order for a new copy that it has carried out.
+    pub rebuilt: u64,
+    /// Why it can't do what it should. Empty if it can.
+    pub trouble: String,
+    /// The newest version of the workload that it has carried out, except for a restart.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub version: u64,
+    /// A checksum of the users' passwords on its host. It is too short to find them by.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub passwords: Option<u16>,
+    /// The newest directory with replaced data that may have commits. Empty if there is none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kept: String,
+    /// The order of a restore whose download has ended on its host, and how.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub download: Option<(u64, Result<(), String>)>,
+    /// Identifies its data. This field and the following ones are stored from level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub copy: Option<CopyId>,
+    /// The position of `ServerState::Holds` is only a lower bound, because the server can't be asked.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub may_have_more: bool,
+    /// Writes to its disk don't complete.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_stalled: bool,
+    /// As the primary it would fail its clients. `trouble` says why.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_impaired: bool,
+}
+
+impl ServerReport {
+    /// As this ledger stores it with its placement.
+    #[must_use]
+    pub fn as_stored_in(&self, ledger: &Ledger) -> Self {
+        let mut stored = Self {
+            trouble: clip(&self.trouble, SENTENCE_BYTES),
+            kept: clip(&self.kept, SENTENCE_BYTES),
+            ..self.clone()
+        };
+        if let Some((_, Err(why))) = &mut stored.download {
+            *why = clip(why, SENTENCE_BYTES);
+        }
+        if let ServerState::Leads { leading, .. } = &mut stored.state {
+            leading.secret.clear();
+        }
+        if !ledger.has(Feature::DatabaseCopies) {
+            stored.remove_fields_of_level_4();
+        }
+        stored
+    }
+
+    fn remove_fields_of_level_4(&mut self) {
+        self.copy = None;
+        self.may_have_more = false;
+        self.is_stalled = false;
+        self.is_impaired = false;
+        if let ServerState::Leads { leading, .. } = &mut self.state {
+            leading.reached = 0;
+            leading.archive = ArchiveState::default();
+            for standby in leading.standbys.values_mut() {
+                standby.receive_lag_ms = None;
+                standby.has_backlog = false;
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataMark {
+    pub system: u64,
+    /// The newest generation of which it may have records. Zero: Holdfast hasn't run this data.
+    pub generation: Generation,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServerState {
+    #[default]
+    Starting,
+    /// It runs as a standby, and knows of no primary that it could follow.
+    Waits,
+    /// It receives nothing more from the primary of generation `after`, and its records end at `position`.
+    Holds {
+        after: Generation,
+        position: u64,
+    },
+    Copies {
+        percent: u32,
+    },
+    /// It takes back records that the primary doesn't have.
+    Rewinds,
+    Follows {
+        generation: Generation,
+        streams: bool,
+    },
+    Leads {
+        generation: Generation,
+        leading: Leading,
+    },
+    /// It was the primary of this generation, and has stopped.
+    SteppedDown {
+        generation: Generation,
+        stopped_at: Option<u64>,
+    },
+}
+
+/// What a primary says of its role.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leading {
+    /// The newest round that is in force, and whose standby has every commit.
+    pub round: u64,
+    /// Other servers can be rewound from it.
+    pub is_source: bool,
+    /// It has written a checkpoint for the switch that is ordered, and can stop quickly.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_prepared: bool,
+    pub standbys: BTreeMap<NodeId, Standby>,
+    /// Set only while the ledger has none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub secret: String,
+    /// A recent position that the primary has stored, and the confirming standby, too. From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reached: u64,
+    /// From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub archive: ArchiveState,
+}
+
+/// A standby, as its primary sees it. The numbers are rounded, and zero while they are small.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standby {
+    /// It has caught up, and stores what it is sent.
+    pub streams: bool,
+    /// How long ago the oldest commit was that its readers don't see yet.
+    pub lag_ms: u64,
+    /// The records that the primary keeps for it.
+    pub kept_bytes: u64,
+    /// How long it takes to store a commit, whether or not it has replayed it. From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub receive_lag_ms: Option<u64>,
+    /// It has so much to replay that clients would wait for its promotion. From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_backlog: bool,
+}
+
+/// A change of a database's roles.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RoleChange {
+    /// The server on `node` becomes the primary after that of generation `after`.
+    Promoted {
+        after: Generation,
+        node: NodeId,
+        instance: InstanceId,
+    },
+    /// Commits are to wait for this standby, or for none. `round` is the present one.
+    ConfirmerChosen {
+        round: u64,
+        node: Option<NodeId>,
+    },
+    /// `None`: to the standby that is best for it.
+    SwitchOrdered {
+        to: Option<NodeId>,
+    },
+    SwitchBegun {
+        generation: Generation,
+    },
+    SwitchGivenUp,
+    /// The slot may be placed on another node.
+    SlotReleased {
+        index: u32,
+    },
+    RebuildOrdered {
+        node: NodeId,
+    },
+    /// `None`: the server that has most is promoted.
+    LossAccepted {
+        to: Option<NodeId>,
+    },
+    /// The primary can't flush its WAL, so the confirming standby replaces it. From level 4 on.
+    PrimaryStalled {
+        generation: Generation,
+    },
+}
+
+impl RoleChange {
+    /// Whether only the leader decides it.
+    #[must_use]
+    pub const fn is_of_leader(&self) -> bool {
+        !matches!(self, Self::SwitchOrdered { .. } | Self::RebuildOrdered { .. } | Self::LossAccepted { .. })
+    }
+}

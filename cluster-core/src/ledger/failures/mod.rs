@@ -1,0 +1,6 @@
+//! Failure records and events.
+
+mod apply;
+pub(super) mod state;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,134 @@
+//! The rules that each feature level has added, by name. level.rs decides when a level comes into force.
+//!
+//! A new feature belongs to the highest level, unless that has been released. A feature never changes its level.
+
+macro_rules! features {
+    ($(level $level:literal { $($(#[$doc:meta])+ $name:ident,)+ })+) => {
+        /// A rule that applies only from a certain feature level on.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Feature {
+            $($($(#[$doc])+ $name,)+)+
+        }
+
+        impl Feature {
+            /// Whether this feature level includes the feature.
+            #[must_use]
+            pub const fn is_in(self, level: u16) -> bool {
+                match self {
+                    $($(Self::$name)|+ => level >= $level,)+
+                }
+            }
+        }
+    };
+}
+
+features! {
+    level 2 {
+        /// An alert that fires again continues the earlier one, or gets an incident key of its own.
+        AlertRecurrence,
+        /// The ledger assigns ports of the host to placements.
+        AssignedPorts,
+        /// Commands name their caller, for the audit trail.
+        Callers,
+        /// A channel is stored with what the ledger must know of its type.
+        ChannelTraits,
+        /// A failure is recovered only once its instance keeps running, and is closed when its subject is removed.
+        ClosedFailures,
+        /// Agents agree on the time, and the ledger's clock is set back if it was ahead.
+        ClusterTime,
+        /// Failure records have a cause, with its evidence and the exact times.
+        Diagnoses,
+        /// Stopping or deleting a workload evicts its instances.
+        EvictionAtStop,
+        /// Hosts of dead nodes are switched off, and revocations may wait for that.
+        Fencing,
+        /// A slot remembers the node on which its instance last ran.
+        HomeNode,
+        /// A node's profile has its resources, units and missing programs.
+        HostAbilities,
+        /// A slot remembers when its start was ordered, so that it is shown as starting and not as down.
+        OrderTimes,
+        /// A message may have reached only some of its recipients.
+        PartialDelivery,
+        /// The system that posted an alert can shorten or resolve it.
+        PostedAlertEnds,
+        /// Events have durations in fitting units, and clearer summaries.
+        ReadableEvents,
+        /// An instance avoids the nodes that gave it up, and is retried when a node becomes available.
+        RetryOnOtherNodes,
+        /// A new node may take the name of one that has left.
+        ReusedNodeNames,
+        /// At the limit of silences, an expired one makes room for a new one.
+        RoomForSilences,
+        /// The specifications of all workloads have a total size limit.
+        SpecSizeLimit,
+        /// Events keep their numbers when older ones are forgotten. Exports rely on this.
+        StableEventNumbers,
+        /// Queued notifications are withdrawn when their alert has changed.
+        SupersededMessages,
+        /// The voters of a running cluster can be changed.
+        VoterChanges,
+        /// Workloads keep earlier versions, for rolling updates and rollbacks.
+        WorkloadVersions,
+    }
+    level 3 {
+        /// The ledger records when a node's agent was restarted.
+        AgentRestarts,
+        /// A host announces that it shuts down.
+        AnnouncedShutdown,
+        /// The status of a backup has its repository and its last attempt, and survives a restart of the workload.
+        BackupAttempts,
+        /// Moving an instance to the node that it runs on cancels a pending move.
+        CancelledMoves,
+        /// The ledger records that a leader was elected while a node was lost.
+        ElectionDuringLoss,
+        /// A silence that was ended stays so when the clock is set back.
+        EndedSilences,
+        /// A revocation or a disaster recovery covers every instance that must not run twice.
+        ExclusiveInstances,
+        /// The audit trail has every change, with its token, and thins out floods.
+        FullAuditTrail,
+        /// A restored ledger keeps enforced roles, revoked names and the former cluster ids.
+        FullLedgerRestore,
+        /// The ledger counts the attempts of jobs and their overdue runs, and knows planned exits.
+        JobAttempts,
+        /// Instances take on a change without a restart, and replicas may have gaps in their indexes.
+        KeptInstances,
+        /// A node that is released from quarantine keeps its recent losses.
+        KeptLosses,
+        /// The ledger knows of processes that were killed for lack of memory, or because they didn't stop in time.
+        KillReports,
+        /// Nodes have a second, long lease, and instances may keep running while their node is unreachable.
+        LongLease,
+        /// A token that was given in the place of a name is masked in events.
+        MaskedTokens,
+        /// An instance starts where its newest data is.
+        NewestData,
+        /// A node has a second address, and an overtaken entry can't undo a change of its address.
+        NodeAddresses,
+        /// Requests are remembered with a fingerprint, and forgotten by their order in the log.
+        OrderedRequests,
+        /// An instance is paused instead of killed when its short lease expires.
+        Pausing,
+        /// Units and containers report when they are ready.
+        Readiness,
+        /// A node chooses another port if a program has taken the assigned one.
+        ReassignedPorts,
+        /// Texts of alerts and diagnoses are stored with their ids.
+        TextIds,
+        /// Only tokens that can still be used count towards their limit.
+        UsableTokenLimit,
+        /// Both hosts of a cluster of two vote.
+        VotingPair,
+    }
+    level 4 {
+        /// The ledger records the copies of a database, its stalled servers and its archived WAL.
+        DatabaseCopies,
+        /// The ledger has the symbolic links out of data directories.
+        DataLinks,
+        /// A change or a start of a workload resets its retry counters, also while an attempt is under way.
+        RetryReset,
+        /// Snapshots of databases are tar archives.
+        StreamedSnapshots,
+    }
+}

@@ -1,0 +1,4 @@
+//! Runs of `once` and `cron` workloads.
+
+mod apply;
+pub(super) mod state;

@@ -1,0 +1,211 @@
+//! The feature level that each entry needs. No `match` here has a default, so a new kind of entry doesn't compile until
+//! it has a level.
+
+use super::{
+    AccessChange, Body, KeepLonger, Probe, READY_CHECK, Report, RoleChange, SendOutcome, WorkloadSpec,
+};
+
+impl Body {
+    /// The lowest feature level that can apply this entry.
+    #[must_use]
+    pub fn needed_level(&self) -> u16 {
+        match self {
+            // Entries whose content has levels of its own.
+            Self::InstanceReported { report, .. } => report.needed_level(),
+            Self::RoleChanged { change, .. } => change.needed_level(),
+            Self::AccessChanged(change) => change.needed_level(),
+            Self::MessageDone { outcome, .. } => outcome.needed_level(),
+            Self::AlertingApplied { config, .. } => config.needed_level(),
+            Self::WorkloadsApplied { specs, .. } => {
+                specs.iter().map(WorkloadSpec::needed_level).fold(1, u16::max)
+            }
+
+            // Fields that are newer than their entry and change what it does, with the highest level first.
+            Self::Evicted { stays: true, .. } | Self::Recovered { lost_minority: true, .. } => 3,
+            Self::AlertRaised { summary, description, .. } if summary.has_ids() || description.has_ids() => 3,
+            Self::AlertEnded { summary, .. } if summary.has_ids() => 3,
+            Self::FailureDiagnosed { diagnosis, .. }
+                if diagnosis.summary.has_ids() || diagnosis.recommended.has_ids() =>
+            {
+                3
+            }
+            Self::NodeUp { profile, .. } if !profile.second_address.is_empty() => 3,
+            Self::Placed { epoch, .. } if !epoch.is_short() => 3,
+            Self::LedgerRestoreBegun { origin, .. } if !origin.ids.is_empty() => 3,
+            Self::LedgerBackupSet { backup: Some(backup) } if backup.keep_longer != KeepLonger::default() => {
+                3
+            }
+            Self::LedgerRestorePart { content, .. } if content.access.is_some() => 3,
+            Self::Placed { restore: true, .. }
+            | Self::AlertPosted { began_at: Some(_), .. }
+            | Self::AlertPosted { runbook: Some(_), .. } => 2,
+
+            // The level that added each kind of entry.
+            Self::LossAccepted(_)
+            | Self::FailureUnacknowledged { .. }
+            | Self::JobsLimited { .. }
+            | Self::InstanceKept { .. }
+            | Self::RunFailed { .. }
+            | Self::HostLost { .. }
+            | Self::HostRenews { .. }
+            | Self::LongLeaseRevoked { .. }
+            | Self::DataSaved { .. }
+            | Self::DataDiscarded { .. }
+            | Self::SnapshotsGone { .. }
+            | Self::StoreTakenOver { .. }
+            | Self::NodeStops { .. }
+            | Self::AgentStops { .. }
+            | Self::ActionRecorded { .. } => 3,
+            Self::VotersSet { .. }
+            | Self::VotersChanged { .. }
+            | Self::Recovered { .. }
+            | Self::FailureRecovered { .. }
+            | Self::FailureDiagnosed { .. }
+            | Self::WorkloadRolledBack { .. }
+            | Self::UpdateFinished { .. }
+            | Self::WorkloadMoved { .. }
+            | Self::BackupOrdered { .. }
+            | Self::RestoreOrdered { .. }
+            | Self::PreparationOrdered { .. }
+            | Self::Prepared { .. }
+            | Self::RunDue { .. }
+            | Self::WorkloadRestarted { .. }
+            | Self::PostedEnded { .. }
+            | Self::LedgerRestoreBegun { .. }
+            | Self::LedgerRestorePart { .. }
+            | Self::LedgerRestoreFinished { .. }
+            | Self::LedgerRestoreCancelled { .. }
+            | Self::LedgerBackupSet { .. }
+            | Self::LedgerBackedUp { .. }
+            | Self::LedgerBackupFailed { .. }
+            | Self::ExportsAdvanced { .. }
+            | Self::NodeConfirmedOff { .. }
+            | Self::NodeFenceFailed { .. }
+            | Self::NodeFenceWorks { .. }
+            | Self::NodeRanOn { .. } => 2,
+            Self::Founded { .. }
+            | Self::LeaderElected { .. }
+            | Self::NodeUp { .. }
+            | Self::NodesDead { .. }
+            | Self::LeaseLost { .. }
+            | Self::EpochSafe { .. }
+            | Self::NodeDraining { .. }
+            | Self::NodeUndrained { .. }
+            | Self::NodeHeldBack { .. }
+            | Self::NodeReleased { .. }
+            | Self::AgentState { .. }
+            | Self::NodeLeft { .. }
+            | Self::NodeRemoved { .. }
+            | Self::NodesForgotten { .. }
+            | Self::FailureOpened { .. }
+            | Self::FailureAcknowledged { .. }
+            | Self::FailureUnrecoverable { .. }
+            | Self::WorkloadStopped { .. }
+            | Self::WorkloadStarted { .. }
+            | Self::WorkloadDeleted { .. }
+            | Self::Placed { .. }
+            | Self::Evicted { .. }
+            | Self::AlertRaised { .. }
+            | Self::AlertEnded { .. }
+            | Self::AlertPosted { .. }
+            | Self::AlertsExtended { .. }
+            | Self::AlertsMuted { .. }
+            | Self::SilenceAdded { .. }
+            | Self::SilenceEnded { .. }
+            | Self::MessageQueued { .. }
+            | Self::MessageIntended { .. } => 1,
+        }
+    }
+}
+
+impl Report {
+    fn needed_level(&self) -> u16 {
+        match self {
+            Self::DataLinks { .. } => 4,
+            Self::Checked { check, .. } if check == READY_CHECK => 3,
+            Self::StartedFrom { .. }
+            | Self::StartedEmpty
+            | Self::Paused { .. }
+            | Self::StopTimeout { .. }
+            | Self::MemoryKills { .. }
+            | Self::PortsChosen { .. }
+            | Self::Finished
+            | Self::Addresses { .. }
+            | Self::Server(_)
+            | Self::SnapshotFound { .. } => 3,
+            Self::Checked { .. }
+            | Self::Completed
+            | Self::LastWords(_)
+            | Self::BackedUp { .. }
+            | Self::BackupFailed { .. } => 2,
+            Self::Starting
+            | Self::Running { .. }
+            | Self::Restarting { .. }
+            | Self::GaveUp { .. }
+            | Self::Ended { .. } => 1,
+        }
+    }
+}
+
+impl RoleChange {
+    fn needed_level(&self) -> u16 {
+        match self {
+            Self::PrimaryStalled { .. } => 4,
+            Self::Promoted { .. }
+            | Self::ConfirmerChosen { .. }
+            | Self::SwitchOrdered { .. }
+            | Self::SwitchBegun { .. }
+            | Self::SwitchGivenUp
+            | Self::SlotReleased { .. }
+            | Self::RebuildOrdered { .. }
+            | Self::LossAccepted { .. } => 3,
+        }
+    }
+}
+
+impl AccessChange {
+    fn needed_level(&self) -> u16 {
+        match self {
+            Self::AuthorityAdded { .. }
+            | Self::SignerChanged { .. }
+            | Self::TokenCreated { .. }
+            | Self::TokenDeleted { .. }
+            | Self::TokenUsed { .. }
+            | Self::CertificateIssued { .. }
+            | Self::CertificatesRevoked { .. }
+            | Self::RightGranted { .. }
+            | Self::Enforced => 2,
+        }
+    }
+}
+
+impl SendOutcome {
+    fn needed_level(&self) -> u16 {
+        match self {
+            Self::Partial { .. } | Self::SentToSome { .. } => 2,
+            Self::Sent | Self::Failed { .. } => 1,
+        }
+    }
+}
+
+impl WorkloadSpec {
+    fn needed_level(&self) -> u16 {
+        let of_settings = if !self.is_of_level_2() {
+            3
+        } else if !self.is_of_level_1() {
+            2
+        } else {
+            1
+        };
+        self.checks.iter().map(|check| check.probe.needed_level()).fold(of_settings, u16::max)
+    }
+}
+
+impl Probe {
+    fn needed_level(&self) -> u16 {
+        match self {
+            Self::HttpHost { .. } => 3,
+            Self::Http(_) | Self::Tcp(_) | Self::Grpc(_) | Self::Exec(_) => 2,
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! Nodes that join, drain, leave or are unhealthy. Deaths are in `leases`.
+
+pub(super) mod agent_process;
+mod apply;
+mod health;
+#[cfg(test)]
+mod health_tests;
+#[cfg(test)]
+mod planned_tests;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,52 @@
+//! Regular backups of the ledger itself: the setting, and what the leader reports about them. The leader writes them.
+
+use crate::{
+    ledger::{
+        BackupSpec, BackupStatus, Ledger, LedgerBackup, Rejection, RejectionReason, Reply, Snapshot,
+        apply::{Entry, Outcome, reject},
+        workloads::validate_runtime,
+    },
+    limits::{SENTENCE_BYTES, clip},
+};
+
+impl Ledger {
+    /// `None` ends the backups. Those that exist stay in the store.
+    pub(in crate::ledger) fn ledger_backup_set(
+        &mut self,
+        entry: &Entry<'_>,
+        spec: Option<&BackupSpec>,
+    ) -> Outcome {
+        if let Some(spec) = spec {
+            validate_runtime::backup("the ledger's backup", spec)?;
+        }
+        if self.backup.as_ref().map(|backup| &backup.spec) == spec {
+            return Ok(Reply::Done);
+        }
+        let summary = match spec {
+            Some(spec) => format!("the ledger is backed up every {}", self.span(spec.every_ms)),
+            None => "the ledger isn't backed up any more".to_owned(),
+        };
+        self.backup = spec.map(|spec| {
+            let (spec, status) = (spec.clone(), BackupStatus::default());
+            Box::new(LedgerBackup { spec, since: entry.now, status })
+        });
+        self.operator_event(entry, "ledger", summary);
+        Ok(Reply::Done)
+    }
+
+    pub(in crate::ledger) fn ledger_backed_up(&mut self, newest: &Snapshot) -> Outcome {
+        let status = self.ledger_backup_status()?;
+        (status.newest, status.error) = (Some(newest.clone()), None);
+        Ok(Reply::Done)
+    }
+
+    pub(in crate::ledger) fn ledger_backup_failed(&mut self, reason: &str) -> Outcome {
+        self.ledger_backup_status()?.error = Some(clip(reason, SENTENCE_BYTES));
+        Ok(Reply::Done)
+    }
+
+    fn ledger_backup_status(&mut self) -> Result<&mut BackupStatus, Rejection> {
+        let backup = self.backup.as_mut().map(|backup| &mut backup.status);
+        backup.ok_or_else(|| reject(RejectionReason::NotWanted, "the ledger isn't backed up any more"))
+    }
+}

@@ -1,0 +1,11 @@
+//! Workloads: their specifications and versions, and operators' commands to them.
+
+mod apply;
+pub(super) mod index;
+pub(super) mod recovery_spec;
+pub(super) mod spec;
+pub(super) mod state;
+#[cfg(test)]
+mod tests;
+pub(super) mod validate_runtime;
+mod versions;

@@ -1,0 +1,521 @@
+//! Specifications of workloads in the replicated state: what runs, and by which rules.
+//!
+//! Fields that aren't in the first release need feature level 2 (`level.rs`), and are left out of the encoding while
+//! they have their default value.
+
+use super::recovery_spec::{MoveAfter, RecoverySpec, Restore};
+use crate::{
+    lease::{LONG_LEASE, LeaseKind},
+    ledger::{AddressSpec, CheckSpec, DatabaseSpec, Probe, is_default},
+};
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kind {
+    /// At most one instance at any time.
+    Singleton,
+    Replicas,
+    /// One instance on each node that may run it.
+    Daemon,
+    /// One run. An attempt that doesn't end with exit code 0 is repeated, as often as `restart_attempts` allows.
+    Once,
+    /// As `Once`, again and again by its schedule. Never two runs at a time.
+    Cron,
+}
+
+impl Kind {
+    /// As workload files write it.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Singleton => "singleton",
+            Self::Replicas => "replicas",
+            Self::Daemon => "daemon",
+            Self::Once => "once",
+            Self::Cron => "cron",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkloadSpec {
+    pub name: String,
+    pub kind: Kind,
+    /// 1 unless the kind is `Replicas`.
+    pub replicas: u32,
+    /// 0 to 100. Higher priorities are recovered first.
+    pub priority: u8,
+    /// Ports of the host, by name. No two instances on a node have the same one. 0 is replaced at each placement.
+    pub ports: BTreeMap<String, u16>,
+    /// For the Docker driver, what runs in the container. Empty for the systemd driver.
+    pub exec: ExecSpec,
+    pub recovery: RecoverySpec,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub checks: Vec<CheckSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub driver: Driver,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub resources: Resources,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub placement: PlacementSpec,
+    /// For `Cron` only.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub schedule: Option<CronSchedule>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub update: UpdateSpec,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hooks: Hooks,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub data: Option<DataSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub metrics: Option<MetricsSpec>,
+    /// For jobs only: how long a run may take, with all of its attempts. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deadline_ms: Option<u64>,
+    /// The addresses that follow its instances. From feature level 3 on, as what follows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub addresses: Vec<AddressSpec>,
+    /// How long an instance goes on serving after it has left addresses, names and lists. See `drain_wait`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub drain_wait_ms: Option<u64>,
+    /// Set if its replicas are the servers of a database.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub database: Option<Box<DatabaseSpec>>,
+}
+
+/// How long a host must be lost before an instance with data starts elsewhere. Servers take minutes to boot.
+pub const MOVE_AFTER: Duration = Duration::from_secs(5 * 60);
+/// How long an instance waits frozen for its lease, unless its file says otherwise.
+pub const FREEZE_FOR_MS: u64 = 60_000;
+/// How long clients take to notice that an instance has left: an answer of DNS is valid for a second, a resolver may have
+/// it for another one, and balancers ask once a second.
+pub const DRAIN_WAIT_MS: u64 = 3_000;
+
+/// How long downloading an image, or saving or restoring data, usually takes at most.
+const TRANSFER_MS: u64 = 60 * 60 * 1_000;
+
+fn timeout_ms(hook: &Option<Hook>) -> u64 {
+    hook.as_ref().map_or(0, |hook| hook.timeout_ms)
+}
+
+impl WorkloadSpec {
+    /// A workload with this command, and with the defaults for everything else.
+    #[must_use]
+    pub fn new(name: &str, kind: Kind, command: &[&str]) -> Self {
+        let command = command.iter().map(|word| (*word).to_owned()).collect();
+        Self {
+            name: name.to_owned(),
+            kind,
+            replicas: 1,
+            priority: 50,
+            ports: BTreeMap::new(),
+            exec: ExecSpec { command, ..ExecSpec::default() },
+            recovery: RecoverySpec::default_for(kind),
+            checks: Vec::new(),
+            driver: Driver::Exec,
+            resources: Resources::default(),
+            placement: PlacementSpec::default(),
+            schedule: None,
+            update: UpdateSpec::default(),
+            hooks: Hooks::default(),
+            data: None,
+            metrics: None,
+            deadline_ms: None,
+            addresses: Vec::new(),
+            drain_wait_ms: None,
+            database: None,
+        }
+    }
+
+    /// Whether the first release has everything that this specification uses.
+    #[must_use]
+    pub fn is_of_level_1(&self) -> bool {
+        let plain = Self {
+            name: self.name.clone(),
+            kind: self.kind,
+            replicas: self.replicas,
+            priority: self.priority,
+            ports: self.ports.clone(),
+            exec: ExecSpec { secrets: BTreeMap::new(), ..self.exec.clone() },
+            recovery: RecoverySpec { restore: Restore::Never, ..self.recovery },
+            ..Self::new("", self.kind, &[])
+        };
+        matches!(self.kind, Kind::Singleton | Kind::Replicas)
+            && !self.ports.values().any(|port| *port == 0)
+            && *self == plain
+    }
+
+    /// Whether feature level 2 has everything that this specification uses.
+    #[must_use]
+    pub fn is_of_level_2(&self) -> bool {
+        let data = self.data.as_ref();
+        self.recovery.is_of_level_2()
+            && self.deadline_ms.is_none()
+            && self.addresses.is_empty()
+            && self.drain_wait_ms.is_none()
+            && self.database.is_none()
+            && self.exec.group.is_none()
+            && !self.checks.iter().any(|check| matches!(check.probe, Probe::HttpHost { .. }))
+            && !matches!(&self.driver, Driver::Docker(docker) if docker.ignore_healthcheck)
+            && data.is_none_or(|data| data.may_lose_ms.is_none() && is_default(&data.backup.keep_longer))
+    }
+
+    /// Whether it has a single instance, which must never run twice.
+    #[must_use]
+    pub const fn runs_once(&self) -> bool {
+        matches!(self.kind, Kind::Singleton | Kind::Once | Kind::Cron)
+    }
+
+    /// Whether two instances with the same index must not run at the same time. Two copies of the same data would both
+    /// take writes.
+    #[must_use]
+    pub fn is_exclusive(&self) -> bool {
+        self.runs_once()
+            || !self.recovery.keep_on_isolation
+            || (self.kind == Kind::Replicas && self.data.is_some())
+    }
+
+    /// How long a host must be lost before its instance starts elsewhere. `None`: until the host is known to be off.
+    #[must_use]
+    pub const fn move_after(&self) -> Option<Duration> {
+        match self.recovery.move_after {
+            MoveAfter::ConfirmedOff => None,
+            MoveAfter::Lost(ms) => Some(Duration::from_millis(ms)),
+            MoveAfter::Usual if self.data.is_some() => Some(MOVE_AFTER),
+            MoveAfter::Usual if self.is_service() => Some(Duration::ZERO),
+            MoveAfter::Usual => Some(LONG_LEASE),
+        }
+    }
+
+    /// The lease that its instances need, from feature level 3 on.
+    #[must_use]
+    pub fn lease(&self) -> LeaseKind {
+        let stops_when_isolated = !self.runs_once() && !self.recovery.keep_on_isolation;
+        match self.move_after() {
+            _ if stops_when_isolated => LeaseKind::Short,
+            _ if !self.is_exclusive() => LeaseKind::None,
+            None => LeaseKind::None,
+            Some(after) if after >= LONG_LEASE => LeaseKind::Long,
+            Some(_) => LeaseKind::Short,
+        }
+    }
+
+    /// How long an instance under the short lease may wait frozen for it. Zero: it is killed at the deadline. So is one
+    /// that asks for SIGTERM before.
+    #[must_use]
+    pub fn freeze_for_ms(&self) -> u64 {
+        let recovery = &self.recovery;
+        let may_freeze = self.driver == Driver::Exec && recovery.isolation_grace_ms == 0;
+        let stops_when_isolated = !self.runs_once() && !recovery.keep_on_isolation;
+        if may_freeze && !stops_when_isolated { recovery.freeze_for_ms.unwrap_or(FREEZE_FOR_MS) } else { 0 }
+    }
+
+    /// Whether a running instance is outdated when `new` replaces this specification. From feature level 3 on it is only
+    /// replaced if `changes_process`, or if its node no longer fits.
+    #[must_use]
+    pub fn needs_new_instance(&self, new: &Self) -> bool {
+        self.needs_new_place(new)
+            || self.server() != new.server()
+            || self.exec != new.exec
+            || self.hooks != new.hooks
+            || self.data.as_ref().map(|data| &data.path) != new.data.as_ref().map(|data| &data.path)
+            || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms
+            // A wrong check would end all replicas at the same time.
+            || (self.kind == Kind::Replicas && self.checks != new.checks)
+    }
+
+    /// What the server of a database is started with.
+    fn server(&self) -> Option<(u32, &str, Option<&str>)> {
+        self.database
+            .as_ref()
+            .map(|database| (database.version, database.path.as_str(), database.image.as_deref()))
+    }
+
+    /// How snapshots of its data, or of its database, are written.
+    #[must_use]
+    pub fn backup(&self) -> Option<&BackupSpec> {
+        self.data.as_ref().map(|data| &data.backup).or_else(|| self.database.as_ref()?.backup.as_ref())
+    }
+
+    /// Whether `new` runs another program, or the same one in another way. A job runs again then.
+    #[must_use]
+    pub fn changes_program(&self, new: &Self) -> bool {
+        let is_same_driver = match (&self.driver, &new.driver) {
+            (Driver::Docker(old), Driver::Docker(new)) => {
+                (&old.image, &old.volumes, &old.network, &old.ports)
+                    == (&new.image, &new.volumes, &new.network, &new.ports)
+            }
+            (old, new) => old == new,
+        };
+        !is_same_driver || self.exec != new.exec || self.hooks != new.hooks
+    }
+
+    /// Whether a process that was started by this specification can't take on `new`.
+    #[must_use]
+    pub fn changes_process(&self, new: &Self) -> bool {
+        // The resources of a unit only choose its node.
+        let has_limits = !matches!(self.driver, Driver::Systemd { .. });
+        self.changes_program(new)
+            || self.server() != new.server()
+            || self.ports != new.ports
+            || (has_limits && self.resources != new.resources)
+            || self.data.as_ref().map(|data| &data.path) != new.data.as_ref().map(|data| &data.path)
+            || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms
+    }
+
+    /// Whether exit code 0 ends an instance for good.
+    #[must_use]
+    pub const fn completes(&self) -> bool {
+        !self.is_service() || self.recovery.restart_on_failure_only
+    }
+
+    /// Whether its node must be chosen again, since the present one may not be fit for `new`.
+    #[must_use]
+    pub fn needs_new_place(&self, new: &Self) -> bool {
+        self.driver != new.driver
+            || self.ports != new.ports
+            || self.resources != new.resources
+            || self.placement.require != new.placement.require
+    }
+
+    /// Whether the next node gets ready before a planned move ends the present instance. Other replicas serve
+    /// meanwhile.
+    #[must_use]
+    pub const fn needs_preparation(&self) -> bool {
+        matches!(self.kind, Kind::Singleton)
+            && (self.data.is_some() || matches!(self.driver, Driver::Docker(_)))
+    }
+
+    /// Whether its instances should run all the time, and not just to an end.
+    #[must_use]
+    pub const fn is_service(&self) -> bool {
+        matches!(self.kind, Kind::Singleton | Kind::Replicas | Kind::Daemon)
+    }
+
+    /// How long a planned stop waits before it ends an instance that has served. By default it waits only if clients may
+    /// know the instance, and have another one to go to.
+    #[must_use]
+    pub fn drain_wait(&self, others_serve: bool) -> Duration {
+        let is_listed = !self.ports.is_empty() || !self.addresses.is_empty();
+        let usual = if others_serve && is_listed && !self.runs_once() && self.database.is_none() {
+            DRAIN_WAIT_MS
+        } else {
+            0
+        };
+        Duration::from_millis(self.drain_wait_ms.unwrap_or(usual))
+    }
+
+    /// How long an instance may take to end after the order, with the steps around its end.
+    #[must_use]
+    pub fn stops_within_ms(&self) -> u64 {
+        let Hooks { pre_stop, post_stop, .. } = &self.hooks;
+        let data = if self.data.is_some() { TRANSFER_MS } else { 0 };
+        let drain = u64::try_from(self.drain_wait(true).as_millis()).unwrap_or_default();
+        drain + self.recovery.stop_timeout_ms + timeout_ms(pre_stop) + timeout_ms(post_stop) + data
+    }
+
+    /// How long the steps around the start of an instance may take.
+    #[must_use]
+    pub fn prepares_within_ms(&self) -> u64 {
+        let Hooks { pre_start, post_start, .. } = &self.hooks;
+        let transfers = u64::from(self.data.is_some()) + u64::from(matches!(self.driver, Driver::Docker(_)));
+        timeout_ms(pre_start) + timeout_ms(post_start) + transfers * TRANSFER_MS
+    }
+
+    /// How long the failures of an instance are remembered. With health checks a start may take long to fail, and the
+    /// attempts must still be used up one day.
+    #[must_use]
+    pub fn restart_window_ms(&self) -> u64 {
+        let recovery = &self.recovery;
+        let Some(slowest) = self.checks.iter().map(CheckSpec::slowest_ms).max() else {
+            return recovery.restart_window_ms;
+        };
+        let attempt =
+            slowest.saturating_add(recovery.stop_timeout_ms).saturating_add(recovery.backoff_max_ms);
+        let all = attempt.saturating_mul(u64::from(recovery.restart_attempts) + 1);
+        recovery.restart_window_ms.max(all)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExecSpec {
+    pub command: Vec<String>,
+    pub user: Option<String>,
+    pub working_dir: Option<String>,
+    pub env: BTreeMap<String, String>,
+    /// Variables whose values the node reads when it starts the instance. They are never in the ledger.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub secrets: BTreeMap<String, Secret>,
+    /// `None`: the primary group of the user. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub group: Option<String>,
+}
+
+/// Where a node finds a value that must not be in the ledger.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Secret {
+    /// The content of this file, without white space at its end.
+    File(String),
+    /// A variable in the agent's environment.
+    Env(String),
+}
+
+/// What runs an instance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Driver {
+    /// A process of the host.
+    #[default]
+    Exec,
+    /// A unit that is installed on the hosts.
+    Systemd { unit: String },
+    /// A container of a Docker engine, or of one with the same API.
+    Docker(DockerSpec),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DockerSpec {
+    pub image: String,
+    pub pull: Pull,
+    /// `/HOST:/CONTAINER`, or `/HOST:/CONTAINER:ro`.
+    pub volumes: Vec<String>,
+    /// The engine's usual network if it isn't set.
+    pub network: Option<String>,
+    /// The container's port for a named port of the host. Ports that aren't listed have the same number in both.
+    pub ports: BTreeMap<String, u16>,
+    /// The HEALTHCHECK of the image doesn't count. From feature level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ignore_healthcheck: bool,
+}
+
+/// When a node downloads an image.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Pull {
+    #[default]
+    Missing,
+    Always,
+    Never,
+}
+
+/// What an instance may use. 0: no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resources {
+    /// Thousandths of a processor. The instance is only placed where they are free.
+    pub cpu_millis: u32,
+    /// As `cpu_millis`.
+    pub memory_bytes: u64,
+    /// Processes and threads.
+    pub tasks: u32,
+    pub open_files: u32,
+}
+
+/// On which nodes the instances run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlacementSpec {
+    /// A CEL condition over the node's `labels`, `zone` and `name`. Empty: every node.
+    pub require: String,
+    pub spread: Spread,
+}
+
+/// What several instances are spread over first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Spread {
+    #[default]
+    Node,
+    Zone,
+}
+
+/// When a cron workload runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CronSchedule {
+    /// Five fields: minute, hour, day of the month, month, day of the week.
+    pub cron: String,
+    /// An IANA time zone.
+    pub timezone: String,
+    /// Whether a run that was missed is made up for.
+    pub run_missed: bool,
+}
+
+/// How the instances are replaced when the specification changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateSpec {
+    /// How many instances may be missing at a time.
+    pub max_unavailable: u32,
+    /// How long a new instance may take to be healthy.
+    pub healthy_within_ms: u64,
+    /// Whether the last good version comes back if a new instance isn't healthy in time.
+    pub rollback: bool,
+}
+
+impl Default for UpdateSpec {
+    fn default() -> Self {
+        Self { max_unavailable: 1, healthy_within_ms: 120_000, rollback: true }
+    }
+}
+
+/// Commands that the node runs around an instance, as its user and with its environment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hooks {
+    /// If it fails, the instance isn't started.
+    pub pre_start: Option<Hook>,
+    pub post_start: Option<Hook>,
+    /// Before the instance is asked to end.
+    pub pre_stop: Option<Hook>,
+    pub post_stop: Option<Hook>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hook {
+    pub command: Vec<String>,
+    pub timeout_ms: u64,
+}
+
+/// Where an instance exports metrics, in the text format of Prometheus or in that of OpenMetrics.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MetricsSpec {
+    /// As its own node reaches it.
+    pub url: String,
+}
+
+/// A directory that moves with the instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataSpec {
+    pub path: String,
+    pub backup: BackupSpec,
+    /// The longest span of writes that may be lost without a person's consent. `None`: twice `backup.every`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub may_lose_ms: Option<u64>,
+}
+
+impl DataSpec {
+    #[must_use]
+    pub fn may_lose_ms(&self) -> u64 {
+        self.may_lose_ms.unwrap_or(self.backup.every_ms.saturating_mul(2))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupSpec {
+    pub every_ms: u64,
+    /// How many snapshots are kept.
+    pub keep: u32,
+    /// A directory that all nodes can reach, or `s3://BUCKET/PREFIX`.
+    pub to: String,
+    /// The password of the repository.
+    pub password: Option<Secret>,
+    /// Runs before each snapshot, to make the data consistent.
+    pub before: Option<Hook>,
+    /// Runs after each snapshot, also after one that failed.
+    pub after: Option<Hook>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keep_longer: KeepLonger,
+}
+
+/// Snapshots that stay beside the last ones: the newest of each of the last hours, days and weeks that have one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeepLonger {
+    pub hourly: u32,
+    pub daily: u32,
+    pub weekly: u32,
+}

@@ -1,0 +1,117 @@
+//! Checks the parts of specifications that need feature level 2: drivers, resources, placement, schedules, updates,
+//! hooks and data.
+
+use super::spec::{BackupSpec, DockerSpec, Driver, Hook, KeepLonger, Kind, Secret, WorkloadSpec};
+use crate::{
+    ledger::{
+        CheckSpec, Probe,
+        validate::{Checked, ensure},
+    },
+    limits::{COMMAND_BYTES, CONDITION_BYTES, PORTS_MAX, REPLICAS_MAX, VALUE_BYTES, VOLUMES_MAX},
+};
+
+const DAY_MS: u64 = 86_400_000;
+const KEPT_MAX: u32 = 10_000;
+
+/// A text that fits into a command line, a path or a request.
+fn is_text(text: &str) -> bool {
+    !text.is_empty() && text.len() <= VALUE_BYTES && !text.contains(char::is_control)
+}
+
+pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
+    let name = &spec.name;
+    let says = |what: &str| format!("workload {name}: {what}");
+    match &spec.driver {
+        Driver::Exec => {}
+        Driver::Systemd { unit } => {
+            let plain = is_text(unit) && !unit.contains(['/', ' ']) && unit.ends_with(".service");
+            ensure(plain, || says("its systemd unit must be a name that ends with .service"))?;
+        }
+        Driver::Docker(docker) => check_docker(name, docker)?,
+    }
+    ensure(spec.placement.require.len() <= CONDITION_BYTES, || says("placement.require is too long"))?;
+    ensure((spec.kind == Kind::Cron) == spec.schedule.is_some(), || {
+        says("a schedule belongs to the kind cron, and to no other")
+    })?;
+    if let Some(schedule) = &spec.schedule {
+        ensure(is_text(&schedule.cron) && is_text(&schedule.timezone), || {
+            says("its schedule or its time zone is empty or too long")
+        })?;
+    }
+    ensure(
+        spec.deadline_ms.is_none_or(|ms| !spec.is_service() && (1_000..=31 * DAY_MS).contains(&ms)),
+        || says("a deadline belongs to the kinds once and cron, and is 1 s to 31 days"),
+    )?;
+    ensure(spec.exec.group.as_deref().is_none_or(is_text), || says("its group is empty or too long"))?;
+    let has_usable_host = |check: &CheckSpec| match &check.probe {
+        Probe::HttpHost { host, .. } => is_text(host) && host.bytes().all(|byte| byte.is_ascii_graphic()),
+        _ => true,
+    };
+    ensure(spec.checks.iter().all(has_usable_host), || says("the host of a check isn't a name"))?;
+    let update = &spec.update;
+    ensure((1..=REPLICAS_MAX).contains(&update.max_unavailable), || {
+        says("update.max_unavailable is out of range")
+    })?;
+    ensure((1_000..=DAY_MS).contains(&update.healthy_within_ms), || {
+        says("update.healthy_within is out of range: 1 s to 24 h")
+    })?;
+    let secrets = spec.exec.secrets.values();
+    ensure(secrets.into_iter().all(is_secret), || says("a secret's file must be an absolute path"))?;
+    let hooks = &spec.hooks;
+    for hook in [&hooks.pre_start, &hooks.post_start, &hooks.pre_stop, &hooks.post_stop].into_iter().flatten()
+    {
+        check_hook(name, hook)?;
+    }
+    let Some(data) = &spec.data else { return Ok(()) };
+    ensure(matches!(spec.kind, Kind::Singleton | Kind::Replicas), || {
+        says("only a singleton or replicas can have data that moves with them")
+    })?;
+    ensure(is_text(&data.path) && data.path.starts_with('/') && data.path != "/", || {
+        says("data.path must be an absolute path of a directory")
+    })?;
+    backup(&format!("workload {name}: data.backup"), &data.backup)?;
+    let hooks = data.backup.before.iter().chain(&data.backup.after);
+    hooks.into_iter().try_for_each(|hook| check_hook(name, hook))
+}
+
+/// `of` begins the messages.
+pub(in crate::ledger) fn backup(of: &str, backup: &BackupSpec) -> Checked {
+    ensure(is_text(&backup.to), || format!("{of}.to is empty or too long"))?;
+    ensure((10_000..=31 * DAY_MS).contains(&backup.every_ms), || {
+        format!("{of}.every is out of range: 10 s to 31 days")
+    })?;
+    let KeepLonger { hourly, daily, weekly } = backup.keep_longer;
+    let is_kept =
+        (1..=KEPT_MAX).contains(&backup.keep) && [hourly, daily, weekly].iter().all(|n| *n <= KEPT_MAX);
+    ensure(is_kept, || format!("{of}.keep is out of range: 1 to 10,000"))?;
+    ensure(backup.password.iter().all(is_secret), || {
+        format!("{of}.password: its file must be an absolute path")
+    })
+}
+
+fn is_secret(secret: &Secret) -> bool {
+    match secret {
+        Secret::File(path) => is_text(path) && path.starts_with('/'),
+        Secret::Env(name) => is_text(name) && !name.contains('='),
+    }
+}
+
+fn check_docker(name: &str, docker: &DockerSpec) -> Checked {
+    let volumes = docker.volumes.len() <= VOLUMES_MAX && docker.volumes.iter().all(|volume| is_text(volume));
+    let network = docker.network.iter().all(|network| is_text(network));
+    let ports = docker.ports.len() <= PORTS_MAX && docker.ports.values().all(|port| *port != 0);
+    ensure(is_text(&docker.image) && volumes && network && ports, || {
+        format!("workload {name}: its image, a volume, its network or a port of its container isn't usable")
+    })
+}
+
+pub(in crate::ledger) fn check_hook(name: &str, hook: &Hook) -> Checked {
+    let bytes: usize = hook.command.iter().map(|word| word.len() + 1).sum();
+    let usable = hook.command.first().is_some_and(|program| !program.is_empty())
+        && bytes <= COMMAND_BYTES
+        && !hook.command.iter().any(|word| word.contains('\0'));
+    ensure(usable, || format!("workload {name}: the command of a hook is empty or too long"))?;
+    ensure((10..=DAY_MS).contains(&hook.timeout_ms), || {
+        format!("workload {name}: the time-out of a hook is out of range: 10 ms to 24 h")
+    })
+}

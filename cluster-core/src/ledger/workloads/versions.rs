@@ -1,0 +1,302 @@
+//! Creates workloads, and replaces their specifications. Keeps the earlier ones, and goes back to them.
+//!
+//! From feature level 2 on a change only records what should run. An instance that runs by an earlier specification is
+//! outdated (`Workload::is_outdated`), and the leader replaces it. A singleton that can stay on its node is restarted
+//! there by the node itself. From level 3 on, an instance whose process isn't touched is kept (instances/keep.rs).
+
+use super::{
+    spec::{Kind, WorkloadSpec},
+    state::{InstanceState, RolledBack, Update, Version, Workload},
+};
+use crate::{
+    ledger::{
+        EventType, FailedUpdate, Feature, Ledger, RejectionReason, Reply,
+        apply::{Entry, Outcome, reject},
+    },
+    limits::{SENTENCE_BYTES, SPECS_BYTES, VERSIONS_MAX, clip},
+};
+
+impl Ledger {
+    pub(super) fn apply_spec(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec) -> u64 {
+        let name = &spec.name;
+        match self.workloads.get_mut(name) {
+            Some(known) if known.spec == *spec && !known.deleted => {
+                // The operator has the version that runs in the file again.
+                known.rolled_back = None;
+                return known.version;
+            }
+            Some(known) if !Feature::WorkloadVersions.is_in(self.level) => {
+                known.replace_spec_at_level_1(entry, spec)
+            }
+            Some(known) => {
+                known.rolled_back = None;
+                known.replace_spec(entry, spec, "");
+            }
+            None => {
+                let version = entry.id;
+                let mut workload = Workload::new(spec.clone(), version, entry.now);
+                if Feature::WorkloadVersions.is_in(self.level) {
+                    workload.begin_version(entry, "");
+                    workload.update = spec.is_service().then_some(Update { version, since: entry.now });
+                    workload.scheduled_through = entry.now;
+                }
+                self.workloads.insert(name.clone(), workload);
+            }
+        }
+        self.settle_change(entry, name);
+        // One entry may apply a thousand specifications, and each looks up the sizes of all.
+        self.workloads.update_index(entry.at.index);
+        entry.id
+    }
+
+    /// Adapts the slots to a new specification.
+    fn settle_change(&mut self, entry: &Entry<'_>, name: &str) {
+        self.fit_slots(entry, name);
+        self.retry_unrecoverable(name);
+        self.update_waits_for(name);
+        self.limit_versions(name);
+        let version = entry.id;
+        let summary = format!("{name} applied, version {version}");
+        let fields = [("version", version.to_string()), ("actor", entry.actor.to_owned())];
+        self.event(entry, EventType::WorkloadApplied, name, summary, &fields);
+    }
+
+    /// Forgets the oldest specifications while there are too many, or while all earlier ones together are too large.
+    fn limit_versions(&mut self, name: &str) {
+        let mut all = self.workloads.sizes().version_bytes;
+        let is_over = |workload: &Workload, all: usize| {
+            workload.versions.len() > VERSIONS_MAX || (all > SPECS_BYTES && workload.versions.len() > 2)
+        };
+        if !self.workloads.get(name).is_some_and(|workload| is_over(workload, all)) {
+            return;
+        }
+        let Some(workload) = self.workloads.get_mut(name) else { return };
+        while is_over(workload, all) {
+            let good = workload.good_version;
+            let Some(at) = workload.versions.iter().position(|known| known.version != good) else { return };
+            all -= workload.versions.remove(at).spec.map_or(0, |spec| spec.bytes());
+        }
+    }
+
+    /// Goes back to an earlier version. Its specification is applied again, as a new version.
+    pub(in crate::ledger) fn workload_rolled_back(
+        &mut self,
+        entry: &Entry<'_>,
+        name: &str,
+        to: Option<u64>,
+        failed: Option<&FailedUpdate>,
+    ) -> Outcome {
+        let workload = self.workload_mut(name)?;
+        let current = workload.version;
+        if let Some(failed) = failed
+            && workload.update.is_none_or(|update| update.version != failed.version)
+        {
+            return Err(reject(
+                RejectionReason::Stale,
+                format!("version {} of {name} isn't being applied", failed.version),
+            ));
+        }
+        let Some(found) = workload.earlier(to) else {
+            let message = match to {
+                Some(to) => {
+                    format!("{name} has no version {to}: `holdfast workload history {name}` lists them")
+                }
+                None => format!("{name} has no earlier version"),
+            };
+            return Err(reject(RejectionReason::NotFound, message));
+        };
+        if !workload.differs(found) {
+            let message =
+                format!("{name} is at version {current}, which is the same as version {}", found.version);
+            return Err(reject(RejectionReason::Unchanged, message));
+        }
+        let (version, spec) = (found.version, found.spec.as_deref().expect("it differs").clone());
+        // The leader's rollback isn't refused. The hosts find out if two workloads have one address then.
+        self.check_database(&spec)?;
+        if failed.is_none() {
+            self.check_addresses(core::slice::from_ref(&spec))?;
+        }
+        let workload = self.workload_mut(name)?;
+        let note = match failed {
+            Some(failed) => {
+                format!("back to version {version}, as version {} failed: {}", failed.version, failed.reason)
+            }
+            None => format!("back to version {version}"),
+        };
+        workload.replace_spec(entry, &spec, &note);
+        if let Some(failed) = failed
+            && let Some(known) = workload.versions.iter_mut().find(|known| known.version == failed.version)
+        {
+            (known.failed, known.note) = (true, clip(&failed.reason, SENTENCE_BYTES));
+        }
+        workload.rolled_back = failed.map(|failed| {
+            // The instances of the good version still run. If it fails now, it fails for another reason.
+            workload.update = None;
+            let reason = clip(&failed.reason, SENTENCE_BYTES);
+            RolledBack { version: failed.version, at: entry.now, reason }
+        });
+        self.settle_change(entry, name);
+        self.operator_event(entry, name, format!("{name} goes {note}"));
+        Ok(Reply::Versions(vec![(name.to_owned(), entry.id)]))
+    }
+
+    pub(in crate::ledger) fn update_finished(
+        &mut self,
+        entry: &Entry<'_>,
+        name: &str,
+        version: u64,
+    ) -> Outcome {
+        let workload = self.workload_mut(name)?;
+        if workload.update.take_if(|update| update.version == version).is_none() {
+            return Err(reject(
+                RejectionReason::Stale,
+                format!("version {version} of {name} isn't being applied"),
+            ));
+        }
+        let summary = format!("all instances of {name} are healthy in version {version}");
+        let fields = [("version", version.to_string())];
+        self.event(entry, EventType::WorkloadApplied, name, summary, &fields);
+        Ok(Reply::Done)
+    }
+}
+
+impl Workload {
+    /// The version that a rollback to `to` applies again. Without `to`, the last one that was healthy, or didn't fail, and
+    /// differs from the present one.
+    #[must_use]
+    pub fn earlier(&self, to: Option<u64>) -> Option<&Version> {
+        match to {
+            Some(to) => self.versions.iter().find(|known| known.version == to),
+            None => {
+                let good = self.good_version;
+                let proven =
+                    self.update.and_then(|_| self.versions.iter().find(|known| known.version == good));
+                let is_earlier = |known: &&Version| self.differs(known) && !known.failed;
+                proven.filter(is_earlier).or_else(|| self.versions.iter().rev().find(is_earlier))
+            }
+        }
+    }
+
+    fn differs(&self, known: &Version) -> bool {
+        known.spec.as_deref().is_some_and(|spec| *spec != self.spec)
+    }
+
+    /// Adds the present specification to the known versions.
+    fn begin_version(&mut self, entry: &Entry<'_>, note: &str) {
+        self.versions.push(Version {
+            version: entry.id,
+            spec: None,
+            applied_at: entry.now,
+            actor: entry.actor.to_owned(),
+            note: clip(note, SENTENCE_BYTES),
+            failed: false,
+        });
+    }
+
+    fn replace_spec(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec, note: &str) {
+        let (version, keeps_instances) = (entry.id, Feature::KeptInstances.is_in(entry.level));
+        if keeps_instances && self.deleted {
+            (self.gaps, self.overdue) = Default::default();
+        } else if keeps_instances {
+            self.note_kept_instances();
+            self.gaps = self.gaps_with(spec);
+        }
+        let old = core::mem::replace(&mut self.spec, spec.clone());
+        if core::mem::take(&mut self.deleted) {
+            self.stopped = false;
+            self.created_at = entry.now;
+            self.pauses.clear();
+            self.versions.clear();
+            (self.good_version, self.update) = (0, None);
+            self.start_instances(Some(entry.now), Feature::BackupAttempts.is_in(entry.level));
+        } else {
+            if self.versions.is_empty() {
+                // It was applied at feature level 1.
+                let (version, applied_at) = (self.version, self.created_at);
+                let (actor, note) = (String::new(), String::new());
+                self.versions.push(Version { version, spec: None, applied_at, actor, note, failed: false });
+            }
+            let last = self.versions.last_mut().expect("there is one");
+            last.spec = Some(Box::new(old.clone()));
+            if self.update.is_none() {
+                self.good_version = last.version;
+            }
+        }
+        self.version = version;
+        self.begin_version(entry, note);
+        if old.schedule != spec.schedule {
+            (self.scheduled_through, self.overdue) = (entry.now, None);
+        }
+        let new_instances = old.needs_new_instance(spec);
+        if spec.is_service() && (new_instances || old.checks != spec.checks) {
+            self.update = Some(Update { version, since: entry.now });
+        }
+        if !keeps_instances {
+            for placement in self.slots.values_mut().filter_map(|slot| slot.placement.as_mut()) {
+                placement.checks.retain(|check, _| spec.has_check(check));
+            }
+            if new_instances && matches!(spec.kind, Kind::Singleton | Kind::Once) {
+                self.restart_in_place(entry, &old);
+            }
+            return;
+        }
+        match spec.kind {
+            Kind::Once if old.changes_program(spec) => self.run_new_program(entry),
+            Kind::Once | Kind::Cron => {}
+            Kind::Singleton if old.changes_process(spec) => self.restart_in_place(entry, &old),
+            _ if old.changes_process(spec) || !spec.completes() => {
+                self.slots.values_mut().filter(|slot| slot.idle).for_each(|slot| slot.begin_run(entry.now));
+            }
+            _ => {}
+        }
+        self.forget_removed_checks();
+    }
+
+    /// Begins a new run of a `once` workload. An attempt of the earlier program is ended, and doesn't count.
+    fn run_new_program(&mut self, entry: &Entry<'_>) {
+        let reason = format!("replaced by version {}", self.version);
+        for slot in self.slots.values_mut() {
+            // That attempt may complete before it gets the order.
+            slot.run_again = !slot.idle;
+            slot.begin_run(entry.now);
+            slot.placement.iter_mut().for_each(|placement| placement.evict(&reason));
+        }
+    }
+
+    /// Makes the node restart the only instance with the new specification, if it can stay there. A completed run
+    /// begins again.
+    fn restart_in_place(&mut self, entry: &Entry<'_>, old: &WorkloadSpec) {
+        // The data is saved before it goes to another directory.
+        let path = |spec: &WorkloadSpec| spec.data.as_ref().map(|data| data.path.clone());
+        let keeps_path = !Feature::NewestData.is_in(entry.level) || path(old) == path(&self.spec);
+        let stays = keeps_path && !old.needs_new_place(&self.spec);
+        for slot in self.slots.values_mut() {
+            if core::mem::take(&mut slot.idle) {
+                slot.last = InstanceState::Pending;
+            }
+            if let Some(placement) = slot.placement.as_mut().filter(|_| stays) {
+                (placement.version, placement.finished_at) = (self.version, None);
+                slot.ordered_at = entry.now;
+            }
+        }
+    }
+
+    /// Feature level 1 restarts all instances at once, each on its node.
+    fn replace_spec_at_level_1(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec) {
+        let rerun = self.spec.exec != spec.exec
+            || self.spec.ports != spec.ports
+            || self.spec.recovery != spec.recovery;
+        self.spec = spec.clone();
+        self.version = entry.id;
+        if core::mem::take(&mut self.deleted) {
+            self.stopped = false;
+            self.created_at = entry.now;
+            self.pauses.clear();
+            self.start_instances(None, false);
+        }
+        for placement in self.slots.values_mut().filter_map(|slot| slot.placement.as_mut()).filter(|_| rerun)
+        {
+            placement.version = self.version;
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! A database server without I/O, for the simulator and the model. It carries out the real `Duty`, and writes the real
+//! `ServerReport`.
+//!
+//! `server` mirrors `agent/run/database/src/role/`, and `primary` the engine's proof that a standby confirms. A change to the
+//! rules in either place needs the same change here.
+//!
+//! Not modelled: `lose = "seconds"`, accepted losses, restores, adoption, stalled disks, and positions that are only a
+//! lower bound.
+
+mod data;
+mod primary;
+mod promises;
+mod server;
+mod status;
+
+pub use data::Disks;
+pub use promises::{Commits, one_primary};
+pub use server::{Server, Surroundings};
+pub use status::{Reporting, Status};
+
+use crate::sim::genesis;
+use cluster_core::ledger::{DATABASE_PORT, DatabaseSpec, Kind, WorkloadSpec};
+
+/// The name of the workload.
+pub const NAME: &str = "db";
+
+pub fn workload(servers: u32, strict: bool) -> WorkloadSpec {
+    let database =
+        DatabaseSpec { version: 15, strict, path: "/srv/db".to_owned(), ..DatabaseSpec::default() };
+    let mut spec = genesis::workload(NAME, Kind::Replicas, servers);
+    spec.database = Some(Box::new(database));
+    spec.exec.command.clear();
+    spec.ports.insert(DATABASE_PORT.to_owned(), 5432);
+    spec
+}

@@ -1,0 +1,12 @@
+//! Services, jobs and containers, with their data and addresses.
+
+pub(super) mod containers;
+pub(super) mod data;
+pub(super) mod hung;
+pub(super) mod jobs;
+pub(super) mod orders;
+pub(super) mod rungs;
+pub(super) mod service_address;
+pub(super) mod shop;
+pub(super) mod stores;
+pub(super) mod update;
