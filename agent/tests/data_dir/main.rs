@@ -169,12 +169,14 @@ fn find_process(argument: &str, inner_pid: &str) -> Option<u32> {
         let read = |file| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
         let is_inner_pid =
             |line: &str| line.starts_with("NSpid:") && line.split_whitespace().next_back() == Some(inner_pid);
-        read("cmdline").split('\0').any(|one| one == argument) && read("status").lines().any(is_inner_pid)
+        let arguments = holdfast_common::proc_strings::arguments(*pid).unwrap_or_default();
+        arguments.split(|byte| *byte == 0).any(|one| one == argument.as_bytes())
+            && read("status").lines().any(is_inner_pid)
     })
 }
 
 fn runs(pid: u32) -> bool {
-    fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|arguments| !arguments.is_empty())
+    holdfast_common::proc_strings::arguments(pid).is_ok_and(|arguments| !arguments.is_empty())
 }
 
 #[test]

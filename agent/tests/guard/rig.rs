@@ -339,7 +339,7 @@ pub fn alive(spec: &GuardSpec) -> Vec<u32> {
     let mark = format!("HOLDFAST_INSTANCE={}", spec.instance);
     let pids = fs::read_dir("/proc").unwrap().filter_map(|e| e.ok()?.file_name().to_str()?.parse().ok());
     let marked = |pid: &u32| {
-        fs::read(format!("/proc/{pid}/environ"))
+        holdfast_common::proc_strings::environment(*pid)
             .is_ok_and(|env| env.split(|&b| b == 0).any(|entry| entry == mark.as_bytes()))
     };
     pids.filter(marked).collect()

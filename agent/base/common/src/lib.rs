@@ -22,6 +22,7 @@ pub mod ports;
 pub mod priority;
 pub mod private;
 pub mod proc_stat;
+pub mod proc_strings;
 pub mod reserve;
 pub mod size;
 pub mod start_note;

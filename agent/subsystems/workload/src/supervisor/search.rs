@@ -5,7 +5,7 @@
 //! can't be of this agent.
 
 use cluster_core::ids::InstanceId;
-use holdfast_common::proc_stat;
+use holdfast_common::{proc_stat, proc_strings};
 use holdfast_guard::{disk_process, sys::ProcessId};
 use std::{ffi::OsStr, fs, io, os::unix::ffi::OsStrExt as _, path::Path};
 
@@ -44,7 +44,7 @@ pub(super) fn search(instance: InstanceId) -> io::Result<Found> {
     for entry in fs::read_dir("/proc")? {
         let Some(pid) = entry?.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
         // A zombie or a kernel thread has neither arguments nor environment.
-        if is_guard_of(&state_file, &read(pid, "cmdline")?) {
+        if is_guard_of(&state_file, &unless_hidden(proc_strings::arguments(pid))?) {
             match read(pid, "comm")?.trim_ascii_end() {
                 INIT_NAME => found.init = true,
                 // This process writes the guard's files, and holds its lock meanwhile.
@@ -52,7 +52,7 @@ pub(super) fn search(instance: InstanceId) -> io::Result<Found> {
                 REAPER_NAME => found.reaper = identity(pid)?,
                 _ => guards.push((pid, proc_stat::field(&String::from_utf8_lossy(&read(pid, "stat")?), 4))),
             }
-        } else if read(pid, "environ")?.split(|&byte| byte == 0).any(|entry| entry == mark.as_bytes()) {
+        } else if has_variable(pid, &mark)? {
             found.tree.extend(identity(pid)?);
         }
     }
@@ -78,9 +78,19 @@ fn identity(pid: u32) -> io::Result<Option<ProcessId>> {
     }
 }
 
-/// Empty for a process that has ended, or that this user may not read.
+/// `variable`: `NAME=value`.
+fn has_variable(pid: u32, variable: &str) -> io::Result<bool> {
+    let environment = unless_hidden(proc_strings::environment(pid))?;
+    Ok(environment.split(|&byte| byte == 0).any(|entry| entry == variable.as_bytes()))
+}
+
 fn read(pid: u32, file: &str) -> io::Result<Vec<u8>> {
-    match fs::read(format!("/proc/{pid}/{file}")) {
+    unless_hidden(fs::read(format!("/proc/{pid}/{file}")))
+}
+
+/// Empty for a process that has exited, or that this user may not read.
+fn unless_hidden(content: io::Result<Vec<u8>>) -> io::Result<Vec<u8>> {
+    match content {
         Err(error) if is_hidden(&error) => Ok(Vec::new()),
         read => read,
     }

@@ -159,7 +159,7 @@ pub fn open_directory(pid: u32, which: &str) -> io::Result<File> {
 
 /// The variables with which the process was started, as far as it hasn't overwritten them with its title.
 pub fn environment_of(pid: u32) -> BTreeMap<OsString, OsString> {
-    parse_environment(&fs::read(format!("/proc/{pid}/environ")).unwrap_or_default())
+    parse_environment(&holdfast_common::proc_strings::environment(pid).unwrap_or_default())
 }
 
 fn parse_environment(bytes: &[u8]) -> BTreeMap<OsString, OsString> {
