@@ -4,6 +4,7 @@ use crate::{cluster::follow::FeedStatus, input::Input};
 use cluster_core::{
     ids::{BootId, NodeId, RequestId},
     ledger::{Body, Settings},
+    text::Text,
     time::WallTime,
     timing::Timing,
 };
@@ -51,15 +52,15 @@ pub struct LoopContext {
     pub abilities: watch::Receiver<Abilities>,
     pub drills: Arc<Drills>,
     /// A sentence while the cluster from before a recovery still runs.
-    pub old_cluster: watch::Receiver<Option<String>>,
+    pub old_cluster: watch::Receiver<Option<Text>>,
     /// A sentence while other agents don't accept this one.
-    pub refusal: watch::Receiver<Option<String>>,
+    pub refusal: watch::Receiver<Option<Text>>,
     /// What `[join]` asks for and isn't so.
-    pub mismatches: watch::Receiver<Vec<String>>,
+    pub mismatches: watch::Receiver<Vec<Text>>,
     /// A sentence while this node's certificate can't be renewed.
-    pub certificate_trouble: watch::Receiver<Option<String>>,
+    pub certificate_trouble: watch::Receiver<Option<Text>>,
     /// A sentence while the certificate of `[web]` can't be used.
-    pub web_trouble: Option<watch::Receiver<Option<String>>>,
+    pub web_trouble: Option<watch::Receiver<Option<Text>>>,
     /// How this host switches others off.
     pub fencing: Fencing,
     pub access: Findings,

@@ -8,6 +8,7 @@ use crate::{
     ids::{LeaseEpoch, NodeId},
     lease::LONG_LEASE,
     ledger::{AgentState, Body, DeathRecord, Ledger, Mark, Node, NodeState},
+    text::{Text, catalogue::evidence},
     time::Instant,
 };
 use core::time::Duration;
@@ -19,9 +20,6 @@ const AT_ONCE: usize = 8;
 const RETRY_FIRST: Duration = Duration::from_secs(2);
 const RETRY_LONGEST: Duration = Duration::from_secs(60);
 
-/// Why a device isn't believed that says that a host is off.
-pub const WRONG_DEVICE: &str =
-    "its device said that the host was off while the node was alive, so it may be another's";
 /// What is added to a lease time before the guards of a node that is back have ended everything for certain.
 const RUNS_ON_MARGIN: Duration = Duration::from_secs(1);
 /// How long an agent that is up may take to report what has ended, before its host is switched off.
@@ -35,7 +33,7 @@ pub enum Input {
         node: NodeId,
         epoch: LeaseEpoch,
         by: String,
-        result: Result<String, String>,
+        result: Result<Text, Text>,
     },
     /// An attempt ended before the host was switched off, because nothing waited for that any more.
     Dropped {
@@ -149,7 +147,7 @@ impl Fencer {
         node: NodeId,
         epoch: LeaseEpoch,
         by: String,
-        result: Result<String, String>,
+        result: Result<Text, Text>,
         effects: &mut Vec<Effect>,
     ) {
         let Some(attempt) = self.attempts.get_mut(&node) else { return };
@@ -157,7 +155,7 @@ impl Fencer {
         attempt.next = Some(now + pause);
         let known = ledger.nodes.get(&node).and_then(|node| node.fence_failure.as_ref());
         let is_wrong = known.is_some_and(|known| known.is_wrong);
-        let result = if is_wrong { Err(WRONG_DEVICE.to_owned()) } else { result };
+        let result = if is_wrong { Err(evidence::WRONG_FENCE_DEVICE.text()) } else { result };
         match result {
             Ok(evidence) => {
                 effects.push(Effect::Propose(Body::NodeConfirmedOff {
@@ -236,7 +234,7 @@ mod tests {
     }
 
     fn finished(node: NodeId, epoch: LeaseEpoch, result: Result<&str, &str>) -> Input {
-        let result = result.map(str::to_owned).map_err(str::to_owned);
+        let result = result.map(Text::from).map_err(Text::from);
         Input::Finished { node, epoch, by: "fence_x".to_owned(), result }
     }
 

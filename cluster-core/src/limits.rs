@@ -1,5 +1,7 @@
 //! The limits of the ledger, and what happens at each. Times of the protocols are in `timing`.
 
+use crate::text::Text;
+
 /// Events kept; at the limit the oldest is forgotten.
 pub const EVENTS_MAX: usize = 10_000;
 
@@ -199,18 +201,19 @@ pub fn clip(text: &str, max: usize) -> String {
 
 /// Whether earlier lines may have been dropped to make room for the last one.
 #[must_use]
-pub fn is_evidence_full(lines: &[String]) -> bool {
-    let longest = lines.iter().map(String::len).max().unwrap_or(0);
-    lines.len() >= EVIDENCE_LINES || lines.iter().map(String::len).sum::<usize>() + longest > EVIDENCE_BYTES
+pub fn is_evidence_full(lines: &[Text]) -> bool {
+    let longest = lines.iter().map(|line| line.len()).max().unwrap_or(0);
+    lines.len() >= EVIDENCE_LINES
+        || lines.iter().map(|line| line.len()).sum::<usize>() + longest > EVIDENCE_BYTES
 }
 
 /// At most `EVIDENCE_LINES` lines of at most `EVIDENCE_BYTES` together.
 #[must_use]
-pub fn clip_evidence(lines: &[String]) -> Vec<String> {
+pub fn clip_evidence(lines: &[Text]) -> Vec<Text> {
     let mut left = EVIDENCE_BYTES;
     let mut kept = Vec::new();
     for line in lines.iter().take(EVIDENCE_LINES) {
-        let line = clip(line, left);
+        let line = line.clipped(left);
         left -= line.len();
         if !line.is_empty() {
             kept.push(line);
@@ -227,8 +230,8 @@ mod tests {
     fn text_is_cut_between_characters() {
         assert_eq!(clip("aé", 2), "a");
         assert_eq!(clip("aé", 3), "aé");
-        let evidence = clip_evidence(&vec!["é".repeat(1_000); 9]);
-        assert_eq!(evidence.iter().map(String::len).sum::<usize>(), EVIDENCE_BYTES);
+        let evidence = clip_evidence(&vec!["é".repeat(1_000).into(); 9]);
+        assert_eq!(evidence.iter().map(|line| line.len()).sum::<usize>(), EVIDENCE_BYTES);
         assert_eq!(evidence.len(), 3);
     }
 }

@@ -7,8 +7,8 @@ use crate::{
     ids::NodeId,
     ledger::{Driver, Kind, Ledger, Node, Role, Slot, Workload},
     recovery::{placement, places},
+    text::{Text, ToText, catalogue::evidence},
 };
-use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Why a workload needs a node.
@@ -18,11 +18,11 @@ pub enum Needed {
     NewestData(String),
 }
 
-impl fmt::Display for Needed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl ToText for Needed {
+    fn to_text(&self) -> Text {
         match self {
-            Self::LastToRun(workload) => write!(f, "no other node can run {workload}"),
-            Self::NewestData(workload) => write!(f, "it has the newest data of {workload}"),
+            Self::LastToRun(workload) => evidence::LAST_NODE_FOR.with(&[&workload]),
+            Self::NewestData(workload) => evidence::HAS_NEWEST_DATA.with(&[&workload]),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Types for time. The caller reads the clocks; this crate never does.
 
+use crate::text::{Text, catalogue::records};
 use core::{
     ops::{Add, Sub},
     time::Duration,
@@ -67,20 +68,48 @@ impl Sub<Duration> for Instant {
 /// Formats a duration for people, in at most two units: `870 ms`, `2.01 s`, `15 s`, `5 min`, `2 h 5 min`, `4 d 3 h`.
 #[must_use]
 pub fn span(ms: u64) -> String {
+    span_in(
+        ms,
+        &Units {
+            ms: "ms",
+            seconds: "s",
+            minutes: "min",
+            minutes_before_seconds: "min",
+            hours: "h",
+            days: "d",
+        },
+    )
+}
+
+/// The names of the units of time in one language.
+pub struct Units {
+    pub ms: &'static str,
+    pub seconds: &'static str,
+    pub minutes: &'static str,
+    pub minutes_before_seconds: &'static str,
+    pub hours: &'static str,
+    pub days: &'static str,
+}
+
+/// As [`span`], with other names for the units.
+#[must_use]
+pub fn span_in(ms: u64, units: &Units) -> String {
     let two = |big: u64, big_unit: &str, small: u64, small_unit: &str| match small {
         0 => format!("{big} {big_unit}"),
         _ => format!("{big} {big_unit} {small} {small_unit}"),
     };
     let (seconds, minutes, hours, days) = (ms / 1_000, ms / 60_000, ms / 3_600_000, ms / 86_400_000);
     match ms {
-        0..1_000 => format!("{ms} ms"),
-        1_000..10_000 if ms % 1_000 < 10 => format!("{seconds} s"),
-        1_000..10_000 => format!("{seconds}.{:02} s", ms % 1_000 / 10),
-        10_000..60_000 => format!("{seconds} s"),
-        60_000..600_000 => two(minutes, "min", seconds % 60, "s"),
-        600_000..3_600_000 => format!("{minutes} min"),
-        3_600_000..86_400_000 => two(hours, "h", minutes % 60, "min"),
-        _ => two(days, "d", hours % 24, "h"),
+        0..1_000 => format!("{ms} {}", units.ms),
+        1_000..10_000 if ms % 1_000 < 10 => format!("{seconds} {}", units.seconds),
+        1_000..10_000 => format!("{seconds}.{:02} {}", ms % 1_000 / 10, units.seconds),
+        10_000..60_000 => format!("{seconds} {}", units.seconds),
+        60_000..600_000 if seconds % 60 > 0 => {
+            two(minutes, units.minutes_before_seconds, seconds % 60, units.seconds)
+        }
+        60_000..3_600_000 => format!("{minutes} {}", units.minutes),
+        3_600_000..86_400_000 => two(hours, units.hours, minutes % 60, units.minutes),
+        _ => two(days, units.days, hours % 24, units.hours),
     }
 }
 
@@ -93,13 +122,13 @@ pub fn date_and_time(at: WallTime) -> String {
 
 /// As [`date_and_time`], with the date only once: `2026-12-23 20:39:47 to 20:40:33 UTC`.
 #[must_use]
-pub fn from_to(from: WallTime, to: WallTime) -> String {
+pub fn from_to(from: WallTime, to: WallTime) -> Text {
     let (from, to) = (date_and_time(from), date_and_time(to));
     let to = match (from.split_once(' '), to.split_once(' ')) {
         (Some((day, _)), Some((same, time))) if day == same => time.to_owned(),
         _ => to,
     };
-    format!("{from} to {to} UTC")
+    records::TIME_RANGE.with(&[&from, &to])
 }
 
 /// Like [`span`], for a [`Duration`].

@@ -1,9 +1,11 @@
 //! Holdfast's wire types, generated from the .proto files, and the conversion of their times.
 #![allow(clippy::all, missing_docs)]
 
+mod condition;
 mod error_reason;
 pub mod unary;
 
+pub use condition::Tone;
 pub use error_reason::ErrorReason;
 
 /// The public API: stable names, versioned package.

@@ -1,13 +1,21 @@
 //! Durations as people write them: `500ms`, `10s`, `5m`, `2h`, `30d`.
 
+use cluster_core::text::{Text, ToText, catalogue::requests};
+
 /// The maximum duration. A longer one is surely a mistake.
 const LONGEST_MS: u64 = 10 * 365 * 86_400_000;
 /// Each unit with its milliseconds, the largest first.
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("\"{0}\" isn't a duration; write one like \"500ms\", \"10s\", \"5m\", \"2h\" or \"30d\"")]
+#[error("{}", self.to_text())]
 pub struct NotADuration(pub String);
+
+impl ToText for NotADuration {
+    fn to_text(&self) -> Text {
+        requests::INVALID_DURATION.with(&[&self.0])
+    }
+}
 
 /// Writes a duration as a file has it, in the largest unit that leaves no remainder.
 #[must_use]

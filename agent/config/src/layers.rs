@@ -117,6 +117,12 @@ pub enum ConfigError {
     /// The setting may be right, but this host isn't ready for it.
     #[error("{origin}: {what}")]
     Host { origin: Origin, what: String },
+    #[error(
+        "{origin}: {address} can be reached from other hosts, and there is no [tls]: run `holdfast ca init` on the first \
+         host of a new cluster, join an existing one with `holdfast join`, or set tls.ca, tls.cert and tls.key; \
+         insecure = true does without"
+    )]
+    NoCertificate { origin: Origin, address: std::net::SocketAddr },
 }
 
 impl ConfigError {
@@ -129,7 +135,10 @@ impl ConfigError {
     /// Whether the same settings may work later, for example once the network is up or a disk is mounted.
     #[must_use]
     pub fn may_pass(&self) -> bool {
-        matches!(self, Self::Host { .. } | Self::File(FileError::Unreadable { .. }))
+        matches!(
+            self,
+            Self::Host { .. } | Self::NoCertificate { .. } | Self::File(FileError::Unreadable { .. })
+        )
     }
 }
 

@@ -9,8 +9,12 @@ use cluster_core::{
     founding::{Candidate, Effect, Event, Founding, Pledge},
     ids::{ClusterId, Incarnation, NodeId, SetId},
     ledger::Settings,
+    text::{
+        Text,
+        catalogue::{connections, general, requests, status},
+    },
 };
-use holdfast_access::validity::NODE_REMOVED;
+
 use holdfast_common::{StorageError, clock};
 use holdfast_consensus::{Consensus, ConsensusError};
 use holdfast_node::{Identity, membership::ClusterMembership, replica::Replica, snapshot::ClusterSnapshot};
@@ -74,7 +78,7 @@ pub struct ClusterJoiner {
     pub settings: Settings,
     pub recovery: Arc<QuorumRecovery>,
     /// Why agents that were asked don't accept this one, for `status`.
-    pub refusal: watch::Sender<Option<String>>,
+    pub refusal: watch::Sender<Option<Text>>,
 }
 
 /// This agent's record, as other agents receive it before there is gossip.
@@ -143,7 +147,7 @@ impl ClusterJoiner {
     pub async fn run(self) -> StorageError {
         let mut warned: Option<tokio::time::Instant> = None;
         let mut taken_since: Option<tokio::time::Instant> = None;
-        let (mut removed, removal) = (false, format!("node {} {NODE_REMOVED}", self.identity.name));
+        let mut removed = false;
         if let Err(error) = self.finish_founding().await {
             return error;
         }
@@ -161,7 +165,7 @@ impl ClusterJoiner {
             for (address, outcome) in met {
                 let trouble = match outcome {
                     Ok(meeting) => match self.met(meeting, &mut named).await {
-                        Ok(trouble) => trouble.map(|t| format!("{address}: {t}")),
+                        Ok(trouble) => trouble.map(|t| general::DETAIL.with(&[&address, &t])),
                         Err(error) => return error,
                     },
                     Err(PeerError::Taken(_))
@@ -171,23 +175,25 @@ impl ClusterJoiner {
                     }
                     // This host had no network at its start, when `duplicate_identity` asked. The next start asks again.
                     Err(PeerError::Taken(why)) if !self.has_been_member() => {
-                        let _stopping = self.inputs.send(Input::Fatal(why)).await;
+                        let _stopping = self.inputs.send(Input::Fatal(why.into())).await;
                         return std::future::pending().await;
                     }
                     Err(PeerError::Refused(why) | PeerError::Busy(why) | PeerError::Taken(why)) => {
-                        Some(format!("{address}: {why}"))
+                        Some(general::DETAIL.with(&[&address, &why]))
                     }
                     Err(PeerError::Unreachable(_)) => None,
                 };
                 let Some(trouble) = trouble else { continue };
-                if trouble.contains(&removal) && !core::mem::replace(&mut removed, true) {
+                if trouble.has(requests::CERTIFICATE_OF_REMOVED_NODE)
+                    && !core::mem::replace(&mut removed, true)
+                {
                     tokio::spawn(units::disable_all());
                 }
                 if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
                     warned = Some(tokio::time::Instant::now());
                     tracing::warn!("{trouble}");
                 }
-                refusal = Some(format!("{} isn't accepted by {trouble}.", self.identity.name));
+                refusal = Some(status::NOT_ACCEPTED.with(&[&self.identity.name, &trouble]));
             }
             self.refusal.send_if_modified(|known| core::mem::replace(known, refusal.clone()) != refusal);
             if self.membership.cluster().is_none() {
@@ -314,16 +320,15 @@ impl ClusterJoiner {
         &self,
         meeting: DiscoveryMessage,
         named: &mut BTreeMap<NodeId, String>,
-    ) -> Result<Option<String>, StorageError> {
+    ) -> Result<Option<Text>, StorageError> {
         let other = &meeting.sender;
         if other.node == self.identity.node {
             return Ok(None);
         }
         if meeting.cluster_name != self.identity.cluster_name {
-            return Ok(Some(format!(
-                "that agent belongs to cluster \"{}\", this one to \"{}\"; take it out of join.seeds, or join its cluster with `holdfast join`",
-                meeting.cluster_name, self.identity.cluster_name
-            )));
+            return Ok(Some(
+                connections::OTHER_CLUSTER.with(&[&meeting.cluster_name, &self.identity.cluster_name]),
+            ));
         }
         for (announced, second) in &meeting.second_addresses {
             second_addresses::learn(announced, second);
@@ -340,11 +345,7 @@ impl ClusterJoiner {
             return Ok(None);
         }
         if !self.membership.adopt(cluster).await? {
-            return Ok(Some(format!(
-                "that agent belongs to another founding of cluster \"{}\" (id {cluster}); run `holdfast join` on the host \
-                 that is in the wrong one",
-                meeting.cluster_name
-            )));
+            return Ok(Some(connections::OTHER_FOUNDING.with(&[&meeting.cluster_name, &cluster])));
         }
         self.introduce(meeting).await;
         Ok(None)
@@ -516,7 +517,8 @@ mod tests {
             None,
             "another agent has its address now"
         );
-        for silence in [PeerError::Unreachable(String::new()), PeerError::Refused("it has a cluster".into())]
+        for silence in
+            [PeerError::Unreachable(Text::default()), PeerError::Refused("it has a cluster".into())]
         {
             assert_eq!(answer_event(FOUNDER, &word, Err(silence)), None);
         }
@@ -527,9 +529,12 @@ mod tests {
         let pledge = Pledge { set: SetId(7), founder: FOUNDER, members: BTreeMap::new() };
         let (from, word) = (NodeId(2), PledgeMessage::Ask(pledge));
         let refused = Event::Answered { from, set: SetId(7), granted: false };
-        assert_eq!(answer_event(from, &word, Err(PeerError::Refused(String::new()))), Some(refused.clone()));
+        assert_eq!(
+            answer_event(from, &word, Err(PeerError::Refused(Text::default()))),
+            Some(refused.clone())
+        );
         assert_eq!(answer_event(from, &word, answer(from, false)), Some(refused));
         assert_eq!(answer_event(from, &word, answer(NodeId(3), false)), None);
-        assert_eq!(answer_event(from, &word, Err(PeerError::Unreachable(String::new()))), None);
+        assert_eq!(answer_event(from, &word, Err(PeerError::Unreachable(Text::default()))), None);
     }
 }

@@ -46,7 +46,7 @@ pub async fn ensure_unique(
         }
         match taken {
             None => return Ok(replaced),
-            Some(why) if tokio::time::Instant::now() >= until => return Err(why),
+            Some(why) if tokio::time::Instant::now() >= until => return Err(why.into()),
             Some(_) => tokio::time::sleep(ASK_AGAIN).await,
         }
     }

@@ -19,6 +19,7 @@ use bootstrap::{ClusterJoiner, SharedFounding};
 use cluster_core::{
     founding::{Candidate, Founding},
     ledger::Settings,
+    text::Text,
 };
 use disaster_recovery::{QuorumRecovery, Restart};
 use follow::{FeedStatus, Follower};
@@ -46,9 +47,9 @@ pub struct ClusterLink {
     /// What the voter reports that feeds this agent, if it has no vote.
     pub feed: watch::Receiver<FeedStatus>,
     /// A sentence while other agents don't accept this one.
-    pub refusal: watch::Receiver<Option<String>>,
+    pub refusal: watch::Receiver<Option<Text>>,
     /// What `[join]` asks for and isn't so.
-    pub mismatches: watch::Receiver<Vec<String>>,
+    pub mismatches: watch::Receiver<Vec<Text>>,
 }
 
 pub fn start(

@@ -7,6 +7,7 @@ use super::bootstrap::{SharedFounding, introduction};
 use cluster_core::{
     ids::{ClusterId, Incarnation},
     ledger::NodeState,
+    text::{Text, catalogue::status},
 };
 use holdfast_common::limits::CONNECT_TIMEOUT;
 use holdfast_node::LocalNode;
@@ -74,7 +75,7 @@ pub struct SeedCheck {
     pub founding: SharedFounding,
     /// Whether this node has ever known another member.
     pub has_met_others: bool,
-    pub mismatches: watch::Sender<Vec<String>>,
+    pub mismatches: watch::Sender<Vec<Text>>,
 }
 
 impl SeedCheck {
@@ -123,15 +124,10 @@ impl SeedCheck {
         }
     }
 
-    async fn missing_founders(&self) -> Option<String> {
+    async fn missing_founders(&self) -> Option<Text> {
         let (me, expected) = (&self.local.identity.name, self.expect?);
         let met = self.founding.lock().await.waiting().count() + 1;
-        (met < expected).then(|| {
-            format!(
-                "There is no leader yet, as join.expect of {me} asks for {expected} agents, and it knows {met}: start the \
-                 others, with the same join.seeds and join.expect."
-            )
-        })
+        (met < expected).then(|| status::FOUNDERS_MISSING.with(&[&me, &expected, &met]))
     }
 
     async fn follow(&self, peers: &Peers, seed: &str) -> Lead {
@@ -191,34 +187,24 @@ fn lead_of(error: &Undescribed, is_managed: bool) -> Lead {
 }
 
 /// The sentences for `status`. `has_tls`: this node has a certificate.
-fn judge(me: &str, standing: Standing, has_tls: bool, leads: &[(&str, Lead)]) -> Vec<String> {
+fn judge(me: &str, standing: Standing, has_tls: bool, leads: &[(&str, Lead)]) -> Vec<Text> {
     let leads_nowhere = leads.iter().all(|(_, lead)| matches!(lead, Lead::Nowhere(_)));
     let sentence = |(seed, lead): &(&str, Lead)| match lead {
-        Lead::Hidden { name, announced, cause } => Some(format!(
-            "{name} answers at {seed}, but announces {announced}, which {me} can't reach ({cause}): set listen.advertise \
-             in the agent.toml of {name} to an address that all hosts reach, and restart its agent."
-        )),
+        Lead::Hidden { name, announced, cause } => {
+            Some(status::SEED_HIDDEN.with(&[&name, &seed, &announced, &me, &cause]))
+        }
         // A node with a certificate isn't to change over to a cluster without any.
         Lead::Elsewhere { has_tls: theirs, .. } if standing == Standing::Member || (has_tls && !theirs) => {
-            Some(format!(
-                "The join.seeds of {me} name {seed}, which belongs to another cluster: run `holdfast join` there, so that it \
-             joins this one, or take it out of join.seeds."
-            ))
+            Some(status::SEED_OF_OTHER_CLUSTER.with(&[&me, &seed]))
         }
-        Lead::Elsewhere { needs_token: true, .. } => Some(format!(
-            "{me} isn't in the cluster that its join.seeds name, at {seed}: run `holdfast token create --role node` \
-             there, and then `holdfast join {seed} --token TOKEN` on {me}."
-        )),
-        Lead::Elsewhere { .. } => Some(format!(
-            "{me} isn't in the cluster that its join.seeds name, at {seed}: run `holdfast join {seed}` on {me}."
-        )),
-        Lead::Nowhere(cause) if leads_nowhere && standing == Standing::Astray => Some(format!(
-            "{me} is a cluster of its own, and {seed}, which its join.seeds name, doesn't answer ({cause}): to join \
-             another cluster, run `holdfast join HOST --token TOKEN` on {me}; if it is the first host, set join.expect = 1."
-        )),
+        Lead::Elsewhere { needs_token: true, .. } => Some(status::JOIN_WITH_TOKEN.with(&[&me, &seed])),
+        Lead::Elsewhere { .. } => Some(status::JOIN_NEEDED.with(&[&me, &seed])),
+        Lead::Nowhere(cause) if leads_nowhere && standing == Standing::Astray => {
+            Some(status::OWN_CLUSTER.with(&[&me, &seed, &cause]))
+        }
         Lead::Home | Lead::Nowhere(_) => None,
     };
-    let mut sentences: Vec<String> = leads.iter().filter_map(sentence).collect();
+    let mut sentences: Vec<Text> = leads.iter().filter_map(sentence).collect();
     sentences.dedup();
     sentences.truncate(if leads_nowhere { 1 } else { SENTENCES_MAX });
     sentences

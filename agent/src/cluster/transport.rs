@@ -72,9 +72,9 @@ impl Transport for RaftTransport {
                 calls::raft(channel, question, timeout).await
             };
             answer.map_err(|error| match error {
-                PeerError::Unreachable(why) => unreachable(why),
+                PeerError::Unreachable(why) => unreachable(why.into()),
                 PeerError::Refused(why) | PeerError::Busy(why) | PeerError::Taken(why) => {
-                    TransportError::Refused(target, why)
+                    TransportError::Refused(target, why.into())
                 }
             })
         })

@@ -9,6 +9,7 @@ use crate::context::LoopContext;
 use cluster_core::{
     ids::NodeId,
     membership::{MemberState, Membership, Sickness},
+    text::catalogue::status,
     time::Instant,
 };
 use holdfast_consensus::Role;
@@ -42,8 +43,7 @@ impl Fitness {
     pub fn sickness(&self, now: Instant) -> Option<Sickness> {
         // `stuck`: the node can't be told to stop its instances, so they go on running.
         let deaf = || {
-            let why =
-                "no news of the ledger reaches it, so it can't be told what to start or stop".to_owned();
+            let why = status::LEDGER_NOT_RECEIVED.text();
             (now.since(self.reachable_at) >= DEAF_AFTER).then_some(Sickness { why, stuck: true })
         };
         self.host.clone().or_else(deaf)

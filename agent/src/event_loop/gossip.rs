@@ -20,6 +20,7 @@ use cluster_core::{
     ids::{Incarnation, NodeId, SessionId},
     ledger::{Event as LedgerEvent, EventType},
     membership::{Effect, Event, Heartbeat, Hello, MemberRecord, MemberState, Membership, Opinion},
+    text::catalogue::evidence,
     time::Instant,
 };
 use holdfast_common::clock;
@@ -309,7 +310,7 @@ impl Gossip {
             time: clock::wall(),
             kind: EventType::NodeSuspected,
             subject: name.to_owned(),
-            summary: format!("{name} is suspected by {me}: it is silent"),
+            summary: evidence::SUSPECTED.with(&[&name, &me]),
             fields: BTreeMap::from([("observer".into(), me.clone())]),
         };
         let _nobody_watches = self.local_events.send(event);

@@ -6,6 +6,7 @@
 
 use cluster_core::{
     ledger::Ledger,
+    text::Text,
     time::{Instant, WallTime},
 };
 use holdfast_notify::{
@@ -92,7 +93,7 @@ impl LastResort {
 
     /// A sentence for `status`, if this host needs a last resort and has none.
     #[must_use]
-    pub fn note(&self, ledger: &Ledger) -> Option<String> {
+    pub fn note(&self, ledger: &Ledger) -> Option<Text> {
         holdfast_probes::last_resort::note(self.config.is_set(), &self.node, ledger)
     }
 

@@ -16,6 +16,7 @@ use cluster_core::{
     ledger::Ledger,
     membership::{MemberRecord, MemberState, Membership},
     recovery::{Heard, LiveView, RecoveryView},
+    text::Text,
     time::Instant,
 };
 use holdfast_common::clock;
@@ -63,7 +64,7 @@ impl Leadership {
     }
 
     /// Sentences about rules that can't fire. They are current only while this agent leads.
-    pub fn rule_notes(&self) -> Vec<String> {
+    pub fn rule_notes(&self) -> Vec<Text> {
         self.rule_notes.notes()
     }
 

@@ -6,6 +6,7 @@ use cluster_core::{
     leadership::Leader,
     lease::{Groups, is_majority},
     membership::{AgentState, Member, MemberState, Membership, Trouble},
+    text::Text,
     time::Instant,
 };
 use holdfast_common::limits::LEADER_SILENT_FOR;
@@ -36,11 +37,11 @@ pub struct Sources<'a> {
     pub replica: &'a Replica,
     pub leader: Option<&'a Leader>,
     pub is_starting: bool,
-    pub refusal: Option<String>,
-    pub notes: &'a [String],
+    pub refusal: Option<Text>,
+    pub notes: &'a [Text],
     pub unreached: Vec<Unreached>,
     pub blocked: Vec<Unreached>,
-    pub mismatches: Vec<String>,
+    pub mismatches: Vec<Text>,
     pub not_serving: Arc<BTreeSet<(String, u32)>>,
     /// The previous snapshot. Unchanged parts are taken from it.
     pub before: &'a ClusterSnapshot,

@@ -43,6 +43,7 @@ use cluster_core::{
     leadership::Event as LeadershipEvent,
     ledger::{Event, NodeState},
     membership::{self, MemberRecord},
+    text::catalogue::status,
     time::Instant,
 };
 use fitness::Fitness;
@@ -389,7 +390,7 @@ impl EventLoop {
         let Self { context, gossip, leadership, registration, instances, voters, .. } = self;
         let notes = || {
             let mut notes = instances.notes();
-            notes.extend(registration.refused().map(|why| format!("This node isn't a living member: {why}")));
+            notes.extend(registration.refused().map(|why| status::NOT_A_MEMBER.with(&[&why])));
             notes.extend(context.old_cluster.borrow().clone());
             notes.extend(context.certificate_trouble.borrow().clone());
             notes.extend(context.web_trouble.as_ref().and_then(|trouble| trouble.borrow().clone()));

@@ -78,7 +78,7 @@ mod tests {
             cause: Cause::Unknown,
             weight: 0,
             subject: String::new(),
-            text: text.to_owned(),
+            text: text.into(),
         }
     }
 
@@ -88,7 +88,7 @@ mod tests {
         let mut observations = Observations { odd, ..Observations::default() };
         let mut live = LiveView::default();
         let texts = |live: &LiveView| -> Vec<String> {
-            live.signs.values().flatten().map(|sign| sign.text.clone()).collect()
+            live.signs.values().flatten().map(|sign| sign.text.to_string()).collect()
         };
         let facts = Facts::from([((String::new(), "load".to_owned()), 1.0)]);
         let observation = Observation { signs: vec![sign("full")], facts, ..Observation::default() };

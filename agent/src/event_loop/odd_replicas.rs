@@ -8,6 +8,7 @@ use cluster_core::{
     ledger::{Cause, Kind, Ledger},
     metrics::Metric,
     recovery::Facts,
+    text::catalogue::signs,
     time::WallTime,
 };
 use holdfast_anomalies::{PeerSettings, Peers};
@@ -95,10 +96,10 @@ fn settings() -> PeerSettings {
 
 fn sign(workload: &str, metric: Metric, since_ms: i64, value: f64, expected: f64) -> Sign {
     let number = |value: f64| match metric {
-        Metric::InstanceCpu => format!("{value:.0} % of a processor"),
-        Metric::InstanceMemory => format!("{:.0} MB of memory", value / 1e6),
-        Metric::InstanceThreads => format!("{value:.0} threads"),
-        _ => format!("{value:.0} open files"),
+        Metric::InstanceCpu => signs::CPU_SHARE.with(&[&format!("{value:.0}")]),
+        Metric::InstanceMemory => signs::MEMORY_SIZE.with(&[&format!("{:.0}", value / 1e6)]),
+        Metric::InstanceThreads => signs::THREAD_COUNT.with(&[&format!("{value:.0}")]),
+        _ => signs::FILE_COUNT.with(&[&format!("{value:.0}")]),
     };
     Sign {
         kind: SignKind::Unusual,
@@ -107,11 +108,7 @@ fn sign(workload: &str, metric: Metric, since_ms: i64, value: f64, expected: f64
         cause: Cause::Unknown,
         weight: 0,
         subject: format!("{workload} {}", metric.name()),
-        text: format!(
-            "{workload} has {} there, though the other nodes suggest {}",
-            number(value),
-            number(expected)
-        ),
+        text: signs::ODD_REPLICA.with(&[&workload, &number(value), &number(expected)]),
     }
 }
 

@@ -15,6 +15,7 @@ use cluster_core::{
         Reply,
     },
     membership::Membership,
+    text::Text,
     time::Instant,
 };
 use holdfast_common::clock;
@@ -42,7 +43,7 @@ pub struct Registration {
     /// Whether the ledger's entry for this node is up to date.
     is_current: bool,
     /// Why this node isn't a living member, by the leader's newest answer.
-    refused: Option<String>,
+    refused: Option<Text>,
     /// Why this agent must end.
     fatal: Option<String>,
     /// An operator removed this node while this process ran. This process doesn't join again.
@@ -73,7 +74,7 @@ impl Registration {
     }
 
     /// Why this node isn't a living member.
-    pub const fn refused(&self) -> Option<&String> {
+    pub const fn refused(&self) -> Option<&Text> {
         self.refused.as_ref()
     }
 
@@ -176,11 +177,11 @@ impl Registration {
         self.answered = answer.is_ok();
         match answer {
             Ok(Reply::Rejected(why)) if why.reason == RejectionReason::NameTaken => {
-                self.fatal = Some(why.message)
+                self.fatal = Some(why.message.into())
             }
             Ok(Reply::Rejected(why)) => {
                 tracing::warn!(%why, "the cluster doesn't accept this node for now");
-                self.refused = Some(why.message);
+                self.refused = Some(why.message.into());
                 if why.reason == RejectionReason::Removed {
                     self.removed = true;
                     tokio::spawn(units::disable_all());

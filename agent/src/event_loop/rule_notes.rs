@@ -4,6 +4,7 @@ use cluster_core::{
     alerting::rule_check::{Absences, RuleCheck, RuleProblem},
     ids::NodeId,
     ledger::{Ledger, Rule},
+    text::{Text, ToText, catalogue::status},
     time::Instant,
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -43,14 +44,14 @@ impl RuleNotes {
         self.problems = self.check.problems(ledger, absences).into_iter().map(with_time).collect();
     }
 
-    pub fn notes(&self) -> Vec<String> {
+    pub fn notes(&self) -> Vec<Text> {
         let has_lasted = |since: Instant| self.checked_at.is_some_and(|at| at.since(since) >= NAMED_AFTER);
         let mut lasting = self.problems.iter().filter(|(since, _)| has_lasted(*since));
-        let mut notes: Vec<String> =
-            lasting.by_ref().take(NAMED_MAX).map(|(_, problem)| problem.to_string()).collect();
+        let mut notes: Vec<Text> =
+            lasting.by_ref().take(NAMED_MAX).map(|(_, problem)| problem.to_text()).collect();
         let more = lasting.count();
         if more > 0 {
-            notes.push(format!("Further rules that can't fire: {more}; see `holdfast doctor`."));
+            notes.push(status::MORE_RULES.with(&[&more]));
         }
         notes
     }

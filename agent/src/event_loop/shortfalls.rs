@@ -4,6 +4,7 @@
 use cluster_core::{
     ids::NodeId,
     ledger::{AgentState, Feature, Ledger, NodeState, Scheduling},
+    text::{Text, catalogue::status},
     time::Instant,
     voters,
 };
@@ -67,12 +68,7 @@ impl Shortfalls {
         let waiting = able.filter(|(id, _)| !live.voters.contains_key(id));
         let (node, _) = waiting.clone().next().filter(|_| now.since(since) >= VOTES_WITHIN)?;
         let names: Vec<&str> = waiting.take(NAMED_MAX).map(|(_, node)| node.profile.name.as_str()).collect();
-        let why = format!(
-            "The cluster should have {wanted} voters, and has {}, as the leader can't give a vote to {}: run `holdfast \
-             doctor` there.",
-            counts.0,
-            names.join(", ")
-        );
+        let why = status::TOO_FEW_VOTERS.with(&[&wanted, &counts.0, &Text::names(&names)]);
         Some(Unreached { node: *node, why, by_tls: false })
     }
 
@@ -91,9 +87,7 @@ impl Shortfalls {
             strangers.iter().filter(|member| now.since(self.strangers[&member.node]) >= JOINS_WITHIN);
         let report = |member: &&Arc<LiveNode>| {
             let (name, address) = (&member.name, &member.address);
-            let why = format!(
-                "The host {name} at {address} is heard, but hasn't become a member: run `holdfast status` there."
-            );
+            let why = status::HOST_NOT_JOINED.with(&[&name, &address]);
             Unreached { node: member.node, why, by_tls: false }
         };
         lasting.take(NAMED_MAX).map(report).collect()
@@ -108,7 +102,7 @@ mod tests {
     fn after(stage: &TestCluster, shortfalls: &mut Shortfalls, seconds: u64) -> String {
         let found =
             shortfalls.update(Instant::ZERO + Duration::from_secs(seconds), &stage.ledger, &stage.live);
-        found.into_iter().map(|found| found.why).collect()
+        found.into_iter().map(|found| found.why.to_string()).collect()
     }
 
     #[test]

@@ -6,7 +6,12 @@ use super::{
     signals::Signals, voters::Voters,
 };
 use crate::{cluster::follow, context::LoopContext, instances::Instances};
-use cluster_core::{ids::NodeId, membership::MemberState, time::Instant};
+use cluster_core::{
+    ids::NodeId,
+    membership::MemberState,
+    text::{Text, catalogue::status},
+    time::Instant,
+};
 use holdfast_common::clock;
 use holdfast_node::{own_address::Move, snapshot::ClusterSnapshot};
 use holdfast_peer::read_index::Unreached;
@@ -87,7 +92,7 @@ impl SnapshotPublisher {
         now: Instant,
         signals: &mut Signals,
         parts: Parts<'_>,
-        notes: impl FnOnce() -> Vec<String>,
+        notes: impl FnOnce() -> Vec<Text>,
         instances: &Instances,
     ) {
         if now < self.due(signals) {
@@ -147,7 +152,7 @@ impl SnapshotPublisher {
     }
 
     /// A sentence while this host lacks its address, or finds no leader since it has got another one.
-    fn address_note(&self) -> Option<String> {
+    fn address_note(&self) -> Option<Text> {
         let (live, identity) = (self.live.borrow(), &self.context.identity);
         let is_over = |moved: &Move| live.leader.is_some() && !moved.is_recent();
         if identity.address.announced().moved.as_ref().is_some_and(is_over) {
@@ -156,22 +161,16 @@ impl SnapshotPublisher {
         let (name, announced) = (&identity.name, identity.address.announced());
         let address = &announced.address;
         if announced.is_missing {
-            return Some(format!(
-                "The host of {name} has lost the address of {address}: check its cable and DHCP."
-            ));
+            return Some(status::ADDRESS_LOST.with(&[&name, &address]));
         }
         let from = &announced.moved.as_ref().filter(|moved| moved.from != *address)?.from;
-        (live.leader.is_none() && !live.is_starting).then(|| {
-            format!(
-                "The address of {name} has changed from {from} to {address}: if others have changed too, its join.seeds \
-                 must lead to one of them."
-            )
-        })
+        (live.leader.is_none() && !live.is_starting)
+            .then(|| status::ADDRESS_CHANGED.with(&[&name, &from, &address]))
     }
 
     /// The members that this agent can't reach, with the cause. Unreachable seeds that aren't members
     /// are added to `notes`. Members that are dead or have left are omitted. The second list has those that a firewall blocks.
-    fn unreached(&self, gossip: &Gossip, notes: &mut Vec<String>) -> (Vec<Unreached>, Vec<Unreached>) {
+    fn unreached(&self, gossip: &Gossip, notes: &mut Vec<Text>) -> (Vec<Unreached>, Vec<Unreached>) {
         let (me, mut unreached, mut blocked) = (&self.context.identity.name, Vec::new(), Vec::new());
         let is_explained = !self.context.mismatches.borrow().is_empty();
         let failing = self.context.peers.reachability().failing();
@@ -191,13 +190,13 @@ impl SnapshotPublisher {
                 // The node fell silent before it joined.
                 Some(m) if founded && m.committed.is_none() && m.record.state == MemberState::Suspect => {}
                 Some(m) => {
-                    let why = format!("{me} can't reach {} at {address}: {cause}.", m.record.name);
+                    let why = status::NODE_UNREACHABLE.with(&[&me, &m.record.name, &address, &cause]);
                     let found = Unreached { node: m.record.node, why, by_tls: cause.is_by_tls() };
                     blocked.extend(cause.is_by_firewall().then(|| found.clone()));
                     unreached.push(found);
                 }
                 None if !is_explained && self.is_needed_seed(&address, gossip) => {
-                    notes.push(format!("{me} can't reach {address}, which its join.seeds name: {cause}."));
+                    notes.push(status::SEED_UNREACHABLE.with(&[&me, &address, &cause]));
                 }
                 None => {}
             }

@@ -5,6 +5,7 @@ use cluster_core::{
     ids::InstanceId,
     instance::Event,
     ledger::{self, Body, Report},
+    text::catalogue::{backups, records},
     time::{Instant, WallTime},
 };
 use holdfast_backup::Settings;
@@ -26,7 +27,7 @@ impl Instances {
             return;
         }
         self.note_passed(instance, &check, passing);
-        let why = format!("{check} failed: {output}");
+        let why = records::CHECK_FAILED.with(&[&check, &output]);
         let ago = |at: tokio::time::Instant| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
         let passed_ms_ago = passed_at.filter(|_| !passing).map(ago);
         // A mistake in a new check would otherwise stop all instances at once. If it goes on failing, the change is taken
@@ -37,11 +38,11 @@ impl Instances {
         let report = Report::Checked { check, passing, output, starting, passed_ms_ago };
         let Some(key) = self.report_of(instance, report) else { return };
         if !passing && !starting {
-            tracing::warn!(workload = key.0, index = key.1, %instance, why, "the instance is unhealthy");
+            tracing::warn!(workload = key.0, index = key.1, %instance, why = why.as_str(), "the instance is unhealthy");
             let suspect = Suspect { workload: key.0.clone(), index: key.1 };
             let _full = self.suspects.try_send(suspect);
             self.serving.note_unhealthy(instance);
-            self.step(now, key, Event::Unhealthy { instance, why });
+            self.step(now, key, Event::Unhealthy { instance, why: why.into() });
             self.update_care();
         } else if passing && !self.serving.is_healthy(instance) {
             self.update_serving();
@@ -56,11 +57,11 @@ impl Instances {
                 Report::BackedUp { newest: Box::new(newest), order }
             }
             DataEvent::BackedUp(Ok(None), order) if !self.follows_data() => {
-                Report::BackupFailed { reason: "its data directory is empty".to_owned(), order }
+                Report::BackupFailed { reason: backups::DIRECTORY_EMPTY.text(), order }
             }
             DataEvent::BackedUp(Ok(None), _) => return self.report_no_data(instance),
             DataEvent::BackedUp(Err(reason), order) => {
-                tracing::warn!(%instance, reason, "an instance has no new snapshot");
+                tracing::warn!(%instance, reason = reason.as_str(), "an instance has no new snapshot");
                 Report::BackupFailed { reason, order }
             }
             DataEvent::StartedFrom(taken_at) => Report::StartedFrom { taken_at },

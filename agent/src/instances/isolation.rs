@@ -5,6 +5,7 @@ use cluster_core::{
     ids::{InstanceId, LeaseEpoch},
     instance::{Event, Placement},
     ledger::{Feature, Report},
+    text::{Text, catalogue::status},
     time::{Instant, WallTime},
 };
 use holdfast_common::clock;
@@ -60,10 +61,10 @@ impl Instances {
     }
 
     /// A sentence for `status`. Without a leader, the ledger still shows these instances as running.
-    pub(super) fn isolation_note(&self) -> Option<String> {
+    pub(super) fn isolation_note(&self) -> Option<Text> {
         let names = Vec::from_iter(self.leaderless_since.map(|_| self.cut_off())?);
         let names = (!names.is_empty()).then(|| names.join(", "))?;
-        Some(format!("On this host these are paused, or have ended with their lease: {names}."))
+        Some(status::INSTANCES_ISOLATED.with(&[&names]))
     }
 
     /// Called after each turn of the event loop.

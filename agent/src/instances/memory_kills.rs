@@ -6,6 +6,7 @@ use cluster_core::{
     ids::InstanceId,
     instance::{self, Exit, Outcome},
     ledger::{Cause, Clue, Feature, Report},
+    text::catalogue::signs,
     time::Instant,
 };
 use holdfast_common::clock;
@@ -122,7 +123,7 @@ impl Instances {
         (now.since(kills.seen_at?) < EXPLAINS_FOR + Duration::from_millis(noticed_within_ms)).then(|| Clue {
             cause: Cause::OutOfMemory,
             confidence: CONFIDENCE,
-            summary: format!("the kernel killed a process of {}/{} for lack of memory", key.0, key.1),
+            summary: signs::INSTANCE_MEMORY_KILL.with(&[&format!("{}/{}", key.0, key.1)]),
             target: None,
         })
     }

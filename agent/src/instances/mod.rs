@@ -28,11 +28,12 @@ use cluster_core::{
     ids::{BootId, Generation, InstanceId, LeaseEpoch},
     instance::{Cause, Effect, Event, Outcome, Placement, Policy, Slot},
     ledger::{self, Body, Feature, LastWords, Ledger, Restoring, WorkloadSpec},
+    text::{Text, catalogue::status},
     time::{Instant, WallTime},
 };
 use ended::EndedGenerations;
 use holdfast_backup::Settings;
-use holdfast_guard::spec::GuardEvent;
+use holdfast_guard::{client_files::ClientFiles, spec::GuardEvent};
 use holdfast_logs::Rules;
 use holdfast_node::Identity;
 use holdfast_observation::{Followed, investigator::Suspect};
@@ -194,7 +195,7 @@ pub struct Instances {
     /// When `apply_desired` looks at everything again, whatever has changed.
     apply_all_at: Instant,
     /// Sentences for `status` about unreadable state files, until the instance has ended.
-    unreadable: BTreeMap<InstanceId, String>,
+    unreadable: BTreeMap<InstanceId, Text>,
     /// What is left of instances whose guard has ended, while their end isn't proven.
     unproven: BTreeMap<InstanceId, String>,
     memory_kills: memory_kills::MemoryKills,
@@ -309,8 +310,11 @@ impl Instances {
                 let _unknown = self.supervisor.kill(spec.instance);
             }
             Adopted::Damaged { instance, guarded, error } => {
-                let state = if guarded { "its guard runs" } else { "its guard has ended" };
-                self.unreadable.insert(instance, format!("instance {instance}: {error}; {state}"));
+                let state = if guarded { status::GUARD_RUNS.text() } else { status::GUARD_EXITED.text() };
+                self.unreadable.insert(
+                    instance,
+                    status::INSTANCE_UNREADABLE.with(&[&instance, &error.to_string(), &state]).into(),
+                );
                 self.unidentified.insert(instance);
                 tracing::error!(%instance, guarded, %error, "the state of an instance can't be read");
             }
@@ -330,16 +334,13 @@ impl Instances {
 
     /// Sentences for `status`.
     #[must_use]
-    pub fn notes(&self) -> Vec<String> {
+    pub fn notes(&self) -> Vec<Text> {
         let unproven = self.unproven.iter().map(|(instance, left)| {
-            let slot = self.of_instance.get(instance).map_or_else(
-                || format!("instance {instance}"),
-                |(name, index)| format!("{name}/{index}"),
-            );
-            format!(
-                "{slot} can't start here: its last instance isn't proven to have ended: {left}. End these processes, or \
-                 restart the host."
-            )
+            let slot = self
+                .of_instance
+                .get(instance)
+                .map_or_else(|| format!("instance {instance}"), |(name, index)| format!("{name}/{index}"));
+            status::EXIT_UNPROVEN.with(&[&slot, &left])
         });
         self.unreadable.values().cloned().chain(unproven).chain(self.isolation_note()).collect()
     }
@@ -439,10 +440,13 @@ impl Instances {
                     self.step(now, key, Event::GuardStarted { instance, pid, started_at });
                 }
             }
-            GuardEvent::Ended { instance, outcome, confirmed, left, ended_at, last_lines } => {
+            GuardEvent::Ended { instance, outcome, confirmed, left, ended_at, mut last_lines } => {
                 // A paused instance has done nothing since its pause began.
                 self.ended_at = self.paused_since(now, instance).or(ended_at);
 
+                if let Some(line) = last_lines.last_mut() {
+                    ClientFiles::of(instance).restore_ids(line);
+                }
                 self.last_words = last_words::read(&last_lines, &outcome, &self.rules);
                 let own_advice = self.advice_for_end(instance, &outcome);
                 self.was_killed_at_stop = self.is_kill_at_stop(instance, &outcome);

@@ -5,6 +5,7 @@ use cluster_core::{
     ids::{Generation, InstanceId, NodeId},
     instance::{Cause, Exit, Outcome, Report},
     ledger::{self, Body},
+    text::{Text, catalogue::starts},
     time::Instant,
 };
 use holdfast_backup::Settings;
@@ -35,7 +36,7 @@ impl Instances {
                 self.report_last_words(key, generation, instance);
                 let (exit, mut detail) = self.exit_of(outcome);
                 if let Some(left) = self.unproven.get(&instance) {
-                    detail = format!("it isn't proven to have ended: {left}");
+                    detail = starts::EXIT_UNPROVEN.with(&[&left]);
                 }
                 let ended_at = Some(self.ended_at.unwrap_or_else(clock::wall));
                 let report = ledger::Report::Restarting {
@@ -85,11 +86,11 @@ impl Instances {
     }
 
     /// The exit for the ledger, and a detail that is empty if there is nothing to add.
-    fn exit_of(&mut self, outcome: Outcome) -> (ledger::Exit, String) {
+    fn exit_of(&mut self, outcome: Outcome) -> (ledger::Exit, Text) {
         let by_itself = matches!(outcome, Outcome::Ran { cause: Cause::Exited, .. });
         let (exit, detail) = exit_of(outcome);
         let said = self.last_words.telling_line().filter(|_| by_itself);
-        (exit, said.map_or(detail, str::to_owned))
+        (exit, said.map_or(detail, Text::clone))
     }
 
     fn count_restart(&mut self, key: &Key, generation: Generation) -> u32 {
@@ -141,21 +142,28 @@ async fn report_end(exe: PathBuf, reports: mpsc::Sender<Body>, node: NodeId, set
     if state.generation == Some(settings.generation) && (state.saved.is_some() || state.failed.is_some()) {
         let snapshot = state.saved.map(backups::of_ledger).map(Box::new);
         let Settings { workload, index, generation, .. } = settings;
-        let body = Body::DataSaved { workload, index, node, generation, snapshot, error: state.failed };
+        let body = Body::DataSaved {
+            workload,
+            index,
+            node,
+            generation,
+            snapshot,
+            error: state.failed.map(Text::from),
+        };
         let _stopping = reports.send(body).await;
     }
     let _stopping = reports.send(end).await;
 }
 
 /// The exit for the ledger, and a detail that is empty if the exit is enough.
-fn exit_of(outcome: Outcome) -> (ledger::Exit, String) {
+fn exit_of(outcome: Outcome) -> (ledger::Exit, Text) {
     match outcome {
         Outcome::StartFailed(reason) => (ledger::Exit::NeverRan, reason),
         Outcome::Ran { exit, cause } => {
             let text = match cause {
-                Cause::Exited | Cause::Stopped => String::new(),
-                Cause::Deadline => "the node's lease ran out".to_owned(),
-                Cause::GuardLost => "its guard was killed".to_owned(),
+                Cause::Exited | Cause::Stopped => Text::default(),
+                Cause::Deadline => starts::LEASE_EXPIRED.text(),
+                Cause::GuardLost => starts::GUARD_KILLED.text(),
             };
             (ledger_exit(exit), text)
         }

@@ -6,6 +6,7 @@ use cluster_core::{
     instance::{Event, Outcome, Placement},
     lease::LONG_LEASE_MS,
     ledger::{Driver, Feature},
+    text::{Text, ToText, catalogue::starts},
     time::Instant,
 };
 use holdfast_guard::spec::{GuardSpec, LogLimits, Origin, Steps, StopMethod};
@@ -68,7 +69,7 @@ impl Instances {
             return false;
         };
         let key = self.deferred.remove(at).key;
-        let outcome = Outcome::StartFailed("it was stopped before it started".to_owned());
+        let outcome = Outcome::StartFailed(starts::START_CANCELLED.text());
         self.step(now, key, Event::GuardEnded { instance, outcome, confirmed: true });
         true
     }
@@ -83,14 +84,19 @@ impl Instances {
                     let path = wanted.data.as_ref().map(|data| data.path.clone());
                     self.data_paths.extend(path.map(|path| (instance, path)));
                 }
-                let started = spec.and_then(|spec| self.supervisor.start(spec).map_err(|e| e.to_string()));
+                let started = spec.and_then(|spec| self.supervisor.start(spec).map_err(|e| e.to_text()));
                 started.err()
             }
-            None => Some("its specification isn't known".to_owned()),
+            None => Some(starts::SPECIFICATION_UNKNOWN.text()),
         };
         if let Some(reason) = failed {
-            tracing::error!(workload = key.0, index = key.1, reason, "can't start an instance");
-            let outcome = Outcome::StartFailed(reason);
+            tracing::error!(
+                workload = key.0,
+                index = key.1,
+                reason = reason.as_str(),
+                "can't start an instance"
+            );
+            let outcome = Outcome::StartFailed(reason.into());
             self.step(now, key.clone(), Event::GuardEnded { instance, outcome, confirmed: true });
             self.order_addresses();
         }
@@ -102,7 +108,7 @@ impl Instances {
         index: u32,
         instance: InstanceId,
         placement: Placement,
-    ) -> Result<GuardSpec, String> {
+    ) -> Result<GuardSpec, Text> {
         let is_process = spec.driver == Driver::Exec;
         let mut guard = GuardSpec {
             instance,

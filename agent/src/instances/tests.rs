@@ -109,7 +109,7 @@ async fn an_unreadable_instance_keeps_the_slot_that_the_ledger_names() {
     // The instance is moved to another node. Its end is reported only once nothing of it is left.
     let generation = rig.stage.ledger.slot("counter", 0).unwrap().placement.as_ref().unwrap().generation;
     let (workload, reason) = ("counter".to_owned(), "n2 is drained".to_owned());
-    rig.stage.play(Body::Evicted { workload, index: 0, generation, reason, stays: false });
+    rig.stage.play(Body::Evicted { workload, index: 0, generation, reason: reason.into(), stays: false });
     rig.apply_ledger();
     assert_eq!(rig.take_reports(), []);
     rig.end_guard().await;

@@ -1,6 +1,7 @@
 //! The arguments of `holdfast join`, and the agent's settings before and after it.
 
 use super::{agent::HostAgent, failed};
+use cluster_core::text::ToText;
 use holdfast_certificates::token::Token;
 use holdfast_cli::CliError;
 use holdfast_common::files;
@@ -83,7 +84,7 @@ impl Settings {
             text,
         }));
         let config = match holdfast_config::load_text(&self.file, &self.text(wanted)?, &context) {
-            Err(error) if self.token.is_none() && error.to_string().contains("there is no [tls]") => {
+            Err(holdfast_config::ConfigError::NoCertificate { .. }) if self.token.is_none() => {
                 return Err(failed(format!(
                     "this host needs a certificate of the cluster: run `holdfast token create --role node` there, and add \
                      --token TOKEN here. For a cluster without certificates, write insecure = true in {}",

@@ -2,7 +2,13 @@
 //! accepts. Writes only to the directory of the new node.
 
 use super::{directory::Staging, failed, settings::Settings};
-use cluster_core::ids::{Incarnation, SessionId};
+use cluster_core::{
+    ids::{Incarnation, SessionId},
+    text::{
+        Text,
+        catalogue::{rejections, requests},
+    },
+};
 use holdfast_access::first_certificate;
 use holdfast_certificates::{credentials::tls_files, token::Token};
 use holdfast_cli::CliError;
@@ -207,18 +213,19 @@ fn question(config: &AgentConfig, node: &StoredIdentity) -> DiscoveryMessage {
 /// Gets a certificate, and saves it in the data directory of `config`.
 async fn enrol(config: &AgentConfig, node: &StoredIdentity, token: &Token) -> Result<Tls, CliError> {
     other_hosts(config).await?;
-    let causes = Mutex::new("no answer".to_owned());
-    let waits = |now: &str| now.clone_into(&mut causes.lock().unwrap_or_else(PoisonError::into_inner));
+    let causes = Mutex::new(requests::NO_ANSWER.text());
+    let waits = |now: &Text| now.clone_into(&mut causes.lock().unwrap_or_else(PoisonError::into_inner));
     let enrolled = first_certificate::join(config, node, token, false, &waits);
     let credentials = match tokio::time::timeout(ENROLLED_WITHIN, enrolled).await {
         Ok(Ok(credentials)) => credentials,
-        Ok(Err(error)) if error.to_string().contains("another name") => {
+        Ok(Err(error)) if matches!(&error, first_certificate::CertificateError::Refused(why) if why.has(rejections::HOST_NAME_TAKEN)) =>
+        {
             return Err(name_taken(&error.to_string()));
         }
         Ok(Err(error)) => return Err(failed(error)),
         Err(_) => {
             let causes = causes.lock().unwrap_or_else(PoisonError::into_inner);
-            if causes.contains("there is no leader") {
+            if causes.has(requests::NO_LEADER) || causes.has(requests::NO_LEADER_BECAUSE) {
                 return Err(failed(format!(
                     "cluster {} has no leader, so it lets no host in, and nothing was changed. `holdfast status` on one of \
                      its hosts says why, and what to do",

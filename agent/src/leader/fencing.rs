@@ -3,9 +3,10 @@
 
 use crate::{context::LoopContext, leader};
 use cluster_core::{
-    fencing::{Effect, Fencer, Input, WRONG_DEVICE, wanted},
+    fencing::{Effect, Fencer, Input, wanted},
     ids::{LeaseEpoch, NodeId, RequestId},
     ledger::{AgentState, Body, Feature, Ledger, Node, NodeProfile, NodeState},
+    text::{Text, ToText, catalogue::evidence},
     time::{Instant, WallTime},
 };
 use holdfast_config::fencing::Device;
@@ -43,7 +44,7 @@ struct Tested {
 struct Attempt {
     node: NodeId,
     epoch: LeaseEpoch,
-    result: Result<End, String>,
+    result: Result<End, Text>,
 }
 
 enum End {
@@ -84,16 +85,16 @@ impl FencingTasks {
                     self.step(now, ledger, Some(&device), Input::Dropped { node });
                     continue;
                 }
-                Ok(End::WasOff) => Ok("its power was off already".to_owned()),
+                Ok(End::WasOff) => Ok(evidence::WAS_OFF.text()),
                 Ok(End::SwitchedOff) => {
                     // Lost nodes would go on as the cluster from before the recovery.
                     if !device.leave_off && !ledger.unconfirmed_nodes().contains(&node) {
                         self.to_switch_on.insert(node);
                     }
-                    Ok("it was switched off".to_owned())
+                    Ok(evidence::SWITCHED_OFF.text())
                 }
                 Err(error) => {
-                    tracing::warn!(node = name, by, error, "the host can't be switched off");
+                    tracing::warn!(node = name, by, error = error.as_str(), "the host can't be switched off");
                     Err(error)
                 }
             };
@@ -109,14 +110,14 @@ impl FencingTasks {
             for Tested { node, epoch, result } in tested {
                 let known = ledger.nodes.get(&node).and_then(|node| node.fence_failure.as_ref());
                 let (error, is_wrong) = match result {
-                    Ok(Some(Power::Off)) => (WRONG_DEVICE.to_owned(), true),
+                    Ok(Some(Power::Off)) => (evidence::WRONG_FENCE_DEVICE.text(), true),
                     Ok(_) => {
                         if known.is_some() {
                             self.record(ledger, Some(device), Body::NodeFenceWorks { node });
                         }
                         continue;
                     }
-                    Err(error) => (error.to_string(), false),
+                    Err(error) => (error.to_text(), false),
                 };
                 if known.is_none_or(|known| known.error != error) {
                     let body = Body::NodeFenceFailed { node, epoch, by: by.to_owned(), error, is_wrong };
@@ -234,7 +235,7 @@ async fn switch_off_dead(
     epoch: LeaseEpoch,
     name: &str,
     address: &str,
-) -> Result<End, String> {
+) -> Result<End, Text> {
     if let Ok(Some(Power::Off)) = status(device, name).await {
         // The device may be wrong. By then the lease has ended as well.
         tokio::time::sleep(context.timing.lease).await;
@@ -247,9 +248,9 @@ async fn switch_off_dead(
     if !matches!(confirmed, Ok(Ok(_))) || !context.replica.read(is_wanted) {
         return Ok(End::Dropped);
     }
-    switch_off(device, name, address).await.map_err(|error| error.to_string())?;
+    switch_off(device, name, address).await.map_err(|error| error.to_text())?;
     match status(device, name).await {
-        Ok(Some(Power::On)) => Err("the device reports success, and that the host is still on".to_owned()),
+        Ok(Some(Power::On)) => Err(evidence::STILL_ON.text()),
         _ => Ok(End::SwitchedOff),
     }
 }

@@ -5,6 +5,7 @@ use crate::{context::LoopContext, leader};
 use cluster_core::{
     ids::{Generation, RequestId},
     ledger::{BackupSpec, Body, Ledger, LedgerBackup, Snapshot},
+    text::Text,
     time::WallTime,
 };
 use holdfast_backup::{Known, KnownSnapshot, LEDGER_FILE, Settings};
@@ -57,15 +58,15 @@ async fn back_up(context: Arc<LoopContext>, spec: BackupSpec) {
         Ok(Some(newest)) => Body::LedgerBackedUp { newest },
         Ok(None) => return,
         Err(reason) => {
-            tracing::warn!(reason, "the ledger can't be backed up");
-            Body::LedgerBackupFailed { reason }
+            tracing::warn!(reason = reason.as_str(), "the ledger can't be backed up");
+            Body::LedgerBackupFailed { reason: reason.into() }
         }
     };
     let command = context.command(WallTime::default(), RequestId(0), body);
     leader::write(&context.consensus, command, "LedgerBackup").await;
 }
 
-async fn store(context: &Arc<LoopContext>, spec: &BackupSpec) -> Result<Option<Snapshot>, String> {
+async fn store(context: &Arc<LoopContext>, spec: &BackupSpec) -> Result<Option<Snapshot>, Text> {
     let parent = context.identity.data_dir.join(DIRECTORY);
     let directory = parent.join(LEDGER_FILE);
     let file = directory.join(LEDGER_FILE);

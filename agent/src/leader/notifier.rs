@@ -7,6 +7,7 @@ use crate::input::Input;
 use cluster_core::{
     alerting::{self, Notice},
     ledger::{Channel, Ledger, Message, Phase, SendOutcome, Watchdog, Why},
+    text::catalogue::delivery,
     time::Instant,
 };
 use holdfast_consensus::Consensus;
@@ -93,7 +94,7 @@ impl LeaderTasks {
         self.context.requests.spawn(async move {
             let sent = confirmed_send(&consensus, term, &to, telling, KEEP_TIMEOUT).await;
             if let SendOutcome::Failed { reason, .. } = sent {
-                tracing::debug!(channel, reason, "can't repeat the firing alerts");
+                tracing::debug!(channel, reason = reason.as_str(), "can't repeat the firing alerts");
             }
         });
     }
@@ -135,7 +136,7 @@ async fn confirmed_send(
 ) -> SendOutcome {
     let began = std::time::Instant::now();
     let unsent = |why: &str| SendOutcome::Failed {
-        reason: format!("{why}; nothing was sent"),
+        reason: delivery::NOTHING_SENT.with(&[&why]),
         retry: true,
         after_ms: None,
         heard: false,

@@ -5,6 +5,7 @@ use cluster_core::{
     ids::{NodeId, RequestId},
     lease::VoterConfig,
     ledger::{Body, Ledger},
+    text::Text,
     time::WallTime,
     voters::{RaftState, Step},
 };
@@ -72,19 +73,21 @@ async fn take(context: Arc<LoopContext>, config: VoterConfig, step: Step, addres
         Step::TransferLeader(node) => transfer(consensus, node).await,
     };
     match (taken, step) {
-        (Ok(()), Step::SetVoters { voters, reason }) => record(&context, &config, &voters, reason).await,
+        (Ok(()), Step::SetVoters { voters, reason }) => {
+            record(&context, &config, &voters, reason.into()).await
+        }
         (Ok(()), _) | (Err(ConsensusError::VotersChanged | ConsensusError::NotLeader { .. }), _) => {}
         (Err(error), step) => tracing::warn!(%error, ?step, "the voters couldn't be changed"),
     }
 }
 
 /// Writes the change to the events of the ledger.
-async fn record(context: &LoopContext, before: &VoterConfig, voters: &BTreeSet<NodeId>, reason: String) {
+async fn record(context: &LoopContext, before: &VoterConfig, voters: &BTreeSet<NodeId>, reason: Text) {
     let old: BTreeSet<NodeId> = before.groups.iter().flatten().copied().collect();
     let joined: Vec<NodeId> = voters.difference(&old).copied().collect();
     let left: Vec<NodeId> = old.difference(voters).copied().collect();
-    tracing::info!(?joined, ?left, reason, "the voters have changed");
-    let body = Body::VotersChanged { joined, left, reason };
+    tracing::info!(?joined, ?left, reason = reason.as_str(), "the voters have changed");
+    let body = Body::VotersChanged { joined, left, reason: reason.into() };
     let command = context.command(WallTime::default(), RequestId(rand::random()), body);
     if let Err(error) = context.consensus.propose(command).await {
         tracing::warn!(%error, "the change of the voters isn't among the events");

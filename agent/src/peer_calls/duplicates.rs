@@ -17,7 +17,7 @@ pub fn ensure_only_process(live: &ClusterSnapshot, node: NodeId, session: Sessio
     let is_heard = live.silences.get(&node).is_some_and(|silence| *silence < ALIVE_WITHIN);
     match live.members.get(&node) {
         Some(member) if is_heard && member.agent == AgentState::Up && member.session != session => {
-            Err(Refused::Taken(duplicate_error(node, &member.name)))
+            Err(Refused::Taken(duplicate_error(node, &member.name).into()))
         }
         _ => Ok(()),
     }

@@ -68,7 +68,7 @@ impl Faults {
             let why = "its agent is the first process of a container, which the kernel doesn't let stop";
             return Err(Refused::No(why.into()));
         }
-        Deaf::check().map_err(|error| Refused::No(format!("it can't be silenced, because {error}")))
+        Deaf::check().map_err(|error| Refused::No(format!("it can't be silenced, because {error}").into()))
     }
 
     /// Returns as soon as the fault is accepted.

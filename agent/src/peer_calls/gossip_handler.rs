@@ -27,7 +27,9 @@ impl GossipHandler {
     pub fn ours(&self, cluster: ClusterId) -> Result<(), Refused> {
         match self.membership.cluster() {
             Some(mine) if mine == cluster => Ok(()),
-            Some(mine) => Err(Refused::No(format!("this agent belongs to cluster {mine}, not to {cluster}"))),
+            Some(mine) => {
+                Err(Refused::No(format!("this agent belongs to cluster {mine}, not to {cluster}").into()))
+            }
             None => Err(Refused::Unavailable("this agent belongs to no cluster yet".into())),
         }
     }
@@ -43,7 +45,7 @@ impl GossipHandler {
         if let (NodeProof::Any { names: Some(names) }, Some(member)) = (proof, live.members.get(&from))
             && !names.contains(&member.name)
         {
-            return Err(Refused::No(unnamed(&member.name)));
+            return Err(Refused::No(unnamed(&member.name).into()));
         }
         proof.check(from, name.map(String::as_str))
     }
@@ -56,7 +58,7 @@ impl GossipHandler {
 fn is_same_cluster(mine: Option<ClusterId>, theirs: Option<ClusterId>) -> Result<bool, Refused> {
     match (mine, theirs) {
         (Some(mine), Some(theirs)) if mine != theirs => {
-            Err(Refused::No(format!("this agent belongs to cluster {mine}, not to {theirs}")))
+            Err(Refused::No(format!("this agent belongs to cluster {mine}, not to {theirs}").into()))
         }
         (mine, theirs) => Ok(mine == theirs),
     }
@@ -66,7 +68,7 @@ impl GossipListener for GossipHandler {
     fn admit(&self, beat: &Beat, proof: &NodeProof) -> Result<bool, Refused> {
         if beat.cluster_name != self.identity.cluster_name {
             let mine = &self.identity.cluster_name;
-            return Err(Refused::No(format!("this agent belongs to cluster \"{mine}\"")));
+            return Err(Refused::No(format!("this agent belongs to cluster \"{mine}\"").into()));
         }
         if beat.heartbeat.from == self.identity.node {
             return Err(Refused::No("the sender has the node id of this agent".into()));

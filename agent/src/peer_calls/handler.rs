@@ -18,6 +18,7 @@ use cluster_core::{
     ledger::{AllowedProposer, Body, Command, Node},
     membership::Opinion,
     signers,
+    text::{ToText, catalogue::requests},
     time::WallTime,
     timing::Timing,
 };
@@ -93,7 +94,7 @@ impl Handler {
 
     fn check_recipient(&self, to: NodeId) -> Result<(), Refused> {
         let me = self.identity.node;
-        if to == me { Ok(()) } else { Err(Refused::No(format!("this is node {me}, not {to}"))) }
+        if to == me { Ok(()) } else { Err(Refused::No(format!("this is node {me}, not {to}").into())) }
     }
 
     /// Passes a question to the event loop and returns its answer. The time limit is `answer_within`.
@@ -104,7 +105,7 @@ impl Handler {
     ) -> Result<T, Refused> {
         self.check_cluster(cluster)?;
         let Ok(_place) = self.questions.try_acquire() else {
-            return Err(Refused::Unavailable(format!("{QUESTIONS_IN_FLIGHT} questions wait already")));
+            return Err(Refused::Unavailable(format!("{QUESTIONS_IN_FLIGHT} questions wait already").into()));
         };
         let (answer, answered) = oneshot::channel();
         self.queue_input(question(answer)).await?;
@@ -129,7 +130,7 @@ impl Handler {
             if !partner {
                 return Err(Refused::Unavailable("this agent belongs to no cluster yet".into()));
             }
-            self.membership.adopt(cluster).await.map_err(|e| Refused::Unavailable(e.to_string()))?;
+            self.membership.adopt(cluster).await.map_err(|e| Refused::Unavailable(e.to_string().into()))?;
         }
         self.check_cluster(cluster)
     }
@@ -198,7 +199,7 @@ impl Handler {
         if matches!(sender.node, NodeProof::Any { .. }) {
             return Ok(());
         }
-        let command = command.map_err(|error| Refused::No(error.to_string()))?;
+        let command = command.map_err(|error| Refused::No(error.to_string().into()))?;
         let node = match command.body.proposer() {
             AllowedProposer::Any => return Ok(()),
             AllowedProposer::Leader => {
@@ -327,7 +328,7 @@ impl PeerHandler for Handler {
                     Effect::Persist(pledge) => {
                         let pledged = pledge.is_some();
                         let saved = self.membership.pledge(pledge).await;
-                        saved.map_err(|e| Refused::Unavailable(e.to_string()))?;
+                        saved.map_err(|e| Refused::Unavailable(e.to_string().into()))?;
                         if pledged {
                             self.consensus.prepare();
                         }
@@ -423,10 +424,10 @@ impl PeerHandler for Handler {
         Box::pin(async move {
             self.check_recipient(to)?;
             self.check_cluster_or_founding(cluster, from).await?;
-            let kind =
-                kind_of(kind).ok_or_else(|| Refused::No(format!("unknown kind of raft message {kind}")))?;
+            let kind = kind_of(kind)
+                .ok_or_else(|| Refused::No(format!("unknown kind of raft message {kind}").into()))?;
             let answer = self.consensus.handle(kind, &payload).await;
-            answer.map_err(|e| Refused::Unavailable(e.to_string()))
+            answer.map_err(|e| Refused::Unavailable(e.to_string().into()))
         })
     }
 
@@ -447,13 +448,13 @@ impl PeerHandler for Handler {
             self.check_proposal(&sender, &command)?;
             self.proposer.write(command, hops).await.map_err(|error| match error {
                 ProposeError::NoLeader { .. } | ProposeError::Unreachable { .. } | ProposeError::Stopping => {
-                    Refused::Unavailable(error.to_string())
+                    Refused::Unavailable(error.to_text())
                 }
-                ProposeError::Overloaded { .. } => Refused::Busy(error.to_string()),
+                ProposeError::Overloaded { .. } => Refused::Busy(error.to_text()),
                 ProposeError::Timeout(_)
                 | ProposeError::TooLarge { .. }
                 | ProposeError::Refused { .. }
-                | ProposeError::Unwritable { .. } => Refused::No(error.to_string()),
+                | ProposeError::Unwritable { .. } => Refused::No(error.to_text()),
             })
         })
     }
@@ -466,7 +467,7 @@ impl PeerHandler for Handler {
         Box::pin(async move {
             self.check_cluster(cluster)?;
             let reads = &self.proposer.reads;
-            let index = reads.confirm_leader().await.map_err(|e| Refused::Unavailable(e.to_string()))?;
+            let index = reads.confirm_leader().await.map_err(|e| Refused::Unavailable(e.to_text()))?;
             let report = reads.report();
             // Without one, this agent was elected just now, and its event loop doesn't lead yet.
             let report = report.ok_or_else(|| Refused::Unavailable("this agent doesn't lead yet".into()))?;
@@ -521,7 +522,7 @@ impl PeerHandler for Handler {
             self.check_cluster(cluster)?;
             let live = self.live.borrow().clone();
             let tried = connect::connect_for_peer(&self.replica.ledger, &live, &address, within).await;
-            tried.map_err(Refused::No)
+            tried.map_err(|why| Refused::No(why.into()))
         })
     }
 
@@ -548,7 +549,9 @@ impl PeerHandler for Handler {
         Box::pin(async move {
             // Another node that has the address of a lost one now doesn't count as that one.
             if to != self.identity.node {
-                return Err(Refused::Unavailable(format!("this is node {}, not {to}", self.identity.node)));
+                return Err(Refused::Unavailable(
+                    format!("this is node {}, not {to}", self.identity.node).into(),
+                ));
             }
             self.check_cluster(cluster)?;
             self.recovery.follow(from, step).await
@@ -559,23 +562,21 @@ impl PeerHandler for Handler {
         Box::pin(async move {
             // First, as a node that has left can't write any more.
             let name = &self.identity.name;
-            holdfast_access::audit::record(
-                self.proposer.clone(),
-                &sender,
-                name,
-                format!("{name} was told to leave"),
-            )
-            .await;
+            let summary = requests::LEAVE_ORDERED.with(&[&name]);
+            holdfast_access::audit::record(self.proposer.clone(), &sender, name, summary).await;
             let (answer, answered) = oneshot::channel();
             let queued = self.inputs.send(Input::Leave { answer, accept_loss }).await;
             queued.map_err(|_| Refused::Unavailable("this agent is stopping".into()))?;
             match tokio::time::timeout(LEAVE_TIMEOUT, answered).await {
-                Ok(Ok(done)) => done.map_err(Refused::No),
+                Ok(Ok(done)) => done.map_err(|why| Refused::No(why.into())),
                 Ok(Err(_)) => Err(Refused::Unavailable("this agent is stopping".into())),
-                Err(_) => Err(Refused::Unavailable(format!(
-                    "what runs here hasn't ended within {} s; see `holdfast node show`",
-                    LEAVE_TIMEOUT.as_secs()
-                ))),
+                Err(_) => Err(Refused::Unavailable(
+                    format!(
+                        "what runs here hasn't ended within {} s; see `holdfast node show`",
+                        LEAVE_TIMEOUT.as_secs()
+                    )
+                    .into(),
+                )),
             }
         })
     }

@@ -7,6 +7,7 @@ use crate::{
     context::LoopContext,
     event_loop::lease::{self, KeeperLink},
 };
+use cluster_core::text::Text;
 use holdfast_access::AccessControl;
 use holdfast_api::{backend::Backend, web::WebState};
 use holdfast_config::AgentConfig;
@@ -80,7 +81,7 @@ pub struct Subsystems {
     pub access: AccessControl,
     pub prober: Prober,
     pub abilities: watch::Receiver<Abilities>,
-    pub web_trouble: Option<watch::Receiver<Option<String>>>,
+    pub web_trouble: Option<watch::Receiver<Option<Text>>>,
 }
 
 pub fn context(

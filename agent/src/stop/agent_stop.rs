@@ -5,6 +5,7 @@
 use cluster_core::{
     ids::RequestId,
     ledger::{Body, Reply},
+    text::ToText,
 };
 use holdfast_node::{Identity, propose::Proposer, raft::RaftHandle as _};
 use std::time::Duration;
@@ -21,11 +22,14 @@ pub async fn announce(proposer: &Proposer, identity: &Identity) {
         answer = written => match answer {
             Ok((_, Reply::Rejected(why))) => why.message,
             Ok(_) => return,
-            Err(error) => error.to_string(),
+            Err(error) => error.to_text(),
         },
         // Other agents may be restarting, too. Their leases don't last long without this one.
-        _ = live.wait_for(|live| live.leader.is_none()) => "there is no leader".to_owned(),
-        () = tokio::time::sleep(WRITTEN_WITHIN) => "the leader doesn't answer in time".to_owned(),
+        _ = live.wait_for(|live| live.leader.is_none()) => "there is no leader".into(),
+        () = tokio::time::sleep(WRITTEN_WITHIN) => "the leader doesn't answer in time".into(),
     };
-    tracing::warn!(why, "the cluster may not know that this agent was stopped; then agent_timeout applies");
+    tracing::warn!(
+        why = why.as_str(),
+        "the cluster may not know that this agent was stopped; then agent_timeout applies"
+    );
 }

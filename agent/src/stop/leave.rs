@@ -54,7 +54,7 @@ pub async fn leave(
         Ok((_, Reply::Rejected(why))) if why.reason == RejectionReason::NotFound => {
             return Ok(give_units_back().await);
         }
-        Ok((_, Reply::Rejected(why))) => return Err(why.message),
+        Ok((_, Reply::Rejected(why))) => return Err(why.message.into()),
         Ok(_) => {}
         Err(error) => return Err(error.to_string()),
     }

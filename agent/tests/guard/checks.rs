@@ -35,7 +35,7 @@ async fn ask(check: &mut ExecCheck, script: &str) -> Answer {
 }
 
 fn passed(text: &str) -> Answer {
-    Answer::Passed(text.trim_end().to_owned())
+    Answer::Passed(text.trim_end().into())
 }
 
 /// Starts a check that hangs. Returns once it runs.

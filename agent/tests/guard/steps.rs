@@ -32,7 +32,7 @@ async fn failed_start(rig: &mut Rig) -> String {
     let (outcome, confirmed) = rig.ended().await;
     let Outcome::StartFailed(why) = outcome else { panic!("{outcome:?}") };
     assert!(confirmed);
-    why
+    why.into()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -76,7 +76,11 @@ async fn steps_run_in_order(user: Option<u32>) {
                last words\n[holdfast: its post_stop hook failed: exit code 7: last words]\n";
     assert!(text.ends_with(end), "{text}");
     let Phase::Ended { last_lines, .. } = rig.state(&spec).phase else { panic!("it has ended") };
-    assert_eq!(last_lines.last().map(String::as_str), Some("got TERM"), "of the workload, not of a step");
+    assert_eq!(
+        last_lines.last().map(|line| line.as_str()),
+        Some("got TERM"),
+        "of the workload, not of a step"
+    );
     assert!(!left_cgroup(&spec, &rig));
 }
 

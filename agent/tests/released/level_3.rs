@@ -127,8 +127,8 @@ fn own_terms(first: u64) -> Vec<Body> {
         placed("import", 0, long),
         Body::JobsLimited { node, after_ms: Some(60_000) },
         Body::NodeDraining { node },
-        reported("import", 0, 6, Report::GaveUp { exit: Exit::Code(3), detail: String::new() }),
-        Body::RunFailed { name: "import".to_owned(), began_at: now, reason: "it is late".to_owned() },
+        reported("import", 0, 6, Report::GaveUp { exit: Exit::Code(3), detail: Text::default() }),
+        Body::RunFailed { name: "import".to_owned(), began_at: now, reason: "it is late".into() },
         reported("pool", 1, 5, Report::Addresses { statuses }),
     ]
 }
@@ -152,7 +152,7 @@ fn with_ids() -> [Body; 2] {
 /// A file with two workloads, and an action that changes nothing else. Each has a person behind it.
 fn audited() -> Vec<Command> {
     let specs = ["a", "b"].map(|name| WorkloadSpec::new(name, Kind::Singleton, &["/bin/true"])).into();
-    let drill = Body::ActionRecorded { subject: "n1".to_owned(), summary: "a drill has begun".to_owned() };
+    let drill = Body::ActionRecorded { subject: "n1".to_owned(), summary: "a drill has begun".into() };
     let asked = |(method, body): (&str, Body)| {
         let caller = Caller {
             role: AccessRole::Admin,
@@ -209,7 +209,7 @@ fn with_data() -> Vec<Body> {
         placed(),
         report(1, started()),
         report(1, Report::SnapshotFound { newest }),
-        Body::Evicted { workload: db(), index: 0, generation, reason, stays: true },
+        Body::Evicted { workload: db(), index: 0, generation, reason: reason.into(), stays: true },
         report(1, Report::Ended { exit: None }),
         placed(),
         report(2, started()),
@@ -220,7 +220,7 @@ fn with_data() -> Vec<Body> {
             node,
             generation,
             snapshot: None,
-            error: Some("gone".to_owned()),
+            error: Some("gone".into()),
         },
         Body::DataDiscarded { workload: db(), index: 0, generation },
         Body::LossAccepted(LossScope::Node(node)),

@@ -3,11 +3,10 @@
 //!
 //! Not here: JSON, signatures, languages (the agent's `notify`).
 
-use super::rules;
 use crate::{
     ids::{ClusterId, FailureId},
     ledger::{Alert, Ledger, Phase, Severity},
-    text::{Text, catalogue::ends},
+    text::Text,
     time::WallTime,
 };
 use std::collections::BTreeMap;
@@ -49,22 +48,6 @@ pub struct NoticeTexts {
     pub description: Text,
 }
 
-impl Alert {
-    /// One of this alert's texts, for a reader that translates it. Without an id it is a literal, unless the alert is
-    /// built in: a user or another system wrote it.
-    #[must_use]
-    pub fn translatable(&self, text: &Text) -> Text {
-        if text.has_ids() || rules::is_built_in(self) {
-            return text.clone();
-        }
-        // The end of a posted alert is its summary, and a word of Holdfast.
-        match text.strip_suffix(": over").filter(|_| *text == self.resolution) {
-            Some(summary) => ends::MARKED_OVER.with(&[&Text::literal(summary)]),
-            None => Text::literal(text),
-        }
-    }
-}
-
 impl Notice {
     /// `None` if the ledger doesn't have the alert, or if `phase` is `Resolved` and the alert hasn't ended.
     #[must_use]
@@ -89,10 +72,7 @@ impl Notice {
             labels: found.labels.clone(),
             summary: summary.to_string(),
             description: found.description.to_string(),
-            texts: Some(NoticeTexts {
-                summary: found.translatable(summary),
-                description: found.translatable(&found.description),
-            }),
+            texts: Some(NoticeTexts { summary: summary.clone(), description: found.description.clone() }),
             failure_id: found.failure,
             starts_at: found.shown_start(),
             ends_at,

@@ -13,15 +13,15 @@ use crate::{
     ids::NodeId,
     ledger::{InstanceState, Ledger, Over, Rule, Workload},
     nearest::nearest,
+    text::{Text, ToText, catalogue::status},
 };
-use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Why the page of an instance has no series for a selector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Absence {
     /// A clause, such as "shop exports no metric queue".
-    pub reason: String,
+    pub reason: Text,
     /// Whether the page has something similar. Then this workload is probably the one that the rule is for.
     pub is_near: bool,
 }
@@ -35,15 +35,15 @@ pub struct RuleProblem {
     /// The rule can still fire by another part of its condition.
     pub is_partial: bool,
     /// A clause.
-    pub reason: String,
+    pub reason: Text,
 }
 
-impl fmt::Display for RuleProblem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl ToText for RuleProblem {
+    fn to_text(&self) -> Text {
         let Self { rule, reason, .. } = self;
         match self.is_partial {
-            true => write!(f, "A part of rule {rule} has no value: {reason}."),
-            false => write!(f, "Rule {rule} can't fire now: {reason}."),
+            true => status::RULE_PARTLY_BLIND.with(&[&rule, &reason]),
+            false => status::RULE_CANNOT_FIRE.with(&[&rule, &reason]),
         }
     }
 }
@@ -95,7 +95,7 @@ fn may_hold(condition: &Condition, facts: &Facts) -> bool {
     condition.evaluate(facts) != Ok(Some(false))
 }
 
-fn no_node(ledger: &Ledger, condition: &Condition) -> String {
+fn no_node(ledger: &Ledger, condition: &Condition) -> Text {
     let values = |variable: &str| {
         let profiles = ledger.nodes.values().map(|node| &node.profile);
         let values = profiles.filter_map(|profile| match variable {
@@ -105,17 +105,17 @@ fn no_node(ledger: &Ledger, condition: &Condition) -> String {
         });
         values.map(String::as_str).collect()
     };
-    with_similar("no node matches its condition", condition, values)
+    with_similar(&status::RULE_MATCHES_NO_NODE.text(), condition, values)
 }
 
 /// Adds a name that is similar to one that the condition has and no subject has. `values`: those of a variable.
-fn with_similar<'v>(reason: &str, condition: &Condition, values: impl Fn(&str) -> Vec<&'v str>) -> String {
+fn with_similar<'v>(reason: &Text, condition: &Condition, values: impl Fn(&str) -> Vec<&'v str>) -> Text {
     let similar = condition.comparisons().all.iter().find_map(|comparison| {
         let Constant::Text(text) = &comparison.constant else { return None };
         nearest(text, values(&comparison.variable).into_iter().filter(|value| !value.is_empty()))
             .filter(|near| *near != text.as_str())
     });
-    similar.map_or_else(|| reason.to_owned(), |near| format!("{reason}; a similar name is {near}"))
+    similar.map_or_else(|| reason.to_owned(), |near| status::SIMILAR_NAME.with(&[&reason, &near]))
 }
 
 /// Whether the problem is partial, and its reason.
@@ -123,18 +123,18 @@ fn check_workloads(
     condition: &Condition,
     workloads: &[(&str, &Workload, Facts)],
     absences: &BTreeMap<NodeId, Absences>,
-) -> Option<(bool, String)> {
+) -> Option<(bool, Text)> {
     let matching = workloads.iter().filter(|(_, _, facts)| may_hold(condition, facts));
     let matching: Vec<(&str, &Workload)> = matching.map(|(name, workload, _)| (*name, *workload)).collect();
     if matching.is_empty() {
         let names = |variable: &str| workloads.iter().filter(|_| variable == "name").map(|w| w.0).collect();
-        return Some((false, with_similar("no workload matches its condition", condition, names)));
+        return Some((false, with_similar(&status::RULE_MATCHES_NO_WORKLOAD.text(), condition, names)));
     }
     let absent = |variable: String| {
         let reason = why_absent(&measured::selector(&variable)?, &variable, &matching, absences)?;
         Some((variable, reason))
     };
-    let absent: BTreeMap<String, String> = condition.variables().into_iter().filter_map(absent).collect();
+    let absent: BTreeMap<String, Text> = condition.variables().into_iter().filter_map(absent).collect();
     let is_partial = !condition.needs_any(&absent.keys().map(String::as_str).collect());
     Some((is_partial, absent.into_values().next()?))
 }
@@ -145,12 +145,10 @@ fn why_absent(
     variable: &str,
     workloads: &[(&str, &Workload)],
     absences: &BTreeMap<NodeId, Absences>,
-) -> Option<String> {
+) -> Option<Text> {
     let mut exporting = workloads.iter().filter(|(_, workload)| workload.spec.metrics.is_some()).peekable();
     if exporting.peek().is_none() {
-        return Some(format!(
-            "it needs {selector}, but no workload that it is for has `metrics` in its file"
-        ));
+        return Some(status::RULE_NEEDS_METRICS.with(&[&selector.to_string()]));
     }
     let mut best: Option<&Absence> = None;
     for (name, workload) in exporting.filter(|(_, workload)| !workload.stopped) {

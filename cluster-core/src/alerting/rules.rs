@@ -491,7 +491,7 @@ impl Evaluation<'_> {
         }
     }
 
-    fn channels(&mut self, failing: &BTreeMap<String, String>) {
+    fn channels(&mut self, failing: &BTreeMap<String, Text>) {
         for (channel, why) in failing {
             let key = format!("ChannelFailing/{channel}");
             self.holding.insert(key.clone());

@@ -35,6 +35,7 @@ use crate::{
     ids::{Incarnation, NodeId},
     lease::{Groups, is_majority},
     membership::{AgentState, CommittedView, LocalHealth, Report},
+    text::{Text, catalogue::evidence},
     time::Instant,
     timing::Timing,
 };
@@ -106,7 +107,7 @@ pub enum Effect {
         state: AgentState,
         last_seen: Duration,
         observers: Vec<NodeId>,
-        evidence: Vec<String>,
+        evidence: Vec<Text>,
     },
 }
 
@@ -342,7 +343,7 @@ impl CutDetector {
                 let (last_seen, _) = evidence_source.times(node, &observers);
                 evidence_source.agent_trouble(node, vote_count, state, last_seen)
             }
-            _ => "no observer reports trouble with its agent any more".to_owned(),
+            _ => evidence::AGENT_UNREPORTED.text(),
         };
         let incarnation =
             self.roster.get(node).expect("only agents of living nodes are reported").incarnation;

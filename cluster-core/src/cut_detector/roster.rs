@@ -4,8 +4,8 @@
 use crate::{
     ids::{Incarnation, NodeId, ViewEpoch},
     membership::CommittedView,
+    text::{Text, catalogue::general},
 };
-use core::fmt::Write as _;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Names in one line of evidence: as many as a node has observers. The others are only counted.
@@ -56,13 +56,13 @@ impl Roster {
     }
 
     /// The names of the nodes as text, such as "n1 n2 n3 and 4 more".
-    pub fn names(&self, nodes: &[NodeId]) -> String {
+    pub fn names(&self, nodes: &[NodeId]) -> Text {
         let name =
             |n: &NodeId| self.committed_view.get(*n).map_or_else(|| n.to_string(), |m| m.record.name.clone());
-        let mut text = nodes.iter().take(NAMES_MAX).map(name).collect::<Vec<_>>().join(" ");
-        if nodes.len() > NAMES_MAX {
-            write!(text, " and {} more", nodes.len() - NAMES_MAX).expect("writing to a string can't fail");
+        let names = general::SPACED_NAMES.join(&nodes.iter().take(NAMES_MAX).map(name).collect::<Vec<_>>());
+        match nodes.len().saturating_sub(NAMES_MAX) {
+            0 => names,
+            more => general::AND_MORE_NAMES.with(&[&names, &more]),
         }
-        text
     }
 }

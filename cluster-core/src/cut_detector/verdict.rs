@@ -4,6 +4,7 @@ use super::{reports::Reports, roster::Roster, suspicion::Suspicion, vote_count::
 use crate::{
     ids::{Incarnation, NodeId},
     membership::{AgentState, DialOutcome, Finding},
+    text::{Text, catalogue::evidence},
     time::Instant,
     timing::Timing,
 };
@@ -21,7 +22,7 @@ pub struct DeathVerdict {
     /// The observers that report it. Never empty.
     pub observers: Vec<NodeId>,
     /// Sentences for people.
-    pub evidence: Vec<String>,
+    pub evidence: Vec<Text>,
 }
 
 /// What a verdict and its evidence are made from, as it is at that moment.
@@ -41,20 +42,16 @@ impl EvidenceSource<'_> {
         evidence.extend(self.stream_end(node, &vote_count.accusers));
         if vote_count.is_reached() {
             let names = self.roster.names(&vote_count.host_lives);
-            evidence.push(format!("{names} reached it at times: most of its packets are lost"));
+            evidence.push(evidence::PACKETS_LOST.with(&[&names]));
         }
         if !vote_count.implied.is_empty() {
             let names = self.roster.names(&vote_count.implied);
-            evidence.push(format!("{names} watch it too, and are gone themselves"));
+            evidence.push(evidence::OBSERVERS_GONE.with(&[&names]));
         }
         evidence.extend(suspicion.poll.as_ref().and_then(|poll| {
             let hears = poll.answers.values().filter(|hears| **hears).count();
             let (asked, deaf) = (poll.asked.len(), poll.answers.len() - hears);
-            (asked > 0).then(|| {
-                format!(
-                    "of {asked} other observers that the leader asked, {hears} heard it and {deaf} didn't"
-                )
-            })
+            (asked > 0).then(|| evidence::OBSERVERS_ASKED.with(&[&asked, &hears, &deaf]))
         }));
         self.verdict(node, last_seen, suspected, vote_count.accusers.clone(), evidence)
     }
@@ -73,7 +70,7 @@ impl EvidenceSource<'_> {
         let last_seen = last_seen.max(silence);
         let evidence = vec![
             self.agent_trouble(node, vote_count, state, last_seen),
-            format!("that is longer than agent_timeout, {}", seconds(limit)),
+            evidence::AGENT_TIMEOUT.with(&[&limit]),
         ];
         self.verdict(node, last_seen, suspected, observers, evidence)
     }
@@ -85,19 +82,17 @@ impl EvidenceSource<'_> {
         vote_count: &VoteCount,
         state: AgentState,
         last_seen: Duration,
-    ) -> String {
+    ) -> Text {
         let observers = agent_observers(vote_count);
         let unreached = self.findings(node, &observers).all(|(.., f)| f.dial == Some(DialOutcome::NoRoute));
         let what = match state {
-            AgentState::Up => "its agent answers again",
-            AgentState::Stalled if unreached && !observers.is_empty() => {
-                "its keeper answers by UDP, but no TCP connection to its agent can be made (a firewall?)"
-            }
-            AgentState::Stalled => "its host answers, but its agent doesn't",
-            AgentState::Gone => "its host answers, but its agent's process is gone",
+            AgentState::Up => evidence::AGENT_ANSWERS.text(),
+            AgentState::Stalled if unreached && !observers.is_empty() => evidence::AGENT_BLOCKED.text(),
+            AgentState::Stalled => evidence::AGENT_STALLED.text(),
+            AgentState::Gone => evidence::AGENT_GONE.text(),
         };
         let names = self.roster.names(&observers);
-        format!("{names}: {what}; last heard {} ago", seconds(last_seen))
+        evidence::LAST_HEARD.with(&[&names, &what, &last_seen])
     }
 
     /// How long ago any of these observers last heard the node, and how long ago the first of them suspected it.
@@ -122,34 +117,28 @@ impl EvidenceSource<'_> {
         said.map(|(observer, received, finding)| (observer, self.at.since(received.at), finding))
     }
 
-    fn accusation(&self, node: NodeId, vote_count: &VoteCount, last_seen: Duration) -> String {
+    fn accusation(&self, node: NodeId, vote_count: &VoteCount, last_seen: Duration) -> Text {
         let dialled =
             |outcome| self.findings(node, &vote_count.accusers).any(|(.., f)| f.dial == Some(outcome));
-        let connection = if dialled(DialOutcome::NoRoute) { " and to a new connection" } else { "" };
-        format!(
-            "{}: no heartbeat, no answer to {} probes{connection}, for {}",
-            self.roster.names(&vote_count.accusers),
-            self.timing.probes,
-            seconds(last_seen)
-        )
+        let silent =
+            if dialled(DialOutcome::NoRoute) { evidence::SILENT_AND_UNREACHABLE } else { evidence::SILENT };
+        silent.with(&[&self.roster.names(&vote_count.accusers), &self.timing.probes, &last_seen])
     }
 
-    fn helpers(&self, node: NodeId, vote_count: &VoteCount) -> Option<String> {
+    fn helpers(&self, node: NodeId, vote_count: &VoteCount) -> Option<Text> {
         let sum = |of: fn(&Finding) -> u8| -> u32 {
             self.findings(node, &vote_count.accusers).map(|(.., finding)| u32::from(of(finding))).sum()
         };
         let (asked, answered) = (sum(|f| f.helpers_asked), sum(|f| f.helpers_answered));
-        (asked > 0).then(|| {
-            format!("other nodes were asked {asked} times to probe it; {answered} answered, and none had reached it")
-        })
+        (asked > 0).then(|| evidence::INDIRECT_PROBES.with(&[&asked, &answered]))
     }
 
-    fn stream_end(&self, node: NodeId, observers: &[NodeId]) -> Option<String> {
+    fn stream_end(&self, node: NodeId, observers: &[NodeId]) -> Option<Text> {
         let ended = |(observer, age, finding): (NodeId, Duration, &Finding)| {
             Some((finding.ended?.saturating_add(age), observer))
         };
         let (ago, observer) = self.findings(node, observers).filter_map(ended).max()?;
-        Some(format!("its stream to {} ended {} ago", self.roster.names(&[observer]), seconds(ago)))
+        Some(evidence::STREAM_CLOSED.with(&[&self.roster.names(&[observer]), &ago]))
     }
 
     fn verdict(
@@ -158,7 +147,7 @@ impl EvidenceSource<'_> {
         last_seen: Duration,
         suspected: Duration,
         observers: Vec<NodeId>,
-        evidence: Vec<String>,
+        evidence: Vec<Text>,
     ) -> DeathVerdict {
         assert!(!observers.is_empty(), "a verdict needs an observer");
         let living = self.roster.get(node).expect("only living members are declared dead");
@@ -168,8 +157,4 @@ impl EvidenceSource<'_> {
 
 pub(super) fn agent_observers(vote_count: &VoteCount) -> Vec<NodeId> {
     vote_count.agent.iter().map(|(observer, _)| *observer).collect()
-}
-
-fn seconds(d: Duration) -> String {
-    format!("{}.{:02} s", d.as_secs(), d.subsec_millis() / 10)
 }

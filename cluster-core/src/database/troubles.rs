@@ -5,7 +5,7 @@ use crate::{
     ids::{Generation, NodeId},
     ledger::{Confirming, Lose, ServerState},
     text::{Text, catalogue::alerts},
-    time::{WallTime, span},
+    time::WallTime,
 };
 
 /// A standby whose readers see older data is behind.
@@ -76,12 +76,14 @@ impl Database<'_> {
             match report.state {
                 _ if !report.trouble.is_empty() => {}
                 ServerState::Copies { .. } | ServerState::Rewinds | ServerState::Starting => {}
-                _ if standby.lag_ms >= BEHIND_MS && standby.receive_lag_ms == Some(0) => {
-                    add(Kind::Behind, alerts::STANDBY_REPLAYS_LATE.with(&[&name, &at, &span(standby.lag_ms)]))
-                }
-                _ if standby.lag_ms >= BEHIND_MS => {
-                    add(Kind::Behind, alerts::STANDBY_BEHIND.with(&[&name, &at, &span(standby.lag_ms)]))
-                }
+                _ if standby.lag_ms >= BEHIND_MS && standby.receive_lag_ms == Some(0) => add(
+                    Kind::Behind,
+                    alerts::STANDBY_REPLAYS_LATE.with(&[&name, &at, &Text::duration(standby.lag_ms)]),
+                ),
+                _ if standby.lag_ms >= BEHIND_MS => add(
+                    Kind::Behind,
+                    alerts::STANDBY_BEHIND.with(&[&name, &at, &Text::duration(standby.lag_ms)]),
+                ),
                 _ if !self.streams(node) => add(Kind::Behind, alerts::STANDBY_SILENT.with(&[&name, &at])),
                 _ => {}
             }
@@ -168,7 +170,7 @@ impl Database<'_> {
                 &alerts::AWAITS_DATA
             };
             let names: Vec<String> = complete.into_iter().map(named).collect();
-            return text.with(&[&name, &names.join(", ")]);
+            return text.with(&[&name, &Text::names(&names)]);
         }
         let foreign = held.iter().find(|held| held.data.is_some_and(|data| data.generation == Generation(0)));
         let is_reported = !held.is_empty() && held.len() == self.servers().count();

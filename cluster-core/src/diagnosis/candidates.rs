@@ -77,7 +77,7 @@ impl Diagnosis {
             confidence: 0,
             summary: causes::UNKNOWN.text(),
             recommended: Text::default(),
-            normal: String::new(),
+            normal: Text::default(),
             story: Vec::new(),
             others: Vec::new(),
         }

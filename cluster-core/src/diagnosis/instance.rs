@@ -11,7 +11,7 @@ use crate::{
     ledger::{Action, Cause, Clue, Diagnosis, Exit, Failure, Ledger, Method, Slot, Subject, Workload},
     text::{
         Text,
-        catalogue::{advice, causes, general},
+        catalogue::{advice, causes, checks, evidence, general, records},
     },
     time::WallTime,
 };
@@ -46,7 +46,7 @@ pub fn diagnose(evidence: Evidence<'_>, failure: &Failure, name: &str, index: u3
     let stopped = run.and_then(|run| run.last_end.as_ref()).filter(|end| end.was_stopped);
     if let Some(end) = stopped.filter(|_| !is_late && failure.exit.is_none()) {
         // Nothing was wrong with it.
-        let summary = causes::RUN_STOPPED.with(&[&Text::from(end.how.as_str())]);
+        let summary = causes::RUN_STOPPED.with(&[&end.how]);
         return Diagnosis { summary, ..Diagnosis::unknown() };
     }
     let node = node_of(failure, slot);
@@ -110,7 +110,7 @@ impl Case<'_> {
         self.failure.detected_at
     }
 
-    fn last_line(&self) -> Option<&str> {
+    fn last_line(&self) -> Option<&Text> {
         self.failure.words.telling_line()
     }
 
@@ -138,26 +138,19 @@ impl Case<'_> {
     fn add_end(&self, found: &mut Candidates) {
         let (since, failure) = (self.failed_at(), self.failure);
         if failure.method == Method::HealthCheck {
-            let why = failure.evidence.first().map_or("its health check fails", String::as_str);
+            let why = failure.evidence.first().cloned().unwrap_or_else(|| evidence::CHECK_FAILS.text());
             // A server that answers with an error isn't hung, but it doesn't serve either. Where nothing listens, the
             // check may have the wrong address.
-            let confidence = if is_status(why) || is_refused(why) { 60 } else { 85 };
-            return found.add(
-                Cause::WorkloadHung,
-                confidence,
-                since,
-                causes::NOT_SERVING.with(&[&Text::from(why)]),
-            );
+            let confidence = if why.has(checks::HTTP_STATUS) || is_refused(&why) { 60 } else { 85 };
+            return found.add(Cause::WorkloadHung, confidence, since, causes::NOT_SERVING.with(&[&why]));
         }
         // Who is killed from outside doesn't say why.
         let is_asked = matches!(failure.exit, Some(Exit::Signal(1 | 2 | 15)));
-        let line = self.last_line().filter(|_| !is_asked && !is_killed(failure.exit)).map(Text::from);
+        let line = self.last_line().filter(|_| !is_asked && !is_killed(failure.exit)).cloned();
         match failure.exit {
             Some(Exit::NeverRan) => {
-                let why = failure.evidence.last().map_or("", String::as_str);
-                // The evidence begins with how it ended.
-                let why = why.strip_prefix("couldn't be started: ").unwrap_or(why);
-                found.add(Cause::BadConfiguration, 85, since, causes::NOT_STARTED.with(&[&Text::from(why)]));
+                let summary = failure.evidence.last().cloned().unwrap_or_else(|| records::NOT_STARTED.text());
+                found.add(Cause::BadConfiguration, 85, since, summary);
             }
             Some(Exit::Signal(number)) => {
                 let confidence = if number == 9 { 70 } else { 90 };
@@ -202,9 +195,9 @@ impl Case<'_> {
         let evidence = &self.failure.evidence;
         // After a failed check, its last words are about the stop.
         let check = evidence.first().filter(|_| self.failure.method == Method::HealthCheck);
-        let why = check.map(String::as_str).or_else(|| self.last_line());
-        let why = why.or(evidence.last().map(String::as_str)).unwrap_or("it ends");
-        let summary = causes::FAILS_SINCE_VERSION.with(&[&update.version, &Text::from(why)]);
+        let why = check.or_else(|| self.last_line()).or(evidence.last()).cloned();
+        let why = why.unwrap_or_else(|| evidence::EXITS.text());
+        let summary = causes::FAILS_SINCE_VERSION.with(&[&update.version, &why]);
         found.add(Cause::BadConfiguration, confidence, update.since, summary);
     }
 
@@ -226,7 +219,7 @@ impl Case<'_> {
         let is_clue =
             |sign: &&Sign| sign.cause != Cause::Unknown && !(refused && sign.cause == Cause::WorkloadHung);
         for sign in recorded.iter().filter(noted).filter(is_clue) {
-            found.add(sign.cause, sign.weight, sign.at, sign.text.as_str().into());
+            found.add(sign.cause, sign.weight, sign.at, sign.text.clone());
         }
         for sign in node::signs_before(self.recording, at) {
             let weight = sign.weight_at(at);
@@ -252,12 +245,7 @@ impl Case<'_> {
     fn add_clue(&self, found: &mut Candidates, clue: &Clue) {
         let since = self.failed_at();
         if clue.cause != Cause::DependencyDown {
-            return found.add(
-                clue.cause,
-                clue.confidence,
-                since,
-                causes::FAILED.with(&[&Text::from(clue.summary.as_str())]),
-            );
+            return found.add(clue.cause, clue.confidence, since, causes::FAILED.with(&[&clue.summary]));
         }
         let needed = clue.target.as_deref().and_then(|target| self.ledger.workload_at(target, self.name));
         let failed = needed.and_then(|needed| self.failed_first(needed));
@@ -276,7 +264,7 @@ impl Case<'_> {
                     found.add(Cause::DependencyDown, 95, failure.last_seen_at, summary);
                 }
                 None => {
-                    let summary = causes::DEPENDENCY_DOWN.with(&[&Text::from(clue.summary.as_str())]);
+                    let summary = causes::DEPENDENCY_DOWN.with(&[&clue.summary]);
                     found.add(Cause::DependencyDown, clue.confidence, since, summary);
                 }
             },
@@ -323,11 +311,4 @@ fn is_killed(exit: Option<Exit>) -> bool {
 /// Whether nothing listened at the address of a failed check.
 fn is_refused(why: &str) -> bool {
     why.to_ascii_lowercase().contains("connection refused")
-}
-
-/// Whether a failed check got an answer with an HTTP status.
-fn is_status(why: &str) -> bool {
-    let answer = why.split("failed: ").nth(1).unwrap_or_default();
-    let code: String = answer.chars().take(3).collect();
-    code.len() == 3 && code.chars().all(|c| c.is_ascii_digit())
 }

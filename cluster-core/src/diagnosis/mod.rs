@@ -30,9 +30,6 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// The evidence of a node that a drill has made silent.
-pub const DRILL: &str = "this is a drill: `holdfast drill` has made the node silent";
-
 /// What a diagnosis rests on.
 #[derive(Clone, Copy, Debug)]
 pub struct Evidence<'a> {

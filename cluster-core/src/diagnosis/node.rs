@@ -14,10 +14,10 @@ use crate::{
     ledger::{AgentState, Cause, Diagnosis, Failure, Method, Moment, NodeState, Subject},
     text::{
         Text,
-        catalogue::causes,
+        catalogue::{causes, evidence, general},
         repeats::{Repeated, fold},
     },
-    time::{WallTime, span},
+    time::WallTime,
 };
 
 /// Nodes whose last signs of life are this close together fell silent for one reason.
@@ -31,7 +31,7 @@ pub fn diagnose(evidence: Evidence<'_>, id: FailureId, failure: &Failure, node: 
     let recording = evidence.recordings.get(&node);
     let mut found = Candidates::default();
     let seen = failure.last_seen_at;
-    if failure.evidence.iter().any(|line| line == super::DRILL) {
+    if failure.evidence.contains(&evidence::DRILL.text()) {
         found.add(Cause::Planned, 98, seen, causes::DRILL.text());
         return finish(found, recording, failure.declared_at, None, |cause| {
             words::for_node(cause, &failure.name)
@@ -57,7 +57,7 @@ pub fn add_late_agent(found: &mut Candidates, since: WallTime) {
         Cause::AgentCrashed,
         45,
         since,
-        words::of_node(Cause::AgentCrashed, "its agent doesn't answer"),
+        words::of_node(Cause::AgentCrashed, &evidence::AGENT_SILENT.text()),
     );
 }
 
@@ -164,7 +164,7 @@ fn add_silence(
     let hint = signs.iter().rev().find(|sign| sign.cause != Cause::Unknown && sign.precedes(seen));
     let (confidence, summary) = match (recording.is_some_and(|recording| recording.reaches(seen)), hint) {
         (true, None) => (75, causes::VANISHED_WHILE_WELL.text()),
-        (true, Some(sign)) => (75, causes::VANISHED_AFTER_SIGN.with(&[&Text::from(sign.text.as_str())])),
+        (true, Some(sign)) => (75, causes::VANISHED_AFTER_SIGN.with(&[&sign.text])),
         (false, _) => (60, causes::VANISHED.text()),
     };
     found.add(Cause::HostLost, confidence, seen, summary);
@@ -208,8 +208,8 @@ fn story<'a>(signs: impl Iterator<Item = &'a Sign>) -> Vec<Moment> {
     let text = |Repeated { first, last, count }: Repeated<'_, Sign>| match count {
         1 => Moment { at: first.at, text: first.text.clone() },
         _ => {
-            let within = span(last.at.since_ms(first.at));
-            Moment { at: first.at, text: format!("{} ({count} times within {within})", first.text) }
+            let within = Text::duration(last.at.since_ms(first.at));
+            Moment { at: first.at, text: general::REPEATED_WITHIN.with(&[&first.text, &count, &within]) }
         }
     };
     fold(signs, |sign| &sign.text).into_iter().map(text).collect()

@@ -1,6 +1,6 @@
 //! Signs: what a node finds out about itself that may explain a failure.
 
-use crate::{ledger::Cause, time::WallTime};
+use crate::{ledger::Cause, text::Text, time::WallTime};
 use core::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Sign {
     /// What it is about: a disk, a network interface, a process, or an instance as `WORKLOAD/INDEX`.
     pub subject: String,
     /// A clause, such as "the kernel killed postgres".
-    pub text: String,
+    pub text: Text,
 }
 
 /// A short event still counts as a cause this long after its end.
@@ -80,7 +80,7 @@ impl Sign {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recording {
     /// A clause about its usual load, from the time before the first sign. Empty if that isn't known.
-    pub normal: String,
+    pub normal: Text,
     /// Oldest first.
     pub signs: Vec<Sign>,
     /// When the newest part of it was recorded.

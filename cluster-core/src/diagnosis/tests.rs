@@ -7,6 +7,7 @@ use crate::{
         AgentState, Body, Cause, CheckSpec, Clue, Diagnosis, Exit, LastWords, Probe, Report, WorkloadSpec,
     },
     recovery::harness::{Play, WALL, replicas, singleton},
+    text::Text,
     time::WallTime,
 };
 
@@ -22,13 +23,13 @@ fn wall(play: &Play) -> WallTime {
 
 fn sign(cause: Cause, at: WallTime, weight: u8, text: &str) -> Sign {
     let (subject, text) = (String::new(), text.to_owned());
-    Sign { kind: SignKind::Trouble, at, until: None, cause, weight, subject, text }
+    Sign { kind: SignKind::Trouble, at, until: None, cause, weight, subject, text: text.into() }
 }
 
 /// The node records these signs, and dies half a second after the last one.
 fn die_with(play: &mut Play, node: u64, signs: Vec<Sign>) {
     let through = wall(play);
-    let recording = Recording { normal: "its load was 20 %".to_owned(), signs, through };
+    let recording = Recording { normal: "its load was 20 %".into(), signs, through };
     play.recorded.insert(NodeId(node), recording);
     play.run(500);
     play.lose(&[&format!("n{node}")]);
@@ -69,7 +70,7 @@ fn ends(play: &mut Play, workload: &str, exit: Exit, words: LastWords, lease_end
         exit,
         restart_in_ms: 500,
         restarts,
-        detail: String::new(),
+        detail: Text::default(),
         lease_ended,
         ended_at: None,
     };
@@ -86,12 +87,15 @@ fn runs_again(play: &mut Play, workload: &str) {
 }
 
 fn says(line: &str) -> LastWords {
-    LastWords { clue: None, lines: vec![line.to_owned()] }
+    LastWords { clue: None, lines: vec![line.into()] }
 }
 
 fn clue(cause: Cause, target: Option<&str>, summary: &str) -> LastWords {
     let (summary, target) = (summary.to_owned(), target.map(str::to_owned));
-    LastWords { clue: Some(Clue { cause, confidence: 85, summary, target }), lines: Vec::new() }
+    LastWords {
+        clue: Some(Clue { cause, confidence: 85, summary: summary.into(), target }),
+        lines: Vec::new(),
+    }
 }
 
 #[test]
@@ -254,7 +258,13 @@ fn a_check_of_a_port_where_nothing_listens_is_probably_wrong() {
         report(
             &mut play,
             "web",
-            Report::Checked { check, passing: false, output, starting: false, passed_ms_ago: None },
+            Report::Checked {
+                check,
+                passing: false,
+                output: output.into(),
+                starting: false,
+                passed_ms_ago: None,
+            },
         );
         play.run(3_000);
         assert_eq!(cause(&play, "web/0").0, of);

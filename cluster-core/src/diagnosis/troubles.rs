@@ -7,6 +7,7 @@ use super::{Sign, SignKind};
 use crate::{
     ledger::Cause,
     metrics::{Metric, Worse},
+    text::{Text, catalogue::signs},
     time::{Instant, WallTime},
 };
 use core::time::Duration;
@@ -31,7 +32,7 @@ struct Limit {
     after: Option<Duration>,
     cause: Cause,
     weight: u8,
-    text: fn(of: &str, value: f64) -> String,
+    text: fn(of: &str, value: f64) -> Text,
 }
 
 /// Trouble ends after this time without it, so that a value around its limit is one trouble.
@@ -51,7 +52,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(2),
         cause: Cause::CpuStarved,
         weight: 85,
-        text: |_, value| format!("programs waited for a processor for {value:.0} % of the time"),
+        text: |_, value| signs::CPU_WAIT.with(&[&format!("{value:.0}")]),
     },
     Limit {
         metric: Metric::Memory,
@@ -60,7 +61,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(1),
         cause: Cause::OutOfMemory,
         weight: 82,
-        text: |_, value| format!("{value:.0} % of the memory was in use"),
+        text: |_, value| signs::MEMORY_FULL.with(&[&format!("{value:.0}")]),
     },
     Limit {
         metric: Metric::MemoryPressureFull,
@@ -69,7 +70,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(2),
         cause: Cause::OutOfMemory,
         weight: 82,
-        text: |_, value| format!("everything waited for memory for {value:.0} % of the time"),
+        text: |_, value| signs::MEMORY_WAIT.with(&[&format!("{value:.0}")]),
     },
     Limit {
         metric: Metric::OomKills,
@@ -79,7 +80,7 @@ const LIMITS: [Limit; 18] = [
         cause: Cause::OutOfMemory,
         // Most such processes have reached the limit of their own container.
         weight: 45,
-        text: |_, _| "the kernel killed a process for lack of memory".to_owned(),
+        text: |_, _| signs::MEMORY_KILL.text(),
     },
     Limit {
         metric: Metric::Disk,
@@ -88,7 +89,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(0),
         cause: Cause::DiskFull,
         weight: 88,
-        text: |of, _| format!("{of} has no space left"),
+        text: |of, _| signs::DISK_FULL.with(&[&of]),
     },
     Limit {
         metric: Metric::DiskInodes,
@@ -97,7 +98,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(0),
         cause: Cause::DiskFull,
         weight: 88,
-        text: |of, _| format!("{of} can hold no more files: it has no free inode"),
+        text: |of, _| signs::INODES_FULL.with(&[&of]),
     },
     Limit {
         metric: Metric::DiskReadOnly,
@@ -106,7 +107,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(0),
         cause: Cause::DiskFailing,
         weight: 90,
-        text: |of, _| format!("{of} became read-only"),
+        text: |of, _| signs::READ_ONLY.with(&[&of]),
     },
     Limit {
         metric: Metric::DiskErrors,
@@ -115,7 +116,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(0),
         cause: Cause::DiskFailing,
         weight: 88,
-        text: |of, value| format!("{of} failed to carry out {value:.0} operations within 5 minutes"),
+        text: |of, value| signs::DISK_ERRORS.with(&[&of, &format!("{value:.0}")]),
     },
     Limit {
         metric: Metric::DiskLatency,
@@ -124,7 +125,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(2),
         cause: Cause::DiskSlow,
         weight: 85,
-        text: |of, value| format!("an operation on {of} took {value:.0} ms"),
+        text: |of, value| signs::DISK_LATENCY.with(&[&of, &format!("{value:.0}")]),
     },
     Limit {
         metric: Metric::CpuSteal,
@@ -133,7 +134,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(3),
         cause: Cause::CpuStarved,
         weight: 85,
-        text: |_, value| format!("the hypervisor gave {value:.0} % of its processor time to others"),
+        text: |_, value| signs::CPU_STEAL.with(&[&format!("{value:.0}")]),
     },
     Limit {
         metric: Metric::TcpRetransmits,
@@ -142,7 +143,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(1),
         cause: Cause::NetworkLossy,
         weight: 82,
-        text: |_, value| format!("{value:.0} % of what it sent had to be sent again"),
+        text: |_, value| signs::RETRANSMITS.with(&[&format!("{value:.0}")]),
     },
     Limit {
         metric: Metric::NetworkErrors,
@@ -151,7 +152,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(2),
         cause: Cause::NetworkLossy,
         weight: 85,
-        text: |of, value| format!("{of} damaged {value:.0} packets a second"),
+        text: |of, value| signs::NETWORK_ERRORS.with(&[&of, &format!("{value:.0}")]),
     },
     Limit {
         metric: Metric::NetworkCarrierChanges,
@@ -160,7 +161,7 @@ const LIMITS: [Limit; 18] = [
         after: None,
         cause: Cause::Partitioned,
         weight: 80,
-        text: |of, _| format!("the link of {of} was lost, or came back"),
+        text: |of, _| signs::LINK_CHANGED.with(&[&of]),
     },
     Limit {
         metric: Metric::Conntrack,
@@ -169,7 +170,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(1),
         cause: Cause::NetworkLossy,
         weight: 85,
-        text: |_, _| "the kernel's table of connections is full, so new ones fail".to_owned(),
+        text: |_, _| signs::CONNTRACK_FULL.text(),
     },
     Limit {
         metric: Metric::OpenFiles,
@@ -178,7 +179,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(1),
         cause: Cause::Unknown,
         weight: 0,
-        text: |_, value| format!("{value:.0} % of the files that may be open are"),
+        text: |_, value| signs::OPEN_FILES.with(&[&format!("{value:.0}")]),
     },
     Limit {
         metric: Metric::Tasks,
@@ -187,7 +188,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(1),
         cause: Cause::Unknown,
         weight: 0,
-        text: |_, value| format!("{value:.0} % of the threads that there may be are running"),
+        text: |_, value| signs::THREADS.with(&[&format!("{value:.0}")]),
     },
     Limit {
         metric: Metric::EccUncorrected,
@@ -196,7 +197,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(0),
         cause: Cause::HardwareFailing,
         weight: 88,
-        text: |_, _| "a memory error couldn't be corrected".to_owned(),
+        text: |_, _| signs::MEMORY_ERROR.text(),
     },
     Limit {
         metric: Metric::Temperature,
@@ -205,7 +206,7 @@ const LIMITS: [Limit; 18] = [
         after: seconds(3),
         cause: Cause::HardwareFailing,
         weight: 82,
-        text: |of, value| format!("{of} reached {value:.0} % of the temperature at which it shuts down"),
+        text: |of, value| signs::TEMPERATURE.with(&[&of, &format!("{value:.0}")]),
     },
 ];
 

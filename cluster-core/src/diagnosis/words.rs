@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// What happened to a node, as the rest of a sentence that begins with its name. `detail` is the text of the sign.
-pub fn of_node(cause: Cause, detail: &str) -> Text {
+pub fn of_node(cause: Cause, detail: &Text) -> Text {
     let what = match cause {
         Cause::OutOfMemory => &causes::OUT_OF_MEMORY,
         Cause::DiskFull => &causes::DISK_FULL,
@@ -25,7 +25,7 @@ pub fn of_node(cause: Cause, detail: &str) -> Text {
         Cause::Planned => &causes::SHUT_DOWN,
         _ => &causes::FAILED,
     };
-    what.with(&[&Text::from(detail)])
+    what.with(&[&detail])
 }
 
 /// What to do about a node.

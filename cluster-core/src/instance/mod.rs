@@ -16,13 +16,14 @@ pub use restart::{Advice, Answer, MAX_ATTEMPTS, Policy, Restart};
 
 use crate::{
     ids::{Generation, InstanceId, LeaseEpoch},
+    text::{
+        Text, ToText,
+        catalogue::{checks, instances},
+    },
     time::{Instant, WallTime},
 };
 use core::fmt;
 use serde::{Deserialize, Serialize};
-
-/// Why a placement is given up at once.
-const SLOT_IS_HELD: &str = "an earlier instance of it on this node isn't proven to have ended";
 
 /// That this slot should run here. One placement is newer than another if its generation is higher, or its version in
 /// the same generation.
@@ -49,10 +50,7 @@ pub enum Exit {
 
 impl fmt::Display for Exit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Code(code) => write!(f, "exit code {code}"),
-            Self::Signal(signal) => write!(f, "signal {signal}"),
-        }
+        f.write_str(&self.to_text())
     }
 }
 
@@ -75,7 +73,7 @@ pub enum Cause {
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     /// It never ran. The text says why, and what to do.
-    StartFailed(String),
+    StartFailed(Text),
     Ran {
         exit: Exit,
         cause: Cause,
@@ -83,8 +81,27 @@ pub enum Outcome {
     /// It wasn't healthy, and was ended for that. The text says why: a failed health check or hook, or too much memory.
     Unhealthy {
         exit: Exit,
-        why: String,
+        why: Text,
     },
+}
+
+impl ToText for Exit {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Code(code) => checks::EXIT_CODE.with(&[code]),
+            Self::Signal(signal) => checks::SIGNAL.with(&[signal]),
+        }
+    }
+}
+
+impl Outcome {
+    /// Why the instance didn't start, or wasn't healthy.
+    pub const fn reason_mut(&mut self) -> Option<&mut Text> {
+        match self {
+            Self::StartFailed(why) | Self::Unhealthy { why, .. } => Some(why),
+            Self::Ran { .. } => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,7 +136,7 @@ pub enum Event {
     /// A health check of this instance fails.
     Unhealthy {
         instance: InstanceId,
-        why: String,
+        why: Text,
     },
     Tick,
 }
@@ -203,7 +220,7 @@ pub struct Slot {
     is_leaderless: bool,
     live: Option<Live>,
     /// Why the live instance is unhealthy. It is being stopped, and its end counts as a failure.
-    unhealthy: Option<String>,
+    unhealthy: Option<Text>,
     /// The failures of the desired placement; `None` before the first one.
     restart: Option<Restart>,
     /// About the end that comes next.
@@ -336,7 +353,7 @@ impl Slot {
         }
     }
 
-    fn stop_unhealthy(&mut self, instance: InstanceId, why: String, effects: &mut Vec<Effect>) {
+    fn stop_unhealthy(&mut self, instance: InstanceId, why: Text, effects: &mut Vec<Effect>) {
         let live = self.live.filter(|live| live.instance == instance && !live.unproven);
         if self.unhealthy.is_none() && live.is_some_and(|live| self.is_still_desired(&live)) {
             self.unhealthy = Some(why);
@@ -438,7 +455,7 @@ impl Slot {
                     // The other instances of this node need its lease, so it mustn't seem to ignore a placement.
                     self.ended = want.generation;
                     let (instance, generation) = (fresh, want.generation);
-                    let outcome = Outcome::StartFailed(SLOT_IS_HELD.to_owned());
+                    let outcome = Outcome::StartFailed(instances::SLOT_HELD.text());
                     effects.push(Effect::Report(Report::GaveUp { instance, generation, outcome }));
                 }
                 return;

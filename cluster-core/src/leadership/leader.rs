@@ -11,6 +11,7 @@ use crate::{
     lease::{Account, LostLeases, Observed, VoterConfig},
     ledger::{Body, Death, Feature, Ledger, Node, NodeState},
     recovery::{self, Heard, Recovery},
+    text::{ToText, catalogue::evidence},
     time::{Instant, WallTime},
     time_source::{SET_BACK_MS, TOLERATED_MS},
     timing::Timing,
@@ -220,7 +221,7 @@ impl Leader {
     ) {
         let death = |v: DeathVerdict| {
             // The alert and the failure record show the evidence.
-            let drill = (inputs.is_in_drill)(v.node).then(|| diagnosis::DRILL.to_owned());
+            let drill = (inputs.is_in_drill)(v.node).then(|| evidence::DRILL.text());
             Death {
                 epoch: inputs.view.ledger.nodes.get(&v.node).map_or(LeaseEpoch(0), |n| n.epoch),
                 node: v.node,
@@ -261,10 +262,8 @@ impl Leader {
             let age = loss.last_acked.map(|at| now.since(at));
             let last_seen_at = before(inputs.wall, age.unwrap_or_default());
             let name = ledger.node_name(loss.node);
-            let since = age.map_or_else(|| "this term".to_owned(), |a| format!("{:.2} s", a.as_secs_f64()));
-            let evidence = vec![format!(
-                "{name} had no lease from a majority of the voters for {since}, though it holds work"
-            )];
+            let since = age.map_or_else(|| evidence::THIS_TERM.text(), |age| age.to_text());
+            let evidence = vec![evidence::NO_LEASE.with(&[&name, &since])];
             let (node, epoch) = (loss.node, loss.epoch);
             self.propose(Body::LeaseLost { node, epoch, last_seen_at, evidence }, effects);
         }

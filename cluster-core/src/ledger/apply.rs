@@ -12,6 +12,7 @@ use super::{
 use crate::{
     ids::{ClusterId, LogId, NodeId},
     limits::{ACTOR_BYTES, EVENTS_MAX, NUMBER_MAX, SENTENCE_BYTES, clip},
+    text::{Text, catalogue::events},
     time::WallTime,
 };
 
@@ -41,8 +42,8 @@ pub(super) struct Entry<'a> {
 pub(super) type Outcome = Result<Reply, Rejection>;
 
 /// A rejection; `reason` is for programs, `message` for people.
-pub(super) fn reject(reason: RejectionReason, message: impl Into<String>) -> Rejection {
-    Rejection { reason, message: clip(&message.into(), SENTENCE_BYTES) }
+pub(super) fn reject(reason: RejectionReason, message: impl Into<Text>) -> Rejection {
+    Rejection { reason, message: message.into().clipped(SENTENCE_BYTES) }
 }
 
 impl Ledger {
@@ -70,7 +71,8 @@ impl Ledger {
         let entry =
             Entry { at, id: self.id_offset + at.index, now: self.clock, actor: &actor, level: self.level };
         let reply = self.dispatch(&entry, &command.body).unwrap_or_else(|why| {
-            Reply::Rejected(Rejection { message: self.without_tokens(why.message), ..why })
+            let message = why.message.filtered(|text| self.without_tokens(text));
+            Reply::Rejected(Rejection { message, ..why })
         });
         if let Some(caller) = &command.caller {
             self.audit(&entry, caller, &reply);
@@ -166,7 +168,7 @@ impl Ledger {
                 self.preparation_ordered(entry, workload, *index, *version, *node)
             }
             Body::Prepared { workload, index, version, node, error } => {
-                self.prepared(workload, *index, *version, *node, error.as_deref())
+                self.prepared(workload, *index, *version, *node, error.as_ref())
             }
             Body::BackupOrdered { name, index } => self.backup_ordered(entry, name, *index),
             Body::RestoreOrdered { name, index, snapshot } => {
@@ -241,7 +243,7 @@ impl Ledger {
             self.elected_during_loss = entry.now;
         }
         let name = self.node_name(node);
-        let summary = format!("{name} leads in term {}", entry.at.term);
+        let summary = events::LEADER_ELECTED.with(&[&name, &entry.at.term]);
         self.event(entry, EventType::LeaderElected, &name, summary, &[("term", entry.at.term.to_string())]);
         Ok(Reply::Done)
     }
@@ -251,7 +253,7 @@ impl Ledger {
         entry: &Entry<'_>,
         kind: EventType,
         subject: &str,
-        summary: impl Into<String>,
+        summary: Text,
         fields: &[(&str, String)],
     ) {
         if self.events.len() >= EVENTS_MAX {
@@ -263,15 +265,15 @@ impl Ledger {
             index: entry.id,
             time: entry.now,
             kind,
-            subject: self.without_tokens(subject.to_owned()),
-            summary: clip(&self.without_tokens(summary.into()), SENTENCE_BYTES),
+            subject: self.without_tokens(subject),
+            summary: summary.filtered(|text| self.without_tokens(text)).clipped(SENTENCE_BYTES),
             fields: fields.iter().map(|(k, v)| ((*k).to_owned(), clip(v, SENTENCE_BYTES))).collect(),
         };
         self.events.push_back(event.into());
     }
 
     /// Adds an event for an operator's action. Its `actor` is the name in the operator's certificate, or `local`.
-    pub(super) fn operator_event(&mut self, entry: &Entry<'_>, subject: &str, summary: String) {
+    pub(super) fn operator_event(&mut self, entry: &Entry<'_>, subject: &str, summary: Text) {
         let fields = [("actor", entry.actor.to_owned())];
         self.event(entry, EventType::OperatorAction, subject, summary, &fields);
     }

@@ -77,7 +77,7 @@ pub enum Body {
     VotersChanged {
         joined: Vec<NodeId>,
         left: Vec<NodeId>,
-        reason: String,
+        reason: Text,
     },
     /// A leader's first entry in its term.
     LeaderElected {
@@ -122,7 +122,7 @@ pub enum Body {
         node: NodeId,
         epoch: LeaseEpoch,
         last_seen_at: WallTime,
-        evidence: Vec<String>,
+        evidence: Vec<Text>,
     },
     /// A node without its short lease doesn't renew this long one either. Its instances under it are away. Feature
     /// level 3.
@@ -141,7 +141,7 @@ pub enum Body {
     LongLeaseRevoked {
         node: NodeId,
         epoch: LeaseEpoch,
-        evidence: Vec<String>,
+        evidence: Vec<Text>,
     },
     /// Nothing runs under this revoked epoch any more: enough voters have promised, and the times that they named have
     /// passed.
@@ -158,7 +158,7 @@ pub enum Body {
         epoch: LeaseEpoch,
         /// The source of the confirmation, for people to read: an operator, or a fence.
         by: String,
-        evidence: Vec<String>,
+        evidence: Vec<Text>,
     },
     /// The leader couldn't have the host of a node switched off, or found that it couldn't if the node died. Feature
     /// level 2.
@@ -168,7 +168,7 @@ pub enum Body {
         epoch: LeaseEpoch,
         /// The program that was to do it, for people to read.
         by: String,
-        error: String,
+        error: Text,
         /// The device said that the host of a living node was off. So what it says proves nothing.
         is_wrong: bool,
     },
@@ -197,12 +197,12 @@ pub enum Body {
     NodeHeldBack {
         node: NodeId,
         drain: bool,
-        evidence: Vec<String>,
+        evidence: Vec<Text>,
     },
     /// The node was healthy for long enough to be eligible again.
     NodeReleased {
         node: NodeId,
-        evidence: Vec<String>,
+        evidence: Vec<Text>,
     },
     /// Enough observers agree on the state of an agent whose host is alive.
     AgentState {
@@ -213,7 +213,7 @@ pub enum Body {
         /// When the agent was last heard from.
         since: WallTime,
         observers: Vec<NodeId>,
-        evidence: Vec<String>,
+        evidence: Vec<Text>,
     },
     /// The node leaves the cluster for good, after it was drained. Ends the epoch.
     NodeLeft {
@@ -250,7 +250,7 @@ pub enum Body {
     /// Recovery is given up for now, and an operator is notified.
     FailureUnrecoverable {
         failure: FailureId,
-        reason: String,
+        reason: Text,
     },
 
     /// What the leader finds to be the cause of a failure. A later finding replaces it.
@@ -264,7 +264,7 @@ pub enum Body {
     /// Puts an action into the events and the audit trail that changes nothing else in the ledger. Feature level 3.
     ActionRecorded {
         subject: String,
-        summary: String,
+        summary: Text,
     },
 
     /// Creates or replaces workloads, all or none. `if_version` is allowed with one workload only: the entry is
@@ -340,7 +340,7 @@ pub enum Body {
         index: u32,
         version: u64,
         node: NodeId,
-        error: Option<String>,
+        error: Option<Text>,
     },
     /// A cron workload is due. `runs` is false if the time was missed, and missed runs aren't made up for.
     RunDue {
@@ -353,7 +353,7 @@ pub enum Body {
     RunFailed {
         name: String,
         began_at: WallTime,
-        reason: String,
+        reason: Text,
     },
     /// Places an instance on this node under this epoch, with the next generation. Rejected if another one may still
     /// run that excludes it. The epoch is zero for an instance without a lease.
@@ -372,7 +372,7 @@ pub enum Body {
         workload: String,
         index: u32,
         generation: Generation,
-        reason: String,
+        reason: Text,
         /// The newest data stays where it is, so no last snapshot is written. Feature level 3.
         #[serde(default, skip_serializing_if = "core::ops::Not::not")]
         stays: bool,
@@ -388,7 +388,7 @@ pub enum Body {
         generation: Generation,
         snapshot: Option<Box<Snapshot>>,
         /// Why there is no snapshot.
-        error: Option<String>,
+        error: Option<Text>,
     },
     /// Data that was left behind isn't needed any more. Feature level 3.
     DataDiscarded {
@@ -441,11 +441,14 @@ pub enum Body {
         dedup_key: String,
         failure: Option<FailureId>,
         labels: BTreeMap<String, String>,
+        #[serde(serialize_with = "crate::text::with_ids")]
         summary: Text,
+        #[serde(serialize_with = "crate::text::with_ids")]
         description: Text,
     },
     AlertEnded {
         dedup_key: String,
+        #[serde(serialize_with = "crate::text::with_ids")]
         summary: Text,
     },
     /// Raises an alert that another system evaluates. It ends at `valid_until`, unless that system extends it before.
@@ -473,14 +476,14 @@ pub enum Body {
     PostedEnded {
         dedup_key: String,
         ended_at: WallTime,
-        summary: String,
+        summary: Text,
     },
     /// Records why these alerts aren't sent to these channels for now. An empty reason removes the record. Channels
     /// that were notified already aren't affected.
     AlertsMuted {
         alerts: Vec<u64>,
         channels: Vec<String>,
-        reason: String,
+        reason: Text,
     },
     SilenceAdded {
         silence: Silence,
@@ -525,7 +528,7 @@ pub enum Body {
         newest: Snapshot,
     },
     LedgerBackupFailed {
-        reason: String,
+        reason: Text,
     },
 
     /// By the name of an export: the number of the next event that it needs. What comes before was sent to it. Feature
@@ -569,7 +572,7 @@ pub struct Death {
     pub suspected_at: WallTime,
     /// The nodes that reported it.
     pub observers: Vec<NodeId>,
-    pub evidence: Vec<String>,
+    pub evidence: Vec<Text>,
 }
 
 /// A voter's promise: its last acknowledgement of an epoch runs out `remaining_ms` after this answer.
@@ -594,7 +597,7 @@ pub enum LossScope {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedUpdate {
     pub version: u64,
-    pub reason: String,
+    pub reason: Text,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -609,7 +612,7 @@ pub enum SendOutcome {
     /// The provider refused the message or couldn't be reached. As far as is known, not all recipients have it.
     /// `retry`: another attempt may succeed.
     Failed {
-        reason: String,
+        reason: Text,
         retry: bool,
         /// How long the provider wants no further attempts on this channel.
         #[serde(default)]
@@ -623,14 +626,14 @@ pub enum SendOutcome {
         /// Recipients that need no further attempt, as [`Message::recipients`](super::Message::recipients).
         recipients: BTreeMap<String, String>,
         /// What the other recipients answered.
-        reason: String,
+        reason: Text,
         /// As in `Failed`.
         after_ms: Option<u64>,
     },
     /// Some recipients accepted it, and all others refused it for good: no attempt follows. Feature level 2.
     SentToSome {
         /// How many accepted it, and what the others answered.
-        reason: String,
+        reason: Text,
     },
 }
 

@@ -130,5 +130,7 @@ features! {
         RetryReset,
         /// Snapshots of databases are tar archives.
         StreamedSnapshots,
+        /// All texts are stored with their ids, not only those of alerts and diagnoses.
+        TextIdsEverywhere,
     }
 }

@@ -8,7 +8,10 @@
 use super::{
     Body, FEATURE_LEVEL, Feature, Ledger, NodeProfile, NodeState, Rejection, RejectionReason, apply::reject,
 };
-use crate::time::span;
+use crate::text::{
+    Text,
+    catalogue::{general, rejections},
+};
 
 impl Ledger {
     /// An empty ledger, before its first entry.
@@ -58,11 +61,8 @@ impl Ledger {
         let names: Vec<&str> =
             self.nodes.values().filter(outdated).map(|node| node.profile.name.as_str()).collect();
         let message = match names.as_slice() {
-            [] => "not all founders of this cluster have joined yet: try again shortly".to_owned(),
-            names => format!(
-                "these nodes run an older version of holdfast: {}; upgrade them first",
-                names.join(" ")
-            ),
+            [] => rejections::FOUNDERS_MISSING.text(),
+            names => rejections::UPGRADE_UNFINISHED.with(&[&general::SPACED_NAMES.join(&names)]),
         };
         Err(reject(RejectionReason::UpgradeUnfinished, message))
     }
@@ -84,8 +84,8 @@ impl Ledger {
     }
 
     /// Formats a duration for a text that the ledger keeps. Level 1 writes milliseconds.
-    pub(super) fn span(&self, ms: u64) -> String {
-        if self.has(Feature::ReadableEvents) { span(ms) } else { format!("{ms} ms") }
+    pub(super) fn span(&self, ms: u64) -> Text {
+        if self.has(Feature::ReadableEvents) { Text::duration(ms) } else { format!("{ms} ms").into() }
     }
 
     pub(super) fn raise_level(&mut self, level: u16) {
@@ -106,11 +106,7 @@ impl Ledger {
             return Ok(());
         }
         let (name, level) = (&profile.name, self.level);
-        let message = format!(
-            "{name} runs an older version of holdfast (feature level {}), and the cluster uses feature level {level} \
-             already: install the version that the other nodes run",
-            profile.feature_level
-        );
+        let message = rejections::NODE_OUTDATED.with(&[&name, &profile.feature_level, &level]);
         Err(reject(RejectionReason::Outdated, message))
     }
 }

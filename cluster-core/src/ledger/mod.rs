@@ -53,7 +53,7 @@ pub use databases::{
 pub use diagnoses::state::*;
 pub use failures::state::*;
 pub use feature::Feature;
-pub use instances::{apply::KILLED_AT_STOP, report::*};
+pub use instances::report::*;
 pub use jobs::state::*;
 pub use nodes::agent_process::{AgentProcess, AgentRestart};
 pub use proposer::AllowedProposer;

@@ -7,8 +7,8 @@ use super::{
     voters::disaster_recovery::NO_INDEX,
 };
 use crate::{
-    diagnosis::DRILL,
     ids::{ClusterId, FailureId, LeaseEpoch, NodeId},
+    text::{Text, catalogue::evidence},
     time::WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -285,7 +285,7 @@ impl DeathRecord {
     /// Whether a drill has made the node silent. Its host runs on.
     #[must_use]
     pub fn is_drill(&self) -> bool {
-        self.evidence.iter().any(|line| line == DRILL)
+        self.evidence.contains(&evidence::DRILL.text())
     }
 }
 
@@ -319,8 +319,8 @@ impl Failure {
 
     /// The newest evidence: for an instance, why it failed last.
     #[must_use]
-    pub fn last_reason(&self) -> Option<&str> {
-        self.evidence.last().map(String::as_str)
+    pub fn last_reason(&self) -> Option<&Text> {
+        self.evidence.last()
     }
 
     /// Open or recovering: something is still being tried.

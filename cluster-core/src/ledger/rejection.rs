@@ -1,5 +1,6 @@
 //! Why the ledger rejects a command.
 
+use crate::text::Text;
 use core::fmt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -8,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[error("{message}")]
 pub struct Rejection {
     pub reason: RejectionReason,
-    pub message: String,
+    pub message: Text,
 }
 
 macro_rules! reasons {

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     ids::RequestId,
     limits::{REQUEST_MEMORY_BYTES, REQUEST_MEMORY_COUNT, REQUEST_MEMORY_MS, REQUESTS_MAX},
+    text::catalogue::rejections,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -56,8 +57,9 @@ impl RequestMemory {
     }
 }
 
-// `size` decides which requests the ledger forgets, so all releases must compute the same size.
-const _: () = assert!(size_of::<Reply>() == 2 * size_of::<String>());
+/// What a remembered request takes without its texts. `size` decides which requests the ledger forgets, so all releases
+/// must use the same number.
+const ANSWERED_BYTES: usize = 72;
 
 /// About how much memory a reply takes.
 fn size(reply: &Reply) -> usize {
@@ -68,7 +70,7 @@ fn size(reply: &Reply) -> usize {
         Reply::Rejected(Rejection { reason, message }) => reason.as_str().len() + message.len(),
         Reply::Done | Reply::Epoch(_) | Reply::Generation(_) | Reply::Silence(_) => 0,
     };
-    size_of::<Answered>() + texts
+    ANSWERED_BYTES + texts
 }
 
 impl From<Vec<Answered>> for RequestMemory {
@@ -105,10 +107,7 @@ impl Ledger {
         if earlier == content || earlier == 0 || content == 0 {
             return Ok(());
         }
-        Err(reject(
-            RejectionReason::ReusedRequestId,
-            "this request id was used for another request; choose a new one",
-        ))
+        Err(reject(RejectionReason::ReusedRequestId, rejections::REUSED_REQUEST_ID.text()))
     }
 
     /// The id of what this request created: a version, for example. `None` if that isn't known.

@@ -15,6 +15,7 @@ use crate::{
         BootId, ClusterId, FailureId, Generation, Incarnation, LeaseEpoch, LogId, NodeId, RequestId,
         SessionId, ViewEpoch,
     },
+    text::Text,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -216,7 +217,7 @@ pub struct NodeProfile {
     /// What the node can't do, with a sentence that says why: `limits:cpu`, `limits:memory`, `limits:tasks`, `systemd`,
     /// `systemd:UNIT`, `docker`, `backup`.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub lacks: BTreeMap<String, String>,
+    pub lacks: BTreeMap<String, Text>,
     /// The installed units of systemd that workloads name, and whether each runs without a lease.
     #[serde(default, skip_serializing_if = "is_default")]
     pub units: BTreeMap<String, bool>,
@@ -287,7 +288,7 @@ pub struct AgentStatus {
     pub state: AgentState,
     /// When the agent was last heard from. `None` while it is up.
     pub since: Option<WallTime>,
-    pub evidence: Vec<String>,
+    pub evidence: Vec<Text>,
     /// What the agent itself has reported. From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub process: AgentProcess,
@@ -298,7 +299,7 @@ pub struct AgentStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldBack {
     pub since: WallTime,
-    pub evidence: Vec<String>,
+    pub evidence: Vec<Text>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -350,7 +351,7 @@ pub struct FenceFailure {
     pub since: WallTime,
     /// The program that was to do it.
     pub by: String,
-    pub error: String,
+    pub error: Text,
     /// The device said that the host was off while the node was alive. So what it says proves nothing.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_wrong: bool,
@@ -371,7 +372,7 @@ pub struct DeathRecord {
     pub last_seen_at: WallTime,
     pub suspected_at: WallTime,
     pub declared_at: WallTime,
-    pub evidence: Vec<String>,
+    pub evidence: Vec<Text>,
     /// The nodes that reported it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub observers: Vec<NodeId>,
@@ -379,7 +380,7 @@ pub struct DeathRecord {
 
 impl DeathRecord {
     /// A loss that is noticed and declared at the same moment.
-    pub(super) const fn now(now: WallTime, method: Method, epoch: LeaseEpoch, evidence: Vec<String>) -> Self {
+    pub(super) const fn now(now: WallTime, method: Method, epoch: LeaseEpoch, evidence: Vec<Text>) -> Self {
         Self {
             method,
             epoch,

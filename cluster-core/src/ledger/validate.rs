@@ -16,13 +16,14 @@ use crate::{
         CHECKS_MAX, COMMAND_BYTES, ENVIRONMENT_BYTES, LABELS_MAX, NAME_BYTES, NODE_NAME_BYTES, PORTS_MAX,
         REPLICAS_MAX, VALUE_BYTES,
     },
+    text::{Text, catalogue::rejections},
     timing::Timing,
 };
 use std::collections::BTreeMap;
 
 pub(super) type Checked = Result<(), Rejection>;
 
-pub(super) fn ensure(holds: bool, message: impl FnOnce() -> String) -> Checked {
+pub(super) fn ensure<T: Into<Text>>(holds: bool, message: impl FnOnce() -> T) -> Checked {
     if holds { Ok(()) } else { Err(reject(RejectionReason::Invalid, message())) }
 }
 
@@ -50,7 +51,7 @@ pub(super) fn founding(name: &str, settings: &Settings) -> Checked {
         format!("an agent_timeout of {} ms is out of range: 1 s to 24 h", settings.agent_timeout_ms)
     })?;
     ensure(settings.voters % 2 == 1 && settings.voters <= 7, || {
-        format!("{} voters can't be: 1, 3, 5 or 7", settings.voters)
+        rejections::VOTER_COUNT.with(&[&settings.voters])
     })
 }
 
@@ -78,7 +79,7 @@ pub(super) fn profile(profile: &NodeProfile) -> Checked {
 }
 
 /// `span` formats durations.
-pub(super) fn spec(spec: &WorkloadSpec, lease_ms: u64, level: u16, span: impl Fn(u64) -> String) -> Checked {
+pub(super) fn spec(spec: &WorkloadSpec, lease_ms: u64, level: u16, span: impl Fn(u64) -> Text) -> Checked {
     let name = &spec.name;
     ensure(is_name(name), || {
         format!("\"{name}\" can't be a workload's name: 1 to {NAME_BYTES} of a-z, 0-9 and -")

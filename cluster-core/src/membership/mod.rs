@@ -54,7 +54,6 @@ pub use watch::ASKING_MAX;
 
 use crate::{
     ids::{Incarnation, NodeId, SessionId, ViewEpoch},
-    limits::clip,
     time::Instant,
     timing::Timing,
 };
@@ -280,7 +279,7 @@ impl Membership {
             }
             Event::Pressure(per_mille) => self.health.record_pressure(now, per_mille),
             Event::Sick(sick) => {
-                self.sick(sick.map(|s| Sickness { why: clip(&s.why, SICK_BYTES), ..s }), effects);
+                self.sick(sick.map(|s| Sickness { why: s.why.clipped(SICK_BYTES), ..s }), effects);
             }
             Event::Leave => self.leave(now, effects),
         }

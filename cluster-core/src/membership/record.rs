@@ -4,6 +4,7 @@
 use crate::{
     ids::{Incarnation, NodeId, SessionId, ViewEpoch},
     ledger::{Ledger, NodeState, Role},
+    text::Text,
 };
 use core::{cmp::Ordering, time::Duration};
 
@@ -39,7 +40,7 @@ impl From<NodeState> for MemberState {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sickness {
     /// At most `SICK_BYTES`.
-    pub why: String,
+    pub why: Text,
     /// The member can't prove that its instances have ended, so they couldn't start elsewhere soon. It is better to
     /// leave them running.
     pub stuck: bool,
@@ -95,8 +96,14 @@ impl MemberRecord {
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         let text = [&self.name, &self.address, &self.zone, &self.version];
-        let sick = self.sick.as_ref().map(|sick| &sick.why);
-        let optional = [self.http.as_ref(), sick].into_iter().flatten().map(|t| t.len() + 2).sum::<usize>();
+        let sick = self.sick.as_ref().map(|sick| [sick.why.as_str(), sick.why.encoded()]);
+        let optional = self
+            .http
+            .as_deref()
+            .into_iter()
+            .chain(sick.into_iter().flatten())
+            .map(|t| t.len() + 2)
+            .sum::<usize>();
         // Two random ids of eleven bytes, six small numbers, two bytes before each text.
         36 + text.iter().map(|t| t.len() + 2).sum::<usize>() + optional
     }

@@ -6,6 +6,10 @@ use crate::{
     ids::{LeaseEpoch, NodeId},
     lease::{LONG_LEASE, LeaseKind},
     ledger::{Away, Body, Feature, Ledger, NodeState, WorkloadSpec},
+    text::{
+        Text,
+        catalogue::{evidence, records},
+    },
     voters,
 };
 use core::time::Duration;
@@ -46,7 +50,7 @@ impl Round<'_, '_> {
             let is_given_up =
                 |(name, index, _)| ledger.slot(name, index).is_some_and(|slot| slot.loss_accepted.is_some());
             if ledger.placements_on(*id).any(is_given_up) {
-                self.revoke_long(*id, node.long_epoch, "an operator gave its instances up");
+                self.revoke_long(*id, node.long_epoch, &evidence::INSTANCES_ABANDONED.text());
             }
         }
     }
@@ -63,8 +67,7 @@ impl Round<'_, '_> {
         let is_needless = serves_since
             .is_some_and(|since| self.has_lasted(Wait::Surplus(generation, since), since, SURPLUS_AFTER));
         if is_needless || must_leave {
-            let (workload, index, reason) =
-                (name.to_owned(), away.index, "another node runs it now".to_owned());
+            let (workload, index, reason) = (name.to_owned(), away.index, records::RUNS_ELSEWHERE.text());
             let body = Body::Evicted { workload, index, generation, reason, stays: false };
             self.propose(Key::Evict(name.to_owned(), index, generation), body);
         }
@@ -78,18 +81,18 @@ impl Round<'_, '_> {
         let wait = Wait::Lease(away.placement.generation, away.since);
         if ledger.nodes.get(&id).is_none_or(|node| node.long_epoch != epoch) {
             if self.has_lasted(wait, away.since, REPORTS_WITHIN) {
-                self.revoke_long(id, epoch, "its node doesn't hold it any more");
+                self.revoke_long(id, epoch, &evidence::LEASE_NOT_HELD.text());
             }
             return;
         }
         let has_expired = self.has_lasted(wait, away.since, LONG_LEASE);
         let is_in_use = ledger.is_back(id) || ledger.placements_on(id).any(|(_, _, p)| p.epoch == epoch);
         if has_expired && !is_in_use && (is_awaited || away.placement.evicted.is_some()) {
-            self.revoke_long(id, epoch, "its host is lost");
+            self.revoke_long(id, epoch, &evidence::HOST_LOST.text());
         }
     }
 
-    fn revoke_long(&mut self, node: NodeId, epoch: LeaseEpoch, why: &str) {
+    fn revoke_long(&mut self, node: NodeId, epoch: LeaseEpoch, why: &Text) {
         self.propose(
             Key::EndLease(epoch),
             Body::LongLeaseRevoked { node, epoch, evidence: vec![why.to_owned()] },

@@ -12,6 +12,7 @@ use super::{Heard, RecoveryView, placement};
 use crate::{
     ids::{Generation, LeaseEpoch, NodeId},
     ledger::{AgentState, InstanceState, Mark, Node, NodeState, Placement, Workload},
+    text::{Text, catalogue::evidence},
     time::Instant,
 };
 use core::time::Duration;
@@ -37,7 +38,7 @@ enum Order {
 pub(super) struct Overdue {
     pub node: NodeId,
     pub epoch: LeaseEpoch,
-    pub evidence: Vec<String>,
+    pub evidence: Vec<Text>,
 }
 
 /// Since when each placement has waited for its node, as this leader sees it.
@@ -148,15 +149,10 @@ fn others_can_serve(view: &RecoveryView<'_>, id: NodeId) -> bool {
     view.ledger.nodes.iter().any(hears)
 }
 
-fn evidence(node: &str, workload: &str, order: Order, waited: Duration) -> String {
+fn evidence(node: &str, workload: &str, order: Order, waited: Duration) -> Text {
     let waited = waited.as_secs();
     match order {
-        Order::Start => format!(
-            "{node} hasn't begun to start {workload} within {waited} s: it doesn't receive news of the ledger"
-        ),
-        Order::Stop => format!(
-            "{node} hasn't confirmed within {waited} s that {workload} has stopped: it doesn't receive its orders, or \
-             can't prove the end"
-        ),
+        Order::Start => evidence::START_IGNORED.with(&[&node, &workload, &waited]),
+        Order::Stop => evidence::STOP_UNCONFIRMED.with(&[&node, &waited, &workload]),
     }
 }

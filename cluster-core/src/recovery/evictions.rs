@@ -9,6 +9,7 @@ use crate::{
     database::Database,
     ids::Generation,
     ledger::{Body, Feature, Workload},
+    text::Text,
 };
 use std::collections::BTreeSet;
 
@@ -25,7 +26,7 @@ impl Round<'_, '_> {
         &mut self,
         workload: &Workload,
         (index, generation): (u32, Generation),
-        reason: String,
+        reason: Text,
         missing: &mut Missing,
     ) {
         let name = &workload.spec.name;

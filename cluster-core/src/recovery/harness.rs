@@ -277,10 +277,10 @@ impl Play {
                 };
                 soon(10, Report::Starting);
                 if let Some(after) = dies_after {
-                    soon(after, Report::GaveUp { exit: Exit::Code(1), detail: "it can't go on".to_owned() });
+                    soon(after, Report::GaveUp { exit: Exit::Code(1), detail: "it can't go on".into() });
                 }
                 if broken {
-                    soon(40, Report::GaveUp { exit: Exit::Code(1), detail: "it is broken".to_owned() });
+                    soon(40, Report::GaveUp { exit: Exit::Code(1), detail: "it is broken".into() });
                 } else {
                     let started_at = WallTime(WALL + self.now + 40);
                     soon(40, Report::Running { pid: 4_711, started_at, unconfined: false });
@@ -293,7 +293,7 @@ impl Play {
                     return;
                 };
                 let report = if self.store_fails {
-                    Report::BackupFailed { reason: "the store is full".to_owned(), order: Some(order) }
+                    Report::BackupFailed { reason: "the store is full".into(), order: Some(order) }
                 } else {
                     let newest = Box::new(self.snapshot(&format!("regular-{}", self.now)));
                     Report::BackedUp { newest, order: Some(order) }
@@ -449,7 +449,7 @@ impl Play {
     }
 
     fn save(&mut self, node: NodeId, workload: String, index: u32, generation: Generation) {
-        let error = self.store_fails.then(|| "the store is full".to_owned());
+        let error = self.store_fails.then(|| "the store is full".into());
         let snapshot = (!self.store_fails).then(|| Box::new(self.snapshot(&format!("end-{generation}"))));
         self.commit(Body::DataSaved { workload, index, node, generation, snapshot, error });
     }
@@ -530,15 +530,15 @@ impl Play {
         let outcome = if self.refuses.contains(&channel) {
             let after_ms = self.asks_for_silence;
             let (reason, retry) = ("refused".to_owned(), !self.for_good);
-            SendOutcome::Failed { reason, retry, after_ms, heard: false }
+            SendOutcome::Failed { reason: reason.into(), retry, after_ms, heard: false }
         } else {
             self.told.push(format!("{channel} {}", told.join("; ")));
             self.got.push(Got { at: self.now, id, message });
             if self.answers_too_late.contains(&channel) {
                 let reason = "no answer".to_owned();
-                SendOutcome::Failed { reason, retry: true, after_ms: None, heard: true }
+                SendOutcome::Failed { reason: reason.into(), retry: true, after_ms: None, heard: true }
             } else if self.refuses_some.contains(&channel) {
-                SendOutcome::SentToSome { reason: "1 of 2 accepted; not b: no such user".to_owned() }
+                SendOutcome::SentToSome { reason: "1 of 2 accepted; not b: no such user".into() }
             } else {
                 SendOutcome::Sent
             }

@@ -5,7 +5,10 @@ use super::{Key, Round, Wait, slot_needs::Need};
 use crate::{
     ids::Generation,
     ledger::{Body, InstanceState, JobLimit, Ledger, Mark, NodeState, Placement, Role, Slot, Workload},
-    time::span,
+    text::{
+        Text,
+        catalogue::{instances, records},
+    },
 };
 use core::time::Duration;
 
@@ -15,15 +18,19 @@ pub(super) fn placed(ledger: &Ledger, workload: &Workload, slot: &Slot, placemen
     let (name, generation) = (&node.profile.name, placement.generation);
     let is_drained = node.scheduling.is_drained() && node.state == NodeState::Alive;
     let reason = if node.profile.role == Role::Witness {
-        format!("{name} is a witness")
+        instances::NODE_IS_WITNESS.with(&[&name])
     } else if is_drained && node.stops {
-        format!("{name} is drained")
+        instances::NODE_DRAINED.with(&[&name])
     } else if generation <= workload.restart_through {
-        "restarted by an operator".to_owned()
+        records::RESTARTED_BY_OPERATOR.text()
     } else if slot.moving.is_some_and(|order| order.from == placement.node) {
-        "moved by an operator".to_owned()
+        instances::MOVED_BY_OPERATOR.text()
     } else if is_drained {
-        return Need::AwaitJob { generation, limit: node.job_limit, reason: format!("{name} is drained") };
+        return Need::AwaitJob {
+            generation,
+            limit: node.job_limit,
+            reason: instances::NODE_DRAINED.with(&[&name]),
+        };
     } else {
         return Need::Nothing;
     };
@@ -36,8 +43,8 @@ pub(super) fn next_attempt(workload: &Workload, slot: &Slot) -> Need {
     let Some(began_at) = run.began_at else { return Need::Place };
     if !run.may_repeat(recovery) {
         let how =
-            run.last_end.as_ref().map_or("its host was lost, and its result isn't known", |end| &end.how);
-        return Need::FailRun { began_at, reason: format!("{how}; no attempt is left") };
+            run.last_end.as_ref().map_or_else(|| instances::RESULT_UNKNOWN.text(), |end| end.how.clone());
+        return Need::FailRun { began_at, reason: instances::NO_ATTEMPT_LEFT.with(&[&how]) };
     }
     match (slot.failure, &run.last_end) {
         (Some(failure), Some(end)) if slot.last == InstanceState::Failed => {
@@ -55,7 +62,7 @@ impl Round<'_, '_> {
             let slot = workload.slots.get(&0).filter(|slot| !slot.idle && !slot.run.has_failed);
             let Some(began_at) = slot.and_then(|slot| slot.run.began_at) else { continue };
             if self.has_lasted(Wait::Run(began_at), began_at, Duration::from_millis(ms)) {
-                let reason = format!("it didn't complete within its deadline of {}", span(ms));
+                let reason = instances::DEADLINE_PASSED.with(&[&Text::duration(ms)]);
                 self.propose(
                     Key::FailRun(name.to_owned()),
                     Body::RunFailed { name: name.to_owned(), began_at, reason },
@@ -70,7 +77,7 @@ impl Round<'_, '_> {
         limit: JobLimit,
         name: &str,
         generation: Generation,
-        reason: String,
+        reason: Text,
     ) {
         if self.has_lasted(
             Wait::Job(generation, limit.since),

@@ -17,8 +17,11 @@ use crate::{
         AgentState, DataPlace, Driver, InstanceState, Kind, Ledger, Node, NodeState, Placement, Preparation,
         Readiness, Role, Scheduling, Slot, Spread, Workload, WorkloadSpec,
     },
+    text::{
+        Text, ToText,
+        catalogue::{general, placement},
+    },
 };
-use core::fmt;
 use std::collections::BTreeMap;
 
 /// Instances that may be starting on one node at once: with more, each would start slower. If the node is the best
@@ -69,32 +72,34 @@ pub enum Reason {
     Memory,
 }
 
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Gone => "dead or left",
-            Self::Witness => "witness",
-            Self::Draining => "draining",
-            Self::Quarantined => "quarantined",
-            Self::Sick => "sick",
-            Self::WithoutLease => "without a lease",
-            Self::WithoutAgent => "whose agent is down",
-            Self::NotHeard => "suspect or not heard",
-            Self::Busy => "busy with other starts",
-            Self::OtherNode => "that it doesn't belong to",
-            Self::WithoutData => "without its newest data",
-            Self::PathTaken => "whose data directory another instance uses",
-            Self::Require => "that placement.require excludes",
-            Self::Unexamined => "not examined yet",
-            Self::OtherUnexamined => "waiting until all are examined",
-            Self::RunsElsewhere => "without the data of the unit, which runs elsewhere",
-            Self::RunsOnSeveral => "of several where the unit runs already",
-            Self::UnitTaken => "whose unit another instance has",
-            Self::Unable => "without what it needs",
-            Self::PortTaken(port) => return write!(f, "whose port {port} is taken"),
-            Self::Cpu => "without enough free CPU",
-            Self::Memory => "without enough free memory",
-        })
+impl Reason {
+    /// Says that this reason applies to `count` nodes.
+    fn counted(self, count: &dyn ToText) -> Text {
+        let template = match self {
+            Self::Gone => placement::COUNT_GONE,
+            Self::Witness => placement::COUNT_WITNESS,
+            Self::Draining => placement::COUNT_DRAINING,
+            Self::Quarantined => placement::COUNT_QUARANTINED,
+            Self::Sick => placement::COUNT_SICK,
+            Self::WithoutLease => placement::COUNT_WITHOUT_LEASE,
+            Self::WithoutAgent => placement::COUNT_WITHOUT_AGENT,
+            Self::NotHeard => placement::COUNT_NOT_HEARD,
+            Self::Busy => placement::COUNT_BUSY,
+            Self::OtherNode => placement::COUNT_OTHER_NODE,
+            Self::WithoutData => placement::COUNT_WITHOUT_DATA,
+            Self::PathTaken => placement::COUNT_PATH_TAKEN,
+            Self::Require => placement::COUNT_REQUIRE,
+            Self::Unexamined => placement::COUNT_UNEXAMINED,
+            Self::OtherUnexamined => placement::COUNT_OTHER_UNEXAMINED,
+            Self::RunsElsewhere => placement::COUNT_RUNS_ELSEWHERE,
+            Self::RunsOnSeveral => placement::COUNT_RUNS_ON_SEVERAL,
+            Self::UnitTaken => placement::COUNT_UNIT_TAKEN,
+            Self::Unable => placement::COUNT_UNABLE,
+            Self::Cpu => placement::COUNT_CPU,
+            Self::Memory => placement::COUNT_MEMORY,
+            Self::PortTaken(port) => return placement::COUNT_PORT_TAKEN.with(&[count, &port]),
+        };
+        template.with(&[count])
     }
 }
 
@@ -136,13 +141,13 @@ impl WhyNot {
     }
 }
 
-impl fmt::Display for WhyNot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let said: Vec<String> = self.0.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
+impl ToText for WhyNot {
+    fn to_text(&self) -> Text {
+        let said: Vec<Text> = self.0.iter().map(|(reason, count)| reason.counted(count)).collect();
         if said.is_empty() {
-            return f.write_str("no node can run it: there is none");
+            return placement::NO_NODES.text();
         }
-        write!(f, "no node can run it: {}", said.join(", "))
+        placement::NO_SUITABLE_NODE.with(&[&general::CLAUSES.join(&said)])
     }
 }
 
@@ -218,7 +223,7 @@ pub fn choose(
 
 /// Why each node can't run the slot now. Nodes that can aren't listed.
 #[must_use]
-pub fn explain(view: &RecoveryView<'_>, workload: &str, index: u32) -> Vec<(NodeId, String)> {
+pub fn explain(view: &RecoveryView<'_>, workload: &str, index: u32) -> Vec<(NodeId, Text)> {
     let ledger = view.ledger;
     let found = ledger.workloads.get(workload);
     let slot = found.and_then(|workload| workload.slots.get(&index));
@@ -232,7 +237,7 @@ pub fn explain(view: &RecoveryView<'_>, workload: &str, index: u32) -> Vec<(Node
             .or_else(|| units.excludes(*id))?;
         Some((
             *id,
-            found.map_or_else(|| reason.to_string(), |w| describe(ledger, w, &loads, *id, node, reason)),
+            found.map_or_else(|| reason.counted(&1), |w| describe(ledger, w, &loads, *id, node, reason)),
         ))
     });
     explained.collect()
@@ -245,59 +250,53 @@ fn describe(
     id: NodeId,
     node: &Node,
     reason: Reason,
-) -> String {
+) -> Text {
     let (cpu, memory) = loads.free(id, node);
     let asked = &workload.spec.resources;
     match reason {
-        Reason::Gone => "it is dead or has left".to_owned(),
-        Reason::Witness => "it is a witness, which runs nothing".to_owned(),
-        Reason::Draining => "it is drained".to_owned(),
-        Reason::Quarantined => "it is quarantined".to_owned(),
-        Reason::Sick => "it reports itself sick".to_owned(),
-        Reason::WithoutLease => "it has no lease".to_owned(),
-        Reason::WithoutAgent => "its agent is down".to_owned(),
-        Reason::NotHeard => "it is suspect or not heard".to_owned(),
-        Reason::Busy => "it is busy with other starts".to_owned(),
-        Reason::OtherNode => "the instance belongs to another node".to_owned(),
-        Reason::WithoutData => "its newest data is on another node".to_owned(),
-        Reason::PathTaken if workload.spec.database.is_some() => {
-            "it has a server of this database already, and a host runs only one".to_owned()
-        }
+        Reason::Gone => placement::GONE.text(),
+        Reason::Witness => placement::WITNESS.text(),
+        Reason::Draining => placement::DRAINED.text(),
+        Reason::Quarantined => placement::QUARANTINED.text(),
+        Reason::Sick => placement::SICK.text(),
+        Reason::WithoutLease => placement::WITHOUT_LEASE.text(),
+        Reason::WithoutAgent => placement::WITHOUT_AGENT.text(),
+        Reason::NotHeard => placement::NOT_HEARD.text(),
+        Reason::Busy => placement::BUSY.text(),
+        Reason::OtherNode => placement::OTHER_NODE.text(),
+        Reason::WithoutData => placement::WITHOUT_DATA.text(),
+        Reason::PathTaken if workload.spec.database.is_some() => placement::HAS_SERVER.text(),
         Reason::PathTaken => {
             let path = workload.spec.data.as_ref().map_or("", |data| &data.path);
-            format!("another instance there has {path}, or a directory inside or around it, as data.path")
+            placement::PATH_TAKEN.with(&[&path])
         }
-        Reason::Require => {
-            format!("it doesn't fulfil placement.require: {}", workload.spec.placement.require)
-        }
-        Reason::Unexamined => "it is being examined for the unit".to_owned(),
-        Reason::OtherUnexamined => "it waits until all nodes are examined for the unit".to_owned(),
-        Reason::RunsElsewhere => "the unit runs on another node, where its data is".to_owned(),
-        Reason::RunsOnSeveral => {
-            "the unit runs on several nodes: stop it (`systemctl stop`) where its data isn't needed, \
-                                  or name the node in placement.require"
-                .to_owned()
-        }
-        Reason::UnitTaken => "another instance has its unit".to_owned(),
+        Reason::Require => placement::REQUIRE.with(&[&workload.spec.placement.require]),
+        Reason::Unexamined => placement::UNEXAMINED.text(),
+        Reason::OtherUnexamined => placement::OTHER_UNEXAMINED.text(),
+        Reason::RunsElsewhere => placement::RUNS_ELSEWHERE.text(),
+        Reason::RunsOnSeveral => placement::RUNS_ON_SEVERAL.text(),
+        Reason::UnitTaken => placement::UNIT_TAKEN.text(),
         Reason::Unable => {
             let lacks = needs(&workload.spec).into_iter().find_map(|need| node.profile.lacks.get(&need));
-            lacks.cloned().unwrap_or_else(|| "it lacks what the workload needs".to_owned())
+            lacks.cloned().unwrap_or_else(|| placement::UNABLE.text())
         }
         Reason::PortTaken(port) => {
             let by = ledger.placements_on(id).find(|(name, _, placement)| {
                 ledger.workloads[*name].ports_of(placement).values().any(|taken| *taken == port)
             });
-            let by = by.map_or(String::new(), |(name, index, _)| format!(" by {name} {index}"));
-            format!("port {port} is taken{by}")
+            match by {
+                Some((name, index, _)) => placement::PORT_TAKEN_BY.with(&[&port, &name, &index]),
+                None => placement::PORT_TAKEN.with(&[&port]),
+            }
         }
         Reason::Cpu => {
             let [asked, free] = [u64::from(asked.cpu_millis), cpu]
                 .map(|millis| format!("{}.{:03}", millis / 1_000, millis % 1_000));
-            format!("it has {free} CPUs free, and the workload asks for {asked}")
+            placement::CPU.with(&[&free, &asked])
         }
         Reason::Memory => {
             let [asked, free] = [asked.memory_bytes, memory].map(|bytes| bytes >> 20);
-            format!("it has {free} MiB of memory free, and the workload asks for {asked}")
+            placement::MEMORY.with(&[&free, &asked])
         }
     }
 }
@@ -333,15 +332,15 @@ fn is_away_from_home(workload: &Workload, slot: &Slot, id: NodeId) -> bool {
 
 /// What a node lacks for the workload, after its name, if each living one lacks something.
 #[must_use]
-pub fn lack(ledger: &Ledger, spec: &WorkloadSpec) -> Option<String> {
+pub fn lack(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
     let needs = needs(spec);
     let living =
         ledger.nodes.values().filter(|n| n.state == NodeState::Alive && n.profile.role == Role::Member);
     let lack = |node: &Node| {
         let lack = needs.iter().find_map(|need| node.profile.lacks.get(need))?;
-        Some(format!("{}: {lack}", node.profile.name))
+        Some(general::DETAIL.with(&[&node.profile.name, &lack]))
     };
-    living.map(lack).collect::<Option<Vec<String>>>()?.into_iter().next()
+    living.map(lack).collect::<Option<Vec<Text>>>()?.into_iter().next()
 }
 
 /// What a node must have to run the workload, as `NodeProfile::lacks` names it.

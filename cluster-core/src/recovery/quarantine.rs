@@ -20,6 +20,10 @@ use crate::{
     ids::NodeId,
     ledger::{AgentState, Node, NodeState, Role, Scheduling},
     needed_nodes::{Needed, NeededNodes, able_nodes},
+    text::{
+        Text, ToText,
+        catalogue::{evidence, general},
+    },
     time::{Instant, WallTime},
 };
 use core::time::Duration;
@@ -38,8 +42,8 @@ pub const SICK_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum QuarantineDecision {
-    HoldBack { node: NodeId, drain: bool, evidence: Vec<String> },
-    Release { node: NodeId, evidence: Vec<String> },
+    HoldBack { node: NodeId, drain: bool, evidence: Vec<Text> },
+    Release { node: NodeId, evidence: Vec<Text> },
 }
 
 /// A node's fitness for work.
@@ -128,11 +132,8 @@ impl Quarantine {
     ) -> Option<QuarantineDecision> {
         let node = &view.ledger.nodes[&id];
         let drain = health == Health::Sick && lasted >= SICK_AFTER && is_drained_when_sick(view, id);
-        let evidence = if drain {
-            vec!["it reports itself sick, and drain_when_sick is set".to_owned()]
-        } else {
-            self.describe_new_losses(view, id, node)?
-        };
+        let evidence =
+            if drain { vec![evidence::SICK.text()] } else { self.describe_new_losses(view, id, node)? };
         let is_fit = usize::from(is_candidate(node) && health == Health::Well);
         if remaining.allowance == 0
             || remaining.fit <= is_fit
@@ -148,15 +149,16 @@ impl Quarantine {
     }
 
     /// The evidence for a quarantine, if the node has just been lost once too often.
-    fn describe_new_losses(&self, view: &RecoveryView<'_>, id: NodeId, node: &Node) -> Option<Vec<String>> {
+    fn describe_new_losses(&self, view: &RecoveryView<'_>, id: NodeId, node: &Node) -> Option<Vec<Text>> {
         let clock = view.ledger.clock;
         let recent = node.repeated_losses(clock)?;
         let last = recent.last()?;
         if self.spared.get(&id) == Some(last) || Duration::from_millis(clock.since_ms(*last)) > LOSS_IS_NEW {
             return None;
         }
-        let ago: Vec<String> = recent.iter().map(|at| format!("{} s", clock.since_ms(*at) / 1_000)).collect();
-        Some(vec![Node::describe_repeated_losses(), format!("lost {} ago", ago.join(", "))])
+        let ago: Vec<Text> =
+            recent.iter().map(|at| general::SECONDS.with(&[&(clock.since_ms(*at) / 1_000)])).collect();
+        Some(vec![Node::describe_repeated_losses(), evidence::LOST_AGO.with(&[&Text::names(&ago)])])
     }
 
     /// Decides about a node that is held back, and has been well for `lasted`.
@@ -170,11 +172,11 @@ impl Quarantine {
         let node = &view.ledger.nodes[&id];
         let is_member = node.profile.role == Role::Member;
         let why = if lasted >= STEADY_AFTER {
-            format!("it was healthy for {} min", lasted.as_secs() / 60)
+            evidence::HEALTHY_AGAIN.with(&[&(lasted.as_secs() / 60)])
         } else if remaining.fit == 0 && is_member {
-            "no other node may take work".to_owned()
+            evidence::NO_OTHER_NODE.text()
         } else {
-            self.find_need(view, id, node.scheduling.is_drained(), remaining)?.to_string()
+            self.find_need(view, id, node.scheduling.is_drained(), remaining)?.to_text()
         };
         if is_member {
             remaining.fit += 1;
@@ -208,8 +210,8 @@ impl Node {
 
     /// What `repeated_losses` means, for people.
     #[must_use]
-    pub fn describe_repeated_losses() -> String {
-        format!("it was lost {DEATHS} times within {} min", WINDOW.as_secs() / 60)
+    pub fn describe_repeated_losses() -> Text {
+        evidence::REPEATED_LOSSES.with(&[&DEATHS, &(WINDOW.as_secs() / 60)])
     }
 }
 

@@ -14,6 +14,7 @@
 
 use crate::{
     ids::{NodeId, SessionId},
+    text::{Text, ToText, catalogue::status},
     time::Instant,
     timing::Timing,
 };
@@ -53,18 +54,14 @@ pub struct RejoinDelay {
     pub left: Duration,
 }
 
-impl core::fmt::Display for RejoinDelay {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+impl ToText for RejoinDelay {
+    fn to_text(&self) -> Text {
         let left = self.left.as_secs_f64();
         if self.half_connected {
             let hold = HOLD_HALF.as_secs();
-            write!(
-                f,
-                "it was half connected when it died: it counts as alive after it was heard for {hold} s without a \
-                 break, in {left:.0} s at the earliest"
-            )
+            status::HELD_HALF_CONNECTED.with(&[&hold, &format!("{left:.0}")])
         } else {
-            write!(f, "it was disconnected, and counts as alive in {left:.1} s")
+            status::HELD_DISCONNECTED.with(&[&format!("{left:.1}")])
         }
     }
 }
@@ -216,6 +213,6 @@ mod tests {
     fn a_node_that_always_heard_others_was_half_connected() {
         let held = ask(&mut Rejoin::new(&LAN), 9_000, 3_000, &[]).expect_err("not yet");
         assert!(held.half_connected);
-        assert!(held.to_string().contains("in 30 s at the earliest"), "{held}");
+        assert!(held.to_text().contains("in 30 s at the earliest"), "{held:?}");
     }
 }

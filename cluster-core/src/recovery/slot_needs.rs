@@ -13,6 +13,10 @@ use crate::{
         Ledger, Lost, Mark, Node, NodeState, Placement, Readiness, Restore, Role, Scheduling, Slot, Subject,
         Wait, Workload,
     },
+    text::{
+        Text,
+        catalogue::{instances, records},
+    },
     time::WallTime,
 };
 use core::{cmp::Reverse, time::Duration};
@@ -57,12 +61,12 @@ pub enum Need {
     /// It hasn't started yet, and the host of its newest data is back.
     CallBack {
         generation: Generation,
-        reason: String,
+        reason: Text,
     },
     /// It runs where it shouldn't. Ending it can wait for a good moment.
     Evict {
         generation: Generation,
-        reason: String,
+        reason: Text,
     },
     /// It is outdated, but can take on the present version without a restart.
     Keep {
@@ -72,17 +76,17 @@ pub enum Need {
     AwaitJob {
         generation: Generation,
         limit: Option<JobLimit>,
-        reason: String,
+        reason: Text,
     },
     /// It is a job whose run has no attempt left.
     FailRun {
         began_at: WallTime,
-        reason: String,
+        reason: Text,
     },
     /// The moves are used up: a person is alerted, and the next try follows after a pause.
     Abandon {
         failure: FailureId,
-        reason: String,
+        reason: Text,
     },
     /// It was given up at `since`, and is placed again after `pause`.
     Retry {
@@ -388,7 +392,7 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
     }
     if ledger.has_data_back(slot) {
         let host = slot.data.as_ref().map(|newest| ledger.node_name(newest.node)).unwrap_or_default();
-        let reason = format!("{host} is back with its newest data");
+        let reason = instances::DATA_NODE_BACK.with(&[&host]);
         return Need::CallBack { generation: placement.generation, reason };
     }
     let evict = |reason| {
@@ -401,20 +405,20 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
     };
     let Some(node) = ledger.nodes.get(&placement.node) else { return Need::Nothing };
     if node.profile.role == Role::Witness {
-        evict(format!("{} is a witness", node.profile.name))
+        evict(instances::NODE_IS_WITNESS.with(&[&node.profile.name]))
     } else if node.scheduling.is_drained() && node.state == NodeState::Alive {
-        evict(format!("{} is drained", node.profile.name))
+        evict(instances::NODE_DRAINED.with(&[&node.profile.name]))
     } else if placement.generation <= workload.restart_through {
-        evict("restarted by an operator".to_owned())
+        evict(records::RESTARTED_BY_OPERATOR.text())
     } else if slot.moving.is_some_and(|order| order.from == placement.node) {
-        evict("moved by an operator".to_owned())
+        evict(instances::MOVED_BY_OPERATOR.text())
     } else if placement.server.as_ref().is_some_and(|server| server.needs_restart) {
-        evict("restarted for a new setting".to_owned())
+        evict(instances::NEW_SETTING.text())
     } else if may_keep(ledger, workload, placement) {
         Need::Keep { generation: placement.generation }
     } else if workload.spec.kind != Kind::Cron && workload.is_outdated(placement) {
         // A cron run ends as it began. The next one has the new specification.
-        evict(format!("replaced by version {}", workload.version))
+        evict(records::REPLACED_BY_VERSION.with(&[&workload.version]))
     } else {
         runs_again(ledger, workload, slot)
     }
@@ -532,19 +536,19 @@ fn open_failure(ledger: &Ledger, lost: &Lost) -> Need {
 }
 
 /// Why a slot that `from` gave up isn't moved to another node. `None` if it is moved.
-fn why_not_moved(ledger: &Ledger, workload: &Workload, slot: &Slot, from: NodeId) -> Option<String> {
+fn why_not_moved(ledger: &Ledger, workload: &Workload, slot: &Slot, from: NodeId) -> Option<Text> {
     let name = |id: NodeId| ledger.nodes.get(&id).map_or("its node", |node: &Node| &node.profile.name);
     if !workload.spec.recovery.migrate {
-        return Some(format!("{} gave it up, and recovery.then has no \"migrate\"", name(from)));
+        return Some(instances::MIGRATION_DISABLED.with(&[&name(from)]));
     }
     if slot.moves > MAX_MOVES {
-        return Some(format!("{} gave it up, after {MAX_MOVES} moves in a row", name(from)));
+        return Some(instances::TOO_MANY_MOVES.with(&[&name(from), &MAX_MOVES]));
     }
     if slot.pinned.is_some() {
-        return Some(format!("{} gave it up, and it belongs there", name(from)));
+        return Some(instances::PINNED.with(&[&name(from)]));
     }
     if !ledger.nodes.iter().any(|(id, node)| *id != from && placement::is_candidate(node)) {
-        return Some(format!("{} gave it up, and there is no other node to try", name(from)));
+        return Some(instances::NO_NODE_LEFT.with(&[&name(from)]));
     }
     None
 }

@@ -8,7 +8,11 @@ use crate::{
         Action, Body, Cause, FailedUpdate, InstanceState, Ledger, Mark, Placement, Preparation, Readiness,
         Slot, Update, Workload,
     },
-    time::{WallTime, span},
+    text::{
+        Text, ToText,
+        catalogue::{general, instances, records},
+    },
+    time::WallTime,
 };
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -27,9 +31,9 @@ enum Progress {
     /// An instance hasn't been healthy since this time. `reason` tells which one, if the time is over.
     Unhealthy {
         since: WallTime,
-        reason: String,
+        reason: Text,
     },
-    Failed(String),
+    Failed(Text),
 }
 
 impl Round<'_, '_> {
@@ -128,12 +132,12 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
     let ledger = choices.view.ledger;
     let mut healthy = Some(update.since);
     let mut serving = 0;
-    let mut longest: Option<(WallTime, String)> = None;
+    let mut longest: Option<(WallTime, Text)> = None;
     for index in workload.indexes() {
         let Some(slot) = workload.slots.get(&index) else { return Progress::Waits };
         let placement = slot.placement.as_ref();
         if ended_early(workload, slot) {
-            return Progress::Failed(format!("instance {index} exited with code 0 before it was healthy"));
+            return Progress::Failed(instances::EXITED_BEFORE_HEALTHY.with(&[&index]));
         }
         // It has done its work.
         serving += usize::from(slot.idle);
@@ -145,7 +149,7 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
             if let Some(Preparation { node, version, state: Readiness::Failed(why), .. }) = &slot.preparation
                 && *version == update.version
             {
-                return Progress::Failed(format!("{} can't run it: {why}", ledger.node_name(*node)));
+                return Progress::Failed(instances::NODE_UNABLE.with(&[&ledger.node_name(*node), &why]));
             }
             // It runs on by the earlier version.
             let next = choices.next(workload, index);
@@ -161,11 +165,8 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
                 && !why.may_pass()
             {
                 let lack = placement::lack(ledger, &workload.spec);
-                let lack = lack.map_or_else(String::new, |lack| format!(" ({lack})"));
-                longest.get_or_insert((
-                    update.since,
-                    format!("instance {index} can't be replaced: {why}{lack}"),
-                ));
+                let why = lack.map_or_else(|| why.to_text(), |lack| general::REMARK.with(&[&why, &lack]));
+                longest.get_or_insert((update.since, instances::NOT_REPLACEABLE.with(&[&index, &why])));
             }
             continue;
         }
@@ -179,16 +180,16 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
         }
         healthy = None;
         if let Some(why) = failed(ledger, workload, slot, update) {
-            return Progress::Failed(format!("instance {index} keeps failing: {why}"));
+            return Progress::Failed(instances::KEEPS_FAILING.with(&[&index, &why]));
         }
         let since = slot.ordered_at.max(update.since);
         if longest.as_ref().is_none_or(|(before, _)| since < *before) {
-            let within = span(workload.spec.update.healthy_within_ms);
+            let within = Text::duration(workload.spec.update.healthy_within_ms);
             let check =
                 placement.and_then(|placement| placement.checks.iter().find(|(_, check)| !check.passing));
-            let why = check
-                .map_or_else(String::new, |(check, result)| format!(": {check} failed: {}", result.output));
-            longest = Some((since, format!("instance {index} wasn't healthy within {within}{why}")));
+            let why = check.map(|(check, result)| records::CHECK_FAILED.with(&[check, &result.output]));
+            let late = instances::NOT_HEALTHY_IN_TIME.with(&[&index, &within]);
+            longest = Some((since, late.with_detail(&why.unwrap_or_default())));
         }
     }
     match (healthy, longest) {
@@ -200,7 +201,7 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
 }
 
 /// Why the instance failed last, if it failed often enough since the change.
-fn failed(ledger: &Ledger, workload: &Workload, slot: &Slot, update: Update) -> Option<String> {
+fn failed(ledger: &Ledger, workload: &Workload, slot: &Slot, update: Update) -> Option<Text> {
     let failure = ledger.failures.get(&slot.failure?)?;
     let steps = failure.steps.iter().filter(|step| step.started_at >= update.since);
     let restarts = steps.filter(|step| matches!(step.action, Action::Restart | Action::Migrate)).count();
@@ -211,5 +212,5 @@ fn failed(ledger: &Ledger, workload: &Workload, slot: &Slot, update: Update) -> 
     let gave_up = slot.placement.is_none() && slot.last == InstanceState::Failed;
     let trusts = blamed && workload.spec.recovery.trust_diagnosis && failure.detected_at >= update.since;
     let fails = restarts >= RESTARTS || trusts || (gave_up && failure.declared_at >= update.since);
-    fails.then(|| failure.last_reason().unwrap_or("its reason isn't known").to_owned())
+    fails.then(|| failure.last_reason().cloned().unwrap_or_else(|| instances::REASON_UNKNOWN.text()))
 }

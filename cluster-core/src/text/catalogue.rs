@@ -1,28 +1,67 @@
-//! The English template of each id. `{0}` and `{1}` stand for its values.
+//! Everything that the cluster can say. Each declaration has an id, a name and an English template, in which `{0}` and
+//! `{1}` stand for its values. The crate `holdfast-language` has the translations.
 //!
-//! Ids are stored in the ledger. So an id keeps its meaning and its values, and is never used again. `stored.txt` lists
-//! the ids and the wordings that ledgers may contain. The crate `holdfast-language` has the translations.
+//! The ledger stores the id, and the API shows the code: the module and the name, such as `events.node_joined`. So both
+//! keep their meaning and their values, and are never used again. `released.txt` lists those of released builds.
 
-use super::Template;
+/// One line of the catalogue.
+#[derive(Debug)]
+pub struct Declaration {
+    pub id: u16,
+    name: &'static str,
+    pub english: &'static str,
+}
 
-/// Defines a static for each template, and the list `ALL`.
+/// Defines a constant for each template, and the list `ALL`.
 macro_rules! templates {
     ($($id:literal $name:ident $english:literal)*) => {
-        use crate::text::Template;
+        use crate::text::{Template, catalogue::Declaration, template::value_count};
 
-        $(pub static $name: Template = Template { id: $id, english: $english };)*
+        $(pub const $name: Template<{ value_count($english) }> = Template { id: $id, english: $english };)*
 
-        pub(super) static ALL: &[&Template] = &[$(&$name),*];
+        pub(super) static ALL: &[Declaration] =
+            &[$(Declaration { id: $id, name: stringify!($name), english: $english }),*];
     };
 }
 
-pub mod advice;
-pub mod alerts;
-pub mod causes;
-pub mod ends;
-pub mod general;
+macro_rules! subjects {
+    ($($subject:ident)*) => {
+        $(pub mod $subject;)*
 
-/// All templates, ordered by id.
-pub fn all() -> impl Iterator<Item = &'static Template> {
-    [general::ALL, alerts::ALL, ends::ALL, causes::ALL, advice::ALL].into_iter().flatten().copied()
+        static SUBJECTS: &[(&str, &[Declaration])] = &[$((stringify!($subject), $subject::ALL)),*];
+    };
+}
+
+// In the order of their ids.
+subjects! {
+    general alerts ends causes advice events records rejections delivery status evidence instances placement signs
+    system checks starts backups connections requests
+}
+
+impl Declaration {
+    fn code(&self, subject: &str) -> String {
+        format!("{subject}.{}", self.name.to_ascii_lowercase())
+    }
+}
+
+/// All declarations with their codes, ordered by id.
+pub fn all() -> impl Iterator<Item = (String, &'static Declaration)> {
+    SUBJECTS.iter().flat_map(|(subject, all)| all.iter().map(|declared| (declared.code(subject), declared)))
+}
+
+/// `None` for an id of a later release.
+#[must_use]
+pub fn code_of(id: u16) -> Option<String> {
+    SUBJECTS.iter().find_map(|(subject, all)| {
+        let position = all.binary_search_by_key(&id, |declared| declared.id).ok()?;
+        Some(all[position].code(subject))
+    })
+}
+
+/// `None` for a code of a later release.
+#[must_use]
+pub fn find(code: &str) -> Option<&'static Declaration> {
+    let (subject, name) = code.split_once('.')?;
+    let (_, all) = SUBJECTS.iter().find(|(known, _)| *known == subject)?;
+    all.iter().find(|declared| declared.name.eq_ignore_ascii_case(name))
 }

@@ -1,94 +1,110 @@
-//! Texts for people that can be translated: an English sentence, with the id of its template and its values.
+//! Facts for people: a code with typed values, and the English sentence that they give.
 //!
-//! The English sentence is always stored, too. The API shows it, and so does a reader that doesn't know an id.
+//! The English sentence is always stored, too. The API shows it, and so does a reader that doesn't know a code.
 //!
 //! Not here: other languages (the crate `holdfast-language`).
 
 pub mod catalogue;
 mod encoding;
 pub mod repeats;
+mod storage;
+mod template;
 #[cfg(test)]
 mod tests;
+mod values;
 
 pub use encoding::Part;
+pub use storage::{WithIds, for_level, with_ids};
+pub use template::{Template, fill, value_count};
+pub use values::ToText;
 
-use crate::{ids::FailureId, limits::clip, time::span};
-use core::{fmt, ops::Deref, time::Duration};
+use crate::{limits::clip, time::span};
+use catalogue::general;
+use core::{borrow::Borrow, cmp::Ordering, fmt, ops::Deref};
 use encoding::Kind;
 
 /// A text in English, and the templates and values that it was made from.
 ///
-/// A text that is converted from a string has no id. It counts as a sentence of Holdfast, which readers may translate
-/// by its wording. Use [`Text::literal`] for the words of users and programs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// A text that is converted from a string has no id, and is never translated. Texts are equal if their English
+/// sentences are, because the ledger may have stored one of them without its ids.
+#[derive(Clone, Debug, Default, Eq)]
 pub struct Text {
     english: String,
     /// The encoded [`Part`]. Empty if the text has no id.
     code: String,
 }
 
-/// A sentence or a part of one, with a stable id.
-#[derive(Debug)]
-pub struct Template {
-    pub id: u16,
-    pub english: &'static str,
-}
-
-/// A value of a template. Strings and numbers are the same in every language.
-pub trait Value {
-    fn to_text(&self) -> Text;
-}
-
-impl Template {
-    /// The text of a template without values.
-    #[must_use]
-    pub fn text(&self) -> Text {
-        self.with(&[])
-    }
-
-    #[must_use]
-    pub fn with(&self, values: &[&dyn Value]) -> Text {
-        let values: Vec<Text> = values.iter().map(|value| value.to_text()).collect();
-        debug_assert_eq!(values.len(), self.value_count(), "{}", self.english);
-        let (mut english, mut rest) = (String::new(), self.english);
-        while let Some((before, number, after)) = split_at_value(rest) {
-            english.push_str(before);
-            english.push_str(values.get(number).map_or("", Text::as_str));
-            rest = after;
-        }
-        english.push_str(rest);
-        Text { english, code: encoding::nest(Kind::Template, self.id, &values) }
-    }
-
-    /// A list with this template between its items.
-    #[must_use]
-    pub fn join(&self, items: &[Text]) -> Text {
-        let english = items.iter().map(Text::as_str).collect::<Vec<_>>().join(self.english);
-        Text { english, code: encoding::nest(Kind::List, self.id, items) }
-    }
-
-    #[must_use]
-    pub fn value_count(&self) -> usize {
-        let (mut count, mut rest) = (0, self.english);
-        while let Some((_, number, after)) = split_at_value(rest) {
-            (count, rest) = (count.max(number + 1), after);
-        }
-        count
-    }
-}
-
-/// The text before the first placeholder, the number in it, and the text after it.
-fn split_at_value(template: &str) -> Option<(&str, usize, &str)> {
-    let (before, rest) = template.split_once('{')?;
-    let (number, after) = rest.split_once('}')?;
-    Some((before, number.parse().ok()?, after))
-}
-
 impl Text {
     /// A text that is never translated: a name, or the words of a user or a program.
     #[must_use]
     pub fn literal(text: &str) -> Self {
-        Self { english: text.to_owned(), code: encoding::quote(Kind::Literal, text) }
+        Self { english: text.to_owned(), code: encoding::literal(text) }
+    }
+
+    /// The name of a state, kind, role or metric, which has a translation of its own.
+    #[must_use]
+    pub fn word(word: &str) -> Self {
+        Self { english: word.to_owned(), code: encoding::quote(Kind::Word, word) }
+    }
+
+    /// Names between commas.
+    #[must_use]
+    pub fn names(names: &[impl ToText]) -> Self {
+        general::NAMES.join(names)
+    }
+
+    /// The summary of a built-in rule for logs. The rule's file has the template, so the caller fills it.
+    #[must_use]
+    pub fn of_log_rule(english: String, rule: &str, values: &[&str]) -> Self {
+        let parts: Vec<Self> = [rule].iter().chain(values).map(ToText::to_text).collect();
+        Self { english, code: encoding::nest(Kind::LogRule, 0, &parts) }
+    }
+
+    /// A text that was sent as two strings: its sentence, and [`Self::encoded`].
+    #[must_use]
+    pub const fn from_encoded(english: String, code: String) -> Self {
+        Self { english, code }
+    }
+
+    /// The ids and values as one string. Empty if the text has no id.
+    #[must_use]
+    pub fn encoded(&self) -> &str {
+        &self.code
+    }
+
+    /// Whether the text, or one of its values, was made from this template.
+    #[must_use]
+    pub fn has<const N: usize>(&self, template: Template<N>) -> bool {
+        self.parts().is_some_and(|parts| parts.values_of(template.id).is_some())
+    }
+
+    /// `TEXT: DETAIL`, unless the detail is empty.
+    #[must_use]
+    pub fn with_detail(self, detail: &impl ToText) -> Self {
+        let detail = detail.to_text();
+        if detail.is_empty() { self } else { general::DETAIL.with(&[&self, &detail]) }
+    }
+
+    /// The same text with a capital first letter.
+    #[must_use]
+    pub fn capitalized(mut self) -> Self {
+        if let Some(first) = self.english.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        self
+    }
+
+    /// Applies a filter that hides secrets or the like. If it changes the sentence, the ids and values are dropped, because
+    /// they would still have what it has removed.
+    #[must_use]
+    pub fn filtered(self, filter: impl FnOnce(&str) -> String) -> Self {
+        let english = filter(&self.english);
+        if english == self.english { self } else { english.into() }
+    }
+
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.english.is_empty()
     }
 
     /// A duration, as [`span`] formats it.
@@ -154,44 +170,38 @@ impl fmt::Display for Text {
     }
 }
 
-impl PartialEq<&str> for Text {
-    fn eq(&self, english: &&str) -> bool {
-        self.english == *english
+impl From<Text> for String {
+    fn from(text: Text) -> Self {
+        text.english
     }
 }
 
-impl PartialEq<String> for Text {
-    fn eq(&self, english: &String) -> bool {
-        self.english == *english
+impl AsRef<str> for Text {
+    fn as_ref(&self) -> &str {
+        &self.english
     }
 }
 
-impl Value for Text {
-    fn to_text(&self) -> Text {
-        self.clone()
+impl Borrow<str> for Text {
+    fn borrow(&self) -> &str {
+        &self.english
     }
 }
 
-impl Value for &str {
-    fn to_text(&self) -> Text {
-        Text::literal(self)
+impl Ord for Text {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.english.cmp(&other.english)
     }
 }
 
-impl Value for Duration {
-    fn to_text(&self) -> Text {
-        Text::duration(u64::try_from(self.as_millis()).unwrap_or(u64::MAX))
+impl PartialOrd for Text {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
-macro_rules! literal_values {
-    ($($type:ty),*) => {
-        $(impl Value for $type {
-            fn to_text(&self) -> Text {
-                Text::literal(&self.to_string())
-            }
-        })*
-    };
+impl<T: AsRef<str> + ?Sized> PartialEq<T> for Text {
+    fn eq(&self, other: &T) -> bool {
+        self.english == other.as_ref()
+    }
 }
-
-literal_values!(String, u16, u32, u64, usize, i32, FailureId);

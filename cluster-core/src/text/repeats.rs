@@ -30,8 +30,8 @@ pub fn fold<'a, T, K: Ord>(
 
 /// One entry for all lines with the same [`likeness`].
 #[must_use]
-pub fn fold_lines(lines: &[String]) -> Vec<Repeated<'_, String>> {
-    fold(lines, |line| likeness(line))
+pub fn fold_lines<T: AsRef<str>>(lines: &[T]) -> Vec<Repeated<'_, T>> {
+    fold(lines, |line| likeness(line.as_ref()))
 }
 
 /// Replaces consecutive lines with the same [`likeness`] by the last one and their count.

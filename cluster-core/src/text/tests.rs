@@ -4,18 +4,31 @@ use super::{
 };
 use proptest::prelude::*;
 
-/// Ledgers contain these ids. Below feature level 3 they contain only the wording, by which a text is translated then.
+/// Ledgers contain these ids, and programs know these codes.
 #[test]
-fn ids_and_wordings_are_those_that_ledgers_contain() {
-    let stored: Vec<&str> = include_str!("catalogue/stored.txt").lines().collect();
-    let escaped = |english: &str| english.replace('"', "\\\"").replace('\n', "\\n");
-    for template in catalogue::all() {
-        let line = format!("{} \"{}\"", template.id, escaped(template.english));
-        assert!(stored.contains(&line.as_str()), "a new id needs this line in stored.txt: {line}");
+fn released_ids_keep_their_codes_and_their_values() {
+    let line = |(code, declared): (String, &catalogue::Declaration)| {
+        format!("{} {code} {}", declared.id, value_count(declared.english))
+    };
+    let declared: Vec<String> = catalogue::all().map(line).collect();
+    for released in include_str!("catalogue/released.txt").lines() {
+        assert!(declared.iter().any(|line| line == released), "changed or removed: {released}");
     }
-    let ids: Vec<u16> = catalogue::all().map(|template| template.id).collect();
-    assert!(ids.is_sorted_by(|a, b| a < b), "{ids:?}");
-    assert_eq!(ids.len(), stored.len(), "an id is used twice, or its template was removed");
+}
+
+#[test]
+fn ids_are_unique_and_in_order() {
+    for ((_, before), (code, declared)) in catalogue::all().zip(catalogue::all().skip(1)) {
+        assert!(before.id < declared.id, "{code} needs an id above {}", before.id);
+    }
+}
+
+#[test]
+fn a_filter_leaves_nothing_of_a_secret_in_the_values() {
+    let text = alerts::RECOVERED.with(&[&"s3cret"]);
+    assert!(text.clone().filtered(str::to_owned).has(alerts::RECOVERED));
+    let masked = text.filtered(|text| text.replace("s3cret", "***"));
+    assert_eq!((masked.as_str(), masked.encoded()), ("*** recovered", ""));
 }
 
 #[test]
@@ -39,8 +52,9 @@ fn a_code_that_cannot_be_read_has_no_parts() {
 #[test]
 fn clipping_limits_the_sentence_and_the_code() {
     let text = alerts::RECOVERED.with(&[&"db"]);
-    assert_eq!(text.clipped(100), text);
-    assert_eq!(text.clipped(5), Text::from("db re"));
+    assert_eq!(text.clipped(100).encoded(), text.encoded());
+    let short = text.clipped(5);
+    assert_eq!((short.as_str(), short.encoded()), ("db re", ""));
 }
 
 proptest! {

@@ -20,7 +20,8 @@ use crate::{
     lease::{LONG_LEASE, VoterConfig},
     ledger::{DataPlace, Feature, Ledger, NodeState, Revocation, Role, VoterSettings, Wait},
     recovery::RecoveryView,
-    time::{Instant, WallTime, span},
+    text::{Text, catalogue::evidence},
+    time::{Instant, WallTime},
 };
 use core::time::Duration;
 use standing::{Standing, can_vote, standing};
@@ -68,7 +69,7 @@ pub enum Step {
     /// All of them have the log. `reason`: a sentence for the ledger's events.
     SetVoters {
         voters: BTreeSet<NodeId>,
-        reason: String,
+        reason: Text,
     },
     /// Hand the leadership to this voter. It makes the next step.
     TransferLeader(NodeId),
@@ -224,7 +225,7 @@ fn voter_timeout(ledger: &Ledger) -> Duration {
 /// The voters after the next change, and why it is made.
 struct Goal {
     voters: BTreeSet<NodeId>,
-    reason: String,
+    reason: Text,
 }
 
 struct Round<'a> {
@@ -256,7 +257,7 @@ impl Round<'_> {
             let is_silent = |node: NodeId| standing(self.view, node).is_silent();
             let least =
                 self.voters.iter().max_by_key(|node| (is_silent(**node), self.cost(**node, self.voters)))?;
-            let reason = format!("the cluster shall have no more than {max} voters");
+            let reason = evidence::TOO_MANY_VOTERS.with(&[&max]);
             return Some(Goal { voters: self.without(*least), reason });
         }
         let all_well = self.voters.iter().all(|node| standing(self.view, *node) == Standing::Well);
@@ -270,15 +271,15 @@ impl Round<'_> {
         self.voters.iter().copied().filter(|node| *node != voter).collect()
     }
 
-    fn describe(&self, voter: NodeId, standing: Standing) -> String {
+    fn describe(&self, voter: NodeId, standing: Standing) -> Text {
         let name = self.view.ledger.node_name(voter);
         match standing {
-            Standing::Gone => format!("{name} has left the cluster"),
+            Standing::Gone => evidence::VOTER_LEFT.with(&[&name]),
             Standing::Silent { since } => {
-                let age = span(self.wall.0.saturating_sub(since.0));
-                format!("{name} hasn't been heard for {age}")
+                let age = Text::duration(self.wall.0.saturating_sub(since.0));
+                evidence::VOTER_SILENT.with(&[&name, &age])
             }
-            Standing::Draining | Standing::Well => format!("{name} is being drained"),
+            Standing::Draining | Standing::Well => evidence::VOTER_DRAINING.with(&[&name]),
         }
     }
 
@@ -309,7 +310,7 @@ impl Round<'_> {
         {
             voters.insert(next);
             if voters.len() % 2 == 1 || is_pair(self.view.ledger) {
-                let reason = format!("the cluster has enough nodes for {} voters", voters.len());
+                let reason = evidence::ROOM_FOR_VOTERS.with(&[&voters.len()]);
                 return Some(Goal { voters, reason });
             }
         }
@@ -326,7 +327,8 @@ impl Round<'_> {
         let next = self.next_voter(&voters)?;
         let (new, old) = (self.cost(next, &voters).0, self.cost(worst, &voters).0);
         voters.insert(next);
-        let reason = if new.0 == old.0 { "fewer voters are in its zone" } else { "it is a witness" };
+        let reason =
+            if new.0 == old.0 { evidence::ZONE_BALANCE.text() } else { evidence::WITNESS_PREFERRED.text() };
         (new < old).then(|| Goal { voters, reason: reason.to_owned() })
     }
 

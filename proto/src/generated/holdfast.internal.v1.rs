@@ -76,6 +76,9 @@ pub struct Record {
     /// The member also can't prove that its instances have ended.
     #[prost(bool, tag = "14")]
     pub stuck: bool,
+    /// The ids and values of `sick`, as `cluster_core::text` encodes them.
+    #[prost(string, tag = "15")]
+    pub sick_ids: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MeetRequest {
@@ -352,6 +355,9 @@ pub struct Sign {
     pub subject: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub text: ::prost::alloc::string::String,
+    /// The ids and values of `text`, as `cluster_core::text` encodes them.
+    #[prost(string, tag = "8")]
+    pub text_ids: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogCount {
@@ -400,6 +406,9 @@ pub struct Absence {
     /// Whether they export something similar.
     #[prost(bool, tag = "4")]
     pub near: bool,
+    /// The ids and values of `reason`, as `cluster_core::text` encodes them.
+    #[prost(string, tag = "5")]
+    pub reason_ids: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ObserveRequest {
@@ -521,6 +530,9 @@ pub struct LeaderReport {
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "6")]
     pub unreached: ::prost::alloc::vec::Vec<UnreachedMember>,
+    /// The ids and values of each note.
+    #[prost(string, repeated, tag = "7")]
+    pub notes_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A living member that the leader can't reach.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -531,6 +543,9 @@ pub struct UnreachedMember {
     pub why: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
     pub by_tls: bool,
+    /// The ids and values of `why`, as `cluster_core::text` encodes them.
+    #[prost(string, tag = "4")]
+    pub why_ids: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PingRequest {

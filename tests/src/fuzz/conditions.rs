@@ -46,9 +46,9 @@ pub fn template(data: &[u8]) {
         return;
     }
     let mut message = sample(cluster_core::ledger::Phase::Firing);
-    let style = Style { language: Language::Zh, template: Some(text.to_owned()), ..Style::default() };
+    let style = Style { language: Language::Chinese, template: Some(text.to_owned()), ..Style::default() };
     words::write(&mut message, &style, ROOM_BYTES);
-    let _ = words::variable(text, &message, Language::En, VARIABLE_CHARS);
+    let _ = words::variable(text, &message, Language::English, VARIABLE_CHARS);
 }
 
 fn conditions() -> Vec<Vec<u8>> {

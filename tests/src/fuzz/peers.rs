@@ -189,7 +189,16 @@ fn record(node: u64, state: u32) -> pb::Record {
 fn frame() -> pb::Frame {
     let reading = pb::Reading { metric: "disk_percent".to_owned(), of: "/srv".to_owned(), value: 99.5 };
     let (cause, subject, text) = ("disk_full".to_owned(), "/srv".to_owned(), "/srv is full".to_owned());
-    let sign = pb::Sign { kind: 1, at_ms: 5, until_ms: 9, cause, weight: 88, subject, text };
+    let sign = pb::Sign {
+        kind: 1,
+        at_ms: 5,
+        until_ms: 9,
+        cause,
+        weight: 88,
+        subject,
+        text,
+        text_ids: "2904(4'/srv)".to_owned(),
+    };
     let log = pb::LogCount { source: "web/0".to_owned(), template: "GET <*>".to_owned(), count: 7 };
     pb::Frame {
         sequence: 3,
@@ -281,8 +290,13 @@ fn calls() -> Vec<Vec<u8>> {
     let reported =
         pb::ReportRequest { cluster_id, report: Some(report()), from, account: Some(account()), to };
     let fact = pb::Fact { workload: "web".to_owned(), name: "queue".to_owned(), value: 3.5 };
-    let absence =
-        pb::Absence { workload: "web".into(), variable: "up".into(), reason: "none".into(), near: true };
+    let absence = pb::Absence {
+        workload: "web".into(),
+        variable: "up".into(),
+        reason: "none".into(),
+        near: true,
+        reason_ids: String::new(),
+    };
     let (signs, facts, absences) = (frame().signs, vec![fact], vec![absence]);
     let observed = pb::ObserveRequest { cluster_id, from, to, signs, facts, absences };
     let drill =

@@ -10,6 +10,7 @@ use cluster_core::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     instance::{Cause, Effect, Event, Exit, Outcome, Placement, Report, Slot},
     ledger::{self, Body, Ledger},
+    text::Text,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -215,7 +216,7 @@ impl Runner {
                         exit,
                         restart_in_ms: 0,
                         restarts: 1,
-                        detail: String::new(),
+                        detail: Text::default(),
                         lease_ended: false,
                         ended_at: None,
                     },
@@ -224,7 +225,7 @@ impl Runner {
             Report::GaveUp { instance, generation, outcome } => {
                 let exit = exit_of(&outcome);
                 self.ended(key, generation, env);
-                (instance, generation, ledger::Report::GaveUp { exit, detail: "it fails".to_owned() })
+                (instance, generation, ledger::Report::GaveUp { exit, detail: "it fails".into() })
             }
             Report::Finished { instance, generation } => (instance, generation, ledger::Report::Finished),
             Report::Completed { instance, generation } => (instance, generation, ledger::Report::Completed),

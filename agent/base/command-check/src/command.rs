@@ -1,5 +1,6 @@
 //! Mistakes that the text of a command shows. Most come from writing it as for a shell, though no shell reads it.
 
+use cluster_core::text::{Text, catalogue::starts};
 use std::path::Path;
 
 /// Stands for arguments that a message doesn't show.
@@ -22,28 +23,26 @@ const DASHES: [char; 6] = ['\u{2010}', '\u{2011}', '\u{2013}', '\u{2014}', '\u{2
 pub fn mistake(command: &[String]) -> Option<String> {
     let program = command.first()?;
     let is_there = program.starts_with('/') && Path::new(program).exists();
-    program_mistake(command).filter(|_| !is_there).or_else(|| argument_mistake(command))
+    program_mistake(command).filter(|_| !is_there).map(String::from).or_else(|| argument_mistake(command))
 }
 
 /// Why the first word is probably no program's name.
 #[must_use]
-pub fn program_mistake(command: &[String]) -> Option<String> {
+pub fn program_mistake(command: &[String]) -> Option<Text> {
     let (program, arguments) = command.split_first()?;
     let name = shown(program);
     let words: Vec<&str> = program.split_whitespace().collect();
     let first = *words.first()?;
     if is_windows_path(program) {
-        return Some(format!("\"{name}\" is a path of Windows: write the program's path on the Linux host"));
+        return Some(starts::WINDOWS_PATH.with(&[&name]));
     }
     let is_assignment = first.split_once('=').is_some_and(|(name, _)| is_variable(name));
     if is_assignment || BUILTINS.contains(&first) || program.contains(['|', '&', ';', '<', '>', '`']) {
-        return Some(format!("\"{name}\" needs a shell, and none is used: write {}", in_shell(command)));
+        return Some(starts::NEEDS_SHELL.with(&[&name, &in_shell(command)]));
     }
     if program.contains('$') || words.iter().any(|word| word.starts_with('~')) {
         let list = in_shell(command);
-        return Some(format!(
-            "only a shell replaces ~ and variables in \"{name}\": write the full path, or {list}"
-        ));
+        return Some(starts::UNEXPANDED.with(&[&name, &list]));
     }
     if words == [program.as_str()] {
         return None;
@@ -62,7 +61,7 @@ pub fn program_mistake(command: &[String]) -> Option<String> {
     } else {
         list(words.into_iter().chain(arguments.iter().map(String::as_str)))
     };
-    Some(format!("all of \"{name}\" is taken as the program's name: write the list {list}"))
+    Some(starts::NOT_A_LIST.with(&[&name, &list]))
 }
 
 /// The first argument that the program probably gets in another form than was meant.
@@ -103,7 +102,7 @@ pub fn ends_in_background(command: &[String]) -> bool {
 
 /// What to change so that this command's program stays in the foreground.
 #[must_use]
-pub fn foreground_advice(command: &[String]) -> String {
+pub fn foreground_advice(command: &[String]) -> Text {
     let arguments = match command.first().map_or("", |program| file_name(program)) {
         "nginx" | "openresty" => r#""-g", "daemon off;""#,
         "redis-server" | "valkey-server" => r#""--daemonize", "no""#,
@@ -113,10 +112,10 @@ pub fn foreground_advice(command: &[String]) -> String {
         "cron" => r#""-f""#,
         "dnsmasq" => r#""--keep-in-foreground""#,
         name if name.starts_with("php-fpm") => r#""--nodaemonize""#,
-        "service" | "systemctl" => return "run the service with systemd.unit instead".to_owned(),
-        _ => return "start it without & or an option like --daemon, and in a script with exec".to_owned(),
+        "service" | "systemctl" => return starts::USE_UNIT.text(),
+        _ => return starts::AVOID_DAEMON.text(),
     };
-    format!("add {arguments} to its command")
+    starts::ADD_ARGUMENTS.with(&[&arguments])
 }
 
 /// Whether a path begins with a drive or a server, or has backslashes for slashes.

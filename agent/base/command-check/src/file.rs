@@ -1,6 +1,7 @@
 //! Why Linux can't execute a file that exists.
 
 use crate::command::{file_name, is_shell, shown};
+use cluster_core::text::{Text, catalogue::starts};
 use rustix::fs::{Mode, OFlags, StatVfsMountFlags};
 use std::{
     fs::{self, File},
@@ -28,7 +29,7 @@ const PROCESSORS: [(usize, &str); 8] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// What is wrong, and what to do.
-    pub text: String,
+    pub text: Text,
     /// False if the file may run nevertheless: the host may have an emulator or a handler for its format.
     pub certain: bool,
 }
@@ -41,23 +42,19 @@ pub fn fault(file: &Path, dir: &Path) -> Option<Fault> {
     let certain = |text| Some(Fault { text, certain: true });
     let about = fs::metadata(file).ok()?;
     if about.is_dir() {
-        return certain(format!("\"{name}\" is a directory: write the path of the program in it"));
+        return certain(starts::IS_DIRECTORY.with(&[&name]));
     }
     if !about.is_file() {
         return None;
     }
     if rustix::fs::statvfs(file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::NOEXEC)) {
-        return certain(format!(
-            "\"{name}\" is on a file system that is mounted with noexec: move it to another one"
-        ));
+        return certain(starts::NOEXEC.with(&[&name]));
     }
     let start = read_start(file).unwrap_or_default();
     // No mode makes a program of these.
     let foreign = foreign_format(&start, &name);
     if about.mode() & 0o111 == 0 {
-        return certain(
-            foreign.unwrap_or_else(|| format!("\"{name}\" isn't executable: run `chmod +x {word}`")),
-        );
+        return certain(foreign.unwrap_or_else(|| starts::NOT_EXECUTABLE.with(&[&name, &word])));
     }
     if start.starts_with(b"#!") {
         return script_fault(&start, dir, &name, &word);
@@ -67,17 +64,15 @@ pub fn fault(file: &Path, dir: &Path) -> Option<Fault> {
     } else if start.starts_with(b"\x7fELF") {
         return elf_fault(&start, &name);
     } else if start.starts_with(b"\xef\xbb\xbf") {
-        format!(
-            "\"{name}\" begins with a byte-order mark, which hides its #! line: run `sed -i '1s/^\\xef\\xbb\\xbf//; s/\\r$//' {word}`"
-        )
+        starts::BYTE_ORDER_MARK.with(&[&name, &word])
     } else if start.starts_with(b"\xff\xfe") || start.starts_with(b"\xfe\xff") {
-        format!("\"{name}\" is saved as UTF-16: save it as UTF-8 without a byte-order mark")
+        starts::UTF_16.with(&[&name])
     } else if about.len() == 0 {
-        format!("\"{name}\" is empty: copy it to this node again")
+        starts::EMPTY_FILE.with(&[&name])
     } else if start.is_empty() {
         return None;
     } else {
-        format!("\"{name}\" isn't a program: a script must start with a line like #!/bin/sh")
+        starts::NOT_A_PROGRAM.with(&[&name])
     };
     Some(Fault { text, certain: false })
 }
@@ -91,18 +86,16 @@ fn read_start(file: &Path) -> Option<Vec<u8>> {
     Some(start)
 }
 
-fn foreign_format(start: &[u8], name: &str) -> Option<String> {
+fn foreign_format(start: &[u8], name: &str) -> Option<Text> {
     let system = match start {
         [b'M', b'Z', ..] => "Windows",
         [0xcf, 0xfa, 0xed, 0xfe, ..] => "macOS",
         [b'P', b'K', 3, 4, ..] => {
-            return Some(format!(
-                "\"{name}\" is an archive: unpack it, or for Java write [\"java\", \"-jar\", \"{name}\"]"
-            ));
+            return Some(starts::ARCHIVE.with(&[&name]));
         }
         _ => return None,
     };
-    Some(format!("\"{name}\" is a program for {system}: install its build for Linux"))
+    Some(starts::OTHER_SYSTEM.with(&[&name, &system]))
 }
 
 fn script_fault(start: &[u8], dir: &Path, name: &str, word: &str) -> Option<Fault> {
@@ -113,12 +106,10 @@ fn script_fault(start: &[u8], dir: &Path, name: &str, word: &str) -> Option<Faul
     // Other interpreters may accept a carriage return after an option.
     let minds = is_missing || is_shell(interpreter) || file_name(interpreter) == "env";
     let text = if line.ends_with('\r') && minds {
-        format!("\"{name}\" has Windows line ends: run `sed -i 's/\\r$//' {word}`")
+        starts::WINDOWS_LINE_ENDS.with(&[&name, &word])
     } else if is_missing {
         let interpreter = shown(interpreter);
-        format!(
-            "the interpreter \"{interpreter}\" in the first line of \"{name}\" isn't on this node: install it or correct that line"
-        )
+        starts::NO_INTERPRETER.with(&[&interpreter, &name])
     } else {
         return None;
     };
@@ -137,8 +128,7 @@ fn elf_fault(start: &[u8], name: &str) -> Option<Fault> {
     // These run the programs of their predecessors.
     let is_older = |processor: &&str| matches!((own, *processor), ("x86_64", "x86"));
     if let Some(processor) = processor.filter(|processor| *processor != own && !is_older(processor)) {
-        let text =
-            format!("\"{name}\" is a program for the processor {processor}: install its build for {own}");
+        let text = starts::OTHER_CPU.with(&[&name, &processor, &own]);
         return Some(Fault { text, certain: false });
     }
     // The size of an address, and the places of the table of segments and of its entry size.
@@ -150,9 +140,7 @@ fn elf_fault(start: &[u8], name: &str) -> Option<Fault> {
     let loader = str::from_utf8(loader).ok()?;
     Path::new(loader).try_exists().is_ok_and(|exists| !exists).then(|| {
         let loader = shown(loader);
-        let text = format!(
-            "\"{name}\" is built for a system with the loader \"{loader}\", which this node lacks: install a build for this distribution"
-        );
+        let text = starts::NO_LOADER.with(&[&name, &loader]);
         Fault { text, certain: true }
     })
 }

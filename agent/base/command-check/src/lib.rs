@@ -5,6 +5,7 @@
 pub mod command;
 pub mod file;
 
+use cluster_core::text::{Text, catalogue::starts};
 use rustix::io::Errno;
 use std::{
     io,
@@ -15,7 +16,7 @@ use std::{
 ///
 /// The text has none of the arguments, as it is sent in alerts.
 #[must_use]
-pub fn explain(command: &[String], dir: &Path, path: &str, error: &io::Error) -> Option<String> {
+pub fn explain(command: &[String], dir: &Path, path: &str, error: &io::Error) -> Option<Text> {
     let program = command.first()?;
     let errno = Errno::from_io_error(error)?;
     if ![Errno::NOENT, Errno::NOTDIR, Errno::ACCESS, Errno::NOEXEC, Errno::NAMETOOLONG].contains(&errno) {
@@ -30,14 +31,14 @@ pub fn explain(command: &[String], dir: &Path, path: &str, error: &io::Error) ->
 
 /// As [`explain`], for a command that has the directory and the `PATH` of this process.
 #[must_use]
-pub fn explain_here(command: &[String], error: &io::Error) -> Option<String> {
+pub fn explain_here(command: &[String], error: &io::Error) -> Option<Text> {
     let dir = std::env::current_dir().unwrap_or_else(|_| "/".into());
     explain(command, &dir, &std::env::var("PATH").unwrap_or_default(), error)
 }
 
 /// The mistake in a command whose program wasn't found. `None` if the program may just not be installed.
 #[must_use]
-pub fn explain_missing(command: &[String], dir: &Path) -> Option<String> {
+pub fn explain_missing(command: &[String], dir: &Path) -> Option<Text> {
     let program = command.first()?;
     let mut private = vec![program.clone()];
     private.extend((command.len() > 1).then(|| command::LEFT_OUT.to_owned()));
@@ -46,13 +47,9 @@ pub fn explain_missing(command: &[String], dir: &Path) -> Option<String> {
         if program.starts_with('/') {
             None
         } else if program.contains('/') {
-            Some(format!(
-                "\"{name}\" is a relative path, and isn't in the working directory {place}: write the full path"
-            ))
+            Some(starts::RELATIVE_PATH.with(&[&name, &place]))
         } else {
-            dir.join(program).is_file().then(|| {
-                format!("\"{name}\" isn't searched in the working directory: write \"./{name}\"")
-            })
+            dir.join(program).is_file().then(|| starts::NOT_SEARCHED.with(&[&name]))
         }
     })
 }

@@ -3,6 +3,7 @@
 //! No part of this crate uses tokio, because guards and the keeper do without it.
 
 pub mod addresses;
+pub mod child_error;
 pub mod children;
 pub mod clock;
 pub mod code_page;

@@ -26,7 +26,8 @@ mod tests {
         let plain = Text::from(with_ids.as_str());
         assert_eq!(rmp_serde::to_vec_named(&plain).unwrap(), rmp_serde::to_vec("db recovered").unwrap());
         for text in [plain, with_ids] {
-            assert_eq!(decode::<Text>(&rmp_serde::to_vec_named(&text).unwrap()).unwrap(), text);
+            let read: Text = decode(&rmp_serde::to_vec_named(&text).unwrap()).unwrap();
+            assert_eq!((&read, read.encoded()), (&text, text.encoded()));
         }
     }
 

@@ -1,37 +1,120 @@
-//! Translates what the cluster says into simplified Chinese, for the dashboard and for notification channels. No I/O.
+//! Puts facts into words, in English or in simplified Chinese. No I/O.
 //!
-//! A stored text is translated by its id (`catalogue`). A text without an id is recognised by its English wording
-//! (`patterns`). Names, and the words of users and programs, stay as they are.
+//! A text is translated by its code. Texts without a code, names, and the words of users and programs stay as they are.
+//! All translations are in `zh/`.
 
-mod catalogue;
-mod measures;
-pub mod patterns;
+mod chinese;
+pub mod facts;
+#[cfg(test)]
+mod tests;
 
-pub use measures::translate_measure;
+use cluster_core::{
+    text::{Text, ToText, fill},
+    time::{self, Units},
+};
+use std::sync::LazyLock;
 
-use cluster_core::text::Text;
-use std::{collections::BTreeMap, sync::LazyLock};
+const CHINESE_UNITS: Units = Units {
+    ms: "毫秒",
+    seconds: "秒",
+    minutes: "分钟",
+    minutes_before_seconds: "分",
+    hours: "小时",
+    days: "天",
+};
 
-static WORDS: LazyLock<BTreeMap<String, String>> =
-    LazyLock::new(|| toml::from_str(include_str!("words.zh.toml")).expect("the built-in words are valid"));
-
-/// The Chinese form of a stored text. Parts without a translation stay English.
-///
-/// A text with an id that this build doesn't know is treated like one without an id.
-#[must_use]
-pub fn translate(text: &Text) -> String {
-    let by_id = text.parts().and_then(|parts| catalogue::translate(&parts));
-    by_id.unwrap_or_else(|| translate_lines(text))
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Language {
+    #[default]
+    English,
+    Chinese,
 }
 
-/// Translates each line of an English text by its wording.
-fn translate_lines(english: &str) -> String {
-    let line = |line: &str| patterns::translate(line).unwrap_or_else(|| line.to_owned());
-    english.split('\n').map(line).collect::<Vec<_>>().join("\n")
-}
+impl Language {
+    /// The tag for HTML, and the value of the cookie.
+    #[must_use]
+    pub const fn tag(self) -> &'static str {
+        match self {
+            Self::English => "en",
+            Self::Chinese => "zh-CN",
+        }
+    }
 
-/// The Chinese name of a state, kind or role. `word` has spaces instead of underscores.
-#[must_use]
-pub fn translate_word(word: &str) -> Option<&'static str> {
-    WORDS.get(word).map(String::as_str)
+    /// `en`, `zh`, or a longer tag that begins with one of them.
+    #[must_use]
+    pub fn of_tag(tag: &str) -> Option<Self> {
+        match tag.split('-').next()?.trim().to_ascii_lowercase().as_str() {
+            "en" => Some(Self::English),
+            "zh" => Some(Self::Chinese),
+            _ => None,
+        }
+    }
+
+    /// The language that a browser prefers, from its header `Accept-Language`.
+    #[must_use]
+    pub fn preferred(header: &str) -> Option<Self> {
+        let weighted = header.split(',').filter_map(|entry| {
+            let (tag, parameters) = entry.split_once(';').unwrap_or((entry, ""));
+            let weight = parameters.trim().strip_prefix("q=").map_or(Some(1.0), |q| q.trim().parse().ok())?;
+            Some((Self::of_tag(tag.trim())?, weight)).filter(|(_, weight): &(_, f32)| *weight > 0.0)
+        });
+        // The first one of those with the highest weight.
+        weighted.reduce(|best, next| if next.1 > best.1 { next } else { best }).map(|(language, _)| language)
+    }
+
+    /// Looks a key up, unless the language is English.
+    fn find(self, table: &'static LazyLock<chinese::Table>, key: &str) -> Option<&'static str> {
+        (self == Self::Chinese).then(|| table.get(key))?.map(String::as_str)
+    }
+
+    /// A text of the cluster. It stays English if it has no code that this build knows.
+    #[must_use]
+    pub fn text(self, text: &Text) -> String {
+        let chinese = (self == Self::Chinese).then(|| chinese::render(&text.parts()?));
+        chinese.flatten().unwrap_or_else(|| text.to_string())
+    }
+
+    /// The name of a state, kind, role or metric, as people write it.
+    #[must_use]
+    pub fn word(self, word: &str) -> String {
+        let word = word.replace('_', " ");
+        self.find(&chinese::WORDS, &word).map_or(word, str::to_owned)
+    }
+
+    /// The translated name of a built-in alert. Only these words begin with a capital letter.
+    #[must_use]
+    pub fn alert_name(self, alert: &str) -> Option<&'static str> {
+        self.find(&chinese::WORDS, alert).filter(|_| alert.starts_with(char::is_uppercase))
+    }
+
+    #[must_use]
+    pub fn duration(self, ms: u64) -> String {
+        match self {
+            Self::English => time::span(ms),
+            Self::Chinese => time::span_in(ms, &CHINESE_UNITS),
+        }
+    }
+
+    /// Names, one after the other.
+    #[must_use]
+    pub fn names(self, names: &[impl ToText]) -> String {
+        self.text(&Text::names(names))
+    }
+
+    /// A phrase of the dashboard, with `{0}`, `{1}` and so on replaced.
+    #[must_use]
+    pub fn say(self, phrase: &str, values: &[String]) -> String {
+        fill(self.find(&chinese::PAGES, phrase).unwrap_or(phrase), values)
+    }
+
+    /// `one` if `count` is 1, and `many` otherwise. `{0}` is the count.
+    #[must_use]
+    pub fn count(self, count: u64, one: &str, many: &str) -> String {
+        self.say(if count == 1 { one } else { many }, &[count.to_string()])
+    }
+
+    #[must_use]
+    pub fn notification_phrase(self, phrase: &'static str) -> &'static str {
+        self.find(&chinese::NOTIFICATIONS, phrase).unwrap_or(phrase)
+    }
 }

@@ -8,6 +8,7 @@ pub mod codec;
 
 use cluster_core::{
     ledger::{FEATURE_LEVEL, LEDGER_FORMAT, Ledger, SavedContent},
+    text,
     time::WallTime,
 };
 use holdfast_common::message_pack;
@@ -78,7 +79,8 @@ pub fn is_saved_ledger(start: &[u8]) -> bool {
 /// The content of the file for this ledger.
 #[must_use]
 pub fn encode(ledger: &Ledger, saved_at: WallTime) -> Vec<u8> {
-    let content = encode_named(&Content { saved_at, version: env!("CARGO_PKG_VERSION"), ledger });
+    let content = Content { saved_at, version: env!("CARGO_PKG_VERSION"), ledger };
+    let content = text::for_level(ledger.level, || encode_named(&content));
     let mut file = header(FORMAT, &content).into_bytes();
     file.extend_from_slice(&content);
     file

@@ -13,6 +13,7 @@ use crate::{
 use cluster_core::{
     ids::{LogId, NodeId, RequestId},
     ledger::{Body, Command, Reply},
+    text::{Text, catalogue::requests},
     time::WallTime,
     timing::Timing,
 };
@@ -133,13 +134,14 @@ impl Proposer {
     async fn try_once(&self, draft: &mut Draft, hops: u32) -> Outcome {
         let status = self.consensus.status();
         if status.role == holdfast_consensus::Role::Leader {
-            let refused = |detail: String| Outcome::Failed(ProposeError::Unwritable { detail });
+            let refused = |detail: Text| Outcome::Failed(ProposeError::Unwritable { detail });
             let command = match draft.decode() {
                 Ok(command) => command,
-                Err(error) => return refused(error.to_string()),
+                Err(error) => return refused(error.to_string().into()),
             };
             if let Some(held) = self.rejoin.answer(&command.body) {
-                return Outcome::Written(status.applied.unwrap_or_default(), held);
+                let reply = codec::encode_reply(command, &Reply::Rejected(held));
+                return Outcome::Written(status.applied.unwrap_or_default(), reply);
             }
             if let Err(rejection) = self.replica.read(|ledger| ledger.check_writable(&command.body)) {
                 return refused(rejection.message);
@@ -158,14 +160,10 @@ impl Proposer {
         let logged = status.leader.filter(|_| self.consensus.heard_leader_within(LEADER_SILENT_FOR));
         let known = logged.filter(|l| *l != self.me).or(self.live.borrow().leader.filter(|l| *l != self.me));
         let Some(leader) = known else {
-            return Outcome::Again(ProposeError::NoLeader {
-                detail: "none is elected, or none is reachable".into(),
-            });
+            return Outcome::Again(ProposeError::NoLeader { detail: requests::NONE_ELECTED.text() });
         };
         if hops >= HOPS_MAX {
-            return Outcome::Failed(ProposeError::NoLeader {
-                detail: "the agents don't agree on the leader".into(),
-            });
+            return Outcome::Failed(ProposeError::NoLeader { detail: requests::LEADER_DISPUTED.text() });
         }
         self.forward(leader, &command, hops).await
     }
@@ -175,7 +173,7 @@ impl Proposer {
         match self.consensus.propose(command).await {
             Ok((at, reply)) => Outcome::Written(at, reply),
             Err(E::NotLeader { .. } | E::Discarded { .. }) => {
-                Outcome::Again(ProposeError::NoLeader { detail: "the leader is changing".into() })
+                Outcome::Again(ProposeError::NoLeader { detail: requests::LEADER_CHANGING.text() })
             }
             Err(E::Overloaded { limit }) => Outcome::Failed(ProposeError::Overloaded { limit }),
             Err(E::TimedOut(after)) => Outcome::Failed(ProposeError::Timeout(after)),
@@ -191,18 +189,18 @@ impl Proposer {
     async fn forward(&self, leader: NodeId, command: &[u8], hops: u32) -> Outcome {
         let address = self.live.borrow().address_of(leader, &self.replica.ledger);
         let Some(address) = address else {
-            let detail = format!("the address of the leader {leader} isn't known yet");
+            let detail = requests::LEADER_ADDRESS_UNKNOWN.with(&[&leader]);
             return Outcome::Again(ProposeError::NoLeader { detail });
         };
         let unreachable =
-            |detail: String| ProposeError::Unreachable { leader, address: address.clone(), detail };
+            |detail: Text| ProposeError::Unreachable { leader, address: address.clone(), detail };
         let (Some(cluster), Ok(channel)) = (self.membership.cluster(), self.peers.channel(&address)) else {
-            return Outcome::Again(unreachable("it can't be dialled".into()));
+            return Outcome::Again(unreachable(requests::CANNOT_DIAL.text()));
         };
         let call = calls::propose(channel, cluster, command.to_vec(), hops + 1, TRY_TIMEOUT);
         let answer = tokio::select! {
             answer = call => answer,
-            () = self.another_leads(leader) => return Outcome::Again(unreachable("another leads now".into())),
+            () = self.another_leads(leader) => return Outcome::Again(unreachable(requests::OTHER_LEADER.text())),
         };
         match answer {
             Ok((term, index, reply)) => Outcome::Written(LogId { term, index }, reply),
@@ -250,7 +248,7 @@ impl RaftHandle for Proposer {
             let command = self.replica.command(WallTime::default(), actor, request, body);
             let (at, reply) = self.write_draft(Draft::Decoded(Box::new(command)), 0).await?;
             let reply = codec::decode_reply(&reply).map_err(|e| ProposeError::Refused {
-                detail: format!("the command was written, but the leader's answer can't be read: {e}"),
+                detail: format!("the command was written, but the leader's answer can't be read: {e}").into(),
             })?;
             Ok((at, reply))
         })
@@ -286,20 +284,20 @@ impl RaftHandle for Proposer {
 
     fn transfer_leader(&self, to: NodeId) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move {
-            let refused = |error: ConsensusError| ProposeError::Refused { detail: error.to_string() };
+            let refused = |error: ConsensusError| ProposeError::Refused { detail: error.to_string().into() };
             transfer(&self.consensus, to).await.map_err(refused)
         })
     }
 
     fn take_snapshot(&self) -> BoxFuture<'_, Result<u64, ProposeError>> {
         Box::pin(async move {
-            let failed = |detail: String| ProposeError::Refused { detail };
+            let failed = |detail: Text| ProposeError::Refused { detail };
             let before = self.consensus.status();
             if !before.voters.iter().any(|(id, _)| *id == self.me) {
                 return Err(failed("this agent has no vote and keeps no log; ask a voter".into()));
             }
             let wanted = before.applied;
-            self.consensus.trigger_snapshot().await.map_err(|e| failed(e.to_string()))?;
+            self.consensus.trigger_snapshot().await.map_err(|e| failed(e.to_string().into()))?;
             let mut status = self.consensus.watch();
             let taken = status.wait_for(|s| s.snapshot >= wanted);
             match tokio::time::timeout(SNAPSHOT_TIMEOUT, taken).await {

@@ -3,7 +3,7 @@
 use cluster_core::{
     ids::{LogId, NodeId, RequestId},
     ledger::{Body, Caller, Reply},
-    time::span_of,
+    text::{Text, ToText, catalogue::requests},
 };
 use futures::future::BoxFuture;
 use holdfast_peer::{read_index::LeaderReport, sender::Sender};
@@ -28,33 +28,59 @@ pub struct RaftView {
 
 /// Why a command got no answer from the ledger.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum ProposeError {
     /// Nothing was written.
-    #[error("there is no leader now: {detail}; try again, and see `holdfast status`")]
-    NoLeader { detail: String },
+    NoLeader {
+        detail: Text,
+    },
     /// The leader is known and could not be reached. The command may or may not have been written; its request id
     /// makes a repetition harmless.
-    #[error("the leader {leader} at {address} can't be reached: {detail}; try again")]
-    Unreachable { leader: NodeId, address: String, detail: String },
+    Unreachable {
+        leader: NodeId,
+        address: String,
+        detail: Text,
+    },
     /// Too many commands wait already; nothing was written.
-    #[error("this agent already waits for {limit} commands; try again in a moment")]
-    Overloaded { limit: usize },
-    #[error("no answer within {}; the change may still be made", span_of(*.0))]
+    Overloaded {
+        limit: usize,
+    },
     Timeout(Duration),
-    #[error("the agent is stopping; ask another one")]
     Stopping,
     /// Nothing was written.
-    #[error(
-        "this change has {size_bytes} bytes, and {limit_bytes} may be written at once; apply it in several parts, or \
-         make it shorter"
-    )]
-    TooLarge { size_bytes: usize, limit_bytes: usize },
+    TooLarge {
+        size_bytes: usize,
+        limit_bytes: usize,
+    },
     /// The command won't be carried out, however often it is tried. The sentence says why, and what can be done.
     #[error("{detail}")]
-    Refused { detail: String },
+    Refused {
+        detail: Text,
+    },
     /// An agent of the cluster couldn't apply the command; nothing was written.
     #[error("{detail}")]
-    Unwritable { detail: String },
+    Unwritable {
+        detail: Text,
+    },
+}
+
+impl ToText for ProposeError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::NoLeader { detail } => requests::NO_LEADER_BECAUSE.with(&[detail]),
+            Self::Unreachable { leader, address, detail } => {
+                requests::WRITE_UNREACHABLE.with(&[leader, address, detail])
+            }
+            Self::Overloaded { limit } => requests::OVERLOADED.with(&[limit]),
+            Self::Timeout(after) => requests::WRITE_TIMEOUT.with(&[after]),
+            Self::Stopping => requests::STOPPING.text(),
+            Self::TooLarge { size_bytes, limit_bytes } => {
+                requests::TOO_LARGE.with(&[size_bytes, limit_bytes])
+            }
+            Self::Refused { detail } => detail.to_text(),
+            Self::Unwritable { detail } => detail.to_text(),
+        }
+    }
 }
 
 /// What came with the confirmation that this agent's ledger is current.
@@ -68,16 +94,30 @@ pub struct ConfirmedRead {
 
 /// Why an agent can't tell whether its ledger is current.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum ReadError {
-    #[error("there is no leader now: {0}; try again, and see `holdfast status`")]
-    NoLeader(String),
-    #[error("the leader {leader} at {address} can't be reached: {why}; try again, or ask it directly")]
-    Unreachable { leader: NodeId, address: String, why: String },
-    #[error("the leader refuses this agent: {0}")]
-    Refused(String),
+    NoLeader(Text),
+    Unreachable {
+        leader: NodeId,
+        address: String,
+        why: Text,
+    },
+    Refused(Text),
     /// The leader must answer itself.
-    #[error("the leader runs an older version of holdfast; upgrade it")]
     OlderLeader,
+}
+
+impl ToText for ReadError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::NoLeader(value) => requests::NO_LEADER_BECAUSE.with(&[value]),
+            Self::Unreachable { leader, address, why } => {
+                requests::LEADER_UNREACHABLE.with(&[leader, address, why])
+            }
+            Self::Refused(value) => requests::LEADER_REFUSES.with(&[value]),
+            Self::OlderLeader => requests::LEADER_OUTDATED.text(),
+        }
+    }
 }
 
 /// The author of a command, and what they asked for.

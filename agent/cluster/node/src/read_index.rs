@@ -10,7 +10,11 @@ use crate::{
     rounds::Rounds,
     snapshot::ClusterSnapshot,
 };
-use cluster_core::{ids::NodeId, time::span_of};
+use cluster_core::{
+    ids::NodeId,
+    text::{Text, catalogue::requests},
+    time::span_of,
+};
 use holdfast_consensus::Consensus;
 use holdfast_peer::{
     calls::PeerError,
@@ -79,7 +83,7 @@ impl ReadIndex {
     pub async fn confirm_leader(&self) -> Result<u64, ReadError> {
         let (consensus, replica) = (self.consensus.clone(), self.replica.clone());
         let confirm = async move {
-            consensus.read_index().await.map_err(|error| ReadError::NoLeader(error.to_string()))?;
+            consensus.read_index().await.map_err(|error| ReadError::NoLeader(error.to_string().into()))?;
             // Entries without a command aren't counted here, as the ledger doesn't get them.
             Ok(replica.read(|ledger| ledger.applied.index))
         };
@@ -113,25 +117,25 @@ impl ReadIndex {
     }
 
     async fn ask_leader(&self) -> Result<ConfirmedRead, ReadError> {
-        let no_leader = |why: &str| ReadError::NoLeader(why.to_owned());
+        let no_leader = |why: &Text| ReadError::NoLeader(why.to_owned());
         let leader = self.live.borrow().leader.filter(|leader| *leader != self.me);
-        let leader = leader.ok_or_else(|| no_leader("none is known"))?;
+        let leader = leader.ok_or_else(|| no_leader(&requests::NONE_KNOWN.text()))?;
         let level = self.replica.read(|l| l.nodes.get(&leader).map(|node| node.profile.feature_level));
         if level.is_some_and(|level| level < LEVEL) {
             return Err(ReadError::OlderLeader);
         }
         let address = self.live.borrow().address_of(leader, &self.replica.ledger);
-        let address = address.ok_or_else(|| no_leader("its address isn't known yet"))?;
-        let unreachable = |why: String| ReadError::Unreachable { leader, address: address.clone(), why };
+        let address = address.ok_or_else(|| no_leader(&requests::ADDRESS_UNKNOWN.text()))?;
+        let unreachable = |why: Text| ReadError::Unreachable { leader, address: address.clone(), why };
         let (Some(cluster), Ok(channel)) = (self.membership.cluster(), self.peers.channel(&address)) else {
-            return Err(unreachable("it can't be dialled".to_owned()));
+            return Err(unreachable(requests::CANNOT_DIAL.text()));
         };
         let known = self.state.received.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let known = known.filter(|report| report.leader == leader);
         let number = known.as_ref().map_or(0, |report| report.number);
         let answer = tokio::select! {
             answer = read_index::ask(channel, cluster, leader, number, ASK_TIMEOUT) => answer,
-            () = self.another_leads(leader) => return Err(no_leader("another leads now")),
+            () = self.another_leads(leader) => return Err(no_leader(&requests::OTHER_LEADER.text())),
         };
         let answer = answer.map_err(|error| match error {
             PeerError::Unreachable(why) | PeerError::Busy(why) => unreachable(why),
@@ -146,7 +150,7 @@ impl ReadIndex {
             Ok(Err(_)) => stopping(),
             Err(_) => {
                 let within = span_of(APPLIED_WITHIN);
-                let why = format!("it answers, but entry {} didn't arrive within {within}", answer.index);
+                let why = requests::ENTRY_LATE.with(&[&answer.index, &within]);
                 Err(unreachable(why))
             }
         }
@@ -162,5 +166,5 @@ impl ReadIndex {
 }
 
 fn stopping<T>() -> Result<T, ReadError> {
-    Err(ReadError::NoLeader("this agent is stopping".to_owned()))
+    Err(ReadError::NoLeader(requests::AGENT_STOPPING.text()))
 }

@@ -6,13 +6,13 @@
 use crate::replica::Replica;
 use cluster_core::{
     ids::{NodeId, SessionId},
-    ledger::{Body, NodeState, Rejection, RejectionReason, RejoinReport, Reply},
+    ledger::{Body, NodeState, Rejection, RejectionReason, RejoinReport},
     recovery::rejoin::{Rejoin, RejoinDelay, RejoinRequest},
+    text::{Text, ToText, catalogue::status},
     time::{Instant, WallTime},
     timing::Timing,
 };
 use holdfast_common::clock;
-use holdfast_ledger_file::codec::encode_reply;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -44,9 +44,9 @@ impl RejoinCheck {
 
     /// The answer to a command that isn't written; `None` if the command is to be written.
     #[must_use]
-    pub fn answer(&self, body: &Body) -> Option<Vec<u8>> {
+    pub fn answer(&self, body: &Body) -> Option<Rejection> {
         if let Err(full) = self.replica.read(|ledger| ledger.check_room(body)) {
-            return Some(encode_reply(&Reply::Rejected(full)));
+            return Some(full);
         }
         let Body::NodeUp { node, session, returning, .. } = body else { return None };
         let (node, session) = (*node, *session);
@@ -66,9 +66,9 @@ impl RejoinCheck {
         };
         let held = self.check_return(clock::raw(), &ask)?;
         let (unheard, silent) = (ask.unheard, ask.silences);
-        tracing::info!(%node, why = %held, ?unheard, ?silent, "a returned dead node must wait");
-        let rejection = Rejection { reason: RejectionReason::Held, message: held.to_string() };
-        Some(encode_reply(&Reply::Rejected(rejection)))
+        tracing::info!(%node, why = %held.to_text(), ?unheard, ?silent, "a returned dead node must wait");
+        let rejection = Rejection { reason: RejectionReason::Held, message: held.to_text() };
+        Some(rejection)
     }
 
     fn death(&self, node: NodeId) -> Option<(SessionId, WallTime)> {
@@ -91,7 +91,7 @@ impl RejoinCheck {
 
     /// A sentence for `status` about each node that must wait.
     #[must_use]
-    pub fn notes(&self) -> Vec<String> {
+    pub fn notes(&self) -> Vec<Text> {
         let now = clock::raw();
         let held: Vec<(NodeId, RejoinDelay)> = {
             let waiting = self.waiting();
@@ -102,7 +102,7 @@ impl RejoinCheck {
             let dead = held
                 .iter()
                 .filter(|(id, _)| ledger.nodes.get(id).is_some_and(|n| n.state == NodeState::Dead));
-            dead.map(|(id, why)| format!("{} is heard again: {why}.", ledger.node_name(*id))).collect()
+            dead.map(|(id, why)| status::NODE_HEARD_AGAIN.with(&[&ledger.node_name(*id), &why])).collect()
         };
         if held.is_empty() { Vec::new() } else { self.replica.read(describe) }
     }

@@ -204,7 +204,7 @@ impl Replica {
             let _nobody_follows = self.feed.send(ReplicaChange::Applied { at, command, joins });
         }
         self.applied.send_replace(at.index);
-        Ok(codec::encode_reply(&reply))
+        Ok(codec::encode_reply(&command, &reply))
     }
 
     /// As [`restore`](Self::restore), with the ledger of another agent, which may be behind. An older ledger is

@@ -4,6 +4,7 @@ use cluster_core::{
     ids::{ClusterId, Incarnation, LeaseEpoch, NodeId, SessionId, ViewEpoch},
     lease::Groups,
     ledger::{AgentState, Ledger, Role},
+    text::Text,
 };
 use holdfast_peer::read_index::{LeaderReport, Unreached};
 use std::{
@@ -28,7 +29,7 @@ pub struct LiveNode {
     pub agent: AgentState,
     pub version: String,
     /// Why the member can't do its work, as it reports itself.
-    pub sick: Option<String>,
+    pub sick: Option<Text>,
     /// Whether a stream with it is open.
     pub connected: bool,
 }
@@ -69,13 +70,13 @@ pub struct ClusterSnapshot {
     /// The agent has just started, and hasn't known a leader since.
     pub is_starting: bool,
     /// Why other agents don't accept this one. Nothing else that it knows counts then.
-    pub refusal: Option<String>,
+    pub refusal: Option<Text>,
     /// Sentences for `status`: what this agent couldn't do, and what operators should know.
-    pub notes: Vec<String>,
+    pub notes: Vec<Text>,
     /// Living members that this agent can't reach.
     pub unreached: Vec<Unreached>,
     /// Sentences about what this agent's settings ask for and isn't so. The leader doesn't know them.
-    pub mismatches: Vec<String>,
+    pub mismatches: Vec<Text>,
     /// Those of `unreached` that this agent has found itself, and that don't pass without an operator.
     pub blocked: Vec<Unreached>,
     /// The slots of this node whose instance doesn't serve now, by workload and index. The ledger shows that later, and

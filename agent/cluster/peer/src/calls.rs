@@ -15,6 +15,7 @@ use cluster_core::{
     lease::Account,
     ledger::Role,
     membership::Opinion,
+    text::Text,
     time::{WallTime, span_of},
 };
 use holdfast_common::limits::MESSAGE_BYTES;
@@ -31,27 +32,28 @@ const PROBE_ANSWERED_WITHIN: Duration = Duration::from_millis(500);
 pub enum PeerError {
     /// The agent didn't answer, or the connection was lost during the call.
     #[error("no answer: {0}")]
-    Unreachable(String),
+    Unreachable(Text),
     /// The agent refused the call.
     #[error("refused: {0}")]
-    Refused(String),
+    Refused(Text),
     /// The agent has too many requests in progress.
     #[error("{0}")]
-    Busy(String),
+    Busy(Text),
     /// The agent gets heartbeats from another running process with this node's id.
     #[error("{0}")]
-    Taken(String),
+    Taken(Text),
 }
 
 impl From<Status> for PeerError {
     fn from(status: Status) -> Self {
+        let message = crate::status::text(&status);
         match status.code() {
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown | Code::Internal => {
-                Self::Unreachable(status.message().to_owned())
+                Self::Unreachable(message)
             }
-            Code::AlreadyExists => Self::Taken(status.message().to_owned()),
-            Code::Aborted => Self::Busy(status.message().to_owned()),
-            _ => Self::Refused(status.message().to_owned()),
+            Code::AlreadyExists => Self::Taken(message),
+            Code::Aborted => Self::Busy(message),
+            _ => Self::Refused(message),
         }
     }
 }
@@ -112,7 +114,7 @@ pub(super) async fn within<T>(
     match tokio::time::timeout(timeout, call).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => Err(status.into()),
-        Err(_) => Err(PeerError::Unreachable(format!("timed out after {}", span_of(timeout)))),
+        Err(_) => Err(PeerError::Unreachable(format!("timed out after {}", span_of(timeout)).into())),
     }
 }
 
@@ -223,7 +225,7 @@ pub(super) fn check_responder(asked: NodeId, answered: NodeId) -> Result<(), Pee
     if asked == answered {
         return Ok(());
     }
-    Err(PeerError::Refused(format!("node {answered} answers there, not {asked}")))
+    Err(PeerError::Refused(format!("node {answered} answers there, not {asked}").into()))
 }
 
 /// Asks the agent of node `to` for the key that this node, `me`, uses to communicate with the keeper there.
@@ -255,10 +257,9 @@ pub async fn time(
     let request = timed(pb::PingRequest { cluster_id: cluster.0 }, timeout);
     let answer = within(timeout, client(channel).ping(request)).await?;
     if answer.node != node.0 {
-        return Err(PeerError::Refused(format!(
-            "node {} answers at the address of {node}",
-            NodeId(answer.node)
-        )));
+        return Err(PeerError::Refused(
+            format!("node {} answers at the address of {node}", NodeId(answer.node)).into(),
+        ));
     }
     Ok((answer.time_ms != 0).then_some(WallTime(answer.time_ms)))
 }
@@ -275,7 +276,7 @@ pub async fn help(
     let request = pb::HelpRequest { cluster_id: cluster.0, from: me.0, subject: subject.0, to: helper.0 };
     let answer = within(timeout, client(channel).help(timed(request, timeout))).await?;
     let opinion = answer.opinion.ok_or_else(|| PeerError::Refused("its answer holds no opinion".into()))?;
-    opinion_from_wire(opinion).map_err(|unknown| PeerError::Refused(unknown.to_string()))
+    opinion_from_wire(opinion).map_err(|unknown| PeerError::Refused(unknown.to_string().into()))
 }
 
 /// Sends a failure report to `voter`, or this voter's lease acknowledgements to the leader, or both.
@@ -362,6 +363,7 @@ pub(super) fn record(a: &AgentDescription) -> pb::Record {
         session: a.session.0,
         revision: 0,
         sick: None,
+        sick_ids: String::new(),
         stuck: false,
         http: None,
     }

@@ -47,7 +47,7 @@ impl PeerHandler for Answers {
     }
     fn check_request_recipient(&self, to: NodeId) -> Result<(), Refused> {
         if self.checks_recipient && to != self.me {
-            Err(Refused::No(format!("this isn't {to}")))
+            Err(Refused::No(format!("this isn't {to}").into()))
         } else {
             Ok(())
         }

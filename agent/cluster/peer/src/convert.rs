@@ -7,10 +7,10 @@ use cluster_core::{
     ids::{BootId, ClusterId, Incarnation, LeaseEpoch, LogId, NodeId, SessionId, ViewEpoch},
     lease::{Account, Groups, Refusal, Renewal, RenewalAnswer, RenewalVerdict, VoterConfig},
     ledger::Role,
-    limits::clip,
     membership::{
         Exchange, Heartbeat, MemberRecord, MemberState, SICK_BYTES, Sickness, VITALS_MAX, Vitals, VitalsOf,
     },
+    text::Text,
 };
 use holdfast_proto::internal as pb;
 use std::time::Duration;
@@ -157,7 +157,8 @@ pub(super) fn record_to_wire(r: &MemberRecord) -> pb::Record {
         version: r.version.clone(),
         session: r.session.0,
         revision: r.revision,
-        sick: r.sick.as_ref().map(|sick| sick.why.clone()),
+        sick: r.sick.as_ref().map(|sick| sick.why.to_string()),
+        sick_ids: r.sick.as_ref().map(|sick| sick.why.encoded().to_owned()).unwrap_or_default(),
         stuck: r.sick.as_ref().is_some_and(|sick| sick.stuck),
     }
 }
@@ -175,7 +176,10 @@ pub(super) fn record_from_wire(w: pb::Record) -> Result<MemberRecord, Unknown> {
         },
         session: SessionId(w.session),
         revision: w.revision,
-        sick: w.sick.map(|why| Sickness { why: clip(&why, SICK_BYTES), stuck: w.stuck }),
+        sick: w.sick.map(|why| Sickness {
+            why: Text::from_encoded(why, w.sick_ids).clipped(SICK_BYTES),
+            stuck: w.stuck,
+        }),
         name: w.name,
         address: w.address,
         http: w.http,

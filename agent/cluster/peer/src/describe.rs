@@ -45,9 +45,11 @@ pub async fn describe(
     let answer = calls::meet(channel, mine, ANSWERS_WITHIN).await;
     peers.forget(address);
     answer.map_err(|error| match error {
-        PeerError::Unreachable(why) => {
-            Undescribed::Unreached(peers.reachability().cause(address).unwrap_or(ConnectError::Other(why)))
+        PeerError::Unreachable(why) => Undescribed::Unreached(
+            peers.reachability().cause(address).unwrap_or(ConnectError::Other(why.into())),
+        ),
+        PeerError::Refused(why) | PeerError::Busy(why) | PeerError::Taken(why) => {
+            Undescribed::Refused(why.into())
         }
-        PeerError::Refused(why) | PeerError::Busy(why) | PeerError::Taken(why) => Undescribed::Refused(why),
     })
 }

@@ -208,7 +208,7 @@ async fn run_stream(
     )
     .await;
     if let Some(Refused::No(why)) = refused {
-        peers.reachability().refused(address, why);
+        peers.reachability().refused(address, why.into());
     }
     gossip_listener.stream(StreamEvent::Ended { peer, id, why }).await;
     End::Opened
@@ -229,15 +229,14 @@ async fn read_stream(
             Err(status) => {
                 let why = status.message().to_owned();
                 let refused = status.code() == Code::FailedPrecondition;
-                return (why.clone(), refused.then_some(Refused::No(why)));
+                return (why.clone(), refused.then_some(Refused::No(why.into())));
             }
         };
         let said = reader.read(message).and_then(|said| {
             if said.from() != peer {
-                return Err(Refused::No(format!(
-                    "this stream belongs to node {peer}, not to node {}",
-                    said.from()
-                )));
+                return Err(Refused::No(
+                    format!("this stream belongs to node {peer}, not to node {}", said.from()).into(),
+                ));
             }
             match &said {
                 GossipMessage::Beat(beat) => {
@@ -384,7 +383,7 @@ impl Reader {
         if let Some(report) = wire.report.take() {
             return report_from_wire(report)
                 .map(GossipMessage::Report)
-                .map_err(|e| Refused::No(e.to_string()));
+                .map_err(|e| Refused::No(e.to_string().into()));
         }
         if let Some(asked) = wire.asks_key {
             let (cluster, from, to) = (ClusterId(asked.cluster_id), NodeId(asked.node), NodeId(asked.to));
@@ -410,7 +409,7 @@ impl Reader {
         }
         beat_from_wire(wire)
             .map(|beat| GossipMessage::Beat(Box::new(beat)))
-            .map_err(|e| Refused::No(e.to_string()))
+            .map_err(|e| Refused::No(e.to_string().into()))
     }
 }
 

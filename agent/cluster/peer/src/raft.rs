@@ -128,7 +128,7 @@ impl RaftStreams {
         match tokio::time::timeout(timeout, answered).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(PeerError::Unreachable("the stream ended, or couldn't be opened".into())),
-            Err(_) => Err(PeerError::Unreachable(format!("timed out after {}", span_of(timeout)))),
+            Err(_) => Err(PeerError::Unreachable(format!("timed out after {}", span_of(timeout)).into())),
         }
     }
 
@@ -261,7 +261,7 @@ fn question_from_wire(
 fn answer_to_wire(number: u64, answer: Result<Vec<u8>, Refused>) -> pb::RaftStreamResponse {
     let answer = match answer {
         Ok(payload) => Wire::Payload(payload),
-        Err(Refused::Unavailable(why) | Refused::Busy(why)) => Wire::Unavailable(why),
+        Err(Refused::Unavailable(why) | Refused::Busy(why)) => Wire::Unavailable(why.into()),
         Err(refused @ (Refused::No(_) | Refused::Taken(_))) => Wire::Refused(refused.to_string()),
     };
     pb::RaftStreamResponse { number, answer: Some(answer) }
@@ -270,8 +270,8 @@ fn answer_to_wire(number: u64, answer: Result<Vec<u8>, Refused>) -> pb::RaftStre
 fn answer_from_wire(message: pb::RaftStreamResponse) -> Answer {
     match message.answer {
         Some(Wire::Payload(payload)) => Ok(payload),
-        Some(Wire::Unavailable(why)) => Err(PeerError::Unreachable(why)),
-        Some(Wire::Refused(why)) => Err(PeerError::Refused(why)),
+        Some(Wire::Unavailable(why)) => Err(PeerError::Unreachable(why.into())),
+        Some(Wire::Refused(why)) => Err(PeerError::Refused(why.into())),
         None => Err(PeerError::Refused("its answer is empty".into())),
     }
 }

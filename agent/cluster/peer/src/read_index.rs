@@ -1,7 +1,11 @@
 //! The question up to which entry an agent must have applied the log before it answers reads, and the leader's answer.
 
 use crate::calls::{PeerError, client, timed, within};
-use cluster_core::ids::{ClusterId, LeaseEpoch, NodeId};
+use cluster_core::{
+    ids::{ClusterId, LeaseEpoch, NodeId},
+    text::Text,
+};
+use holdfast_language::facts;
 use holdfast_proto::internal as pb;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tonic::transport::Channel;
@@ -15,7 +19,7 @@ pub struct LeaderReport {
     pub term: u64,
     pub lease_remaining: BTreeMap<LeaseEpoch, Duration>,
     pub safe_in: BTreeMap<LeaseEpoch, Duration>,
-    pub notes: Vec<String>,
+    pub notes: Vec<Text>,
     pub unreached: Vec<Unreached>,
 }
 
@@ -24,7 +28,7 @@ pub struct LeaderReport {
 pub struct Unreached {
     pub node: NodeId,
     /// A sentence with the cause.
-    pub why: String,
+    pub why: Text,
     /// Whether the certificate or the clock of one of both hosts is the cause.
     pub by_tls: bool,
 }
@@ -51,14 +55,20 @@ pub async fn ask(
     Ok(from_wire(leader, answer))
 }
 
+/// An older leader sends no ids.
+fn with_ids(notes: Vec<String>, ids: Vec<String>) -> Vec<Text> {
+    let mut ids = ids.into_iter();
+    notes.into_iter().map(|note| Text::from_encoded(note, ids.next().unwrap_or_default())).collect()
+}
+
 fn from_wire(leader: NodeId, answer: pb::ReadIndexResponse) -> ReadIndexAnswer {
     let pb::ReadIndexResponse { index, report, drill_ms } = answer;
     let times = |times: BTreeMap<u64, u64>| {
         times.into_iter().map(|(epoch, ms)| (LeaseEpoch(epoch), Duration::from_millis(ms))).collect()
     };
     let unreached = |member: pb::UnreachedMember| {
-        let pb::UnreachedMember { node, why, by_tls } = member;
-        Unreached { node: NodeId(node), why, by_tls }
+        let pb::UnreachedMember { node, why, why_ids, by_tls } = member;
+        Unreached { node: NodeId(node), why: Text::from_encoded(why, why_ids), by_tls }
     };
     let report = report.map(|report| {
         Arc::new(LeaderReport {
@@ -67,7 +77,7 @@ fn from_wire(leader: NodeId, answer: pb::ReadIndexResponse) -> ReadIndexAnswer {
             term: report.term,
             lease_remaining: times(report.lease_remaining_ms),
             safe_in: times(report.safe_in_ms),
-            notes: report.notes,
+            notes: with_ids(report.notes, report.notes_ids),
             unreached: report.unreached.into_iter().map(unreached).collect(),
         })
     });
@@ -80,7 +90,12 @@ pub fn to_wire(answer: ReadIndexAnswer) -> pb::ReadIndexResponse {
     let millis = |time: &Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let unreached = |member: &Unreached| {
         let Unreached { node, why, by_tls } = member;
-        pb::UnreachedMember { node: node.0, why: why.clone(), by_tls: *by_tls }
+        pb::UnreachedMember {
+            node: node.0,
+            why: why.to_string(),
+            why_ids: why.encoded().to_owned(),
+            by_tls: *by_tls,
+        }
     };
     let report = report.map(|report| pb::LeaderReport {
         number: report.number,
@@ -91,7 +106,8 @@ pub fn to_wire(answer: ReadIndexAnswer) -> pb::ReadIndexResponse {
             .map(|(epoch, time)| (epoch.0, millis(time)))
             .collect(),
         safe_in_ms: report.safe_in.iter().map(|(epoch, time)| (epoch.0, millis(time))).collect(),
-        notes: report.notes.clone(),
+        notes: facts::sentences(&report.notes),
+        notes_ids: report.notes.iter().map(|note| note.encoded().to_owned()).collect(),
         unreached: report.unreached.iter().map(unreached).collect(),
     });
     pb::ReadIndexResponse {
@@ -114,8 +130,8 @@ mod tests {
             term: 4,
             lease_remaining: times(5, 1_900),
             safe_in: times(6, 0),
-            notes: vec!["a note".to_owned()],
-            unreached: vec![Unreached { node: NodeId(9), why: "no route".to_owned(), by_tls: true }],
+            notes: vec!["a note".into()],
+            unreached: vec![Unreached { node: NodeId(9), why: "no route".into(), by_tls: true }],
         };
         let drill = Some(Duration::from_secs(3));
         let answer = ReadIndexAnswer { index: 8, report: Some(Arc::new(report)), drill };

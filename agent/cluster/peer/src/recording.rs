@@ -11,6 +11,7 @@ use cluster_core::{
     limits::{SENTENCE_BYTES, clip},
     metrics::{Metric, Scope},
     recovery::Facts,
+    text::Text,
     time::WallTime,
 };
 use holdfast_proto::internal as pb;
@@ -131,6 +132,7 @@ pub fn sign_to_wire(sign: &Sign) -> pb::Sign {
         weight: sign.weight.into(),
         subject: clip(&sign.subject, TEXT_BYTES),
         text: clip(&sign.text, TEXT_BYTES),
+        text_ids: sign.text.clipped(TEXT_BYTES).encoded().to_owned(),
     }
 }
 
@@ -147,7 +149,7 @@ pub fn sign_from_wire(sign: &pb::Sign) -> Result<Sign, Unknown> {
         cause: Cause::of_word(&sign.cause).unwrap_or_default(),
         weight: u8::try_from(sign.weight).unwrap_or(100).min(100),
         subject: clip(&sign.subject, TEXT_BYTES),
-        text: clip(&sign.text, TEXT_BYTES),
+        text: Text::from_encoded(sign.text.clone(), sign.text_ids.clone()).clipped(TEXT_BYTES),
     })
 }
 
@@ -166,6 +168,7 @@ pub fn observation_to_wire(
         workload: workload.clone(),
         variable: variable.clone(),
         reason: clip(&absence.reason, REASON_BYTES),
+        reason_ids: absence.reason.clipped(REASON_BYTES).encoded().to_owned(),
         near: absence.is_near,
     };
     pb::ObserveRequest {
@@ -185,7 +188,13 @@ pub fn observation_from_wire(request: pb::ObserveRequest) -> Observation {
     };
     let absence = |absence: pb::Absence| {
         let key = (clip(&absence.workload, TEXT_BYTES), clip(&absence.variable, TEXT_BYTES));
-        (key, Absence { reason: clip(&absence.reason, REASON_BYTES), is_near: absence.near })
+        (
+            key,
+            Absence {
+                reason: Text::from_encoded(absence.reason, absence.reason_ids).clipped(REASON_BYTES),
+                is_near: absence.near,
+            },
+        )
     };
     Observation {
         signs: request.signs.iter().take(SIGNS_MAX).filter_map(|sign| sign_from_wire(sign).ok()).collect(),
@@ -206,7 +215,7 @@ pub mod tests {
             cause: Cause::DiskFull,
             weight: 88,
             subject: "/srv".to_owned(),
-            text: "/srv has no space left".to_owned(),
+            text: "/srv has no space left".into(),
         };
         let log = LogCount { source: "web/0".to_owned(), template: "GET <*>".to_owned(), count: 7 };
         let value = Value { metric: Metric::Disk, of: "/srv".to_owned(), value: 99.5 };

@@ -47,12 +47,16 @@ impl NodeProof {
         let named = name.unwrap_or("another node");
         match self {
             Self::Any { .. } => Ok(()),
-            Self::Node { id, name: own } if *id != node || name.is_some_and(|name| name != &**own) => Err(
-                Refused::No(format!("the certificate of {own} ({id}) doesn't speak for {named} ({node})")),
-            ),
+            Self::Node { id, name: own } if *id != node || name.is_some_and(|name| name != &**own) => {
+                Err(Refused::No(
+                    format!("the certificate of {own} ({id}) doesn't speak for {named} ({node})").into(),
+                ))
+            }
             Self::Node { .. } => Ok(()),
             Self::Names(names) => match name {
-                Some(name) if !names.iter().any(|shown| shown == name) => Err(Refused::No(unnamed(name))),
+                Some(name) if !names.iter().any(|shown| shown == name) => {
+                    Err(Refused::No(unnamed(name).into()))
+                }
                 _ => Ok(()),
             },
             Self::None => Err(Refused::No("only agents may send this".into())),

@@ -2,108 +2,110 @@
 //!
 //! `reachability` decides when a failure is reported.
 
-use cluster_core::{ids::NodeId, time::span_of};
+use cluster_core::{
+    ids::NodeId,
+    text::{Text, ToText, catalogue::connections},
+};
 use rustls::{AlertDescription, CertificateError};
 use std::{io, net::IpAddr, time::Duration};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum ConnectError {
-    #[error("its name can't be resolved ({0}); check the name and DNS")]
     Unresolved(String),
     /// No DNS server answered in time, or each answered with an error.
-    #[error(
-        "DNS gives no answer for {name}; check the name servers of /etc/resolv.conf ({servers}), or use an IP address"
-    )]
-    NoDns { name: String, servers: String },
-    #[error(
-        "a link-local address needs its zone, the interface of this host: write it like [fe80::1%eth0]:7400"
-    )]
+    NoDns {
+        name: String,
+        servers: String,
+    },
     NoZone,
-    #[error("its zone {0} is no interface of this host; `ip link` lists them")]
     UnknownZone(String),
-    #[error("connection refused; no agent listens there, or a firewall rejects it")]
     Refused,
-    #[error("no route ({0}); check that the host is up, and the network and firewalls on the way")]
-    NoRoute(String),
-    #[error("no answer within {} to a new TCP connection; the host is down, or a firewall drops TCP", span_of(*.0))]
+    NoRoute(Text),
     TimedOut(Duration),
-    #[error("connection refused at {0}, and no answer at the other addresses of its name")]
     PartlyRefused(IpAddr),
     /// No address of a name takes the connection.
-    #[error("{cause} (tried {addresses})")]
-    AtResolved { cause: Box<Self>, addresses: String },
-    #[error("DNS gives no answer, so its last known address was tried ({addresses}): {cause}")]
-    AtLastKnown { cause: Box<Self>, addresses: String },
+    AtResolved {
+        cause: Box<Self>,
+        addresses: String,
+    },
+    AtLastKnown {
+        cause: Box<Self>,
+        addresses: String,
+    },
     /// The last group of an IPv6 address looks like a port.
-    #[error("{cause}; if its last group is meant as the port, write the address in brackets: {meant}")]
-    PortInAddress { cause: Box<Self>, meant: String },
-    #[error(
-        "TCP connects, but the TLS handshake gets no answer within {}; its agent hangs or is overloaded, or packets \
-         are lost on the way", span_of(*.0)
-    )]
+    PortInAddress {
+        cause: Box<Self>,
+        meant: String,
+    },
     NoHandshake(Duration),
-    #[error(
-        "TCP connects, but no answer arrives within {}; its agent hangs or is overloaded, or packets are lost on \
-         the way", span_of(*.0)
-    )]
     NoAnswer(Duration),
     /// The size of the largest packets that pass.
-    #[error(
-        "packets of more than about {0} bytes are lost on the way, so Holdfast sends smaller ones; set the MTU of the \
-         interface to {0}, or clamp the MSS of TCP at the tunnel"
-    )]
     LargePackets(u16),
     /// This side rejects the peer's certificate.
-    #[error("TLS: its certificate {0}")]
-    PeerCertificate(String),
+    PeerCertificate(Text),
     /// An authority signed the peer's certificate that this side doesn't trust.
-    #[error(
-        "TLS: its certificate isn't signed by the CA that is configured here; use the same CA on all hosts. After \
-         `holdfast ca replace`, a host that was off needs a new token"
-    )]
     UnknownAuthority,
     /// The peer rejects this side's certificate.
-    #[error("TLS: it rejects the certificate of this side, which {0}")]
-    OwnCertificate(&'static str),
-    #[error("TLS: it requires a client certificate, and none was presented")]
+    OwnCertificate(Text),
     NoCertificate,
     /// Plain text was sent to a port with TLS.
-    #[error("it expects TLS, and this side speaks plain text")]
     TlsExpected,
-    #[error("TLS: it speaks plain text; either both sides use TLS or none does")]
     PlainText,
-    #[error("TLS: {0}")]
-    Tls(String),
+    Tls(Text),
     /// The peer closed a plain-text connection without an answer.
-    #[error("it closed the connection at once; it may expect TLS, and this side speaks plain text")]
     Closed,
-    #[error("node {answered} answers there, not node {asked}; its address or DNS entry is out of date")]
-    AnotherNode { asked: NodeId, answered: NodeId },
-    #[error("no heartbeats are exchanged with it: {0}")]
+    AnotherNode {
+        asked: NodeId,
+        answered: NodeId,
+    },
     NoHeartbeats(String),
     #[error("{0}")]
     Other(String),
     /// Probes get no answer over UDP, and the agent has just answered over a new TCP connection to the same address.
-    #[error("its UDP port doesn't answer, though its TCP port does; allow UDP between the hosts, both ways")]
     NoDatagrams,
     /// The agent is heard over an open connection, and new ones fail again and again.
-    #[error(
-        "its heartbeats arrive, but no new TCP connection reaches the address that it announces; let TCP and UDP in at \
-         that port, or set listen.advertise there to an address that other hosts reach"
-    )]
     NoNewConnections,
     /// The agent is heard over an open connection, but nothing new reaches it.
-    #[error(
-        "its heartbeats arrive, but neither a new TCP connection nor UDP reaches the address that it announces; a \
-         firewall lets nothing in, or it is behind NAT and needs listen.advertise"
-    )]
     OneWay,
     /// As `OneWay`, and its connection comes from another address than the one that it announces.
-    #[error(
-        "it connects from {0}, but neither TCP nor UDP reaches the address that it announces; if it is behind NAT, \
-         forward its port and set listen.advertise there, or else a firewall lets nothing in"
-    )]
     OneWayFrom(IpAddr),
+}
+
+impl ToText for ConnectError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Unresolved(value) => connections::UNRESOLVED.with(&[value]),
+            Self::NoDns { name, servers } => connections::NO_DNS.with(&[name, servers]),
+            Self::NoZone => connections::NO_ZONE.text(),
+            Self::UnknownZone(value) => connections::UNKNOWN_ZONE.with(&[value]),
+            Self::Refused => connections::REFUSED.text(),
+            Self::NoRoute(value) => connections::NO_ROUTE.with(&[value]),
+            Self::TimedOut(after) => connections::TIMED_OUT.with(&[after]),
+            Self::PartlyRefused(address) => connections::PARTLY_REFUSED.with(&[address]),
+            Self::AtResolved { cause, addresses } => connections::AT_RESOLVED.with(&[cause, addresses]),
+            Self::AtLastKnown { cause, addresses } => connections::AT_LAST_KNOWN.with(&[addresses, cause]),
+            Self::PortInAddress { cause, meant } => connections::PORT_IN_ADDRESS.with(&[cause, meant]),
+            Self::NoHandshake(after) => connections::NO_HANDSHAKE.with(&[after]),
+            Self::NoAnswer(after) => connections::NO_ANSWER.with(&[after]),
+            Self::LargePackets(value) => connections::LARGE_PACKETS.with(&[value]),
+            Self::PeerCertificate(value) => connections::PEER_CERTIFICATE.with(&[value]),
+            Self::UnknownAuthority => connections::UNKNOWN_AUTHORITY.text(),
+            Self::OwnCertificate(value) => connections::OWN_CERTIFICATE.with(&[value]),
+            Self::NoCertificate => connections::NO_CERTIFICATE.text(),
+            Self::TlsExpected => connections::TLS_EXPECTED.text(),
+            Self::PlainText => connections::PLAIN_TEXT.text(),
+            Self::Tls(value) => connections::TLS.with(&[value]),
+            Self::Closed => connections::CLOSED.text(),
+            Self::AnotherNode { asked, answered } => connections::ANOTHER_NODE.with(&[answered, asked]),
+            Self::NoHeartbeats(value) => connections::NO_HEARTBEATS.with(&[value]),
+            Self::Other(value) => value.to_text(),
+            Self::NoDatagrams => connections::NO_DATAGRAMS.text(),
+            Self::NoNewConnections => connections::NO_NEW_CONNECTIONS.text(),
+            Self::OneWay => connections::ONE_WAY.text(),
+            Self::OneWayFrom(address) => connections::ONE_WAY_FROM.with(&[address]),
+        }
+    }
 }
 
 impl ConnectError {
@@ -126,7 +128,7 @@ impl ConnectError {
             io::ErrorKind::HostUnreachable
             | io::ErrorKind::NetworkUnreachable
             | io::ErrorKind::NetworkDown
-            | io::ErrorKind::PermissionDenied => Self::NoRoute(error.to_string()),
+            | io::ErrorKind::PermissionDenied => Self::NoRoute(error.to_text()),
             _ => Self::Other(error.to_string()),
         }
     }
@@ -143,10 +145,10 @@ impl ConnectError {
             Some(rustls::Error::InvalidCertificate(why)) => Self::PeerCertificate(of_certificate(why)),
             Some(rustls::Error::AlertReceived(alert)) => Self::of_alert(*alert),
             Some(rustls::Error::InvalidMessage(_)) => Self::PlainText,
-            Some(other) => Self::Tls(other.to_string()),
-            None if error.kind() == io::ErrorKind::UnexpectedEof => Self::Tls(
-                "it closed the connection during the handshake; perhaps it speaks plain text".into(),
-            ),
+            Some(other) => Self::Tls(other.to_string().into()),
+            None if error.kind() == io::ErrorKind::UnexpectedEof => {
+                Self::Tls(connections::HANDSHAKE_CLOSED.text())
+            }
             None => Self::Other(error.to_string()),
         }
     }
@@ -155,23 +157,16 @@ impl ConnectError {
     fn of_alert(alert: AlertDescription) -> Self {
         use AlertDescription as Alert;
         match alert {
-            Alert::CertificateExpired => Self::OwnCertificate(
-                "has expired or isn't valid yet; compare the clocks of both hosts, and renew it if they are right",
-            ),
+            Alert::CertificateExpired => Self::OwnCertificate(connections::OWN_EXPIRED.text()),
             // `DecryptError`: two CAs have the same name, so the signature doesn't match.
-            Alert::UnknownCA | Alert::DecryptError => Self::OwnCertificate(
-                "is signed by a CA that it doesn't trust; use the same CA on all hosts. After `holdfast ca replace`, a \
-                 host that was off needs a new token",
-            ),
-            Alert::UnsupportedCertificate => Self::OwnCertificate(
-                "isn't for clients; its extended key usage needs clientAuth as well as serverAuth",
-            ),
-            Alert::CertificateRevoked => Self::OwnCertificate("is revoked; make a new one"),
+            Alert::UnknownCA | Alert::DecryptError => Self::OwnCertificate(connections::OWN_UNTRUSTED.text()),
+            Alert::UnsupportedCertificate => Self::OwnCertificate(connections::OWN_NOT_FOR_CLIENTS.text()),
+            Alert::CertificateRevoked => Self::OwnCertificate(connections::OWN_REVOKED.text()),
             Alert::BadCertificate | Alert::CertificateUnknown | Alert::AccessDenied => {
-                Self::OwnCertificate("isn't valid; make a new one with the cluster's CA")
+                Self::OwnCertificate(connections::OWN_INVALID.text())
             }
             Alert::CertificateRequired | Alert::NoCertificate => Self::NoCertificate,
-            other => Self::Tls(format!("it ended the handshake ({other:?})")),
+            other => Self::Tls(connections::HANDSHAKE_ABORTED.with(&[&format!("{other:?}")])),
         }
     }
 
@@ -227,29 +222,19 @@ impl ConnectError {
     }
 }
 
-fn of_certificate(why: &CertificateError) -> String {
+fn of_certificate(why: &CertificateError) -> Text {
     use CertificateError as Why;
     match why {
-        Why::Expired | Why::ExpiredContext { .. } => {
-            "has expired, by the clock of this side; compare the clocks of both hosts, and renew it there if they are right".into()
-        }
-        Why::NotValidYet | Why::NotValidYetContext { .. } => {
-            "isn't valid yet; compare the clocks of both hosts".into()
-        }
+        Why::Expired | Why::ExpiredContext { .. } => connections::PEER_EXPIRED.text(),
+        Why::NotValidYet | Why::NotValidYetContext { .. } => connections::PEER_NOT_YET_VALID.text(),
         Why::NotValidForNameContext { presented, .. } if presented.is_empty() => {
-            "names no host; make one whose subjectAltName has the address that others dial".into()
+            connections::PEER_WITHOUT_NAMES.text()
         }
-        Why::NotValidForNameContext { expected, presented } => format!(
-            "doesn't name {}, only {}; make one whose subjectAltName has the address that others dial",
-            expected.to_str(),
-            presented.join(", ")
-        ),
-        Why::NotValidForName => {
-            "doesn't name its address; make one whose subjectAltName has the address that others dial".into()
+        Why::NotValidForNameContext { expected, presented } => {
+            connections::PEER_OTHER_NAMES.with(&[&expected.to_str().to_string(), &Text::names(presented)])
         }
-        Why::InvalidPurpose | Why::InvalidPurposeContext { .. } => {
-            "isn't for servers; its extended key usage needs serverAuth as well as clientAuth".into()
-        }
-        other => format!("isn't valid ({other})"),
+        Why::NotValidForName => connections::PEER_WRONG_NAME.text(),
+        Why::InvalidPurpose | Why::InvalidPurposeContext { .. } => connections::PEER_NOT_FOR_SERVERS.text(),
+        other => connections::PEER_INVALID.with(&[&other.to_string()]),
     }
 }

@@ -63,13 +63,8 @@ pub fn listen(
     let http = socket(read, "listen.http", "127.0.0.1:7401")?;
     for (key, address) in [("listen.grpc", grpc), ("listen.http", http)] {
         if !address.ip().is_loopback() && !may_leave_loopback {
-            let what = format!(
-                "{address} can be reached from other hosts, and there is no [tls]: run `holdfast ca init` on the first host \
-                 of a new cluster, join an existing one with `holdfast join`, or set tls.ca, tls.cert and tls.key; insecure = true \
-                 does without"
-            );
             // `data_dir` may be on a disk that isn't mounted yet.
-            return Err(read.unready(key, what));
+            return Err(ConfigError::NoCertificate { origin: read.origin(key), address });
         }
     }
     if grpc == http {

@@ -24,7 +24,6 @@ use std::{
 
 /// Where a channel's files, variables and programs are needed.
 const EVERY_LEADER: &str = "on every host that may lead";
-const NO_FILE: &str = "there is no file";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
@@ -32,6 +31,8 @@ pub struct Finding {
     pub place: String,
     pub what: String,
     pub fix: String,
+    #[serde(skip)]
+    pub is_missing_file: bool,
 }
 
 /// Access to the host on which the file is checked.
@@ -57,7 +58,7 @@ pub fn findings(file: &str, text: &str, host: &Host<'_>) -> Vec<Finding> {
 pub fn missing_secret_files(file: &str, text: &str) -> Vec<Finding> {
     // Variables are the agent's, so those of the caller say nothing.
     let host = Host { now: WallTime(0), variable: &|_| None };
-    findings(file, text, &host).into_iter().filter(|found| found.what.contains(NO_FILE)).collect()
+    findings(file, text, &host).into_iter().filter(|found| found.is_missing_file).collect()
 }
 
 /// Finds parts that are valid, but surely not meant.
@@ -101,8 +102,12 @@ fn odd_parts(
 }
 
 fn mistake(error: FileError) -> (usize, Finding) {
-    let finding =
-        |place: String, what: &str, fix: &str| Finding { place, what: what.to_owned(), fix: fix.to_owned() };
+    let finding = |place: String, what: &str, fix: &str| Finding {
+        place,
+        what: what.to_owned(),
+        fix: fix.to_owned(),
+        is_missing_file: false,
+    };
     match error {
         FileError::At { file, line, what } => {
             let what = shorten(&what);
@@ -132,6 +137,7 @@ impl Found<'_> {
                 place,
                 what: shorten(&what.into()).into_owned(),
                 fix: shorten(&fix.into()).into_owned(),
+                is_missing_file: false,
             },
         ));
     }
@@ -246,7 +252,7 @@ impl Found<'_> {
                     let file_fault =
                         || file::fault(Path::new(program), Path::new("/")).filter(|fault| fault.certain);
                     let mistake = command::mistake(words).or_else(|| {
-                        program.starts_with('/').then(file_fault).flatten().map(|fault| fault.text)
+                        program.starts_with('/').then(file_fault).flatten().map(|fault| fault.text.into())
                     });
                     if let Some(mistake) = mistake {
                         let (what, fix) = split_advice(&mistake);
@@ -286,10 +292,11 @@ impl Found<'_> {
 
     fn file(&mut self, line: usize, of: &str, path: &str) {
         let opened = File::open(path).and_then(|file| file.metadata());
+        let is_missing = opened.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         let why = match opened {
             Ok(found) if found.is_file() => return,
             Ok(_) => format!("{path} isn't a file"),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => format!("{NO_FILE} {path} on this host"),
+            Err(_) if is_missing => format!("there is no file {path} on this host"),
             Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {
                 format!("you may not read {path}")
             }
@@ -297,15 +304,19 @@ impl Found<'_> {
         };
         let fix = format!("create it {EVERY_LEADER}, readable only by the agent");
         self.add(line, format!("{of}: {why}"), fix);
+        if let Some((_, added)) = self.lines.last_mut() {
+            added.is_missing_file = is_missing;
+        }
     }
 }
 
-/// Divides a sentence of `holdfast_command_check` into the mistake and the advice.
+/// Divides a sentence of `holdfast_command_check` into the mistake and the advice. They are separated by the first colon
+/// outside of quotes.
 fn split_advice(sentence: &str) -> (&str, &str) {
-    sentence.split_once(": write ").map_or_else(
-        || sentence.rsplit_once(": ").unwrap_or((sentence, "correct it")),
-        |(what, _)| (what, &sentence[what.len() + 2..]),
-    )
+    let is_quoted =
+        |at: &usize| sentence[..*at].replace("\\\\", "").replace("\\\"", "").matches('"').count() % 2 == 1;
+    let colon = sentence.match_indices(": ").map(|(at, _)| at).find(|at| !is_quoted(at));
+    colon.map_or((sentence, "correct it"), |at| (&sentence[..at], &sentence[at + 2..]))
 }
 
 fn readable_by_all(path: &str) -> bool {

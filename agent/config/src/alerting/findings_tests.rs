@@ -150,6 +150,7 @@ fn a_mistake_that_apply_would_refuse_is_a_finding() {
     let variable = |_: &str| None;
     let host = Host { now: NOW, variable: &variable };
     let finding = Finding {
+        is_missing_file: false,
         place: "a.toml:1".into(),
         what: "unknown key chanel".into(),
         fix: "did you mean channel?".into(),

@@ -6,6 +6,7 @@
 use cluster_core::{
     alerting::Matching,
     ledger::{MatchOp, Matcher},
+    text::{Text, ToText, catalogue::requests},
 };
 
 /// The longer ones first: `=~` begins like `=`.
@@ -26,33 +27,50 @@ const FULL_WIDTH: [(char, char); 9] = [
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("character {at}: {what}")]
+#[error("{}", self.to_text())]
 pub struct MatcherError {
     /// Counted from 1.
     pub at: usize,
-    pub what: String,
+    pub what: Text,
+}
+
+impl ToText for MatcherError {
+    fn to_text(&self) -> Text {
+        requests::AT_CHARACTER.with(&[&self.at, &self.what])
+    }
 }
 
 /// Why an argument of a silence is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum ArgumentError {
-    #[error("\"{name}\" isn't a matcher; name several alerts like alert=~\"NodeDead|{name}\"")]
     SecondName { name: String },
-    #[error("\"{}\" isn't a matcher: {why}", .text.escape_debug())]
     Invalid { text: String, why: MatcherError },
+}
+
+impl ToText for ArgumentError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::SecondName { name } => requests::SECOND_NAME.with(&[name]),
+            Self::Invalid { text, why } => {
+                requests::INVALID_MATCHER.with(&[&text.escape_debug().to_string(), why])
+            }
+        }
+    }
 }
 
 /// The matchers of a silence match nearly every alert.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{shown} also {} a label that is empty or missing, and so nearly every alert; add a matcher that says what is \
-     meant, like alertname=\"NodeDead\", or alertname=~\".+\" if it is all of them",
-    if *.count == 1 { "fits" } else { "fit" }
-)]
+#[error("{}", self.to_text())]
 pub struct MatchesEverything {
     /// The start of the matchers as text.
     shown: String,
-    count: usize,
+}
+
+impl ToText for MatchesEverything {
+    fn to_text(&self) -> Text {
+        requests::MATCHES_EVERYTHING.with(&[&self.shown])
+    }
 }
 
 /// Parses matchers that are separated by commas, with or without braces around them.
@@ -77,13 +95,11 @@ pub fn parse(text: &str) -> Result<Vec<Matcher>, MatcherError> {
         }
     }
     if braces && !cursor.take("}") {
-        return Err(cursor.wrong("the brace that was opened isn't closed; add } at the end"));
+        return Err(cursor.wrong(requests::OPEN_BRACE.text()));
     }
     cursor.skip_spaces();
     match cursor.rest().chars().next() {
-        Some(next) => {
-            Err(cursor.wrong(format!("{next:?} isn't expected here; write a comma between two matchers")))
-        }
+        Some(next) => Err(cursor.wrong(requests::COMMA_MISSING.with(&[&format!("{next:?}")]))),
         None => Ok(matchers),
     }
 }
@@ -159,7 +175,7 @@ pub fn check_silence(matchers: &[Matcher], matching: &Matching) -> Result<(), Ma
     let all: Vec<String> = matchers.iter().map(show).collect();
     let shown: String =
         holdfast_notify::text::cut(&all.join(","), 80).chars().filter(|c| !c.is_control()).collect();
-    Err(MatchesEverything { shown, count: all.len() })
+    Err(MatchesEverything { shown })
 }
 
 fn quote(text: &str) -> String {
@@ -185,7 +201,7 @@ impl<'t> Cursor<'t> {
         &self.text[self.at..]
     }
 
-    fn wrong(&self, what: impl Into<String>) -> MatcherError {
+    fn wrong(&self, what: impl Into<Text>) -> MatcherError {
         MatcherError { at: self.text[..self.at].chars().count() + 1, what: what.into() }
     }
 
@@ -212,14 +228,12 @@ impl<'t> Cursor<'t> {
         };
         if label.is_empty() {
             self.at = start;
-            return Err(self.wrong("a label's name is missing; write one like alertname=\"NodeDead\""));
+            return Err(self.wrong(requests::LABEL_MISSING.text()));
         }
         self.skip_spaces();
         let Some((_, op)) = OPERATORS.into_iter().find(|(sign, _)| self.take(sign)) else {
             let name = label.escape_debug();
-            return Err(self.wrong(format!(
-                "after the name {name} one of =, !=, =~ and !~ is missing; write {name}=\"…\""
-            )));
+            return Err(self.wrong(requests::OPERATOR_MISSING.with(&[&name.to_string()])));
         };
         self.skip_spaces();
         let value = match self.rest().starts_with('"') {
@@ -247,10 +261,7 @@ impl<'t> Cursor<'t> {
                 }
                 '"' | '\'' | '`' => {
                     self.at += at;
-                    return Err(self.wrong(format!(
-                        "{c} can't stand within a value without quotes; write the whole value in double quotes, and \\\" \
-                         for a quote in it"
-                    )));
+                    return Err(self.wrong(requests::QUOTES_NEEDED.with(&[&c.to_string()])));
                 }
                 _ => {}
             }
@@ -268,7 +279,7 @@ impl<'t> Cursor<'t> {
             ends
         });
         let Some((end, _)) = end else {
-            return Err(self.wrong("the quote that was opened isn't closed; add \" at its end"));
+            return Err(self.wrong(requests::OPEN_QUOTE.text()));
         };
         self.at += end + 2;
         let inner = &inner[..end];

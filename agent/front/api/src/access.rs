@@ -19,6 +19,7 @@ use cluster_core::{
         NodeState, Token,
     },
     limits::{CERTIFICATE_LASTS_MAX_MS, NUMBER_MAX},
+    text::{ToText, catalogue::requests},
     time::{WallTime, span},
 };
 use holdfast_access::{credential::Credential, signer};
@@ -127,7 +128,8 @@ impl AccessService for AccessApi {
             let order = signer::order(name, Subject::Client(role), message.public_key, RENEWED_LASTS);
             let Signed { certificate, authorities } = self.sign(order)?;
             let name = &call.sender.name;
-            self.0.record(&call, name, format!("the certificate of {name} was renewed")).await;
+            let summary = requests::CERTIFICATE_RENEWED.with(&[&name.to_string()]);
+            self.0.record(&call, name, summary).await;
             Ok(v1::RenewCertificateResponse { certificate, authorities })
         };
         let forward = |channel, request| async move { at(channel).renew_certificate(request).await };

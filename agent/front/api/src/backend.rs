@@ -4,6 +4,7 @@ use crate::{request::read::Answers, web::WebState};
 use cluster_core::{
     ids::{ClusterId, NodeId},
     ledger::Event,
+    text::Text,
     time::WallTime,
 };
 use futures::future::BoxFuture;
@@ -100,5 +101,5 @@ pub trait ClusterRecovery: Send + Sync {
     /// `off`: the names of the lost nodes that are switched off or destroyed. The agent starts itself anew afterwards.
     fn recover(&self, actor: Actor, off: Vec<String>) -> BoxFuture<'_, Result<RecoveredCluster, String>>;
     /// A sentence if the agent of this dead node answers, so that its host can't be off.
-    fn why_not_off(&self, node: NodeId) -> BoxFuture<'_, Option<String>>;
+    fn why_not_off(&self, node: NodeId) -> BoxFuture<'_, Option<Text>>;
 }

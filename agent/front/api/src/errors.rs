@@ -4,23 +4,25 @@
 use cluster_core::{
     ids::FailureId,
     ledger::{Cause, Rejection, RejectionReason},
+    text::{
+        Text, ToText,
+        catalogue::{rejections, requests},
+    },
 };
 use holdfast_node::raft::ProposeError;
 use holdfast_proto::ErrorReason;
 use std::collections::HashMap;
-use tonic::{Code, Status, metadata::MetadataMap};
-use tonic_types::{ErrorDetails, StatusExt as _};
+use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
 
-pub use holdfast_peer::status::{DOMAIN, status};
+use holdfast_peer::status::status_with_fields;
+pub use holdfast_peer::status::{DOMAIN, status, text};
 
 /// Metadata key: the address of the leader, if the leader couldn't answer.
 pub const LEADER_METADATA: &str = "holdfast-leader";
-/// Part of the protocol: don't reword it. An entry that a leader couldn't commit has the same code and reason, so agents
-/// of all releases tell the two errors apart by this text.
-const NO_LEADER_TEXT: &str = "there is no leader now; try again in a moment, and see `holdfast status`";
 
 #[must_use]
-pub fn invalid(reason: &str, message: impl Into<String>) -> Status {
+pub fn invalid(reason: &str, message: impl Into<Text>) -> Status {
     status(Code::InvalidArgument, reason, message)
 }
 
@@ -32,26 +34,26 @@ pub fn reason(status: &Status) -> Option<String> {
 
 #[must_use]
 pub fn channel_not_found(name: &str) -> Status {
-    let text = format!("there is no channel \"{name}\"; `holdfast alert apply FILE` defines channels");
+    let text = requests::NO_CHANNEL.with(&[&name]);
     status(Code::NotFound, "CHANNEL_NOT_FOUND", text)
 }
 
 #[must_use]
 pub fn node_not_found(name: &str) -> Status {
-    let text = format!("there is no node \"{name}\"; `holdfast node list` shows all");
+    let text = requests::NO_NODE.with(&[&name]);
     status(Code::NotFound, "NODE_NOT_FOUND", text)
 }
 
 /// The node that an operator confirms to be off isn't dead since the time that the operator saw.
 #[must_use]
 pub fn returned_meanwhile(name: &str) -> Status {
-    let text = format!("{name} has come back since its host was checked; see `holdfast node show {name}`");
+    let text = requests::NODE_RETURNED.with(&[&name]);
     status(Code::FailedPrecondition, "STALE", text)
 }
 
 #[must_use]
 pub fn failure_not_found(id: FailureId) -> Status {
-    let text = format!("there is no failure {id}; `holdfast failure list` shows all that are kept");
+    let text = requests::NO_FAILURE.with(&[&id]);
     status(Code::NotFound, "FAILURE_NOT_FOUND", text)
 }
 
@@ -63,41 +65,39 @@ pub fn unknown_cause(word: &str) -> Status {
 
 #[must_use]
 pub fn workload_not_found(name: &str) -> Status {
-    let text = format!("there is no workload \"{name}\"; `holdfast workload list` shows all");
+    let text = requests::NO_WORKLOAD.with(&[&name]);
     status(Code::NotFound, "WORKLOAD_NOT_FOUND", text)
 }
 
 /// The leader is known, but it didn't answer.
 #[must_use]
-pub fn leader_unreachable(name: &str, address: &str, cause: &str) -> Status {
-    let text =
-        format!("the leader {name} at {address} can't be reached: {cause}; try again, or ask it directly");
+pub fn leader_unreachable(name: &str, address: &str, cause: &Text) -> Status {
+    let text = requests::LEADER_UNREACHABLE.with(&[&name, &address, &cause]);
     with_leader(Code::Unavailable, ErrorReason::LeaderUnreachable.as_str(), text, address)
 }
 
 /// The request's id belongs to an earlier request of another kind.
 #[must_use]
 pub fn reused_request_id() -> Status {
-    invalid("REUSED_REQUEST_ID", "this request id was used for another request; choose a new one")
+    invalid("REUSED_REQUEST_ID", rejections::REUSED_REQUEST_ID.text())
 }
 
 /// This agent can't reach the leader, and an earlier answer of it was newer than its ledger.
 #[must_use]
 pub fn behind() -> Status {
-    let text = "this agent can't reach the leader, and what it knows by itself is older than what it has shown before; \
-                ask another agent";
+    let text = requests::BEHIND.text();
     status(Code::Unavailable, "BEHIND", text)
 }
 
 #[must_use]
 pub fn no_leader() -> Status {
-    status(Code::Unavailable, ErrorReason::NoLeader.as_str(), NO_LEADER_TEXT)
+    status(Code::Unavailable, ErrorReason::NoLeader.as_str(), requests::NO_LEADER.text())
 }
 
 /// Whether the request met no leader, so that nothing was done.
 #[must_use]
 pub fn met_no_leader(status: &Status) -> bool {
-    known_reason(status) == Some(ErrorReason::NoLeader) && status.message() == NO_LEADER_TEXT
+    known_reason(status) == Some(ErrorReason::NoLeader) && text(status) == requests::NO_LEADER.text()
 }
 
 /// Whether the leader couldn't be reached, or has lost the lead. It may have carried out the request.
@@ -138,7 +138,7 @@ const fn rejection_code(reason: &RejectionReason) -> Code {
 
 #[must_use]
 pub fn propose(error: &ProposeError) -> Status {
-    let text = error.to_string();
+    let text = error.to_text();
     match error {
         ProposeError::NoLeader { .. } => status(Code::Unavailable, ErrorReason::NoLeader.as_str(), text),
         ProposeError::Unreachable { address, .. } => {
@@ -153,14 +153,13 @@ pub fn propose(error: &ProposeError) -> Status {
     }
 }
 
-fn with_leader(code: Code, reason: &str, text: String, address: &str) -> Status {
+fn with_leader(code: Code, reason: &str, text: Text, address: &str) -> Status {
     let fields = HashMap::from([("leader".to_owned(), address.to_owned())]);
-    let details = ErrorDetails::with_error_info(reason, DOMAIN, fields);
-    let mut metadata = MetadataMap::new();
+    let mut status = status_with_fields(code, reason, text, fields);
     if let Ok(value) = address.parse() {
-        metadata.insert(LEADER_METADATA, value);
+        status.metadata_mut().insert(LEADER_METADATA, value);
     }
-    Status::with_error_details_and_metadata(code, text, details, metadata)
+    status
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use crate::{
 use cluster_core::{
     ids::NodeId,
     ledger::{Body, VoterSettings},
+    text::catalogue::requests,
     voters,
 };
 use holdfast_node::raft::Actor;
@@ -102,7 +103,8 @@ impl RaftService for RaftApi {
             let leads = to == self.0.backend.identity.node;
             if !leads {
                 self.0.backend.raft.transfer_leader(to).await.map_err(|e| errors::propose(&e))?;
-                self.0.record(&call, &name, format!("the lead was passed to {name}")).await;
+                let summary = requests::LEADER_TRANSFERRED.with(&[&name]);
+                self.0.record(&call, &name, summary).await;
             }
             Ok(v1::TransferLeaderResponse { leader: name, action: update_unless(leads).into() })
         };
@@ -141,7 +143,8 @@ impl RaftService for RaftApi {
         match time::timeout(call.remaining(), self.0.backend.raft.take_snapshot()).await {
             Ok(Ok(snapshot_index)) => {
                 let name = &self.0.backend.identity.name;
-                self.0.record(&call, name, format!("{name} has written a snapshot of its log")).await;
+                let summary = requests::SNAPSHOT_TAKEN.with(&[&name]);
+                self.0.record(&call, name, summary).await;
                 Ok(Response::new(v1::TakeSnapshotResponse { snapshot_index }))
             }
             Ok(Err(e)) => Err(errors::propose(&e)),

@@ -8,7 +8,7 @@ use crate::{
     view::ApiView,
     web::{WebSettings, WebState},
 };
-use cluster_core::ids::NodeId;
+use cluster_core::{ids::NodeId, text::Text};
 use futures::future::BoxFuture;
 use holdfast_access::{Refusals, gate::AccessGate, local::LocalRules, signer::Signer};
 use holdfast_node::{
@@ -57,7 +57,7 @@ impl ClusterRecovery for Stub {
         Box::pin(async { Err("the cluster has a leader".into()) })
     }
 
-    fn why_not_off(&self, _: NodeId) -> BoxFuture<'_, Option<String>> {
+    fn why_not_off(&self, _: NodeId) -> BoxFuture<'_, Option<Text>> {
         Box::pin(async { None })
     }
 

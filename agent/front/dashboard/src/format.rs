@@ -1,10 +1,8 @@
 //! Formats times, durations and sizes. Times are those of the JSON of the API.
 
 use crate::Language;
-use cluster_core::time;
-use holdfast_language::translate_measure;
+
 use minijinja::Value;
-use std::borrow::Cow;
 
 const NOTHING: &str = "–";
 
@@ -27,7 +25,7 @@ pub fn ago(language: Language, time: Option<&str>, now_ms: u64) -> String {
         None => NOTHING.to_owned(),
         Some(at) => match now_ms.saturating_sub(at) {
             0..1_000 => language.say("just now", &[]),
-            ms => language.say("{0} ago", &[time::span(ms / 1_000 * 1_000)]),
+            ms => language.say("{0} ago", &[language.duration(ms / 1_000 * 1_000)]),
         },
     }
 }
@@ -35,27 +33,17 @@ pub fn ago(language: Language, time: Option<&str>, now_ms: u64) -> String {
 /// How long it has lasted since then.
 pub fn lasted(language: Language, since: Option<&str>, now_ms: u64) -> String {
     let ms = since.and_then(milliseconds).map(|since| now_ms.saturating_sub(since).max(1_000));
-    ms.map_or_else(|| NOTHING.to_owned(), |ms| duration(language, ms / 1_000 * 1_000))
+    ms.map_or_else(|| NOTHING.to_owned(), |ms| language.duration(ms / 1_000 * 1_000))
 }
 
 pub fn span(language: Language, ms: &Value) -> String {
-    number(ms).map_or_else(|| NOTHING.to_owned(), |ms| duration(language, ms as u64))
+    number(ms).map_or_else(|| NOTHING.to_owned(), |ms| language.duration(ms as u64))
 }
 
 /// Rounded down, so that 99.9999 % isn't shown as 100 %.
 pub fn percent(language: Language, ratio: &Value) -> String {
-    let text = |ratio: f64| format!("{:.3} %", (ratio * 100_000.0).floor() / 1_000.0);
-    number(ratio).map_or_else(|| NOTHING.to_owned(), |ratio| in_language(language, &text(ratio)).into_owned())
-}
-
-pub fn duration(language: Language, ms: u64) -> String {
-    in_language(language, &time::span(ms)).into_owned()
-}
-
-/// A duration, a share or a list of names in this language. Other texts stay.
-pub fn in_language(language: Language, english: &str) -> Cow<'_, str> {
-    let translated = if language == Language::Chinese { translate_measure(english) } else { None };
-    translated.map_or(Cow::Borrowed(english), Cow::Owned)
+    let text = |ratio: f64| format!("{:.3}", (ratio * 100_000.0).floor() / 1_000.0);
+    number(ratio).map_or_else(|| NOTHING.to_owned(), |ratio| language.say("{0} %", &[text(ratio)]))
 }
 
 pub fn bytes(bytes: &Value) -> String {

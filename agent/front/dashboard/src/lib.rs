@@ -6,14 +6,13 @@
 mod chart;
 mod condition;
 mod format;
-mod language;
 pub mod pages;
+mod sentence;
 mod template;
 mod unusual;
 
-pub use language::Language;
+pub use holdfast_language::Language;
 
-use cluster_core::text::Text;
 use minijinja::{Value, context};
 use pages::Notice;
 
@@ -35,8 +34,6 @@ pub struct Frame<'a> {
     pub has_leader: bool,
     /// Whether the page keeps itself current.
     pub is_live: bool,
-    /// The stored form of sentences on this page. These are translated by their ids, and others by their wording.
-    pub texts: &'a [Text],
 }
 
 /// Somebody who has logged in.
@@ -70,21 +67,6 @@ pub fn asset(name: &str) -> Option<Asset> {
 }
 
 impl Frame<'_> {
-    /// The translations of `texts` by their English sentences. Pages show descriptions line by line.
-    fn translations(&self) -> Value {
-        let mut pairs = Vec::new();
-        for text in self.texts.iter().filter(|_| self.language == Language::Chinese) {
-            let chinese = holdfast_language::translate(text);
-            if text.contains('\n') && text.lines().count() == chinese.lines().count() {
-                pairs.extend(
-                    text.lines().zip(chinese.lines()).map(|(line, chinese)| (line, Value::from(chinese))),
-                );
-            }
-            pairs.push((text.as_str(), Value::from(chinese)));
-        }
-        Value::from_pairs(pairs)
-    }
-
     /// `content` has the variables of the template `name`.
     fn render(&self, name: &str, content: Value) -> String {
         let visitor = self.visitor.map(|visitor| {
@@ -105,7 +87,7 @@ impl Frame<'_> {
             notice => self.notice.map(|notice| context! { text => &notice.text, is_warning => notice.is_warning }),
             has_leader => self.has_leader,
             is_live => self.is_live,
-            translations => self.translations(),
+
         };
         template::render(name, context! { ..frame, ..content })
     }

@@ -1,10 +1,10 @@
 //! The templates, with their functions and filters. Everything that they insert is escaped.
 
-use crate::{Language, format};
+use crate::{Language, format, sentence};
 use minijinja::{
     Environment, HtmlEscape, State, UndefinedBehavior, Value, syntax::SyntaxConfig, value::Rest,
 };
-use std::{fmt::Write as _, sync::LazyLock};
+use std::sync::LazyLock;
 
 macro_rules! templates {
     ($($name:literal)*) => {
@@ -45,9 +45,10 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     environment.add_filter("percent", |state: &State<'_, '_>, ratio: Value| {
         format::percent(language(state), &ratio)
     });
-    environment.add_filter("sentence", |state: &State<'_, '_>, text: Value, section: Option<Value>| {
-        let section = section.as_ref().and_then(|section| section.as_str());
-        text.as_str().map(|text| sentence(state, section, text)).unwrap_or_default()
+    environment
+        .add_filter("sentence", |state: &State<'_, '_>, text: Value| sentence::html(language(state), &text));
+    environment.add_filter("sentence_lines", |state: &State<'_, '_>, text: Value| {
+        sentence::lines_html(language(state), &text)
     });
     environment
         .add_filter("link", |url: &str| if is_web_address(url) { address(url) } else { Value::from(()) });
@@ -57,40 +58,6 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     }
     environment
 });
-
-/// A sentence of the cluster, in which commands are between backquotes. `section`: that of its translation, for an event
-/// or a refusal.
-fn sentence(state: &State<'_, '_>, section: Option<&str>, text: &str) -> Value {
-    let language = language(state);
-    let stored = state.lookup("translations").and_then(|translations| translations.get_attr(text).ok());
-    let translated = match (stored.as_ref().and_then(|stored| stored.as_str()), section) {
-        (Some(stored), _) => (stored != text).then(|| stored.to_owned()),
-        (None, Some(section)) => language.sentence_of(section, text),
-        (None, None) => language.sentence(text),
-    };
-    if translated.is_none() && language != Language::English && !text.is_empty() {
-        return Value::from_safe_string(format!("<span lang=\"en\">{}</span>", with_commands(text)));
-    }
-    Value::from_safe_string(with_commands(translated.as_deref().unwrap_or(text)))
-}
-
-fn with_commands(text: &str) -> String {
-    let mut html = String::with_capacity(text.len() + 16);
-    let mut rest = text;
-    while let Some((before, command, after)) = command(rest) {
-        let _ = write!(html, "{}<code>{}</code>", HtmlEscape(before), HtmlEscape(command));
-        rest = after;
-    }
-    let _ = write!(html, "{}", HtmlEscape(rest));
-    html
-}
-
-/// The first command, with what is before and after it.
-fn command(text: &str) -> Option<(&str, &str, &str)> {
-    let (before, rest) = text.split_once('`')?;
-    let (command, after) = rest.split_once('`')?;
-    Some((before, command, after))
-}
 
 /// A URL for an attribute. Unlike the usual escaping, this keeps its slashes.
 pub fn address(url: &str) -> Value {

@@ -5,7 +5,10 @@ use crate::{
     chart::{Chart, Point},
     format::{of_milliseconds, size},
 };
-use cluster_core::metrics::{Metric, Scope, Unit, Worse};
+use cluster_core::{
+    metrics::{Metric, Scope, Unit, Worse},
+    text::Text,
+};
 use holdfast_proto::{milliseconds, v1::Sample};
 use minijinja::{Value, context};
 use std::collections::BTreeMap;
@@ -109,7 +112,7 @@ fn chart(
     let (least, most) = (values.clone().fold(f64::MAX, f64::min), values.fold(f64::MIN, f64::max));
     let last = points.last()?.value;
     let [least, most, last] = [least, most, last].map(|value| shown(value, metric.unit()));
-    let name = language.sentence(name).unwrap_or_else(|| name.to_owned());
+    let name = language.text(&Text::word(name));
     let label = format!("{name} {of}: {least} – {most}");
     let svg = Chart {
         label: &label,
@@ -121,7 +124,9 @@ fn chart(
     }
     .svg()?;
     let (from, until) = (of_milliseconds(points.first()?.at_ms), of_milliseconds(until_ms));
-    Some(context! { name, of, meaning => metric.meaning(), least, most, last, svg, from, until })
+    Some(
+        context! { name, of, meaning => language.say(metric.meaning(), &[]), least, most, last, svg, from, until },
+    )
 }
 
 fn shown(value: f64, unit: Unit) -> String {

@@ -19,7 +19,7 @@ use axum::{
 use cluster_core::{
     ids::RequestId,
     ledger::{AccessRole, Body, Caller, Reply},
-    text::Text,
+    text::ToText,
 };
 use holdfast_common::{
     clock,
@@ -46,7 +46,7 @@ struct Reader<'a> {
 pub async fn show(State(agent): State<Agent>, Path(token): Path<String>, headers: HeaderMap) -> Response {
     match Reader::new(&agent, &token, &headers) {
         (reader, Ok(link)) => reader.failure_page(&link, false),
-        (reader, Err(refusal)) => reader.page(refusal, &[]),
+        (reader, Err(refusal)) => reader.page(refusal),
     }
 }
 
@@ -58,7 +58,7 @@ pub async fn acknowledge(
 ) -> Response {
     let (reader, link) = match Reader::new(&agent, &token, request.headers()) {
         (reader, Ok(link)) => (reader, link),
-        (reader, Err(refusal)) => return reader.page(refusal, &[]),
+        (reader, Err(refusal)) => return reader.page(refusal),
     };
     // The link can be used again and again, so write to the ledger only if that changes something.
     if agent.backend.read(|ledger| ledger.is_acknowledged(link.failure)) {
@@ -75,7 +75,7 @@ pub async fn acknowledge(
     let writing = agent.backend.raft.propose(actor, RequestId(0), body);
     let failure = link.failure.0;
     match tokio::time::timeout(LINK_WRITE_TIMEOUT, writing).await {
-        Ok(Ok((_, Reply::Rejected(_)))) => reader.page(LinkPage::Deleted(failure), &[]),
+        Ok(Ok((_, Reply::Rejected(_)))) => reader.page(LinkPage::Deleted(failure)),
         Ok(Ok((at, _))) => {
             let mut applied = agent.backend.applied.clone();
             // If this times out, the page lacks the name of the acknowledging person.
@@ -83,8 +83,8 @@ pub async fn acknowledge(
             let _ = tokio::time::timeout(LINK_APPLY_TIMEOUT, here).await;
             reader.failure_page(&link, true)
         }
-        Ok(Err(why)) => reader.page(LinkPage::Unavailable { failure, why: Some(&why.to_string()) }, &[]),
-        Err(_) => reader.page(LinkPage::Unconfirmed, &[]),
+        Ok(Err(why)) => reader.page(LinkPage::Unavailable { failure, why: Some(&why.to_text()) }),
+        Err(_) => reader.page(LinkPage::Unconfirmed),
     }
 }
 
@@ -125,14 +125,13 @@ impl<'a> Reader<'a> {
                 (false, true) => LinkPage::Deleted(id),
                 (false, false) => LinkPage::Unavailable { failure: id, why: None },
             };
-            return self.page(page, &[]);
+            return self.page(page);
         };
-        let alerts: Vec<_> = found.alerts.iter().map(|shown| &shown.alert).collect();
-        let texts = data::texts(backend, self.language, &[], &alerts);
-        self.page(LinkPage::Failure { failure: &found.failure, alerts: &found.alerts, written }, &texts)
+
+        self.page(LinkPage::Failure { failure: &found.failure, alerts: &found.alerts, written })
     }
 
-    fn page(&self, page: LinkPage<'_>, texts: &[Text]) -> Response {
+    fn page(&self, page: LinkPage<'_>) -> Response {
         let status = match page {
             LinkPage::Failure { .. } | LinkPage::Acknowledged(_) => StatusCode::OK,
             LinkPage::Invalid | LinkPage::TurnedOff => StatusCode::FORBIDDEN,
@@ -153,7 +152,6 @@ impl<'a> Reader<'a> {
             notice: None,
             has_leader: backend.live.borrow().leader.is_some(),
             is_live: false,
-            texts,
         };
         let headers = [
             (CONTENT_TYPE, HTML.to_owned()),

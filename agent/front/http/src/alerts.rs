@@ -133,8 +133,8 @@ fn check_outcome(outcome: Result<Reply, ProposeError>) -> Result<(), Refused> {
             | RejectionReason::NotFound
             | RejectionReason::Over
             | RejectionReason::OutdatedEnd => Ok(()),
-            RejectionReason::TooManyAlerts => Err((StatusCode::TOO_MANY_REQUESTS, why.message)),
-            _ => Err((StatusCode::BAD_REQUEST, why.message)),
+            RejectionReason::TooManyAlerts => Err((StatusCode::TOO_MANY_REQUESTS, why.message.into())),
+            _ => Err((StatusCode::BAD_REQUEST, why.message.into())),
         },
         Ok(_) => Ok(()),
         Err(why) => Err((StatusCode::SERVICE_UNAVAILABLE, why.to_string())),

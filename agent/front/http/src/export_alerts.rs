@@ -59,7 +59,7 @@ mod tests {
             settings: [].into(),
         };
         let numbers =
-            Numbers { trouble: Some((WallTime(1_000), "it is closed".to_owned())), ..Numbers::default() };
+            Numbers { trouble: Some((WallTime(1_000), "it is closed".into())), ..Numbers::default() };
         assert_eq!(alert(&export, &numbers, "n1", WallTime(61_000)), None);
         assert_eq!(alert(&export, &Numbers::default(), "n1", WallTime(900_000)), None);
         let fires = alert(&export, &numbers, "n1", WallTime(601_000)).unwrap();

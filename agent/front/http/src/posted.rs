@@ -9,6 +9,7 @@ use cluster_core::{
     alerting::EXTENSION_WORTH_MS,
     ledger::{Alert, Body, Feature, Ledger, POSTED_PREFIX, Severity},
     limits::{LABELS_MAX, NAME_BYTES, POSTED_LASTS_MAX_MS, SENTENCE_BYTES, clip},
+    text::catalogue::ends,
     time::WallTime,
 };
 use holdfast_common::limits::{ALERT_LABEL_BYTES, ALERT_LASTS, ALERTS_PER_POST};
@@ -187,12 +188,13 @@ pub fn news(ledger: &Ledger, now: WallTime, posted: Vec<Posted>) -> Vec<Body> {
             Some(_) if over && ledger.is_outdated_end(&alert.dedup_key, alert.until) => {}
             Some((known, _)) if over => {
                 // Resolved alerts are often posted without annotations.
-                let summary = format!("{}: over", clip(&known.summary, SENTENCE_BYTES - ": over".len()));
+                let summary =
+                    ends::MARKED_OVER.with(&[&clip(&known.summary, SENTENCE_BYTES - ": over".len())]);
                 let dedup_key = alert.dedup_key;
                 entries.push(if is_upgraded {
                     Body::PostedEnded { dedup_key, ended_at: alert.until, summary }
                 } else {
-                    Body::AlertEnded { dedup_key, summary: summary.into() }
+                    Body::AlertEnded { dedup_key, summary: summary.as_str().into() }
                 });
             }
             Some((_, good_until)) => {

@@ -12,6 +12,7 @@ use prost_reflect::{
 use std::{fmt::Write as _, sync::LazyLock};
 
 const TIMESTAMP: &str = "google.protobuf.Timestamp";
+const FACT_VALUE: &str = "holdfast.v1.FactValue";
 const INDENT: &str = "  ";
 
 static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
@@ -35,7 +36,7 @@ macro_rules! public {
 }
 
 public! {
-    GetStatusResponse Node Workload Instance WorkloadVersion Backup LeftData Failure Alert Availability Event
+    GetStatusResponse Node Workload Instance WorkloadVersion Backup LeftData Unplaced Failure Alert Availability Event
     ApplyWorkloadsResponse ApplyAlertingResponse TestChannelResponse PreviewChannelResponse Silence AddSilenceResponse GetRaftStatusResponse TakeSnapshotResponse
     TransferLeaderResponse SetVotersResponse
     RestoreLedgerResponse ListLedgerBackupsResponse
@@ -94,6 +95,9 @@ impl Writer<'_> {
     fn message(&mut self, message: &DynamicMessage) {
         let mut fields: Vec<FieldDescriptor> = message.descriptor().fields().collect();
         fields.sort_by_key(FieldDescriptor::number);
+        if message.descriptor().full_name() == FACT_VALUE {
+            fields.retain(|field| message.has_field(field));
+        }
         self.block('{', '}', fields.into_iter(), |w, field| {
             w.key(field.name());
             if field.supports_presence() && !message.has_field(&field) {

@@ -1,6 +1,12 @@
 //! What was sent, waits and is lost, for metrics and `holdfast status`.
 
-use cluster_core::time::{WallTime, span};
+use cluster_core::{
+    text::{
+        Text,
+        catalogue::{general, status},
+    },
+    time::WallTime,
+};
 use holdfast_common::size::size;
 use std::{
     collections::BTreeMap,
@@ -49,9 +55,9 @@ pub struct Numbers {
     pub waiting: u64,
     pub last_success: Option<WallTime>,
     /// Since when nothing can be sent, and why.
-    pub trouble: Option<(WallTime, String)>,
+    pub trouble: Option<(WallTime, Text)>,
     /// The latest loss, and why.
-    pub last_loss: Option<(WallTime, String)>,
+    pub last_loss: Option<(WallTime, Text)>,
 }
 
 /// Numbers of one sender since the agent's start.
@@ -83,7 +89,7 @@ impl Counters {
     }
 
     /// Counts lost records.
-    pub fn add_loss(&self, now: WallTime, reason: Reason, records: u64, why: String) {
+    pub fn add_loss(&self, now: WallTime, reason: Reason, records: u64, why: Text) {
         self.change(|numbers| {
             *numbers.lost.entry(reason).or_default() += records;
             numbers.last_loss = Some((now, why));
@@ -92,7 +98,7 @@ impl Counters {
     }
 
     /// The same for output whose lines weren't counted.
-    pub fn add_lost_bytes(&self, now: WallTime, bytes: u64, why: String) {
+    pub fn add_lost_bytes(&self, now: WallTime, bytes: u64, why: Text) {
         self.change(|numbers| {
             numbers.lost_bytes += bytes;
             numbers.last_loss = Some((now, why));
@@ -107,8 +113,13 @@ impl Counters {
             self.has_lost.notified().await;
             for pause in [LOSSES_ADDED_FOR, LOSSES_LOGGED_EVERY] {
                 if let Some((lost, why)) = self.unlogged_losses(&logged) {
-                    tracing::warn!(export, lost_since_start = lost, why, "records are lost");
-                    logged = lost;
+                    tracing::warn!(
+                        export,
+                        lost_since_start = lost.as_str(),
+                        why = why.as_str(),
+                        "records are lost"
+                    );
+                    logged = lost.into();
                 }
                 sleep(pause).await;
             }
@@ -116,7 +127,7 @@ impl Counters {
     }
 
     /// What was lost, and the latest reason. `None` if that is what was logged last.
-    fn unlogged_losses(&self, logged: &str) -> Option<(String, String)> {
+    fn unlogged_losses(&self, logged: &str) -> Option<(Text, Text)> {
         self.change(|numbers| {
             let (_, why) = numbers.last_loss.as_ref()?;
             Some((numbers.all_lost(), why.clone())).filter(|(lost, _)| lost != logged)
@@ -126,15 +137,15 @@ impl Counters {
 
 impl Numbers {
     /// Everything that was lost, such as `2 records and 3.0 MiB of output`.
-    fn all_lost(&self) -> String {
+    fn all_lost(&self) -> Text {
         let records = match self.lost.values().sum::<u64>() {
             0 => None,
-            1 => Some("1 record".to_owned()),
-            records => Some(format!("{records} records")),
+            1 => Some(status::ONE_RECORD.text()),
+            records => Some(status::RECORDS.with(&[&records])),
         };
-        let output = (self.lost_bytes > 0).then(|| format!("{} of output", size(self.lost_bytes)));
-        let lost: Vec<String> = records.into_iter().chain(output).collect();
-        lost.join(" and ")
+        let output = (self.lost_bytes > 0).then(|| status::OUTPUT_BYTES.with(&[&size(self.lost_bytes)]));
+        let lost: Vec<Text> = records.into_iter().chain(output).collect();
+        general::AND.join(&lost)
     }
 
     /// Adds those of another sender of the same export.
@@ -153,23 +164,19 @@ impl Numbers {
 
     /// Sentences for `holdfast status`. Of the export: its name, the node that sends, and the receiver.
     #[must_use]
-    pub fn notes(&self, now: WallTime, (name, node): (&str, &str), target: &str) -> Vec<String> {
+    pub fn notes(&self, now: WallTime, (name, node): (&str, &str), target: &str) -> Vec<Text> {
         let mut notes = Vec::new();
         if let Some((since, why)) = &self.trouble
             && now.since_ms(*since) >= TROUBLE_SHOWN_AFTER_MS
         {
-            let since = span(now.since_ms(*since));
-            notes.push(format!(
-                "The export {name} of {node} could send nothing to {target} for {since}: {why}."
-            ));
+            let since = Text::duration(now.since_ms(*since));
+            notes.push(status::EXPORT_FAILING.with(&[&name, &node, &target, &since, &why]));
         }
         if let Some((at, why)) = &self.last_loss
             && now.since_ms(*at) < LOSS_SHOWN_MS
         {
-            let (lost, ago) = (self.all_lost(), span(now.since_ms(*at)));
-            notes.push(format!(
-                "The export {name} of {node} has lost {lost} since its agent's last start, the newest {ago} ago: {why}."
-            ));
+            let (lost, ago) = (self.all_lost(), Text::duration(now.since_ms(*at)));
+            notes.push(status::EXPORT_LOSS.with(&[&name, &node, &lost, &ago, &why]));
         }
         notes
     }
@@ -182,7 +189,7 @@ mod tests {
     #[test]
     fn trouble_ends_when_nothing_waits_any_more() {
         let counters = Counters::default();
-        counters.change(|numbers| numbers.trouble = Some((WallTime(1), "it is closed".to_owned())));
+        counters.change(|numbers| numbers.trouble = Some((WallTime(1), "it is closed".into())));
         counters.set_waiting(1);
         assert!(counters.get().trouble.is_some());
         counters.set_waiting(0);
@@ -192,23 +199,23 @@ mod tests {
     #[test]
     fn the_log_says_how_many_records_were_lost_in_the_end() {
         let counters = Counters::default();
-        let lose = || counters.add_loss(WallTime(1), Reason::Refused, 1, "too large".to_owned());
+        let lose = || counters.add_loss(WallTime(1), Reason::Refused, 1, "too large".into());
         assert_eq!(counters.unlogged_losses(""), None);
         lose();
-        assert_eq!(counters.unlogged_losses(""), Some(("1 record".to_owned(), "too large".to_owned())));
+        assert_eq!(counters.unlogged_losses(""), Some(("1 record".into(), "too large".into())));
         (0..4).for_each(|_| lose());
         let all = counters.unlogged_losses("1 record");
-        assert_eq!(all, Some(("5 records".to_owned(), "too large".to_owned())));
+        assert_eq!(all, Some(("5 records".into(), "too large".into())));
         assert_eq!(counters.unlogged_losses("5 records"), None);
     }
 
     #[test]
     fn notes_tell_of_both_senders_of_an_export() {
         let [cluster, output] = [Counters::default(), Counters::default()];
-        cluster.change(|numbers| numbers.trouble = Some((WallTime(20_000), "it is closed".to_owned())));
-        output.change(|numbers| numbers.trouble = Some((WallTime(10_000), "it hangs".to_owned())));
-        output.add_lost_bytes(WallTime(30_000), 3 << 20, "it was overwritten".to_owned());
-        cluster.add_loss(WallTime(25_000), Reason::Refused, 2, "no".to_owned());
+        cluster.change(|numbers| numbers.trouble = Some((WallTime(20_000), "it is closed".into())));
+        output.change(|numbers| numbers.trouble = Some((WallTime(10_000), "it hangs".into())));
+        output.add_lost_bytes(WallTime(30_000), 3 << 20, "it was overwritten".into());
+        cluster.add_loss(WallTime(25_000), Reason::Refused, 2, "no".into());
         let mut both = cluster.get();
         both.add(output.get());
         assert_eq!(

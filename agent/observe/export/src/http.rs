@@ -1,6 +1,7 @@
 //! Posts to one receiver over HTTP. The connection is kept between requests.
 
 use crate::{SendError, Settings};
+use cluster_core::text::catalogue::delivery;
 use holdfast_notify::{
     network::{
         http::{self, Answer, root_cause},
@@ -63,9 +64,9 @@ impl Http {
         }
         let failed = |cause: reqwest::Error| {
             let why = if cause.is_timeout() {
-                format!("{at} didn't answer within {:.1} s", self.timeout.as_secs_f64())
+                delivery::NO_ANSWER.with(&[&at, &format!("{:.1}", self.timeout.as_secs_f64())])
             } else {
-                format!("{at} can't be reached: {}", root_cause(&cause.without_url()))
+                delivery::UNREACHABLE.with(&[&at, &root_cause(&cause.without_url())])
             };
             SendError::unavailable(why)
         };
@@ -83,7 +84,7 @@ impl Http {
 
     /// The error for an answer that isn't a success.
     pub fn error(&self, answer: &Answer) -> SendError {
-        let reason = format!("{} answered {}", http::host(self.url.as_str()), answer.words());
+        let reason = delivery::HOST_ANSWERED.with(&[&http::host(self.url.as_str()), &answer.words()]);
         match answer.status {
             // The request is too long, or something in it is wrong.
             400 | 413 | 422 => SendError::refusal(reason),

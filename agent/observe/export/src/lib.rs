@@ -24,6 +24,7 @@ pub use receiver::TYPES;
 pub use record::Record;
 pub use sender::{Batch, Source};
 
+use cluster_core::text::Text;
 use futures::future::BoxFuture;
 use std::time::Duration;
 
@@ -39,13 +40,13 @@ pub trait Receiver: Send {
 pub struct Answer {
     pub refused: usize,
     /// Why, for one of them.
-    pub reason: String,
+    pub reason: Text,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct SendError {
-    pub reason: String,
+    pub reason: Text,
     /// The receiver answered, and found fault with the request itself. So fewer records may succeed.
     pub is_refusal: bool,
     /// How long the receiver asks to wait.
@@ -54,11 +55,11 @@ pub struct SendError {
 
 impl SendError {
     /// The records can be sent later.
-    fn unavailable(reason: impl Into<String>) -> Self {
+    fn unavailable(reason: impl Into<Text>) -> Self {
         Self { reason: reason.into(), is_refusal: false, after: None }
     }
 
-    fn refusal(reason: impl Into<String>) -> Self {
+    fn refusal(reason: impl Into<Text>) -> Self {
         Self { is_refusal: true, ..Self::unavailable(reason) }
     }
 }

@@ -3,6 +3,7 @@
 //! Nothing else waits for a sender. Its source keeps the records until they were sent.
 
 use crate::{Answer, Counters, Export, Reason, Receiver, Record, SendError};
+use cluster_core::text::{Text, catalogue::delivery};
 use holdfast_common::clock;
 use std::{future::Future, time::Duration};
 use tokio::time::{sleep, timeout};
@@ -65,7 +66,7 @@ async fn run_with(first_pause: Duration, export: &Export, mut source: impl Sourc
         let attempt = attempt(export, &mut receiver, &batch.records);
         let result = timeout(BATCH_WITHIN, attempt)
             .await
-            .unwrap_or_else(|_| Err(SendError::unavailable("it didn't take the records within 5 minutes")));
+            .unwrap_or_else(|_| Err(SendError::unavailable(delivery::RECORDS_TIMEOUT.text())));
         let error = match result {
             Ok(Answer { refused, reason }) if refused < count => {
                 may_give_up = GIVEN_UP_MAX;
@@ -153,7 +154,7 @@ pub async fn send_once(export: &Export, record: Record) -> Result<(), SendError>
     if answer.refused > 0 { Err(SendError::refusal(answer.reason)) } else { Ok(()) }
 }
 
-fn note_success(export: &Export, counters: &Counters, sent: usize, refused: usize, reason: &str) {
+fn note_success(export: &Export, counters: &Counters, sent: usize, refused: usize, reason: &Text) {
     let now = clock::wall();
     let trouble = counters.change(|numbers| {
         numbers.sent += sent as u64;

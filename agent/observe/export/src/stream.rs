@@ -4,6 +4,7 @@ use crate::{
     SendError, Settings,
     export::{ADDRESS, TLS},
 };
+use cluster_core::text::{Template, catalogue::delivery};
 use futures::FutureExt as _;
 use holdfast_notify::{network::tcp, settings::SettingError};
 use std::{io, os::fd::AsRawFd as _, time::Duration};
@@ -66,17 +67,17 @@ impl Endpoint {
         };
         let stream = timeout(self.timeout, connecting)
             .await
-            .unwrap_or_else(|_| Err(self.late("accept a connection")))?;
+            .unwrap_or_else(|_| Err(self.late(delivery::CONNECT_TIMEOUT)))?;
         Ok(Connection { stream, endpoint: self.clone() })
     }
 
     fn failed(&self, cause: &io::Error) -> SendError {
-        SendError::unavailable(format!("{} can't be reached: {cause}", self.address))
+        SendError::unavailable(delivery::UNREACHABLE.with(&[&self.address, &cause]))
     }
 
-    fn late(&self, what: &str) -> SendError {
+    fn late(&self, what: Template<2>) -> SendError {
         let within = self.timeout.as_secs_f64();
-        SendError::unavailable(format!("{} didn't {what} within {within:.1} s", self.address))
+        SendError::unavailable(what.with(&[&self.address, &format!("{within:.1}")]))
     }
 }
 
@@ -130,7 +131,7 @@ impl Connection {
             };
             match timeout(endpoint.timeout, writing).await {
                 Ok(written) => written.map_err(|cause| endpoint.failed(&cause))?,
-                Err(_) => return Err(endpoint.late("read the records")),
+                Err(_) => return Err(endpoint.late(delivery::WRITE_TIMEOUT)),
             }
         }
         Ok(())
@@ -143,14 +144,14 @@ impl Connection {
         match timeout(endpoint.timeout, stream.both().read(&mut part)).await {
             Ok(Ok(0)) => {
                 let address = &endpoint.address;
-                Err(SendError::unavailable(format!("{address} closed the connection without an answer")))
+                Err(SendError::unavailable(delivery::CLOSED_WITHOUT_ANSWER.with(&[&address])))
             }
             Ok(Ok(read)) => {
                 answer.extend_from_slice(&part[..read]);
                 Ok(())
             }
             Ok(Err(cause)) => Err(endpoint.failed(&cause)),
-            Err(_) => Err(endpoint.late("answer")),
+            Err(_) => Err(endpoint.late(delivery::NO_ANSWER)),
         }
     }
 
@@ -162,11 +163,11 @@ impl Connection {
         loop {
             if matches!(self.try_read(), Some(Ok(0) | Err(_))) {
                 let address = &self.endpoint.address;
-                return Err(SendError::unavailable(format!("{address} closed the connection")));
+                return Err(SendError::unavailable(delivery::CLOSED.with(&[&address])));
             }
             match unconfirmed(self.stream.tcp()) {
                 Ok(0) => return Ok(()),
-                Ok(_) if Instant::now() >= end => return Err(self.endpoint.late("confirm the records")),
+                Ok(_) if Instant::now() >= end => return Err(self.endpoint.late(delivery::CONFIRM_TIMEOUT)),
                 Ok(_) => sleep(pause).await,
                 Err(cause) => return Err(self.endpoint.failed(&cause)),
             }

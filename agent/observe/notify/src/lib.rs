@@ -27,6 +27,10 @@ use channel_type::{Attempt, Sender};
 use cluster_core::{
     alerting::Notice,
     ledger::{Channel, SendOutcome},
+    text::{
+        Text, ToText,
+        catalogue::{delivery, general},
+    },
 };
 use holdfast_common::clock;
 use message::{Message, Style};
@@ -38,7 +42,7 @@ use std::time::{Duration, Instant};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct SendError {
-    pub reason: String,
+    pub reason: Text,
     /// Whether another attempt may succeed.
     pub retry: bool,
     /// How long the provider asks to wait. Earlier attempts, of other messages too, fail or extend the wait.
@@ -49,8 +53,14 @@ pub struct SendError {
     pub settled: SettledRecipients,
 }
 
+impl ToText for SendError {
+    fn to_text(&self) -> Text {
+        self.reason.clone()
+    }
+}
+
 impl SendError {
-    fn permanent(reason: impl Into<String>) -> Self {
+    fn permanent(reason: impl Into<Text>) -> Self {
         Self {
             reason: reason.into(),
             retry: false,
@@ -60,12 +70,12 @@ impl SendError {
         }
     }
 
-    fn temporary(reason: impl Into<String>) -> Self {
+    fn temporary(reason: impl Into<Text>) -> Self {
         Self { retry: true, ..Self::permanent(reason) }
     }
 
     fn no_answer(from: &str, within: Duration) -> Self {
-        Self::temporary(format!("no answer from {from} within {:.1} s", within.as_secs_f64()))
+        Self::temporary(delivery::TIMEOUT.with(&[&from, &format!("{:.1}", within.as_secs_f64())]))
     }
 
     /// Whether at least one of several recipients accepted the message.
@@ -75,11 +85,11 @@ impl SendError {
 
     /// Puts the source of the error, or what it is about, before the reason.
     fn with_source(self, source: &str) -> Self {
-        Self { reason: format!("{source} {}", self.reason), ..self }
+        Self { reason: general::SUBJECT.with(&[&source, &self.reason]), ..self }
     }
 
     /// A temporary error that allows no attempt before `after` has passed.
-    fn wait(reason: impl Into<String>, after: Duration) -> Self {
+    fn wait(reason: impl Into<Text>, after: Duration) -> Self {
         Self { after: Some(after), ..Self::temporary(reason) }
     }
 }

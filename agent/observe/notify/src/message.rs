@@ -16,12 +16,7 @@ use cluster_core::{
 };
 use std::{cmp::Reverse, collections::BTreeMap};
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Language {
-    #[default]
-    En,
-    Zh,
-}
+pub use holdfast_language::Language;
 
 /// The language, template and Markdown of a channel's texts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

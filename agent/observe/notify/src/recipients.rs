@@ -3,6 +3,7 @@
 //! The ledger keeps this between attempts (`Message::recipients`).
 
 use super::SendError;
+use cluster_core::text::{Text, catalogue::delivery};
 use std::collections::BTreeMap;
 
 /// The maximum number of recipients that an error names.
@@ -38,16 +39,19 @@ pub fn combine_outcomes(
         match outcome {
             Ok(()) => drop(settled.insert(to, String::new())),
             Err(refused) if refused.retry => waiting.push((to, refused)),
-            Err(refused) => drop(settled.insert(to, refused.reason)),
+            Err(refused) => drop(settled.insert(to, refused.reason.into())),
         }
     }
     let accepted = all.iter().filter(|to| settled.get(*to).is_some_and(String::is_empty)).count();
     let permanent = settled.iter().filter(|(to, why)| !why.is_empty() && all.contains(*to));
-    let refusals: Vec<(&String, &String)> =
-        waiting.iter().map(|(to, refused)| (to, &refused.reason)).chain(permanent).collect();
-    let summary = format!("{accepted} of {} {what} accepted", all.len());
+    let refusals: Vec<(&String, &str)> = waiting
+        .iter()
+        .map(|(to, refused)| (to, refused.reason.as_str()))
+        .chain(permanent.map(|(to, why)| (to, why.as_str())))
+        .collect();
+    let summary = delivery::ACCEPTED.with(&[&accepted, &all.len(), &Text::word(what)]);
     if refusals.is_empty() {
-        return Ok(summary);
+        return Ok(summary.into());
     }
     let mut named: Vec<String> =
         refusals.iter().take(NAMED_MAX).map(|(to, why)| format!("{to}: {why}")).collect();
@@ -57,7 +61,7 @@ pub fn combine_outcomes(
     // If the provider accepted one recipient, its wait doesn't apply to the whole channel.
     let after = waiting.iter().filter_map(|(_, refused)| refused.after).max().filter(|_| !accepted_now);
     Err(SendError {
-        reason: format!("{summary}; not {}", named.join("; ")),
+        reason: delivery::NOT_ACCEPTED.with(&[&summary, &named.join("; ")]),
         retry: !waiting.is_empty(),
         after,
         heard: accepted > 0,

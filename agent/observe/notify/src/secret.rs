@@ -1,7 +1,7 @@
 //! Secrets of channels. The sending host reads them for each message, and they are never shown.
 
 use super::SendError;
-use cluster_core::ledger::SecretRef;
+use cluster_core::{ledger::SecretRef, text::catalogue::delivery};
 use holdfast_common::text_file;
 use std::fmt;
 use tokio::io::AsyncReadExt as _;
@@ -26,8 +26,7 @@ impl SecretValue {
         let text = match from {
             SecretRef::File(path) => read_file(path).await?,
             SecretRef::Env(name) => std::env::var(name).map_err(|cause| {
-                let text =
-                    format!("the secret's variable {name} can't be read: {cause}; set it for the agent");
+                let text = delivery::SECRET_VARIABLE.with(&[&name, &cause.to_string()]);
                 SendError::permanent(text)
             })?,
             SecretRef::Inline(text) => text.clone(),
@@ -54,11 +53,7 @@ async fn read_file(path: &str) -> Result<String, SendError> {
         tokio::fs::File::open(path).await?.take(SECRET_BYTES).read_to_end(&mut bytes).await?;
         text_file::decode(bytes).map_err(std::io::Error::other)
     };
-    read.await.map_err(|cause| {
-        SendError::temporary(format!(
-            "the secret's file {path} can't be read on this host: {cause}; put it on every host that may lead"
-        ))
-    })
+    read.await.map_err(|cause| SendError::temporary(delivery::SECRET_FILE.with(&[&path, &cause])))
 }
 
 #[cfg(test)]

@@ -15,7 +15,10 @@ use crate::{
     settings::{Field, Shape},
     text,
 };
-use cluster_core::ledger::{Channel, SecretRef, Setting};
+use cluster_core::{
+    ledger::{Channel, SecretRef, Setting},
+    text::catalogue::delivery,
+};
 use std::collections::BTreeMap;
 
 /// Replaces a secret in a file or variable while the other settings are checked. It is a URL, since some URLs are
@@ -30,7 +33,8 @@ const HIDDEN: &str = "(hidden)";
 /// # Errors
 /// A secret can't be read on this host, or the settings are invalid.
 pub async fn sender(channel: &Channel) -> Result<Box<dyn Sender>, SendError> {
-    let unusable = |wrong| SendError::permanent(format!("the channel's settings can't be used: {wrong}"));
+    let unusable =
+        |wrong: SettingError| SendError::permanent(delivery::INVALID_SETTINGS.with(&[&wrong.to_string()]));
     let channel_type = check_shapes(channel).map_err(unusable)?;
     let mut secrets = BTreeMap::new();
     for (key, setting) in &channel.settings {

@@ -208,8 +208,8 @@ impl Settings<'_> {
 pub fn language(channel: &Channel) -> Result<Language, SettingError> {
     match channel.language.as_deref() {
         None => Ok(Language::default()),
-        Some("en") => Ok(Language::En),
-        Some("zh") => Ok(Language::Zh),
+        Some("en") => Ok(Language::English),
+        Some("zh") => Ok(Language::Chinese),
         Some(other) => {
             let what =
                 format!("\"{}\" isn't known; write \"en\" or \"zh\"", text::cut(other, 40).escape_debug());

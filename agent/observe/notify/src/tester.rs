@@ -157,7 +157,7 @@ async fn send_firing(channel: Channel, notice: Notice) -> Result<(String, End), 
 /// Counts a message that only some recipients accepted as delivered. The returned text names the others.
 fn reached(sent: Result<String, SendError>) -> Result<String, SendError> {
     match sent {
-        Err(refused) if refused.reached_some() => Ok(refused.reason),
+        Err(refused) if refused.reached_some() => Ok(refused.reason.into()),
         sent => sent,
     }
 }

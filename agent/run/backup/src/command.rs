@@ -9,6 +9,7 @@ use crate::{
     snapshot::for_people,
     state,
 };
+use cluster_core::text::ToText;
 use serde::Deserialize;
 use std::{env, path::Path, process::ExitCode};
 
@@ -36,6 +37,7 @@ pub fn main(command: &str) -> ExitCode {
     match run(command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
+            holdfast_common::child_error::print_ids(&error.to_text());
             eprintln!("error: {error}");
             ExitCode::FAILURE
         }

@@ -1,155 +1,194 @@
 //! Why data can't be backed up or restored. Each message is one sentence that says what failed, on what, and what to
 //! do.
 
-use cluster_core::ids::{ClusterId, Generation};
+use cluster_core::{
+    ids::{ClusterId, Generation},
+    text::{Text, ToText, catalogue::backups},
+};
 use std::{io, path::PathBuf};
 
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum DataError {
-    #[error("the data settings are wrong: {0}")]
     Settings(String),
-
     #[error(transparent)]
     Restic(crate::ResticUnavailable),
     /// restic is installed, but a call of it couldn't be started.
     #[error("{0}")]
     Spawn(io::Error),
-
-    #[error("can't read the password of {repository}: {cause}")]
-    NoPassword { repository: String, cause: String },
-
-    #[error(
-        "the password of {repository} is wrong: set the workload's data.backup.password to the one that the \
-         repository was created with"
-    )]
-    WrongPassword { repository: String },
-
-    #[error(
-        "can't reach {repository}: {cause}; check the address, the network and that the store is mounted"
-    )]
-    Unreachable { repository: String, cause: String },
-
+    NoPassword {
+        repository: Text,
+        cause: Text,
+    },
+    WrongPassword {
+        repository: Text,
+    },
+    Unreachable {
+        repository: Text,
+        cause: Text,
+    },
     /// Not an error for most callers.
-    #[error("{repository} doesn't exist yet: the first backup creates it")]
-    NoRepository { repository: String },
+    NoRepository {
+        repository: Text,
+    },
+    ReadOnly {
+        repository: Text,
+    },
+    Refused {
+        repository: Text,
+        cause: String,
+    },
+    Damaged {
+        repository: Text,
+        cause: String,
+    },
+    Locked {
+        repository: Text,
+        cause: String,
+    },
+    Foreign {
+        repository: Text,
+        cluster: ClusterId,
+    },
+    DiskFull {
+        action: &'static str,
+        place: String,
+        cause: String,
+    },
+    NoSpace {
+        path: PathBuf,
+        needed: String,
+        free: String,
+        kept: String,
+    },
+    Unreadable {
+        path: String,
+        cause: Option<String>,
+    },
+    NoData {
+        path: PathBuf,
+    },
+    NoSnapshot {
+        repository: Text,
+        wanted: String,
+    },
+    NoGeneration {
+        path: PathBuf,
+        generation: Generation,
+    },
+    NotMounted {
+        workload: String,
+        path: PathBuf,
+        mount_point: PathBuf,
+    },
+    WouldLose {
+        workload: String,
+        from: String,
+        lost: String,
+        why: String,
+    },
+    StartsDamaged {
+        workload: String,
+        damage: Box<Self>,
+    },
+    NewestDamaged {
+        damage: Box<Self>,
+    },
+    Missing {
+        workload: String,
+        snapshot: String,
+        store: String,
+        why: String,
+    },
+    Gone {
+        workload: String,
+        path: PathBuf,
+        repository: Text,
+    },
+    Incomplete {
+        repository: Text,
+        snapshot: String,
+        command: String,
+    },
+    Hook {
+        name: &'static str,
+        cause: Text,
+    },
+    Stream {
+        cause: String,
+    },
+    UnknownFormat {
+        snapshot: String,
+        format: String,
+    },
+    Busy {
+        path: PathBuf,
+    },
+    Io {
+        action: &'static str,
+        path: PathBuf,
+        source: io::Error,
+    },
+    Failed {
+        action: &'static str,
+        repository: Text,
+        cause: String,
+    },
+}
 
-    #[error(
-        "{repository} is on a read-only file system: mount it writable, or name another store in data.backup.to"
-    )]
-    ReadOnly { repository: String },
-
-    #[error("{repository} refuses access: {cause}; check the credentials and permissions of the agent")]
-    Refused { repository: String, cause: String },
-
-    #[error(
-        "{repository} is damaged: {cause}; `restic check` shows the extent, and restic's manual how to repair it"
-    )]
-    Damaged { repository: String, cause: String },
-
-    #[error(
-        "{repository} is in use: {cause}; wait until it has ended, or if it doesn't run any more, remove its lock with \
-         `restic unlock` on that host"
-    )]
-    Locked { repository: String, cause: String },
-
-    #[error(
-        "{repository} belongs to another cluster ({cluster}): name another store in data.backup.to, or take it over \
-         with `holdfast backup take-over {cluster}` if that cluster is gone"
-    )]
-    Foreign { repository: String, cluster: ClusterId },
-
-    #[error("no space left while {action} {place}: {cause}; free some space")]
-    DiskFull { action: &'static str, place: String, cause: String },
-
-    #[error(
-        "restoring {} needs {needed} and its disk has {free} left: free some space; copies that earlier restores \
-         replaced are named {kept}",
-        path.display()
-    )]
-    NoSpace { path: PathBuf, needed: String, free: String, kept: String },
-
-    #[error(
-        "can't read {path} ({}), so there is no new snapshot: give the agent the right to read it, or repair the \
-         disk",
-        .cause.as_deref().unwrap_or("restic doesn't say why")
-    )]
-    Unreadable { path: String, cause: Option<String> },
-
-    #[error(
-        "{} is missing or empty, so there is no new snapshot: check that its file system is mounted",
-        path.display()
-    )]
-    NoData { path: PathBuf },
-
-    #[error("{repository} has no snapshot {wanted}: `restic snapshots` shows what there is")]
-    NoSnapshot { repository: String, wanted: String },
-
-    #[error(
-        "neither {} nor a replaced copy of it has the data of generation {generation}: check that the disk is mounted",
-        path.display()
-    )]
-    NoGeneration { path: PathBuf, generation: Generation },
-
-    #[error(
-        "{} belongs on {}, which isn't mounted: mount it, or if that disk is gone, remove it from /etc/fstab and run \
-         `holdfast workload start {workload} --accept-loss`",
-        path.display(),
-        mount_point.display()
-    )]
-    NotMounted { workload: String, path: PathBuf, mount_point: PathBuf },
-
-    #[error(
-        "a start of {workload} from the snapshot {from} would lose {lost}, because {why}; bring that data back, or accept \
-         the loss with `holdfast workload start {workload} --accept-loss`"
-    )]
-    WouldLose { workload: String, from: String, lost: String, why: String },
-
-    #[error(
-        "the newest data of {workload} may be in a damaged snapshot; repair it, or accept older or no data with `holdfast \
-         workload start {workload} --accept-loss`: {damage}"
-    )]
-    StartsDamaged { workload: String, damage: Box<Self> },
-
-    #[error("the newest snapshot may be damaged; repair it, or name another snapshot by its id: {damage}")]
-    NewestDamaged { damage: Box<Self> },
-
-    #[error(
-        "{workload} can't start, because its newest snapshot {snapshot} isn't in {store}{why}: bring that store back, or \
-         accept the loss with `holdfast workload start {workload} --accept-loss`"
-    )]
-    Missing { workload: String, snapshot: String, store: String, why: String },
-
-    #[error(
-        "the data of {workload} was in {} on this node and is gone, and {repository} has no snapshot of it: bring the data \
-         back, or begin without it with `holdfast workload start {workload} --accept-loss`",
-        path.display()
-    )]
-    Gone { workload: String, path: PathBuf, repository: String },
-
-    #[error(
-        "{repository} doesn't have the newest snapshot {snapshot}: check that the store is mounted, or if its snapshots are \
-         gone for good, begin anew with `{command}`"
-    )]
-    Incomplete { repository: String, snapshot: String, command: String },
-    #[error("the {name} hook of the backup {cause}")]
-    Hook { name: &'static str, cause: String },
-
-    #[error("reading the database has failed: {cause}")]
-    Stream { cause: String },
-
-    #[error(
-        "the snapshot {snapshot} has the format {format} of a later release: upgrade Holdfast on this host"
-    )]
-    UnknownFormat { snapshot: String, format: String },
-
-    #[error("another backup or restore of {} is running: wait for its end", path.display())]
-    Busy { path: PathBuf },
-
-    #[error("can't {action} {}: {source}", path.display())]
-    Io { action: &'static str, path: PathBuf, source: io::Error },
-
-    #[error("restic failed while {action} {repository}: {cause}")]
-    Failed { action: &'static str, repository: String, cause: String },
+impl ToText for DataError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Settings(value) => backups::INVALID_SETTINGS.with(&[value]),
+            Self::Restic(error) => error.to_text(),
+            Self::Spawn(error) => error.to_text(),
+            Self::NoPassword { repository, cause } => backups::NO_PASSWORD.with(&[repository, cause]),
+            Self::WrongPassword { repository } => backups::WRONG_PASSWORD.with(&[repository]),
+            Self::Unreachable { repository, cause } => backups::UNREACHABLE.with(&[repository, cause]),
+            Self::NoRepository { repository } => backups::NO_REPOSITORY.with(&[repository]),
+            Self::ReadOnly { repository } => backups::READ_ONLY.with(&[repository]),
+            Self::Refused { repository, cause } => backups::REFUSED.with(&[repository, cause]),
+            Self::Damaged { repository, cause } => backups::DAMAGED.with(&[repository, cause]),
+            Self::Locked { repository, cause } => backups::LOCKED.with(&[repository, cause]),
+            Self::Foreign { repository, cluster } => backups::FOREIGN.with(&[repository, cluster]),
+            Self::DiskFull { action, place, cause } => backups::DISK_FULL.with(&[action, place, cause]),
+            Self::NoSpace { path, needed, free, kept } => {
+                backups::NO_SPACE.with(&[&path.display(), needed, free, kept])
+            }
+            Self::Unreadable { path, cause } => backups::UNREADABLE
+                .with(&[path, &cause.as_ref().map_or_else(|| backups::NO_CAUSE.text(), ToText::to_text)]),
+            Self::NoData { path } => backups::NO_DATA.with(&[&path.display()]),
+            Self::NoSnapshot { repository, wanted } => backups::NO_SNAPSHOT.with(&[repository, wanted]),
+            Self::NoGeneration { path, generation } => {
+                backups::NO_GENERATION.with(&[&path.display(), generation])
+            }
+            Self::NotMounted { workload, path, mount_point } => {
+                backups::NOT_MOUNTED.with(&[&path.display(), &mount_point.display(), workload])
+            }
+            Self::WouldLose { workload, from, lost, why } => {
+                backups::WOULD_LOSE.with(&[workload, from, lost, why])
+            }
+            Self::StartsDamaged { workload, damage } => backups::STARTS_DAMAGED.with(&[workload, damage]),
+            Self::NewestDamaged { damage } => backups::NEWEST_DAMAGED.with(&[damage]),
+            Self::Missing { workload, snapshot, store, why } => {
+                backups::MISSING.with(&[workload, snapshot, store, why])
+            }
+            Self::Gone { workload, path, repository } => {
+                backups::GONE.with(&[workload, &path.display(), repository])
+            }
+            Self::Incomplete { repository, snapshot, command } => {
+                backups::INCOMPLETE.with(&[repository, snapshot, command])
+            }
+            Self::Hook { name, cause } => backups::HOOK.with(&[name, cause]),
+            Self::Stream { cause } => backups::STREAM.with(&[cause]),
+            Self::UnknownFormat { snapshot, format } => backups::UNKNOWN_FORMAT.with(&[snapshot, format]),
+            Self::Busy { path } => backups::BUSY.with(&[&path.display()]),
+            Self::Io { action, path, source } => backups::FILE_ERROR.with(&[action, &path.display(), source]),
+            Self::Failed { action, repository, cause } => {
+                backups::RESTIC_FAILED.with(&[action, repository, cause])
+            }
+        }
+    }
 }
 
 impl DataError {

@@ -4,6 +4,7 @@ use crate::{DataError, restic::repository::Repository};
 use cluster_core::{
     ids::{ClusterId, Generation},
     ledger::{BackupSpec, DataLink, Hook, Secret},
+    text::{ToText, catalogue::general},
     time::WallTime,
 };
 use holdfast_common::user::{User, find_group};
@@ -254,19 +255,20 @@ impl Settings {
     }
 
     pub(crate) fn read_password(&self, repository: &Repository) -> Result<String, DataError> {
-        let failed = |cause| DataError::NoPassword { repository: repository.to_string(), cause };
+        let failed = |cause| DataError::NoPassword { repository: repository.to_text(), cause };
         let (password, place) = match &self.password {
             None => return Ok(DEFAULT_PASSWORD.to_owned()),
             Some(Secret::File(path)) => {
-                let text = fs::read_to_string(path).map_err(|error| failed(format!("{path}: {error}")))?;
+                let text = fs::read_to_string(path)
+                    .map_err(|error| failed(general::DETAIL.with(&[path, &error])))?;
                 (text.trim_end().to_owned(), format!("the file {path}"))
             }
             Some(Secret::Env(name)) => {
                 let text = env::var(name)
-                    .map_err(|_| failed(format!("the agent's environment has no variable {name}")))?;
+                    .map_err(|_| failed(format!("the agent's environment has no variable {name}").into()))?;
                 (text, format!("the variable {name}"))
             }
         };
-        if password.is_empty() { Err(failed(format!("{place} is empty"))) } else { Ok(password) }
+        if password.is_empty() { Err(failed(format!("{place} is empty").into())) } else { Ok(password) }
     }
 }

@@ -15,6 +15,7 @@ use crate::{
 };
 use cluster_core::{
     ids::{ClusterId, Generation},
+    text::Text,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -222,7 +223,7 @@ pub(crate) fn mark_restored(
 }
 
 /// The snapshot with this id, which may be shortened.
-pub(crate) fn find(all: Vec<Snapshot>, id: &str, repository: &str) -> Result<Snapshot, DataError> {
+pub(crate) fn find(all: Vec<Snapshot>, id: &str, repository: &Text) -> Result<Snapshot, DataError> {
     let is_it = |snapshot: &Snapshot| !id.is_empty() && snapshot.was_written_as(id);
     let none = || DataError::NoSnapshot { repository: repository.to_owned(), wanted: id.to_owned() };
     all.into_iter().find(is_it).ok_or_else(none)

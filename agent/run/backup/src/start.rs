@@ -8,7 +8,7 @@ use crate::{
     restore::{begin_empty, is_newer, restore_by_records, restore_snapshot},
     snapshot::for_people,
 };
-use cluster_core::time::span;
+use cluster_core::{text::ToText, time::span};
 use holdfast_common::clock;
 
 /// Gives the instance the newest data before it starts.
@@ -192,7 +192,7 @@ impl Start<'_> {
     fn missing(&self, restic: &Restic<'_>, why: Option<DataError>) -> DataError {
         let workload = self.settings.workload.clone();
         let Some(newest) = &self.known.newest else {
-            let (path, repository) = (self.directory.path.clone(), restic.repository.to_string());
+            let (path, repository) = (self.directory.path.clone(), restic.repository.to_text());
             return DataError::Gone { workload, path, repository };
         };
         let store = if newest.store.is_empty() { &self.settings.repository } else { &newest.store };

@@ -9,7 +9,7 @@ use crate::{
     health,
     image::{self, Defaults},
     names::{self, NameService},
-    output::{Output, say},
+    output::{Output, say, say_reason},
     settings::Settings,
 };
 use bollard::{
@@ -18,6 +18,7 @@ use bollard::{
     models::ContainerCreateBody,
     query_parameters::{CreateContainerOptions, ListContainersOptions, RemoveContainerOptions},
 };
+use cluster_core::text::{Text, ToText, catalogue::starts};
 use holdfast_guard::client_files::StatusWriter;
 use std::{env, future::pending, io::stdout, path::PathBuf, process::ExitCode, time::Duration};
 use tokio::{
@@ -65,14 +66,18 @@ pub fn prepare() -> ExitCode {
 fn process(work: impl AsyncFnOnce(&Settings, &Docker, &mut Signal) -> Result<u8, Error>) -> ExitCode {
     let code = Settings::from_environment().and_then(|settings| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(async {
+        let result = runtime.block_on(async {
             let mut terminate = signal(SignalKind::terminate())?;
             let docker = select! {
                 _ = terminate.recv() => return Ok(TERMINATED),
                 docker = await_engine(&settings) => docker?,
             };
             work(&settings, &docker, &mut terminate).await
-        })
+        });
+        Ok(result.unwrap_or_else(|error| {
+            say_reason(&settings, &error.to_text());
+            NOT_RUN
+        }))
     });
     code.unwrap_or_else(|error| {
         say(&error.to_string());
@@ -128,9 +133,11 @@ async fn start(docker: &Docker, settings: &Settings, image: &Defaults) -> Result
 async fn create(docker: &Docker, name: &str, body: ContainerCreateBody) -> Result<String, Error> {
     let options = CreateContainerOptions { name: Some(name.to_owned()), ..CreateContainerOptions::default() };
     let created = docker.create_container(Some(options), body).await;
-    let created = created.map_err(|e| match reason(&e) {
-        why if why.contains("already in use") => Error::NameTaken(name.to_owned()),
-        why => Error::Container { action: "create", name: name.to_owned(), why },
+    let created = created.map_err(|e| match e {
+        EngineError::DockerResponseServerError { message, .. } if message.contains("already in use") => {
+            Error::NameTaken(name.to_owned())
+        }
+        _ => Error::container("create", name, &e),
     })?;
     for warning in &created.warnings {
         say(&format!("the engine warns: {}", crate::text::clean(warning)));
@@ -152,7 +159,7 @@ async fn remove_leftover(docker: &Docker, name: &str) -> Result<(), Error> {
     delete(docker, name).await.map_err(|why| Error::Container {
         action: "remove the leftover",
         name: name.to_owned(),
-        why: why.to_string(),
+        why: why.to_text(),
     })
 }
 
@@ -188,7 +195,7 @@ async fn follow(
     let end = select! {
         end = follow::end(docker, id, group.as_ref()) => end,
         () = output.follow(docker, id) => unreachable!("it goes on until it is dropped"),
-        () = stop => End::Unknown("the engine didn't stop it in time".into()),
+        () = stop => End::Unknown(starts::CONTAINER_NOT_STOPPED.text()),
     };
     // Without an answering engine there is neither output nor a removal. The next start removes the container.
     if matches!(end, End::Exited { .. }) {
@@ -203,24 +210,24 @@ fn exit_code(end: End, settings: &Settings) -> u8 {
     match end {
         End::Exited { code, out_of_memory, error } => {
             if out_of_memory {
-                say(&format!("the kernel killed a process of container {name}: {}", memory_limit(settings)));
+                say_reason(settings, &starts::CONTAINER_MEMORY_KILL.with(&[&name, &memory_limit(settings)]));
             }
             if let Some(error) = error {
-                say(&format!("the engine failed to run container {name}: {error}"));
+                say_reason(settings, &starts::CONTAINER_NOT_RUN.with(&[&name, &error]));
             }
             code
         }
         End::Unknown(why) => {
-            say(&format!("container {name} has ended, and its exit code is unknown: {why}"));
+            say_reason(settings, &starts::CONTAINER_EXIT_UNKNOWN.with(&[&name, &why]));
             NOT_RUN
         }
     }
 }
 
-fn memory_limit(settings: &Settings) -> String {
+fn memory_limit(settings: &Settings) -> Text {
     match settings.resources.memory_bytes {
-        0 => "the host has run out of memory".into(),
-        bytes => format!("it needs more than its memory limit of {} MiB; raise the limit", bytes >> 20),
+        0 => starts::HOST_OUT_OF_MEMORY.text(),
+        bytes => starts::CONTAINER_MEMORY_LIMIT.with(&[&(bytes >> 20)]),
     }
 }
 

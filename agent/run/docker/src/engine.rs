@@ -2,6 +2,7 @@
 
 use crate::{error::reason, text::clean};
 use bollard::{API_DEFAULT_VERSION, Docker, models::SystemInfo, models::SystemVersion};
+use cluster_core::text::{Text, ToText, catalogue::starts};
 use std::{
     env, fmt,
     io::{self, ErrorKind},
@@ -46,54 +47,71 @@ impl fmt::Display for CgroupDriver {
 
 /// Why the engine can't be used, and what to do.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum EngineError {
-    #[error(
-        "no container engine: {} doesn't exist; install and start Docker, or Podman's socket",
-        .0.display()
-    )]
     NoSocket(PathBuf),
-    #[error(
-        "no container engine listens at {}: start it, for example with `systemctl start docker`",
-        .0.display()
-    )]
     NotListening(PathBuf),
-    #[error("this user may not connect to the container engine at {}: run the agent as root", .0.display())]
     PermissionDenied(PathBuf),
-    #[error(
-        "cannot connect to the container engine at {}: {error}; check whether it runs",
-        .socket.display()
-    )]
-    Unreachable { socket: PathBuf, error: io::Error },
-    #[error("the socket's path {} isn't valid UTF-8: rename it", .0.display())]
+    Unreachable {
+        socket: PathBuf,
+        error: io::Error,
+    },
     PathNotUtf8(PathBuf),
-    #[error(
-        "the container engine at {} doesn't answer within {} seconds: check its log, or restart it",
-        .socket.display(),
-        .limit.as_secs_f32()
-    )]
-    Silent { socket: PathBuf, limit: Duration },
+    Silent {
+        socket: PathBuf,
+        limit: Duration,
+    },
     /// `why` has the engine's own words, if it answered.
-    #[error("the container engine at {} fails: {why}", .socket.display())]
-    Failed { socket: PathBuf, why: String },
-    #[error("{name} {version} at {} {lack}", .socket.display())]
-    Unfit { name: &'static str, version: String, socket: PathBuf, lack: Lack },
+    Failed {
+        socket: PathBuf,
+        why: Text,
+    },
+    Unfit {
+        name: &'static str,
+        version: String,
+        socket: PathBuf,
+        lack: Lack,
+    },
+}
+
+impl ToText for EngineError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::NoSocket(path) => starts::NO_ENGINE.with(&[&path.display()]),
+            Self::NotListening(path) => starts::ENGINE_NOT_LISTENING.with(&[&path.display()]),
+            Self::PermissionDenied(path) => starts::ENGINE_DENIED.with(&[&path.display()]),
+            Self::Unreachable { socket, error } => {
+                starts::ENGINE_UNREACHABLE.with(&[&socket.display(), error])
+            }
+            Self::PathNotUtf8(path) => starts::SOCKET_NOT_UTF_8.with(&[&path.display()]),
+            Self::Silent { socket, limit } => {
+                starts::ENGINE_SILENT.with(&[&socket.display(), &limit.as_secs_f32().to_string()])
+            }
+            Self::Failed { socket, why } => starts::ENGINE_FAILS.with(&[&socket.display(), why]),
+            Self::Unfit { name, version, socket, lack } => {
+                starts::ENGINE_UNFIT.with(&[name, version, &socket.display(), lack])
+            }
+        }
+    }
 }
 
 /// Why the containers of an engine can't be ended with their lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum Lack {
-    #[error("runs without root, so Holdfast can't end its containers in time: use the engine of the system")]
     Root,
-    #[error(
-        "uses cgroup v1, with which containers can't be ended in time: start the host with the kernel parameter \
-         systemd.unified_cgroup_hierarchy=1"
-    )]
     CgroupV2,
-    #[error(
-        "has no cgroup driver, so its containers can't be ended in time: set the driver to systemd or cgroupfs in its \
-         configuration"
-    )]
     CgroupDriver,
+}
+
+impl ToText for Lack {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Root => starts::ENGINE_ROOTLESS.text(),
+            Self::CgroupV2 => starts::ENGINE_CGROUP_V1.text(),
+            Self::CgroupDriver => starts::ENGINE_WITHOUT_CGROUPS.text(),
+        }
+    }
 }
 
 /// The engine at `socket`, or at the usual places. The error says why no container can run on this node.

@@ -1,52 +1,74 @@
 //! Why a container can't run. Each message is a sentence for the workload's log.
 
 use crate::{engine::EngineError, text::clean};
+use cluster_core::text::{Text, ToText, catalogue::starts};
 use std::path::PathBuf;
 
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum Error {
     #[error("HOLDFAST_DRIVER has no valid settings for a container: {0}; only the agent starts this process")]
     Settings(String),
-    #[error("cannot start: {0}")]
     Process(#[from] std::io::Error),
     #[error(transparent)]
     Engine(EngineError),
-    #[error(
-        "image {0} isn't on this node, and pull = \"never\" forbids to download it: load it on this node, or \
-         change `pull`"
-    )]
     ImageMissing(String),
-    #[error("cannot pull image {image}: {why}; {advice}")]
-    Pull { image: String, why: String, advice: &'static str },
-    #[error("volume \"{0}\" isn't of the form /HOST:/CONTAINER or /HOST:/CONTAINER:ro: correct it")]
+    Pull {
+        image: String,
+        why: Text,
+        advice: Text,
+    },
     Volume(String),
-    #[error(
-        "volume \"{volume}\": {} doesn't exist on this node: create it, or mount what belongs there", .host.display()
-    )]
-    VolumeMissing { volume: String, host: PathBuf },
-    #[error(
-        "the value of the environment variable {0} isn't valid UTF-8, which engines don't accept: change it"
-    )]
+    VolumeMissing {
+        volume: String,
+        host: PathBuf,
+    },
     Variable(String),
-    #[error(
-        "a container named {0} exists that Holdfast didn't create: remove or rename it, or give the workload another \
-         name"
-    )]
     NameTaken(String),
-    #[error("cannot {action} container {name}: {why}")]
-    Container { action: &'static str, name: String, why: String },
+    Container {
+        action: &'static str,
+        name: String,
+        why: Text,
+    },
+}
+
+impl ToText for Error {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Process(error) => starts::CANNOT_START.with(&[error]),
+            Self::Engine(error) => error.to_text(),
+            Self::ImageMissing(value) => starts::IMAGE_MISSING.with(&[value]),
+            Self::Pull { image, why, advice } => starts::PULL_FAILED.with(&[image, why, advice]),
+            Self::Volume(value) => starts::VOLUME_INVALID.with(&[value]),
+            Self::VolumeMissing { volume, host } => starts::VOLUME_MISSING.with(&[volume, &host.display()]),
+            Self::Variable(value) => starts::VALUE_NOT_UTF_8.with(&[value]),
+            Self::NameTaken(value) => starts::CONTAINER_NAME_TAKEN.with(&[value]),
+            Self::Container { action, name, why } => starts::CONTAINER_FAILED.with(&[action, name, why]),
+            Self::Settings(_) => self.to_string().into(),
+        }
+    }
 }
 
 /// Why a container is still in the engine.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum RemoveError {
     #[error(transparent)]
     Engine(#[from] EngineError),
-    #[error("the engine doesn't answer")]
     TimedOut,
     /// A request has failed. The text is from `reason`.
     #[error("{0}")]
-    Request(String),
+    Request(Text),
+}
+
+impl ToText for RemoveError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Engine(error) => error.to_text(),
+            Self::TimedOut => starts::ENGINE_TIMEOUT.text(),
+            Self::Request(value) => value.to_text(),
+        }
+    }
 }
 
 impl Error {
@@ -56,19 +78,19 @@ impl Error {
 }
 
 /// The engine's own words, if it answered.
-pub fn reason(error: &bollard::errors::Error) -> String {
+pub fn reason(error: &bollard::errors::Error) -> Text {
     use bollard::errors::Error as E;
     match error {
-        E::DockerResponseServerError { message, .. } => clean(message),
-        E::DockerStreamError { error } => clean(error),
-        E::RequestTimeoutError => "the engine doesn't answer".into(),
+        E::DockerResponseServerError { message, .. } => clean(message).to_text(),
+        E::DockerStreamError { error } => clean(error).to_text(),
+        E::RequestTimeoutError => starts::ENGINE_TIMEOUT.text(),
         other => {
             // The text of the outermost error is only "client error (Connect)".
             let mut cause: &dyn std::error::Error = other;
             while let Some(next) = cause.source() {
                 cause = next;
             }
-            format!("the connection to the engine failed: {}", clean(&cause.to_string()))
+            starts::ENGINE_CONNECTION.with(&[&clean(&cause.to_string())])
         }
     }
 }

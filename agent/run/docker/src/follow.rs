@@ -11,7 +11,10 @@ use bollard::{
     models::{ContainerState, ContainerStateStatusEnum as Status},
     query_parameters::{KillContainerOptions, StopContainerOptions, WaitContainerOptions},
 };
-use cluster_core::ledger::StopSignal;
+use cluster_core::{
+    ledger::StopSignal,
+    text::{Text, catalogue::starts},
+};
 use futures::{StreamExt, pin_mut};
 use holdfast_guard::cgroup::Cgroup;
 use std::time::Duration;
@@ -45,7 +48,7 @@ pub enum End {
         error: Option<String>,
     },
     /// Nothing of the container is left, and the engine can't tell its exit code. The reason.
-    Unknown(String),
+    Unknown(Text),
 }
 
 /// Waits for the container's end. A container that the engine can't tell about runs as long as `group` has processes.
@@ -66,7 +69,7 @@ pub async fn end(docker: &Docker, container: &str, group: Option<&Cgroup>) -> En
                     continue;
                 }
             },
-            Err(e) if has_status(&e, 404) => return End::Unknown("someone removed it".into()),
+            Err(e) if has_status(&e, 404) => return End::Unknown(starts::CONTAINER_REMOVED.text()),
             // Podman has a state `stopped` that Docker's API doesn't know.
             Err(EngineError::JsonDataError { .. }) if reported.is_some() => {
                 return End::Exited { code: reported.unwrap_or(u8::MAX), out_of_memory: false, error: None };

@@ -5,16 +5,11 @@ use bollard::{
     Docker,
     models::{ContainerInspectResponse, HealthConfig, HealthStatusEnum},
 };
+use cluster_core::text::{Text, catalogue::checks};
 use holdfast_guard::client_files::{Readiness, Status, StatusWriter};
 use jiff::Timestamp;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
-
-/// What an instance waits for while it isn't ready.
-pub const WAITS_FOR: &str =
-    "waits until the container runs and passes the HEALTHCHECK of its image, if it has one";
-const RUNS: &str = "the container runs";
-const NEVER_PROBED: &str = "the container runs, but the engine doesn't run its HEALTHCHECK";
 
 const ASK_WHILE_STARTING_EVERY: Duration = Duration::from_millis(250);
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -36,7 +31,7 @@ pub async fn follow(
 ) {
     let mut judge = Judge::new(stop_timeout_ms, Instant::now());
     if ignore {
-        judge.conclude(RUNS);
+        judge.conclude(&checks::CONTAINER_RUNS.text());
     }
     while !(writer.set(&judge.status) && judge.is_final) {
         let is_starting = judge.status.readiness == Readiness::Starting;
@@ -53,8 +48,8 @@ pub async fn follow(
             None => judge.unprobed_since = Instant::now(),
         }
     }
-    if judge.status.output == NEVER_PROBED {
-        say(NEVER_PROBED);
+    if judge.status.output == checks::HEALTHCHECK_NOT_RUN.text() {
+        say(&checks::HEALTHCHECK_NOT_RUN.text());
     }
 }
 
@@ -71,13 +66,13 @@ impl Judge {
     fn new(stop_timeout_ms: u64, now: Instant) -> Self {
         let status = Status {
             readiness: Readiness::Starting,
-            output: WAITS_FOR.to_owned(),
+            output: checks::WAITS_FOR_CONTAINER.text(),
             stop_timeout_ms: Some(stop_timeout_ms),
         };
         Self { status, is_final: false, engine_troubled_at: None, unprobed_since: now }
     }
 
-    fn conclude(&mut self, output: &str) {
+    fn conclude(&mut self, output: &Text) {
         (self.status.readiness, self.status.output, self.is_final) =
             (Readiness::Ready, output.to_owned(), true);
     }
@@ -88,11 +83,13 @@ impl Judge {
             found.state.as_ref().filter(|state| state.running == Some(true) && state.paused != Some(true));
         let Some(state) = state else { return };
         let check = found.config.as_ref().and_then(|config| config.healthcheck.as_ref());
-        let Some(check) = check.filter(|check| has_command(check)) else { return self.conclude(RUNS) };
+        let Some(check) = check.filter(|check| has_command(check)) else {
+            return self.conclude(&checks::CONTAINER_RUNS.text());
+        };
         let health = state.health.clone().unwrap_or_default();
         let Some(probe) = health.log.as_ref().and_then(|log| log.last()) else {
             if now.duration_since(self.unprobed_since) > first_probe_within(check) {
-                self.conclude(NEVER_PROBED);
+                self.conclude(&checks::HEALTHCHECK_NOT_RUN.text());
             }
             return;
         };
@@ -102,17 +99,17 @@ impl Judge {
         match health.status {
             Some(HealthStatusEnum::HEALTHY) => {
                 (self.status.readiness, self.status.output) =
-                    (Readiness::Ready, "the HEALTHCHECK passes".to_owned());
+                    (Readiness::Ready, checks::HEALTHCHECK_PASSES.text());
             }
             // An engine that ends calls its containers unhealthy, without a failed probe.
             Some(HealthStatusEnum::UNHEALTHY) if probe.exit_code != Some(0) && !is_doubtful => {
                 let code = probe.exit_code.filter(|code| *code > 0);
-                let how = code.map(|code| format!(" with exit code {code}")).unwrap_or_default();
-                let said =
-                    Some(clean(probe.output.as_deref().unwrap_or_default())).filter(|said| !said.is_empty());
-                let said = said.map(|said| format!(": {said}")).unwrap_or_default();
+                let failed = code.map_or_else(
+                    || checks::HEALTHCHECK_FAILED.text(),
+                    |code| checks::HEALTHCHECK_EXITED.with(&[&code]),
+                );
                 self.status.readiness = Readiness::Unhealthy;
-                self.status.output = format!("the HEALTHCHECK of the image ended{how}{said}");
+                self.status.output = failed.with_detail(&clean(probe.output.as_deref().unwrap_or_default()));
             }
             // After a restart of the engine, a container that was ready may be "starting" again.
             _ => {}
@@ -195,6 +192,9 @@ mod tests {
         judge.step(began + Duration::from_secs(119), &found);
         assert_eq!(judge.status.readiness, Starting);
         judge.step(began + Duration::from_secs(121), &found);
-        assert_eq!((judge.status.readiness, judge.status.output.as_str()), (Ready, NEVER_PROBED));
+        assert_eq!(
+            (judge.status.readiness, judge.status.output),
+            (Ready, checks::HEALTHCHECK_NOT_RUN.text())
+        );
     }
 }

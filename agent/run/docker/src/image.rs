@@ -7,7 +7,10 @@ use crate::{
     settings::Settings,
 };
 use bollard::{BollardRequest, Docker, errors::Error as EngineError, query_parameters::CreateImageOptions};
-use cluster_core::ledger::Pull;
+use cluster_core::{
+    ledger::Pull,
+    text::{Text, ToText, catalogue::starts},
+};
 use futures::{StreamExt, pin_mut};
 use holdfast_guard::client_files::UNLIMITED_MS;
 use serde_json::Value;
@@ -46,7 +49,7 @@ pub async fn defaults(socket: &Path, settings: &Settings) -> Result<Defaults, Er
     let answer = answer.map_err(|error| Error::Container {
         action: "read the image of",
         name: settings.name.clone(),
-        why: error.to_string(),
+        why: error.to_text(),
     })?;
     Ok(Defaults::from_answer(&answer))
 }
@@ -124,26 +127,26 @@ fn reference(image: &str) -> (&str, &str) {
     (name, digest.unwrap_or(tag))
 }
 
-fn failed(image: &str, why: String) -> Error {
+fn failed(image: &str, why: Text) -> Error {
     Error::Pull { image: image.to_owned(), advice: advice(&why), why }
 }
 
 /// What to do about a registry's error. Registries have no common codes, so this depends on words.
-fn advice(why: &str) -> &'static str {
+fn advice(why: &str) -> Text {
     let why = why.to_lowercase();
     let says = |words: &[&str]| words.iter().any(|word| why.contains(word));
     if says(&["toomanyrequests", "rate limit"]) {
-        "the registry limits downloads: log in on this node with `docker login`, or wait"
+        starts::PULL_RATE_LIMIT.text()
     } else if says(&["denied", "unauthorized", "authentication", "no basic auth"]) {
-        "check the image's name, or log in on this node with `docker login` (without a credential helper)"
+        starts::PULL_DENIED.text()
     } else if says(&["manifest unknown", "not found", "no such image"]) {
-        "check the image's name and tag"
+        starts::PULL_NOT_FOUND.text()
     } else if says(&["no space left"]) {
-        "free disk space on this node"
+        starts::PULL_NO_SPACE.text()
     } else if says(&["invalid reference"]) {
-        "correct the image's name"
+        starts::PULL_INVALID_NAME.text()
     } else {
-        "check whether this node reaches the registry"
+        starts::PULL_UNREACHABLE.text()
     }
 }
 

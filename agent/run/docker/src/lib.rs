@@ -28,5 +28,5 @@ pub use container::INSTANCE_LABEL;
 pub use discard::discard;
 pub use engine::{CgroupDriver, Engine, EngineError, Lack, engine};
 pub use error::RemoveError;
-pub use health::WAITS_FOR;
+
 pub use settings::{ClusterNames, Settings, VARIABLE};

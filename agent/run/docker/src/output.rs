@@ -3,7 +3,9 @@
 //! The engine keeps the output in files and stamps each part with its time. After a lost connection the output is read
 //! again from the time of the last part, and the parts that were copied before are left out.
 
+use crate::Settings;
 use bollard::{Docker, container::LogOutput, query_parameters::LogsOptions};
+use cluster_core::text::{Text, catalogue::starts};
 use futures::{StreamExt, pin_mut};
 use jiff::Timestamp;
 use std::{io::Write, time::Duration};
@@ -20,6 +22,14 @@ const DISORDER_SECONDS: i64 = 1;
 pub fn say(message: &str) {
     // The guard may have ended.
     let _unread = writeln!(std::io::stdout(), "holdfast: {}", message.replace(char::is_control, " "));
+}
+
+/// As [`say`], for a last line, which the agent quotes as the reason of the exit.
+pub fn say_reason(settings: &Settings, reason: &Text) {
+    let line = starts::FROM_HOLDFAST.with(&[reason]);
+    settings.files.iter().for_each(|files| files.write_message(&line));
+    holdfast_common::child_error::print_ids(&line);
+    say(reason);
 }
 
 /// What has been copied of one container's output.

@@ -3,6 +3,7 @@
 //! A program of the fence-agents kind gets its options as lines `name=value` on standard input. It ends with exit code 0
 //! if it did what `action` says. For `status`, 0 means on and 2 means off.
 
+use cluster_core::text::{Text, ToText, catalogue::delivery};
 use holdfast_config::fencing::{Device, Options, Program};
 use holdfast_notify::{
     SendError,
@@ -18,20 +19,44 @@ const REASON_CHARS: usize = 300;
 
 /// Why a device didn't do what it was asked.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum FencingError {
     #[error(transparent)]
     Secret(#[from] SendError),
-    #[error("the value of fencing option {name} has more than one line")]
-    MultilineOption { name: String },
-    #[error("{program} can't be run on this host: {error}")]
-    NotStarted { program: String, error: io::Error },
-    #[error("{program} was killed, as it took longer than {} s (fencing.timeout)", .timeout.as_secs_f64())]
-    TimedOut { program: String, timeout: Duration },
+    MultilineOption {
+        name: String,
+    },
+    NotStarted {
+        program: String,
+        error: io::Error,
+    },
+    TimedOut {
+        program: String,
+        timeout: Duration,
+    },
     /// `reason` is the last error that the program printed.
     #[error("{reason} ({status})")]
-    Failed { reason: String, status: ExitStatus },
+    Failed {
+        reason: String,
+        status: ExitStatus,
+    },
     #[error("{0}")]
     FailedSilently(ExitStatus),
+}
+
+impl ToText for FencingError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Secret(error) => error.to_text(),
+            Self::MultilineOption { name } => delivery::FENCE_OPTION.with(&[name]),
+            Self::NotStarted { program, error } => delivery::CANNOT_RUN.with(&[program, error]),
+            Self::TimedOut { program, timeout } => {
+                delivery::FENCE_TIMEOUT.with(&[program, &timeout.as_secs_f64().to_string()])
+            }
+            Self::FailedSilently(value) => value.to_string().into(),
+            Self::Failed { .. } => self.to_string().into(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

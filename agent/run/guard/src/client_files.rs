@@ -6,6 +6,7 @@
 use cluster_core::{
     ids::InstanceId,
     ledger::{RecoverySpec, StopSignal},
+    text::{Text, WithIds},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
@@ -22,6 +23,7 @@ pub const UNLIMITED: Duration = Duration::from_millis(UNLIMITED_MS);
 const DIRECTORY: &str = "/run/holdfast/instances";
 const STOP: &str = "stop.json";
 const STATUS: &str = "status.json";
+const MESSAGE: &str = "message.json";
 const COUNTS: &str = "readiness-counts";
 
 /// What the workload's file says about a stop. `None`: the unit or the image decides.
@@ -50,7 +52,7 @@ impl From<&RecoverySpec> for StopSettings {
 pub struct Status {
     pub readiness: Readiness,
     /// The reason for `readiness`, for people.
-    pub output: String,
+    pub output: Text,
     /// How long the unit or the image lets a stop take.
     pub stop_timeout_ms: Option<u64>,
 }
@@ -97,7 +99,20 @@ impl ClientFiles {
 
     /// Written by the client. For a database, the agent writes it.
     pub fn write_status(&self, status: &Status) -> io::Result<()> {
+        self.write_message(&status.output);
         self.write(STATUS, status)
+    }
+
+    /// Keeps the ids of the client's latest message, which its status or its last line of output has without them.
+    pub fn write_message(&self, message: &Text) {
+        let _stays_english = self.write(MESSAGE, &WithIds(message.clone()));
+    }
+
+    /// Gives the ids back to a text that the client has written.
+    pub fn restore_ids(&self, text: &mut Text) {
+        if let Some(message) = self.read::<WithIds>(MESSAGE) {
+            message.restore(text);
+        }
     }
 
     #[must_use]

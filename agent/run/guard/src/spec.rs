@@ -7,6 +7,7 @@ use cluster_core::{
     ids::{BootId, Generation, InstanceId, LeaseEpoch},
     instance::Outcome,
     ledger::{RecoverySpec, Resources, Secret, StopSignal},
+    text::Text,
     time::{WallTime, span, span_of},
 };
 use serde::{Deserialize, Serialize};
@@ -358,7 +359,7 @@ pub enum GuardEvent {
         /// Long ago if no agent ran then. `None` if it isn't known.
         ended_at: Option<WallTime>,
         /// The last lines of the workload's output that say something, oldest first.
-        last_lines: Vec<String>,
+        last_lines: Vec<Text>,
     },
 }
 

@@ -8,7 +8,12 @@ use super::{
     spec::{Confinement, GuardSpec},
     sys::ProcessId,
 };
-use cluster_core::{ids::InstanceId, instance::Outcome, time::WallTime};
+use cluster_core::{
+    ids::InstanceId,
+    instance::Outcome,
+    text::{Text, WithIds, catalogue::starts},
+    time::WallTime,
+};
 use holdfast_common::{files, reserve};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
@@ -26,6 +31,8 @@ use std::{
 pub const VERSION: u32 = 1;
 /// The largest file that is read. Even a specification with a long environment is far smaller.
 const MAX_BYTES: u64 = 4 << 20;
+/// How guards of version 0.2 record that the memory limit was exceeded. They keep running after an upgrade.
+const EXCEEDED_MEMORY_OF_0_2: &str = "it used more than its limit of ";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -45,8 +52,32 @@ pub enum Phase {
         last_line: Option<String>,
         /// The last lines of the workload's output that aren't empty, oldest first, without control characters.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        last_lines: Vec<String>,
+        last_lines: Vec<Text>,
+        /// The guard's own text in `outcome` or `last_lines` once more, with its ids. Older agents ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<WithIds>,
     },
+}
+
+impl Phase {
+    #[must_use]
+    pub fn ended(mut outcome: Outcome, ended_at: WallTime, last_lines: Vec<Text>) -> Self {
+        let own_line = last_lines.last().filter(|line| line.has_ids()).cloned();
+        let reason = outcome.reason_mut().cloned().or(own_line).map(WithIds);
+        Self::Ended { outcome, ended_at, last_line: None, last_lines, reason }
+    }
+
+    /// JSON has only the sentences of texts.
+    fn restore_ids(&mut self) {
+        let Self::Ended { outcome, last_lines, reason, .. } = self else { return };
+        if let Some(reason) = reason {
+            outcome.reason_mut().into_iter().chain(last_lines).for_each(|text| reason.restore(text));
+        } else if let Outcome::Unhealthy { why, .. } = outcome
+            && let Some(limit) = why.strip_prefix(EXCEEDED_MEMORY_OF_0_2)
+        {
+            *why = starts::EXCEEDED_MEMORY.with(&[&limit]);
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,10 +155,11 @@ impl State {
         if head.version > VERSION {
             return Err(StateError::TooNew { path, found: head.version });
         }
-        let state: Self = serde_json::from_slice(&bytes).map_err(|e| damaged(e.to_string()))?;
+        let mut state: Self = serde_json::from_slice(&bytes).map_err(|e| damaged(e.to_string()))?;
         if state.spec.instance != instance {
             return Err(damaged(format!("it describes instance {}", state.spec.instance)));
         }
+        state.phase.restore_ids();
         Ok(state)
     }
 

@@ -15,6 +15,10 @@ use crate::{
     triggers::{self, Selection},
     unit_name,
 };
+use cluster_core::text::{
+    Text, ToText,
+    catalogue::{checks, starts},
+};
 use futures::FutureExt as _;
 use holdfast_guard::client_files::{Readiness, Status, StatusWriter};
 use std::{process::ExitCode, time::Duration};
@@ -30,7 +34,10 @@ pub fn run() -> ExitCode {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime =
             runtime.map_err(|e| format!("can't start the runtime: {e}; raise the limit of threads"))?;
-        runtime.block_on(run_unit(&settings)).map_err(|e| e.to_string())
+        Ok(runtime.block_on(run_unit(&settings)).unwrap_or_else(|error| {
+            report::result(&settings, &error.to_text());
+            FAILURE
+        }))
     });
     code.map_or_else(
         |error| {
@@ -45,7 +52,7 @@ async fn run_unit(settings: &Settings) -> Result<u8, SystemdError> {
     let unit = &settings.unit;
     unit_name::check(unit)?;
     let mut terminate = signal(SignalKind::terminate())
-        .map_err(|e| SystemdError::Unit(format!("can't receive SIGTERM: {e}; start {unit} again")))?;
+        .map_err(|e| SystemdError::Unit(format!("can't receive SIGTERM: {e}; start {unit} again").into()))?;
     permission::withdraw(unit)?;
     stop::remove_overrides(unit);
     let mut follower = Follower::connect(unit, settings.bus.as_deref()).await?;
@@ -118,7 +125,7 @@ async fn run_permitted(
     }
     granted.forbid_starts();
     let end = follower.end(&state).await?;
-    report::line(end.describe(unit));
+    report::result(settings, &end.describe(unit));
     Ok(end.exit_code())
 }
 
@@ -141,7 +148,7 @@ async fn stop_unit(
         report::line(format_args!("{unit} was stopped while it was starting"));
         return Ok(0);
     }
-    report::line(end.describe(unit));
+    report::result(settings, &end.describe(unit));
     Ok(end.exit_code())
 }
 
@@ -161,13 +168,13 @@ impl UnitStatus {
     /// A unit that is stopping keeps its status: its end or its next start follows.
     fn update(&mut self, unit: &str, state: &State) {
         if state.is_active() {
-            self.write(Readiness::Ready, format!("{unit} is active"));
+            self.write(Readiness::Ready, checks::UNIT_ACTIVE.with(&[&unit]));
         } else if state.active == "activating" {
             self.write(Readiness::Starting, waits_for(unit));
         }
     }
 
-    fn write(&mut self, readiness: Readiness, output: String) {
+    fn write(&mut self, readiness: Readiness, output: Text) {
         let stop_timeout_ms = u64::try_from(self.of_unit.limit().as_millis()).ok();
         self.writer.set(&Status { readiness, output, stop_timeout_ms });
     }
@@ -175,8 +182,8 @@ impl UnitStatus {
 
 /// What an instance of `unit` waits for while it isn't ready.
 #[must_use]
-pub fn waits_for(unit: &str) -> String {
-    format!("waits until systemd says that {unit} is active")
+pub fn waits_for(unit: &str) -> Text {
+    checks::WAITS_FOR_UNIT.with(&[&unit])
 }
 
 /// Whether `unit` runs without a lease, for example because its package started it.
@@ -199,10 +206,8 @@ pub async fn stop_unpermitted(unit: &str, patience: Duration) -> Result<bool, Sy
     }
     // The unit must stop in any case. The caller learns of an error from `suspend_triggers`.
     let _retried = triggers::suspend(follower.manager().await?, unit).await;
-    let stopped = tokio::time::timeout(patience, follower.stop(|| true)).await.map_err(|_| {
-        SystemdError::Unit(format!(
-            "{unit} was started without Holdfast, and is still stopping; run \"systemctl status {unit}\""
-        ))
-    });
+    let stopped = tokio::time::timeout(patience, follower.stop(|| true))
+        .await
+        .map_err(|_| SystemdError::Unit(starts::UNIT_STILL_STOPPING.with(&[&unit])));
     stopped?.map(|_| true)
 }

@@ -4,6 +4,7 @@ use crate::{
     refusal::{Bypass, StartCommand, SuccessStatus},
     unit_name::{self, UnitNameError},
 };
+use cluster_core::text::{Text, ToText, catalogue::starts};
 use holdfast_common::StorageError;
 use rustix::process::Signal;
 use serde::Serialize;
@@ -29,34 +30,44 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why systemd didn't do what it was asked.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum SystemdError {
     #[error("{0}")]
-    Unit(String),
+    Unit(Text),
     #[error(transparent)]
     Name(#[from] UnitNameError),
-    #[error("units of systemd are controlled by root only: run the agent as root")]
     NotRoot,
-    #[error(
-        "no cgroup2 hierarchy is mounted, so a unit can't be killed at the end of a lease: boot the host with \
-         systemd.unified_cgroup_hierarchy=1"
-    )]
     NoCgroup2,
-    #[error(
-        "systemd doesn't answer over D-Bus: {0}; install and start dbus, or place the workload on hosts that run \
-         systemd"
-    )]
-    Unreachable(String),
-    #[error("systemd refuses {call}: {reason}")]
-    Refused { call: String, reason: String },
-    #[error(
-        "a drop-in of {unit} changes Restart= or ExecCondition=, which Holdfast has to set: remove these lines from \
-         {drop_ins}"
-    )]
-    Overridden { unit: String, drop_ins: String },
-    #[error("{unit} could start without a lease, because {bypass}; \"systemctl cat {unit}\" shows its files")]
-    Bypassed { unit: String, bypass: Bypass },
+    Unreachable(Text),
+    Refused {
+        call: String,
+        reason: Text,
+    },
+    Overridden {
+        unit: String,
+        drop_ins: String,
+    },
+    Bypassed {
+        unit: String,
+        bypass: Bypass,
+    },
     #[error(transparent)]
     Storage(#[from] StorageError),
+}
+
+impl ToText for SystemdError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Unit(value) => value.to_text(),
+            Self::NotRoot => starts::UNIT_NEEDS_ROOT.text(),
+            Self::NoCgroup2 => starts::NO_CGROUP_V2.text(),
+            Self::Unreachable(value) => starts::SYSTEMD_UNREACHABLE.with(&[value]),
+            Self::Refused { call, reason } => starts::SYSTEMD_REFUSES.with(&[call, reason]),
+            Self::Overridden { unit, drop_ins } => starts::UNIT_OVERRIDDEN.with(&[unit, drop_ins]),
+            Self::Bypassed { unit, bypass } => starts::UNIT_BYPASSES_LEASE.with(&[unit, &bypass.to_string()]),
+            Self::Name(_) | Self::Storage(_) => self.to_string().into(),
+        }
+    }
 }
 
 /// The properties of one interface of a unit, read at one moment.
@@ -94,8 +105,8 @@ impl Manager {
         let builder = bus.map_or_else(Builder::system, Builder::address);
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, builder.build()).await;
         let connection = connected
-            .map_err(|_| SystemdError::Unreachable("the connection took too long".into()))?
-            .map_err(|e| SystemdError::Unreachable(e.to_string()))?;
+            .map_err(|_| SystemdError::Unreachable(starts::DBUS_TIMEOUT.text()))?
+            .map_err(|e| SystemdError::Unreachable(e.to_string().into()))?;
         Ok(Self { connection })
     }
 
@@ -107,7 +118,7 @@ impl Manager {
         let reply = self.connection.call_method(Some(SYSTEMD), path, Some(interface), method, body);
         let reply = tokio::time::timeout(CALL_TIMEOUT, reply)
             .await
-            .map_err(|_| SystemdError::Unreachable(format!("no answer to {method}")))?
+            .map_err(|_| SystemdError::Unreachable(starts::DBUS_NO_ANSWER.with(&[&method])))?
             .map_err(|e| call_error(method, e))?;
         reply.body().deserialize().map_err(|e| call_error(method, e))
     }
@@ -312,15 +323,13 @@ fn call_error(call: &str, error: zbus::Error) -> SystemdError {
         AccessDenied, InteractiveAuthorizationRequired, InvalidArgs, LimitsExceeded, UnknownProperty,
     };
     let reason = match &error {
-        zbus::Error::MethodError(name, text, _) => text.clone().unwrap_or_else(|| name.to_string()),
+        zbus::Error::MethodError(name, text, _) => text.clone().unwrap_or_else(|| name.to_string()).to_text(),
         zbus::Error::FDO(e) => match e.as_ref() {
-            AccessDenied(_) | InteractiveAuthorizationRequired(_) => {
-                "permission denied; run the agent as root".into()
-            }
-            InvalidArgs(text) | LimitsExceeded(text) | UnknownProperty(text) => text.clone(),
-            _ => return SystemdError::Unreachable(error.to_string()),
+            AccessDenied(_) | InteractiveAuthorizationRequired(_) => starts::DBUS_DENIED.text(),
+            InvalidArgs(text) | LimitsExceeded(text) | UnknownProperty(text) => text.to_text(),
+            _ => return SystemdError::Unreachable(error.to_string().into()),
         },
-        _ => return SystemdError::Unreachable(error.to_string()),
+        _ => return SystemdError::Unreachable(error.to_string().into()),
     };
     SystemdError::Refused { call: call.to_owned(), reason }
 }
@@ -345,18 +354,12 @@ pub async fn available(unit: Option<&str>) -> Result<(), SystemdError> {
 }
 
 /// Why a unit in this `LoadState` can't run.
-fn refusal(unit: &str, load_state: &str) -> Option<String> {
+fn refusal(unit: &str, load_state: &str) -> Option<Text> {
     match load_state {
         "loaded" => None,
-        "not-found" => Some(format!(
-            "{unit} isn't installed on this node: install its package here, or correct the name of the unit"
-        )),
-        "masked" => {
-            Some(format!("{unit} is masked on this node: run \"systemctl unmask {unit}\" to allow its start"))
-        }
-        other => Some(format!(
-            "systemd can't load {unit} ({other}): run \"systemctl status {unit}\" on this node, and correct its file"
-        )),
+        "not-found" => Some(starts::UNIT_MISSING.with(&[&unit])),
+        "masked" => Some(starts::UNIT_MASKED.with(&[&unit])),
+        other => Some(starts::UNIT_NOT_LOADED.with(&[&unit, &other])),
     }
 }
 

@@ -1,5 +1,7 @@
 //! What the end of a unit means: an exit code for the guard, and a sentence for the log.
 
+use cluster_core::text::{Text, catalogue::starts};
+
 /// What systemd reports of a unit that has ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct End {
@@ -37,26 +39,20 @@ impl End {
         }
     }
 
-    pub(crate) fn describe(&self, unit: &str) -> String {
+    pub(crate) fn describe(&self, unit: &str) -> Text {
         let job = self.job.as_deref().unwrap_or_default();
         match (self.result.as_str(), self.exit_code()) {
-            _ if !self.conditions_met => format!(
-                "{unit} wasn't started: one of its conditions isn't met; \"systemctl status {unit}\" names it"
-            ),
-            _ if !self.has_run() => format!(
-                "{unit} wasn't started: its job ended with \"{job}\"; \"systemctl status {unit}\" tells more"
-            ),
-            ("success", _) => format!("{unit} has ended"),
+            _ if !self.conditions_met => starts::UNIT_CONDITION.with(&[&unit]),
+            _ if !self.has_run() => starts::UNIT_JOB_FAILED.with(&[&unit, &job]),
+            ("success", _) => starts::UNIT_STOPPED.with(&[&unit]),
             ("exit-code", code) if self.code == EXITED && self.status != 0 => {
-                format!("{unit} has ended with exit code {code}")
+                starts::UNIT_EXITED.with(&[&unit, &code])
             }
             ("signal" | "core-dump", _) if self.code != EXITED && self.status != 0 => {
-                format!("{unit} has failed: {}, signal {}", self.result, self.status)
+                starts::UNIT_KILLED.with(&[&unit, &self.result, &self.status])
             }
-            ("start-limit-hit", _) => format!(
-                "{unit} has failed: start-limit-hit; run \"systemctl reset-failed {unit}\" to allow its start"
-            ),
-            _ => format!("{unit} has failed: {}", self.result),
+            ("start-limit-hit", _) => starts::UNIT_START_LIMIT.with(&[&unit]),
+            _ => starts::UNIT_FAILED.with(&[&unit, &self.result]),
         }
     }
 

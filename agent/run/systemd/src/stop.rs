@@ -9,7 +9,7 @@ use crate::{
     manager::{Manager, SystemdError},
     report,
 };
-use cluster_core::ledger::StopSignal;
+use cluster_core::{ledger::StopSignal, text::catalogue::starts};
 use holdfast_guard::{
     cgroup::Cgroup,
     client_files::{StopSettings, UNLIMITED},
@@ -138,11 +138,7 @@ impl Stop {
             () = sleep_until(kill_at) => {}
         }
         report::line(format_args!("{unit} doesn't stop in time: killing its processes"));
-        follower.kill().await.ok_or_else(|| {
-            SystemdError::Unit(format!(
-                "{unit} still has processes after SIGKILL: they may wait for a disk; run \"systemctl status {unit}\""
-            ))
-        })
+        follower.kill().await.ok_or_else(|| SystemdError::Unit(starts::UNIT_UNKILLABLE.with(&[&unit])))
     }
 
     /// Gives the processes that systemd has left running the rest of the time. The guard kills them after the client's

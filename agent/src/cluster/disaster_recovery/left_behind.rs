@@ -4,7 +4,10 @@
 
 use super::plan::RecoveryPlan;
 use crate::error::AgentError;
-use cluster_core::ids::{ClusterId, InstanceId};
+use cluster_core::{
+    ids::{ClusterId, InstanceId},
+    text::{Text, catalogue::status},
+};
 use holdfast_common::disaster_recovery_files;
 use holdfast_guard::spec::GuardEvent;
 use holdfast_keeper_client::handle::Keeper;
@@ -19,13 +22,8 @@ const END_WITHIN: Duration = Duration::from_secs(30);
 
 /// Why the agent `name` doesn't run, and what its operator can do.
 #[must_use]
-pub fn explain(name: &str, notice: &ReplacedCluster) -> String {
-    format!(
-        "the cluster was recovered on {} at {}, without {name}: run `holdfast rejoin` on {name} to have it join the \
-         recovered cluster",
-        notice.on,
-        rfc3339(notice.at)
-    )
+pub fn explain(name: &str, notice: &ReplacedCluster) -> Text {
+    status::LEFT_BEHIND.with(&[&notice.on, &rfc3339(notice.at), &name])
 }
 
 /// Called at the start of an agent, before it takes part in consensus. Returns once the next process can follow the
@@ -44,7 +42,7 @@ pub async fn follow(
 ) -> Result<(), AgentError> {
     if notice.left_behind {
         if !disaster_recovery_files::is_rejoin_requested(data_dir) {
-            return Err(AgentError::Ended(explain(name, notice)));
+            return Err(AgentError::Ended(explain(name, notice).into()));
         }
         // Without the keeper nobody renews the lease either, so nothing can start again.
         keeper.retire();

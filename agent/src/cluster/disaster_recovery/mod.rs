@@ -12,6 +12,7 @@ mod survey;
 use crate::input::Input;
 use cluster_core::{
     ids::{ClusterId, LogId, NodeId},
+    text::Text,
     time::WallTime,
 };
 use futures::{StreamExt as _, future::BoxFuture, stream};
@@ -109,7 +110,7 @@ pub struct QuorumRecovery {
     pub restart: Arc<Restart>,
     pub state: Mutex<State>,
     /// A sentence for `status` while the cluster from before a recovery still runs.
-    pub old_cluster: watch::Sender<Option<String>>,
+    pub old_cluster: watch::Sender<Option<Text>>,
     /// When this process started, and the newest entry that it found in its log.
     pub started_at: WallTime,
     pub opened_at: LogId,
@@ -181,13 +182,13 @@ impl QuorumRecovery {
             // The caller doesn't go on if there is a leader.
             _ if state.leader.is_some() => return Ok(state),
             RecoveryStep::Reserve => {
-                self.reserve(by).map_err(Refused::Busy)?;
+                self.reserve(by).map_err(|why| Refused::Busy(why.into()))?;
                 return Ok(state);
             }
             RecoveryStep::Follow(cluster) => cluster,
         };
-        self.reserve(by).map_err(Refused::Busy)?;
-        self.adopt(cluster).await.map_err(Refused::Unavailable)?;
+        self.reserve(by).map_err(|why| Refused::Busy(why.into()))?;
+        self.adopt(cluster).await.map_err(|why| Refused::Unavailable(why.into()))?;
         Ok(state)
     }
 
@@ -207,7 +208,7 @@ impl QuorumRecovery {
     pub async fn replaced(&self, cluster: ClusterId, notice: &ReplacedCluster) {
         if notice.left_behind {
             let why = left_behind::explain(&self.identity.name, notice);
-            let _stopping = self.inputs.send(Input::Fatal(why)).await;
+            let _stopping = self.inputs.send(Input::Fatal(why.into())).await;
         } else if let Err(error) = self.adopt(cluster).await {
             tracing::error!(error, "this node can't follow the recovered cluster yet");
         }
@@ -290,7 +291,7 @@ impl holdfast_api::backend::ClusterRecovery for QuorumRecovery {
         Box::pin(self.recover_as(actor, off))
     }
 
-    fn why_not_off(&self, node: NodeId) -> BoxFuture<'_, Option<String>> {
+    fn why_not_off(&self, node: NodeId) -> BoxFuture<'_, Option<Text>> {
         Box::pin(self.answers(node))
     }
 }

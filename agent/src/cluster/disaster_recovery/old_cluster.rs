@@ -6,6 +6,10 @@ use crate::cluster::bootstrap::meeting;
 use cluster_core::{
     ids::{Incarnation, NodeId},
     ledger::NodeState,
+    text::{
+        Text,
+        catalogue::{requests, status},
+    },
 };
 use holdfast_peer::{
     calls::{DiscoveryMessage, meet},
@@ -49,10 +53,9 @@ impl QuorumRecovery {
                 }
             }
             let note = match newer {
-                Some(notice) => Some(format!(
-                    "Two clusters run side by side, and this is the older one: {}.",
-                    left_behind::explain(&self.identity.name, &notice)
-                )),
+                Some(notice) => {
+                    Some(status::IN_OLD_CLUSTER.with(&[&left_behind::explain(&self.identity.name, &notice)]))
+                }
                 None => leader.map(|leader| describe(&running, &leader)),
             };
             self.old_cluster.send_if_modified(|known| {
@@ -67,12 +70,9 @@ impl QuorumRecovery {
     }
 
     /// Why this dead node can't be off: its agent answers.
-    pub(super) async fn answers(&self, node: NodeId) -> Option<String> {
+    pub(super) async fn answers(&self, node: NodeId) -> Option<Text> {
         let Answer { name, .. } = self.ask(node).await?;
-        Some(format!(
-            "the agent of {name} answers, so its host isn't off, and its workloads may run: switch it off first, or have it \
-             join again (`holdfast rejoin` on {name}, if the cluster was recovered without it)"
-        ))
+        Some(requests::HOST_NOT_OFF.with(&[&name]))
     }
 
     /// An agent of the same name, but of another cluster, has called. If that cluster replaced this one before this
@@ -107,10 +107,6 @@ impl QuorumRecovery {
     }
 }
 
-fn describe(running: &[String], leader: &str) -> String {
-    format!(
-        "The cluster from before the recovery still runs on {}, under the leader {leader}: two clusters run side by side. Run \
-         `holdfast rejoin` on each of these nodes, and start their agents again.",
-        running.join(", ")
-    )
+fn describe(running: &[String], leader: &str) -> Text {
+    status::OLD_CLUSTER_RUNS.with(&[&Text::names(running), &leader])
 }

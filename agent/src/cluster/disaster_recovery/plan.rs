@@ -4,6 +4,7 @@
 use cluster_core::{
     ids::{ClusterId, LogId, NodeId, RequestId},
     ledger::{Body, Caller, Command, Death, Feature, Ledger, NodeState},
+    text::catalogue::evidence,
     time::WallTime,
 };
 use holdfast_common::{StorageError, clock, disaster_recovery_files, files};
@@ -143,7 +144,7 @@ fn entry(ledger: &Ledger, me: NodeId, cluster: ClusterId, lead: &Lead, at: LogId
         last_seen_at: lead.leaderless_since,
         suspected_at: lead.leaderless_since,
         observers: vec![me],
-        evidence: vec!["it didn't answer when the cluster was recovered".to_owned()],
+        evidence: vec![evidence::SILENT_AT_RECOVERY.text()],
     });
     let lost_minority = lead.lost_minority && ledger.has(Feature::LongLease);
     let body =

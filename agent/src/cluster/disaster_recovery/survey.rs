@@ -143,7 +143,9 @@ pub async fn survey(recovery: &QuorumRecovery, step: RecoveryStep) -> Result<Sur
         let Ok(channel) = recovery.peers.channel(&member.address) else { return Ok(()) };
         match follow_recovery(channel, cluster, me, member.node, step, CALL_TIMEOUT).await {
             Ok(state) => member.state = Some(state),
-            Err(PeerError::Unreachable(why)) => tracing::info!(node = member.name, why, "a member is lost"),
+            Err(PeerError::Unreachable(why)) => {
+                tracing::info!(node = member.name, why = why.as_str(), "a member is lost")
+            }
             Err(error) => return Err(format!("{} doesn't take part in the recovery: {error}", member.name)),
         }
         Ok(())

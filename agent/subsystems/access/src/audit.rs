@@ -1,6 +1,6 @@
 //! Puts actions into the audit trail that write no entry of their own, such as drills.
 
-use cluster_core::{ids::RequestId, ledger::Body};
+use cluster_core::{ids::RequestId, ledger::Body, text::Text};
 use holdfast_node::raft::{Actor, ProposeError, RaftHandle};
 use holdfast_peer::sender::Sender;
 use std::{sync::Arc, time::Duration};
@@ -13,7 +13,7 @@ const TRY_FOR: Duration = Duration::from_secs(600);
 const TRY_AGAIN: Duration = Duration::from_secs(5);
 
 /// Records what the sender has just done. If no leader takes the record, the agent's log has it.
-pub async fn record(raft: Arc<dyn RaftHandle>, sender: &Sender, subject: &str, summary: String) {
+pub async fn record(raft: Arc<dyn RaftHandle>, sender: &Sender, subject: &str, summary: Text) {
     let (sender, request) = (sender.clone(), RequestId(rand::random()));
     let body = Body::ActionRecorded { subject: subject.to_owned(), summary: summary.clone() };
     let writing = tokio::spawn(async move {

@@ -5,6 +5,7 @@ use crate::signer::{self, NODE_CERTIFICATE_LASTS, Signer};
 use cluster_core::{
     ids::RequestId,
     ledger::{AccessChange, AccessRole, Body, Reply},
+    text::{ToText, catalogue::requests},
 };
 use holdfast_certificates::{authority::Order, holder::Subject, token::Token};
 use holdfast_common::clock;
@@ -34,10 +35,10 @@ impl Enrolment {
     pub async fn enrol(&self, sender: &Sender, mut request: EnrolRequest) -> Result<Signed, Refused> {
         if request.cluster_name != self.local.identity.cluster_name {
             let (ours, theirs) = (&self.local.identity.cluster_name, &request.cluster_name);
-            return Err(Refused::No(format!("this agent belongs to cluster {ours}, not to {theirs}")));
+            return Err(Refused::No(format!("this agent belongs to cluster {ours}, not to {theirs}").into()));
         }
         if request.hosts.len() > HOSTS_MAX {
-            return Err(Refused::No(format!("a node has at most {HOSTS_MAX} host names")));
+            return Err(Refused::No(format!("a node has at most {HOSTS_MAX} host names").into()));
         }
         let live = self.local.live.borrow().clone();
         if live.is_leader {
@@ -49,8 +50,9 @@ impl Enrolment {
         }
         request.hops += 1;
         let address = live.leader.and_then(|leader| live.address_of(leader, &self.local.ledger));
-        let address = address.ok_or_else(|| Refused::Unavailable("there is no leader now".into()))?;
-        let channel = self.local.peers.channel(&address).map_err(|e| Refused::Unavailable(e.to_string()))?;
+        let address = address.ok_or_else(|| Refused::Unavailable(requests::NO_LEADER.text()))?;
+        let channel =
+            self.local.peers.channel(&address).map_err(|e| Refused::Unavailable(e.to_string().into()))?;
         enrol(channel, &request, Some(&sender.address), TIMEOUT).await.map_err(|error| match error {
             PeerError::Unreachable(why) | PeerError::Busy(why) => Refused::Unavailable(why),
             PeerError::Refused(why) | PeerError::Taken(why) => Refused::No(why),
@@ -65,16 +67,16 @@ impl Enrolment {
             };
             return sender.node.check(node, Some(name));
         }
-        let token = Token::parse(&request.token).map_err(|why| Refused::No(why.to_string()))?;
+        let token = Token::parse(&request.token).map_err(|why| Refused::No(why.to_string().into()))?;
         if token.cluster != self.local.identity.cluster_name {
             let (id, theirs, ours) = (&token.id, &token.cluster, &self.local.identity.cluster_name);
-            return Err(Refused::No(format!(
-                "token {id} is for cluster {theirs}, and this is cluster {ours}"
-            )));
+            return Err(Refused::No(
+                format!("token {id} is for cluster {theirs}, and this is cluster {ours}").into(),
+            ));
         }
         self.local.read(|ledger| {
             if ledger.access.tokens.get(&token.id).is_some_and(|known| known.hash != token.hash()) {
-                return Err(Refused::No(format!("token {} has another secret", token.id)));
+                return Err(Refused::No(format!("token {} has another secret", token.id).into()));
             }
             ledger.check_join_token(&token.id, node, clock::wall()).map_err(|why| Refused::No(why.message))
         })?;
@@ -86,7 +88,7 @@ impl Enrolment {
         match self.local.raft.propose(actor, RequestId(0), body).await {
             Ok((_, Reply::Rejected(why))) => Err(Refused::No(why.message)),
             Ok(_) => Ok(()),
-            Err(error) => Err(Refused::Unavailable(error.to_string())),
+            Err(error) => Err(Refused::Unavailable(error.to_text())),
         }
     }
 
@@ -103,7 +105,7 @@ impl Enrolment {
             let (name, key) = (request.name.clone(), request.public_key.clone());
             let order = signer::order(name, Subject::Node(request.node), key, NODE_CERTIFICATE_LASTS);
             let signed = signer::sign(&authority, ledger, Order { hosts: request.hosts.clone(), ..order });
-            signed.map_err(|error| Refused::No(error.to_string()))
+            signed.map_err(|error| Refused::No(error.to_string().into()))
         })
     }
 }

@@ -1,7 +1,10 @@
 //! The certificate with which this agent starts: from the files of `[tls]`, from Holdfast's own authority, or none.
 
 use crate::signer::{NODE_CERTIFICATE_LASTS, Signer};
-use cluster_core::time::span;
+use cluster_core::{
+    text::{Text, ToText, catalogue::general},
+    time::span,
+};
 use holdfast_certificates::{
     authority::{self, Authority, AuthorityError, Order},
     credentials::{Credentials, DIR, tls_files},
@@ -52,6 +55,9 @@ pub enum CertificateError {
     /// It is missing or has ended, and no other agent gives a new one.
     #[error("{0}")]
     Unavailable(String),
+    /// The cluster has refused the token, or the name of this node.
+    #[error("this host can't join: {0}")]
+    Refused(Text),
 }
 
 /// Loads or gets the certificate. Waits until an agent of the cluster answers, if a new node has a token.
@@ -71,7 +77,7 @@ pub async fn load(
     let token = new_token(config, known.as_ref());
     let can_go_on =
         identity.cluster_id.is_some() && (known.as_ref().is_some_and(is_valid) || signer.present().is_some());
-    let note_wait = |causes: &str| {
+    let note_wait = |causes: &Text| {
         start_note::set(Note::Waits(format!(
             "it waits for an agent of cluster {}: {causes}. It goes on once that answers; to name another host of the \
              cluster, run `holdfast join HOST --token TOKEN`",
@@ -256,7 +262,7 @@ pub async fn join(
     identity: &StoredIdentity,
     token: &Token,
     can_go_on: bool,
-    waits: &(dyn Fn(&str) + Sync),
+    waits: &(dyn Fn(&Text) + Sync),
 ) -> Result<Credentials, CertificateError> {
     let (authority, seeds, begun) = (pinned_authority(config, token)?, seeds(config), Instant::now());
     let (key, public_key) = authority::new_key()?;
@@ -272,10 +278,10 @@ pub async fn join(
     let peers = Peers::new(Some(Tls::pinned(authority)));
     let mut warned: Option<Instant> = None;
     loop {
-        let mut causes = Vec::new();
+        let mut causes: Vec<Text> = Vec::new();
         let others = expand(&seeds, config.listen.grpc).await.to_ask;
         if others.is_empty() {
-            causes.push(format!("only this host is behind {}", seeds.join(", ")));
+            causes.push(format!("only this host is behind {}", seeds.join(", ")).into());
         }
         // A member must not wait for ever, even if there is no agent to ask.
         let unused = || {
@@ -303,7 +309,9 @@ pub async fn join(
                     );
                     return Ok(credentials(&key, signed, &token.id));
                 }
-                Err(PeerError::Refused(why) | PeerError::Taken(why)) => return Err(failed(why)),
+                Err(PeerError::Refused(why) | PeerError::Taken(why)) => {
+                    return Err(CertificateError::Refused(why));
+                }
                 Err(PeerError::Unreachable(why) | PeerError::Busy(why)) => {
                     let cause = peers.reachability().cause(seed);
                     if cause == Some(ConnectError::UnknownAuthority) {
@@ -317,14 +325,14 @@ pub async fn join(
                         causes.push(format!(
                             "{seed} has no certificates, so it is no agent of that cluster, or that isn't its gRPC port \
                              (usually 7400)"
-                        ));
+                        ).into());
                         continue;
                     }
-                    causes.push(format!("{seed}: {}", cause.map_or(why, |cause| cause.to_string())));
+                    causes.push(general::DETAIL.with(&[seed, &cause.map_or(why, |cause| cause.to_text())]));
                 }
             }
         }
-        waits(&causes.join("; "));
+        waits(&general::STATEMENTS.join(&causes));
         if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
             warned = Some(Instant::now());
             tracing::warn!("waiting for an agent of cluster {}: {}", token.cluster, causes.join("; "));

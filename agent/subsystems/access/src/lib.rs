@@ -24,7 +24,7 @@ pub mod validity;
 
 pub use refusals::Refusals;
 
-use cluster_core::ledger::AccessRole;
+use cluster_core::{ledger::AccessRole, text::Text};
 use enrolment::Enrolment;
 use gate::AccessGate;
 use holdfast_config::AgentConfig;
@@ -43,7 +43,7 @@ pub struct AccessControl {
     pub enrolment: Arc<Enrolment>,
     pub findings: Findings,
     /// A sentence while this node's certificate can't be renewed.
-    pub certificate_trouble: watch::Receiver<Option<String>>,
+    pub certificate_trouble: watch::Receiver<Option<Text>>,
 }
 
 /// Starts to keep the certificate current, if it is of Holdfast's own authority. `local_users` is the role of this host's

@@ -3,6 +3,7 @@
 use cluster_core::{
     ledger::{Ledger, NodeState},
     signers::SIGNERS_MIN,
+    text::{Text, catalogue::status},
 };
 
 /// How long a new authority's key may take to reach other nodes.
@@ -19,21 +20,14 @@ pub struct Findings {
 
 impl Findings {
     #[must_use]
-    pub fn notes(self, name: &str, ledger: &Ledger) -> Vec<String> {
+    pub fn notes(self, name: &str, ledger: &Ledger) -> Vec<Text> {
         let access = &ledger.access;
         let mut notes = Vec::new();
         if self.has_foreign_tls && !access.enforced {
-            notes.push(
-                "Each certificate of the authority in [tls] may do everything: grant roles with `holdfast access grant`, and \
-                 then run `holdfast access enforce`."
-                    .to_owned(),
-            );
+            notes.push(status::ROLES_NOT_ENFORCED.text());
         }
         if self.is_open_to_users {
-            notes.push(format!(
-                "Each user of {name} may run commands as the agent's user, as before the upgrade: set local = \"viewer\" in \
-                 [access] of its file, or \"admin\" to keep it."
-            ));
+            notes.push(status::LOCAL_USERS_ARE_ADMINS.with(&[&name]));
         }
         let living = ledger.nodes.values().filter(|node| node.state == NodeState::Alive).count();
         let is_alive = |node| ledger.nodes.get(node).is_some_and(|node| node.state == NodeState::Alive);
@@ -45,14 +39,11 @@ impl Findings {
             .is_some_and(|newest| ledger.clock.since_ms(newest.added_at) > SPREADS_WITHIN_MS);
         if is_settled && signers.len() < SIGNERS_MIN.min(living) {
             let on = if signers.is_empty() {
-                "no living node".to_owned()
+                status::NO_SIGNER.text()
             } else {
-                format!("only {}", signers.join(", "))
+                status::ONLY_SIGNER.with(&[&Text::names(&signers)])
             };
-            notes.push(format!(
-                "The authority's key is on {on}: if it is lost, no certificate can be made or renewed. Start the other voters, \
-                 or make a new authority with `holdfast ca replace`."
-            ));
+            notes.push(status::AUTHORITY_KEY_AT_RISK.with(&[&on]));
         }
         notes
     }

@@ -11,6 +11,7 @@ use cluster_core::{
     ids::{NodeId, RequestId},
     ledger::{Access, AccessChange, Body},
     signers,
+    text::{Text, ToText, catalogue::status},
 };
 use holdfast_certificates::{
     authority::{self, Authority},
@@ -46,7 +47,7 @@ pub struct Upkeep {
     pub signer: Arc<Signer>,
     pub enrolment: Arc<Enrolment>,
     /// A sentence for `status` while something fails.
-    pub trouble: watch::Sender<Option<String>>,
+    pub trouble: watch::Sender<Option<Text>>,
 }
 
 impl Upkeep {
@@ -65,8 +66,7 @@ impl Upkeep {
                 && self.local.live.borrow().leader.is_some();
             let name = &self.local.identity.name;
             let report = looked.as_ref().err().filter(|_| lasts);
-            let report =
-                report.map(|why| format!("The certificate or key of {name} can't be renewed: {why}."));
+            let report = report.map(|why| status::RENEWAL_FAILED.with(&[&name, &why]));
             self.trouble.send_if_modified(|known| {
                 let is_new = known.is_none() && report.is_some();
                 if is_new {
@@ -103,7 +103,7 @@ impl Upkeep {
         })
     }
 
-    async fn look(&self, access: &Access) -> Result<(), String> {
+    async fn look(&self, access: &Access) -> Result<(), Text> {
         if access.authorities.is_empty() {
             return self.announce_authority().await;
         }
@@ -112,25 +112,25 @@ impl Upkeep {
         self.renew(access).await
     }
 
-    async fn write(&self, change: AccessChange) -> Result<(), String> {
+    async fn write(&self, change: AccessChange) -> Result<(), Text> {
         let body = Body::AccessChanged(Box::new(change));
         let actor = format!("node:{}", self.local.identity.name);
         let written = self.local.raft.propose(actor.into(), RequestId(0), body).await;
-        written.map(drop).map_err(|error| error.to_string())
+        written.map(drop).map_err(|error| error.to_text())
     }
 
     /// The founder writes the authority that `holdfast ca init` made to the ledger.
-    async fn announce_authority(&self) -> Result<(), String> {
+    async fn announce_authority(&self) -> Result<(), Text> {
         let authority = self.signer.present().filter(|_| self.local.live.borrow().is_leader);
-        let authority = authority.ok_or("the ledger has no authority yet")?;
+        let authority = authority.ok_or(status::NO_AUTHORITY.text())?;
         let (id, certificate) = (authority.id.clone(), authority.certificate.clone());
         self.write(AccessChange::AuthorityAdded { id, certificate, cross_signed: None, overlap_ms: 0 })
             .await?;
-        Err("the key isn't reported yet".to_owned())
+        Err(status::KEY_NOT_REPORTED.text())
     }
 
     /// Trusts exactly the authorities that the ledger names.
-    async fn update_trust(&self, access: &Access) -> Result<(), String> {
+    async fn update_trust(&self, access: &Access) -> Result<(), Text> {
         let authorities = trusted(access, clock::wall());
         let known = self.credentials().await?;
         if known.authorities == authorities {
@@ -140,13 +140,13 @@ impl Upkeep {
     }
 
     /// Gets, reports or deletes the authority's private key.
-    async fn update_key(&self, access: &Access) -> Result<(), String> {
+    async fn update_key(&self, access: &Access) -> Result<(), Text> {
         let me = self.local.identity.node;
         let voters: BTreeSet<NodeId> = self.local.live.borrow().voters.keys().copied().collect();
         let Some(newest) = access.authorities.last() else { return Ok(()) };
         // Right after its first_certificate, this agent doesn't know them yet, and must not take itself for no voter.
         if voters.is_empty() {
-            return Err("the voters aren't known yet".to_owned());
+            return Err(status::VOTERS_UNKNOWN.text());
         }
         let changed =
             |has_key| AccessChange::SignerChanged { node: me, authority: newest.id.clone(), has_key };
@@ -182,29 +182,29 @@ impl Upkeep {
         if access.signers.contains(&me) { Ok(()) } else { self.write(changed(true)).await }
     }
 
-    async fn fetch_key(&self, access: &Access, id: &str) -> Result<Authority, String> {
+    async fn fetch_key(&self, access: &Access, id: &str) -> Result<Authority, Text> {
         let (live, me) = (self.local.live.borrow().clone(), self.local.identity.node);
-        let cluster = live.cluster.ok_or("no cluster yet")?;
+        let cluster = live.cluster.ok_or(status::NO_CLUSTER.text())?;
         // Right after a new authority was made, only the leader has its key, and no signer is listed yet.
         let others = access.signers.iter().copied().chain(live.leader).filter(|node| *node != me);
-        let mut cause = "no node has the authority's key".to_owned();
+        let mut cause = status::KEY_NOWHERE.text();
         for node in others {
             let Some(address) = live.address_of(node, &self.local.ledger) else { continue };
             let channel = self.local.peers.channel(&address).map_err(|error| error.to_string())?;
             match get_authority(channel, cluster, me, node, TIMEOUT).await {
                 Ok(pem) => match Authority::from_pem(&pem) {
                     Ok(authority) if authority.id == id => return Ok(authority),
-                    Ok(_) => "it has the key of another authority".clone_into(&mut cause),
-                    Err(error) => cause = error.to_string(),
+                    Ok(_) => status::OTHER_KEY.text().clone_into(&mut cause),
+                    Err(error) => cause = error.to_string().into(),
                 },
-                Err(error) => cause = error.to_string(),
+                Err(error) => cause = error.to_string().into(),
             }
         }
         Err(cause)
     }
 
     /// Gets a new certificate when the present one is old or lacks the host's address, or when another authority signs now.
-    async fn renew(&self, access: &Access) -> Result<(), String> {
+    async fn renew(&self, access: &Access) -> Result<(), Text> {
         let known = self.credentials().await?;
         let is_current =
             access.authorities.last().is_some_and(|newest| known.is_signed_by(&newest.certificate));
@@ -228,7 +228,7 @@ impl Upkeep {
             self.enrolment.enrol(&itself, request).await.map_err(|error| error.to_string())?
         } else {
             let leader = live.leader.and_then(|leader| live.address_of(leader, &self.local.ledger));
-            let address = leader.ok_or("there is no leader")?;
+            let address = leader.ok_or(status::NO_LEADER_TO_SIGN.text())?;
             let channel = self.local.peers.channel(&address).map_err(|error| error.to_string())?;
             enrol(channel, &request, None, TIMEOUT).await.map_err(|error| error.to_string())?
         };
@@ -237,14 +237,14 @@ impl Upkeep {
         Ok(())
     }
 
-    async fn credentials(&self) -> Result<Credentials, String> {
+    async fn credentials(&self) -> Result<Credentials, Text> {
         let data_dir = self.local.identity.data_dir.clone();
         let known = blocking(move || Credentials::load(&data_dir)).await?;
-        known.ok_or_else(|| "the certificate's files are gone from data_dir".to_owned())
+        known.ok_or_else(|| status::CERTIFICATE_FILES_GONE.text())
     }
 
     /// Saves the files, and uses them for new connections.
-    async fn use_credentials(&self, credentials: Credentials) -> Result<(), String> {
+    async fn use_credentials(&self, credentials: Credentials) -> Result<(), Text> {
         let (data_dir, tls) = (self.local.identity.data_dir.clone(), self.tls.clone());
         blocking(move || credentials.save(&data_dir)).await?;
         let files = tls_files(&self.local.identity.data_dir);
@@ -254,7 +254,7 @@ impl Upkeep {
 
 async fn blocking<T: Send + 'static, E: ToString + Send + 'static>(
     f: impl FnOnce() -> Result<T, E> + Send + 'static,
-) -> Result<T, String> {
+) -> Result<T, Text> {
     let done = spawn_blocking(f).await.map_err(|panic| panic.to_string())?;
-    done.map_err(|error| error.to_string())
+    done.map_err(|error| error.to_string().into())
 }

@@ -1,21 +1,22 @@
 //! Whether a certificate that TLS has accepted still counts. Connections and sessions last longer than a handshake.
 
-use cluster_core::{ledger::Ledger, time::WallTime};
+use cluster_core::{
+    ledger::Ledger,
+    text::{Text, catalogue::requests},
+    time::WallTime,
+};
 use holdfast_certificates::holder::{Holder, Subject};
 use holdfast_transport::certificate::ClientCertificate;
 
 /// By how much the clock of the agent that signed a certificate may be ahead.
 const AHEAD_MS: u64 = 5 * 60_000;
 
-/// A removed node learns of its removal by these words, which agents of all versions send.
-pub const NODE_REMOVED: &str = "was removed from the cluster";
-
 /// Why a certificate doesn't count any more, with a sentence for its holder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    Revoked(String),
+    Revoked(Text),
     /// Its own time is over, or that of its authority.
-    Expired(String),
+    Expired(Text),
 }
 
 #[must_use]
@@ -36,7 +37,7 @@ pub fn ended(certificate: &ClientCertificate, ledger: &Ledger, now: WallTime) ->
         Some(Subject::Client(_)) => "an admin can issue another one",
         Some(Subject::Node(_)) | None => "connect again with a newer one",
     };
-    Some(Ended::Expired(format!("the certificate of {name} {what}; {advice}")))
+    Some(Ended::Expired(format!("the certificate of {name} {what}; {advice}").into()))
 }
 
 /// Whether the overlap is over for all authorities by which the certificate was accepted.
@@ -52,22 +53,21 @@ pub fn has_lost_authority(certificate: &ClientCertificate, ledger: &Ledger, now:
     !certificate.authorities.is_empty() && certificate.authorities.iter().all(has_ended)
 }
 
-fn revocation(ledger: &Ledger, holder: &Holder, now: WallTime) -> Option<String> {
+fn revocation(ledger: &Ledger, holder: &Holder, now: WallTime) -> Option<Text> {
     let name = &holder.name;
     let access = &ledger.access;
     // One from the future was made while a clock was ahead, and may be older than the revocation.
     let is_before = |at: &WallTime| holder.issued_at <= *at || holder.issued_at.since_ms(now) > AHEAD_MS;
     match holder.subject {
-        Subject::Node(id) if access.revoked_nodes.get(&id).is_some_and(is_before) => Some(format!(
-            "node {name} {NODE_REMOVED}, so its certificate doesn't count any more; to join again, it needs a new token \
-             (`holdfast token create --role node`)"
-        )),
+        Subject::Node(id) if access.revoked_nodes.get(&id).is_some_and(is_before) => {
+            Some(requests::CERTIFICATE_OF_REMOVED_NODE.with(&[name]))
+        }
         Subject::Client(role) if access.revoked_names.get(name).is_some_and(is_before) => {
             let role = role.name();
             Some(format!(
                 "the certificate of {name} was revoked; an admin can issue another one with `holdfast cert issue --role \
                  {role} {name}`"
-            ))
+            ).into())
         }
         _ => None,
     }

@@ -231,7 +231,7 @@ fn address_of(local: &LocalNode, node: NodeId) -> Result<String, PeerError> {
 }
 
 fn unreachable(cause: impl Display) -> PeerError {
-    PeerError::Unreachable(cause.to_string())
+    PeerError::Unreachable(cause.to_string().into())
 }
 
 fn cannot_take_part(local: &LocalNode, node: NodeId, error: &PeerError) -> StartError {
@@ -242,7 +242,7 @@ fn cannot_take_part(local: &LocalNode, node: NodeId, error: &PeerError) -> Start
 fn describe(error: &PeerError) -> String {
     match error {
         PeerError::Refused(why) if why.is_empty() => "its agent has an older version; upgrade it".to_owned(),
-        PeerError::Refused(why) | PeerError::Busy(why) => why.clone(),
+        PeerError::Refused(why) | PeerError::Busy(why) => why.to_string(),
         other => other.to_string(),
     }
 }
@@ -260,7 +260,7 @@ async fn ask_voters(
             Ok(channel) => {
                 drills::confirm_drill(channel, cluster, *voter, drill, action, ANSWERS_WITHIN).await
             }
-            Err(error) => Err(PeerError::Unreachable(error.to_string())),
+            Err(error) => Err(PeerError::Unreachable(error.to_string().into())),
         };
         (*voter, answer)
     });

@@ -101,7 +101,7 @@ impl ClusterSource {
             if lost > 0 {
                 let why =
                     "the ledger keeps the newest 10,000 events, and they waited for too long".to_owned();
-                counters.add_loss(clock::wall(), Reason::Overwritten, lost, why);
+                counters.add_loss(clock::wall(), Reason::Overwritten, lost, why.into());
                 position.next = ledger.forgotten_events;
             }
             let is_wanted = |event: &Event| export.records.contains(&records::group(event.kind));

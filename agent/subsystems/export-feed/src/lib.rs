@@ -15,7 +15,11 @@ mod output;
 mod records;
 mod streams;
 
-use cluster_core::{ledger::Ledger, time::WallTime};
+use cluster_core::{
+    ledger::Ledger,
+    text::{Text, catalogue::status},
+    time::WallTime,
+};
 use holdfast_common::clock;
 use holdfast_consensus::Consensus;
 use holdfast_export::{Counters, Export, Numbers, Records, sender};
@@ -84,7 +88,7 @@ impl Exports {
 
     /// Sentences for `holdfast status`. `node` is the name of this one.
     #[must_use]
-    pub fn notes(&self, node: &str, ledger: &Ledger) -> Vec<String> {
+    pub fn notes(&self, node: &str, ledger: &Ledger) -> Vec<Text> {
         let now = clock::wall();
         let mut exports: Vec<(&Export, Numbers)> = Vec::new();
         for (sending, numbers) in self.numbers() {
@@ -102,7 +106,7 @@ impl Exports {
 }
 
 /// Reports workloads of an export that don't exist, for example because of a typing error.
-fn missing_workloads(export: &Export, node: &str, ledger: &Ledger) -> Option<String> {
+fn missing_workloads(export: &Export, node: &str, ledger: &Ledger) -> Option<Text> {
     let known = |name: &String| ledger.workloads.get(name).is_some_and(|workload| !workload.deleted);
     let missing: Vec<&str> =
         export.workloads.iter().filter(|name| !known(name)).map(String::as_str).collect();
@@ -111,10 +115,7 @@ fn missing_workloads(export: &Export, node: &str, ledger: &Ledger) -> Option<Str
         return None;
     }
     let (name, missing) = (&export.name, missing.join(", "));
-    Some(format!(
-        "The export {name} of {node} sends the output of workloads that don't exist: {missing}; apply them, or correct \
-         export.{name}.workloads."
-    ))
+    Some(status::EXPORT_OF_NOTHING.with(&[&name, &node, &missing]))
 }
 
 /// What the senders need.

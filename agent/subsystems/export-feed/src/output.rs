@@ -96,7 +96,7 @@ impl OutputSource {
         for Sent { slot, id, start, lost, .. } in mark.iter().filter(|sent| sent.lost > 0) {
             let (workload, index) = slot;
             let why = format!("the output of {workload}/{index} was overwritten before it was sent");
-            self.counters.add_lost_bytes(clock::wall(), *lost, why);
+            self.counters.add_lost_bytes(clock::wall(), *lost, why.into());
             self.streams.advance(name, slot, *id, *start);
         }
     }

@@ -115,7 +115,7 @@ pub fn record(ledger: &Ledger, number: u64, event: &Event, parts: &Parts) -> Rec
         message: match event.kind {
             // The summary is made for lists that have the kind of the event in a column of its own.
             EventType::InstanceStarted => format!("started {}", event.summary),
-            _ => event.summary.clone(),
+            _ => event.summary.to_string(),
         },
         fields,
     }

@@ -3,7 +3,8 @@
 use cluster_core::{
     diagnosis::{Sign, SignKind},
     ledger::Cause,
-    time::{WallTime, span},
+    text::{Text, catalogue::signs},
+    time::WallTime,
 };
 use holdfast_common::clock::{self, JUMP_MS};
 
@@ -27,7 +28,7 @@ impl ClockJumps {
 
 /// `at`: cluster time.
 pub fn sign(at: WallTime, by_ms: i64) -> Sign {
-    let way = if by_ms > 0 { "forward" } else { "back" };
+    let way = if by_ms > 0 { signs::FORWARD.text() } else { signs::BACKWARD.text() };
     Sign {
         kind: SignKind::Trouble,
         at,
@@ -35,7 +36,7 @@ pub fn sign(at: WallTime, by_ms: i64) -> Sign {
         cause: Cause::ClockJump,
         weight: 85,
         subject: String::new(),
-        text: format!("the clock of the host jumped {way} by {}", span(by_ms.unsigned_abs())),
+        text: signs::CLOCK_JUMP.with(&[&way, &Text::duration(by_ms.unsigned_abs())]),
     }
 }
 

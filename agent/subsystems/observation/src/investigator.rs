@@ -76,6 +76,6 @@ fn sign(at: WallTime, subject: &str, cause: Cause, weight: u8, finding: &Finding
         cause,
         weight,
         subject: subject.to_owned(),
-        text: clause(&finding.found),
+        text: clause(&finding.found).into(),
     }
 }

@@ -8,7 +8,7 @@ use cluster_core::{
 };
 use holdfast_logs::known::{Rules, Severity};
 use holdfast_metrics::{KernelLog, Level, Record, Roots, kernel_time};
-use holdfast_workload::known_messages::{cause, clause};
+use holdfast_workload::known_messages::{cause, meaning};
 use std::{path::Path, sync::Arc, time::Duration};
 
 /// Messages of the last moments before the agent started may explain why it was started.
@@ -91,7 +91,7 @@ fn sign(rules: &Rules, at: WallTime, message: &str) -> Option<Sign> {
             false => 60,
         },
         subject: subject.map(|(_, text)| text.clone()).unwrap_or_default(),
-        text: clause(&found.summary),
+        text: meaning(&found),
     })
 }
 

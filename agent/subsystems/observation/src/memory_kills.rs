@@ -8,6 +8,7 @@ use cluster_core::{
     diagnosis::{Sign, SignKind},
     ids::InstanceId,
     ledger::Cause,
+    text::catalogue::signs,
     time::WallTime,
 };
 use holdfast_guard::cgroup::Cgroup;
@@ -174,7 +175,7 @@ impl State {
             cause: Cause::OutOfMemory,
             weight: OF_INSTANCE,
             subject: self.name.clone(),
-            text: format!("the kernel killed a process of {} for lack of memory", self.name),
+            text: signs::INSTANCE_MEMORY_KILL.with(&[&self.name]),
         }
     }
 }

@@ -7,11 +7,12 @@ use cluster_core::{
     ledger::Cause,
     limits::clip,
     recovery::Facts,
+    text::catalogue::signs,
     time::WallTime,
 };
 use holdfast_logs::{Level, Line, Rules, known::Severity, multiline::Joiner, secrets, watch};
 use holdfast_peer::recording::LogCount;
-use holdfast_workload::known_messages::{cause, clause};
+use holdfast_workload::known_messages::{cause, meaning};
 
 /// The most signs of one log at a time.
 const SIGNS_MAX: usize = 4;
@@ -80,16 +81,16 @@ impl Stream {
             .find_in(&line, event)
             .filter(|found| is_error || found.severity != Severity::Info && line.may_tell_of_trouble());
         if let Some(found) = known {
-            let text = format!("{name} says: {}", secrets::mask(&clause(&found.summary)));
+            let text = signs::KNOWN_LINE.with(&[&name, &meaning(&found)]);
             output.signs.push(sign(cause(found.cause), 75, text));
         } else if let Some(notice) = notice {
             let what = match notice.kind {
-                watch::Kind::New => "writes a line that it never wrote before",
-                watch::Kind::Burst => "writes much more often than usual",
-                watch::Kind::Errors => "writes many more errors than usual, such as",
+                watch::Kind::New => signs::NEW_LINE,
+                watch::Kind::Burst => signs::FREQUENT_LINE,
+                watch::Kind::Errors => signs::MANY_ERRORS,
             };
             let line = clip(&notice.template, LINE_BYTES);
-            output.signs.push(sign(Cause::Unknown, 0, format!("{name} {what}: {line}")));
+            output.signs.push(sign(Cause::Unknown, 0, what.with(&[&name, &line])));
         }
     }
 }

@@ -6,6 +6,7 @@ use cluster_core::{
     diagnosis::{Sign, SignKind},
     ledger::Cause,
     metrics::{Metric, Unit},
+    text::{Text, catalogue::signs},
     time::WallTime,
 };
 use holdfast_anomalies::{Alarm, AlarmChange, Budget, BudgetSettings, Detector, Kind, Score, Settings};
@@ -130,7 +131,7 @@ impl Unusual {
     }
 }
 
-fn describe(metric: Metric, kind: Kind, score: &Score) -> String {
+fn describe(metric: Metric, kind: Kind, score: &Score) -> Text {
     let value = |value: f64| match metric.unit() {
         Unit::Percent => format!("{value:.0} %"),
         Unit::Bytes => format!("{:.1} MB", value / 1e6),
@@ -139,13 +140,13 @@ fn describe(metric: Metric, kind: Kind, score: &Score) -> String {
         _ => format!("{value:.1}"),
     };
     let is = score.value.map_or_else(|| "unusual".to_owned(), value);
-    let usual = score.expected.map_or_else(String::new, |usual| format!(", usually {}", value(usual)));
+    let usual = score.expected.map_or_else(Text::default, |usual| signs::USUALLY.with(&[&value(usual)]));
     let how = match kind {
-        Kind::FlatLine => " and no longer varies",
-        Kind::ChangedRhythm => " and is unusual for this time",
-        _ => "",
+        Kind::FlatLine => signs::FLAT.text(),
+        Kind::ChangedRhythm => signs::OUT_OF_RHYTHM.text(),
+        _ => Text::default(),
     };
-    format!("{} is {is}{usual}{how}", metric.name())
+    signs::UNUSUAL.with(&[&Text::word(metric.name()), &is, &usual, &how])
 }
 
 #[cfg(test)]

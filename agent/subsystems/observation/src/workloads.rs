@@ -10,6 +10,7 @@ use cluster_core::{
     ids::InstanceId,
     ledger::Cause,
     metrics::Metric,
+    text::{Text, catalogue::signs},
     time::WallTime,
 };
 use holdfast_guard::{
@@ -165,7 +166,7 @@ impl State {
     }
 
     /// Users' rules about these metrics stay silent. So this is repeated while it lasts.
-    fn unread_metrics(&mut self, at: WallTime, name: &str, problem: &str) -> Option<Sign> {
+    fn unread_metrics(&mut self, at: WallTime, name: &str, problem: &Text) -> Option<Sign> {
         if at.since_ms(self.unread_at) < REPEATED_EVERY_MS {
             return None;
         }
@@ -177,7 +178,7 @@ impl State {
             cause: Cause::Unknown,
             weight: 0,
             subject: name.to_owned(),
-            text: format!("the metrics of {name} can't be read: {problem}"),
+            text: signs::METRICS_UNREADABLE.with(&[&name, &problem]),
         })
     }
 

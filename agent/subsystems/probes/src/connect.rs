@@ -44,7 +44,7 @@ pub async fn connect(address: &str, within: Duration) -> Result<Duration, String
         // The advice of these is about agents, and the address may be that of a service.
         Err(ConnectError::TimedOut(_)) => Err(format!("no answer within {}", span_of(within))),
         Err(ConnectError::Refused) => Err(std::io::Error::from(rustix::io::Errno::CONNREFUSED).to_string()),
-        Err(ConnectError::NoRoute(why)) => Err(why),
+        Err(ConnectError::NoRoute(why)) => Err(why.into()),
         Err(other) => Err(other.to_string()),
     }
 }

@@ -1,7 +1,10 @@
 //! Whether this host can report that the cluster has lost its majority.
 
 use crate::{Finding, NodeProbe, ProbeContext};
-use cluster_core::ledger::{Ledger, NodeState};
+use cluster_core::{
+    ledger::{Ledger, NodeState},
+    text::{Text, catalogue::status},
+};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::{sync::Arc, time::Duration};
 
@@ -33,13 +36,8 @@ fn judge(is_set: bool, ledger: &Ledger) -> Option<Finding> {
 
 /// The same warning as a sentence for `status`. `name` is that of this node.
 #[must_use]
-pub fn note(is_set: bool, name: &str, ledger: &Ledger) -> Option<String> {
-    (!is_set && has_several_hosts(ledger)).then(|| {
-        format!(
-            "Node {name} has no [last_resort], so it can't page anybody if the cluster loses its majority: set \
-             last_resort.command in its agent.toml."
-        )
-    })
+pub fn note(is_set: bool, name: &str, ledger: &Ledger) -> Option<Text> {
+    (!is_set && has_several_hosts(ledger)).then(|| status::NO_LAST_RESORT.with(&[&name]))
 }
 
 fn has_several_hosts(ledger: &Ledger) -> bool {

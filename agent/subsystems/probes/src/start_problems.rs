@@ -199,7 +199,8 @@ impl Search<'_> {
             ))
         });
         let mistake = present.iter().all(|file| !file.exists()).then(|| explain_missing(command, self.dir));
-        let fault = Fault { what: mistake.flatten().unwrap_or(fault.what), certain: fault.certain };
+        let fault =
+            Fault { what: mistake.flatten().map_or(fault.what, String::from), certain: fault.certain };
         self.add_fault(key, fault, &needed, is_for_start);
     }
 
@@ -216,7 +217,7 @@ impl Search<'_> {
             return self.forbidden(file);
         };
         needed.extend(interpreter(file).map(|name| self.dir.join(name)).filter(|path| !path.exists()));
-        Some(Fault { what: fault.text, certain: fault.certain })
+        Some(Fault { what: fault.text.into(), certain: fault.certain })
     }
 
     /// Whether a mode keeps the user from executing or entering `path`, or a directory above it.

@@ -14,6 +14,10 @@ use cluster_core::{
     diagnosis::{Recording, Sign},
     ids::NodeId,
     metrics::Metric,
+    text::{
+        Text,
+        catalogue::{general, signs},
+    },
     time::WallTime,
 };
 use frames::Frames;
@@ -128,7 +132,7 @@ pub fn summary(frames: &[Frame]) -> Recording {
 }
 
 /// How the node was before the first sign.
-fn normal(frames: &[Frame], first: Option<WallTime>) -> String {
+fn normal(frames: &[Frame], first: Option<WallTime>) -> Text {
     const SHOWN: [(Metric, &str); 4] = [
         (Metric::Cpu, "processors"),
         (Metric::Memory, "memory"),
@@ -144,9 +148,9 @@ fn normal(frames: &[Frame], first: Option<WallTime>) -> String {
     }
     let shown = SHOWN.iter().filter_map(|(metric, name)| {
         let (sum, count) = usual.get(metric)?;
-        Some(format!("{name} {:.0} %", sum / count))
+        Some(signs::USAGE.with(&[&Text::word(name), &format!("{:.0}", sum / count)]))
     });
-    shown.collect::<Vec<_>>().join(", ")
+    general::CLAUSES.join(&shown.collect::<Vec<_>>())
 }
 
 #[cfg(test)]

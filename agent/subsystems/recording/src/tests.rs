@@ -10,7 +10,7 @@ fn memory(value: f32) -> Vec<Value> {
 fn sign(at: u64, until: Option<u64>) -> Sign {
     let (until, text) = (until.map(WallTime), "so it was".to_owned());
     let (cause, subject) = (Cause::OutOfMemory, String::new());
-    Sign { kind: SignKind::Trouble, at: WallTime(at), until, cause, weight: 90, subject, text }
+    Sign { kind: SignKind::Trouble, at: WallTime(at), until, cause, weight: 90, subject, text: text.into() }
 }
 
 /// Records for some seconds, one value a second.

@@ -5,7 +5,8 @@ use cluster_core::{
     database::Database,
     ids::{NodeId, SessionId},
     ledger::{Ledger, Resources},
-    limits::{SENTENCE_BYTES, clip},
+    limits::SENTENCE_BYTES,
+    text::{Text, ToText},
 };
 use holdfast_docker::{CgroupDriver, Engine};
 use holdfast_guard::{cgroup::limits, outside};
@@ -27,14 +28,14 @@ const UNDECIDED_EVERY: Duration = Duration::from_secs(5);
 const ENGINE_AWAITED_FOR: Duration = Duration::from_millis(1_500);
 
 /// The container engine, or why there is none. `None` until it has answered.
-type EngineResult = Option<Result<Engine, String>>;
+type EngineResult = Option<Result<Engine, Text>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Abilities {
     pub cpu_millis: u32,
     pub memory_bytes: u64,
     /// As `NodeProfile::lacks`.
-    pub lacks: BTreeMap<String, String>,
+    pub lacks: BTreeMap<String, Text>,
     /// The container engine, if one fits.
     pub docker: Option<Engine>,
     /// The control groups of the units that workloads name, as far as they are installed here.
@@ -56,7 +57,7 @@ pub fn start(tasks: &mut JoinSet<()>, local: &LocalNode, stored: Vec<String>) ->
 /// An engine may take many seconds to answer, which must not delay units.
 async fn examine_engine(examined: watch::Sender<EngineResult>) {
     loop {
-        let engine = Some(holdfast_docker::engine(None).await.map_err(|error| error.to_string()));
+        let engine = Some(holdfast_docker::engine(None).await.map_err(|error| error.to_text()));
         examined.send_if_modified(|known| {
             let changed = *known != engine;
             *known = engine;
@@ -96,7 +97,7 @@ async fn examine(
         let newest = engine.borrow_and_update().clone();
         let mut abilities = measure(&units, &examined, newest).await;
         let versions = local.read(database_versions);
-        abilities.lacks.extend(missing_databases().await);
+        abilities.lacks.extend(missing_databases().await.into_iter().map(|(what, why)| (what, why.into())));
         let has_slices = abilities.docker.as_ref().is_some_and(|e| e.cgroup_driver == CgroupDriver::Systemd);
         if !stops_first && !abilities.lacks.contains_key("systemd") {
             stops_first = units::stop_agent_first().await;
@@ -156,16 +157,15 @@ async fn measure(
         memory_bytes: memory_bytes.unwrap_or(0),
         ..Abilities::default()
     };
-    let mut lack = |what: String, why: String| drop(abilities.lacks.insert(what, clip(&why, SENTENCE_BYTES)));
+    let mut lack = |what: String, why: Text| drop(abilities.lacks.insert(what, why.clipped(SENTENCE_BYTES)));
     // Files of the kernel, which don't block for long.
-    let can_end = outside::available().map_err(|error| error.to_string());
+    let can_end = outside::available().map_err(|error| Text::from(error.to_string()));
     match engine.map(|engine| engine.and_then(|engine| can_end.clone().map(|()| engine))) {
         Some(Ok(engine)) => abilities.docker = Some(engine),
         Some(Err(why)) => lack("docker".to_owned(), why),
         None => {}
     }
-    if let Err(why) = holdfast_systemd::available(None).await.map_err(|error| error.to_string()).and(can_end)
-    {
+    if let Err(why) = holdfast_systemd::available(None).await.map_err(|error| error.to_text()).and(can_end) {
         lack("systemd".to_owned(), why);
     } else {
         let adopted_by = Instant::now() + ADOPTED_WITHIN;
@@ -180,7 +180,7 @@ async fn measure(
                         abilities.running.insert(unit.clone());
                     }
                 }
-                Err(why) => lack(format!("systemd:{unit}"), why.to_string()),
+                Err(why) => lack(format!("systemd:{unit}"), why.to_text()),
             }
         }
     }
@@ -189,12 +189,12 @@ async fn measure(
         let cpu = Resources { cpu_millis: 1_000, ..Resources::default() };
         let memory = Resources { memory_bytes: 64 << 20, ..Resources::default() };
         let tasks = Resources { tasks: 64, ..Resources::default() };
-        let limits = |resources| limits::available(resources).map_err(|error| error.to_string());
+        let limits = |resources| limits::available(resources).map_err(|error| error.to_text());
         [
             ("limits:cpu", limits(&cpu)),
             ("limits:memory", limits(&memory)),
             ("limits:tasks", limits(&tasks)),
-            ("backup", holdfast_backup::available().map(drop).map_err(|error| error.to_string())),
+            ("backup", holdfast_backup::available().map(drop).map_err(|error| error.to_text())),
         ]
     });
     for (what, result) in examined.await.into_iter().flatten() {

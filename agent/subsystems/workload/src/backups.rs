@@ -5,6 +5,7 @@ use crate::child;
 use cluster_core::{
     ids::InstanceId,
     ledger::{DataLink, Snapshot},
+    text::Text,
     time::WallTime,
 };
 use holdfast_backup::{DataState, KnownSnapshot, Settings, without_credentials};
@@ -56,7 +57,7 @@ pub struct DataNews {
 #[derive(Debug)]
 pub enum DataEvent {
     /// A new snapshot, or why there is none, and when it was ordered, if it was.
-    BackedUp(Result<Option<Snapshot>, String>, Option<WallTime>),
+    BackedUp(Result<Option<Snapshot>, Text>, Option<WallTime>),
     /// The newest snapshot that is in the store already.
     Found(Snapshot),
     /// The instance has started from the snapshot of this time.
@@ -192,7 +193,7 @@ impl Follower {
         let first = Instant::now() + FIRST_AFTER.min(data.every);
         let settings = self.settings.borrow().clone();
         if let Err(why) = finish_interrupted(exe, &settings).await {
-            tracing::warn!(instance = %self.instance, why, "an interrupted backup can't be finished");
+            tracing::warn!(instance = %self.instance, why = why.as_str(), "an interrupted backup can't be finished");
         }
         self.report_links(&settings).await;
         let newest = list(exe, &settings, &data.variables).await.map(|all| {
@@ -278,13 +279,13 @@ pub async fn save(
     command: &str,
     settings: &Settings,
     variables: &[String],
-) -> Result<Option<Snapshot>, String> {
+) -> Result<Option<Snapshot>, Text> {
     let written: Option<holdfast_backup::Snapshot> = run(exe, command, settings, variables).await?;
     Ok(written.map(of_ledger))
 }
 
 /// Runs the `after` hook of a backup that was killed, if there was one.
-async fn finish_interrupted(exe: &Path, settings: &Settings) -> Result<(), String> {
+async fn finish_interrupted(exe: &Path, settings: &Settings) -> Result<(), Text> {
     if settings.after.is_none() {
         return Ok(());
     }
@@ -296,7 +297,7 @@ async fn finish_interrupted(exe: &Path, settings: &Settings) -> Result<(), Strin
 ///
 /// # Errors
 /// A sentence: why the directory can't be read.
-pub async fn state(exe: &Path, settings: &Settings) -> Result<DataState, String> {
+pub async fn state(exe: &Path, settings: &Settings) -> Result<DataState, Text> {
     let state = run(exe, "state", settings, &[]);
     timeout(STATE_WITHIN, state).await.map_err(|_| "the data directory doesn't answer".to_owned())?
 }
@@ -305,7 +306,7 @@ pub async fn state(exe: &Path, settings: &Settings) -> Result<DataState, String>
 ///
 /// # Errors
 /// A sentence: why they can't be read.
-pub async fn list(exe: &Path, settings: &Settings, variables: &[String]) -> Result<Vec<Snapshot>, String> {
+pub async fn list(exe: &Path, settings: &Settings, variables: &[String]) -> Result<Vec<Snapshot>, Text> {
     let all: Vec<holdfast_backup::Snapshot> = run(exe, "list", settings, variables).await?;
     Ok(all.into_iter().map(of_ledger).collect())
 }
@@ -328,7 +329,7 @@ pub async fn restore(
     settings: &holdfast_backup::Settings,
     variables: &[String],
     id: Option<&str>,
-) -> Result<(), String> {
+) -> Result<(), Text> {
     let mut request = serde_json::to_value(settings).map_err(|error| error.to_string())?;
     request["snapshot"] = id.into();
     child::output(data_command(exe, "restore", &request, variables)).await.map(drop)
@@ -351,11 +352,11 @@ async fn run<T: DeserializeOwned>(
     command: &str,
     settings: &Settings,
     variables: &[String],
-) -> Result<T, String> {
+) -> Result<T, Text> {
     let mut request = serde_json::to_value(settings).map_err(|error| error.to_string())?;
     request["json"] = true.into();
     let said = child::output(data_command(exe, command, &request, variables)).await?;
-    serde_json::from_str(said.lines().last().unwrap_or_default()).map_err(|error| error.to_string())
+    serde_json::from_str(said.lines().last().unwrap_or_default()).map_err(|error| error.to_string().into())
 }
 
 fn data_command(exe: &Path, command: &str, request: &serde_json::Value, variables: &[String]) -> Command {

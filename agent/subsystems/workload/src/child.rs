@@ -1,6 +1,10 @@
 //! Runs commands of this program that take long or block, such as `holdfast data`, as child processes.
 
-use cluster_core::limits::{SENTENCE_BYTES, clip};
+use cluster_core::{
+    limits::{SENTENCE_BYTES, clip},
+    text::{Text, ToText},
+};
+use holdfast_common::child_error;
 use holdfast_process::Kill;
 use std::process::Command;
 
@@ -12,9 +16,9 @@ const LOGGED_LINES: usize = 5;
 ///
 /// # Errors
 /// The last line that it printed.
-pub async fn output(mut command: Command) -> Result<String, String> {
-    command.current_dir("/");
-    let output = holdfast_process::output(command, Kill::Process).await.map_err(|error| error.to_string())?;
+pub async fn output(mut command: Command) -> Result<String, Text> {
+    command.current_dir("/").env(child_error::VARIABLE, "1");
+    let output = holdfast_process::output(command, Kill::Process).await.map_err(|error| error.to_text())?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
     let said = text(&output.stdout);
     if output.status.success() {
@@ -28,5 +32,8 @@ pub async fn output(mut command: Command) -> Result<String, String> {
     }
     let last = if errors.is_empty() { &said } else { &errors }.lines().last();
     let why = last.map(|line| line.strip_prefix("error: ").unwrap_or(line));
-    Err(why.map_or_else(|| output.status.to_string(), |why| clip(why, SENTENCE_BYTES)))
+    Err(why.map_or_else(
+        || output.status.to_string().into(),
+        |why| child_error::with_ids(why, &said).clipped(SENTENCE_BYTES),
+    ))
 }

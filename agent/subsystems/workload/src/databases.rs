@@ -5,6 +5,7 @@ use cluster_core::{
     database::duty::Orders,
     ids::InstanceId,
     ledger::{ServerReport, ServerState},
+    text::catalogue::checks,
 };
 use holdfast_backup::Settings;
 use holdfast_database::protocol::{DOWNLOAD, Message};
@@ -26,7 +27,6 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-pub const WAITS_FOR: &str = "the server doesn't lead or follow yet";
 const CONNECT_AGAIN: Duration = Duration::from_millis(20);
 /// So that a password can be changed in its file.
 const PASSWORDS_EVERY: Duration = Duration::from_secs(10);
@@ -103,7 +103,7 @@ async fn fetch(exe: PathBuf, download: Download, latest: watch::Sender<Latest>) 
     // What an earlier order has left would be taken for this snapshot.
     let _absent = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(dir)).await;
     let ended = backups::restore(&exe, &settings, &variables, snapshot.as_deref()).await;
-    latest.send_modify(|(_, known)| *known = Some((order, ended)));
+    latest.send_modify(|(_, known)| *known = Some((order, ended.map_err(String::from))));
 }
 
 async fn keep_connected(
@@ -143,7 +143,7 @@ fn note_readiness(files: &ClientFiles, report: &ServerReport) {
     {
         let status = Status {
             readiness: Readiness::Ready,
-            output: "the server has its role".to_owned(),
+            output: checks::SERVER_HAS_ROLE.text(),
             stop_timeout_ms: None,
         };
         if let Err(error) = files.write_status(&status) {
@@ -158,8 +158,12 @@ async fn send(mut server: OwnedWriteHalf, orders: &mut watch::Receiver<Latest>) 
         let (newest, download) = orders.borrow_and_update().clone();
         if let Some(orders) = newest {
             let users = orders.spec.users.clone();
-            let read =
-                move || users.iter().map(|(user, secret)| (user.clone(), read_secret(secret))).collect();
+            let read = move || {
+                users
+                    .iter()
+                    .map(|(user, secret)| (user.clone(), read_secret(secret).map_err(String::from)))
+                    .collect()
+            };
             let task = reading.get_or_insert_with(|| tokio::task::spawn_blocking(read));
             let passwords = match tokio::time::timeout(PASSWORDS_WITHIN, task).await {
                 Ok(passwords) => reading.take().and(passwords.ok()),

@@ -6,6 +6,10 @@ use crate::{abilities::Abilities, units};
 use cluster_core::{
     ids::{InstanceId, LeaseEpoch},
     ledger::{DATABASE_PORT, Driver, Hook, Resources, Restoring, STOP_TIMEOUT_MS, WorkloadSpec},
+    text::{
+        Text,
+        catalogue::{checks, starts},
+    },
 };
 use holdfast_database::protocol;
 use holdfast_guard::{
@@ -47,11 +51,11 @@ pub fn is_examined(spec: &WorkloadSpec, abilities: &Abilities) -> bool {
 
 /// What an instance waits for until it is ready. `None` if only the checks of its file can tell, and for jobs.
 #[must_use]
-pub fn waits_for(spec: &WorkloadSpec) -> Option<String> {
+pub fn waits_for(spec: &WorkloadSpec) -> Option<Text> {
     match &spec.driver {
-        Driver::Docker(_) if spec.is_service() => Some(holdfast_docker::WAITS_FOR.to_owned()),
+        Driver::Docker(_) if spec.is_service() => Some(checks::WAITS_FOR_CONTAINER.text()),
         Driver::Systemd { unit } if spec.is_service() => Some(holdfast_systemd::waits_for(unit)),
-        _ => spec.database.as_ref().map(|_| crate::databases::WAITS_FOR.to_owned()),
+        _ => spec.database.as_ref().map(|_| checks::WAITS_FOR_ROLE.text()),
     }
 }
 
@@ -66,7 +70,7 @@ pub fn complete(
     host: &DriverHost,
     restore: Option<&Restoring>,
     data: Option<&holdfast_backup::Settings>,
-) -> Result<(), String> {
+) -> Result<(), Text> {
     guard.steps = steps(spec);
     let mut prepare = Vec::new();
     match &spec.driver {
@@ -133,9 +137,9 @@ fn own_step(name: &str, arguments: &[&str], exe: &Path) -> Step {
 pub fn image_settings(
     spec: &WorkloadSpec,
     abilities: &Abilities,
-) -> Result<Option<holdfast_docker::Settings>, String> {
+) -> Result<Option<holdfast_docker::Settings>, Text> {
     let Driver::Docker(docker) = &spec.driver else { return Ok(None) };
-    let engine = abilities.docker.as_ref().ok_or("no container engine was found on this node yet")?;
+    let engine = abilities.docker.as_ref().ok_or(starts::ENGINE_NOT_FOUND_YET.text())?;
     Ok(Some(holdfast_docker::Settings {
         socket: Some(engine.socket.clone()),
         image: docker.image.clone(),
@@ -150,9 +154,9 @@ fn docker(
     spec: &WorkloadSpec,
     ports: &BTreeMap<String, u16>,
     host: &DriverHost,
-) -> Result<Step, String> {
+) -> Result<Step, Text> {
     let Driver::Docker(docker) = &spec.driver else { unreachable!("only called for this driver") };
-    let engine = host.abilities.docker.as_ref().ok_or("no container engine was found on this node yet")?;
+    let engine = host.abilities.docker.as_ref().ok_or(starts::ENGINE_NOT_FOUND_YET.text())?;
     let (parent, path) = holdfast_docker::cgroup(engine, &guard.instance.to_string());
     let inner = |(name, port): (&String, &u16)| (*port, docker.ports.get(name).copied().unwrap_or(*port));
     let own = ["WORKLOAD", "INSTANCE", "INDEX", "NODE", "GENERATION", "ADDR"];
@@ -187,9 +191,9 @@ fn docker(
     Ok(own_step("image download", &["docker-prepare"], &host.exe))
 }
 
-fn systemd(guard: &mut GuardSpec, spec: &WorkloadSpec, unit: &str, host: &DriverHost) -> Result<(), String> {
+fn systemd(guard: &mut GuardSpec, spec: &WorkloadSpec, unit: &str, host: &DriverHost) -> Result<(), Text> {
     let Some(path) = host.abilities.units.get(unit) else {
-        return Err(format!("the unit {unit} wasn't found on this node yet"));
+        return Err(starts::UNIT_NOT_FOUND_YET.with(&[&unit]));
     };
     let settings = holdfast_systemd::Settings {
         unit: unit.to_owned(),
@@ -217,7 +221,7 @@ fn database(
     spec: &WorkloadSpec,
     ports: &BTreeMap<String, u16>,
     host: &DriverHost,
-) -> Result<(), String> {
+) -> Result<(), Text> {
     let Some(database) = &spec.database else { return Ok(()) };
     let port = ports.get(DATABASE_PORT).copied().ok_or("it has no port")?;
     let settings = protocol::Settings {

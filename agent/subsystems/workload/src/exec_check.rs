@@ -9,6 +9,7 @@ use crate::health_checks::Process;
 use cluster_core::{
     instance::Exit,
     ledger::{Driver, Secret},
+    text::catalogue::{checks, general, records},
 };
 use holdfast_common::user::{self, User};
 use holdfast_docker::CheckedContainer;
@@ -104,7 +105,7 @@ impl ExecCheck {
         let Some(target) = self.target.as_ref().filter(|_| self.place != Place::Host) else {
             return run_on_host(command, &self.process, limit).await;
         };
-        let Reply { answer: inside, beside } = target.run(command, &self.process.env, limit).await;
+        let Reply { answer: inside, beside, .. } = target.run(command, &self.process.env, limit).await;
         let is_decided = match self.place {
             Place::PassedInside(before) => {
                 before == beside || beside.is_none() && !matches!(inside, Answer::NotRun(_))
@@ -127,7 +128,7 @@ impl ExecCheck {
         match (&inside, &on_host) {
             (_, Answer::Passed(_)) | (Answer::NotRun(_), Answer::Failed(_)) => on_host,
             (Answer::NotRun(inside), Answer::NotRun(on_host)) if inside != on_host => {
-                Answer::NotRun(format!("{on_host}; {inside}"))
+                Answer::NotRun(general::ADVISED.with(&[&on_host, &inside]))
             }
             _ => inside,
         }
@@ -147,7 +148,7 @@ impl Target {
             Runner::Systemd => Service::Unit { cgroup, env: env.clone() },
             Runner::Engine => {
                 let Some(container) = self.container(cgroup) else {
-                    return Answer::NotRun("its container isn't known".to_owned()).into();
+                    return Answer::NotRun(checks::CONTAINER_UNKNOWN.text()).into();
                 };
                 // The task kills a command that hangs, even if nothing waits for its answer any more.
                 let command = command.to_vec();
@@ -165,7 +166,7 @@ impl Target {
         match timeout(limit + RUNNER_MARGIN, ask_runner(&self.exe, &request, inherited)).await {
             Ok(Ok(reply)) => reply,
             Ok(Err(error)) => {
-                Answer::NotRun(format!("can't start holdfast {}: {error}", check::COMMAND)).into()
+                Answer::NotRun(checks::CANNOT_START_RUNNER.with(&[&check::COMMAND, &error])).into()
             }
             Err(_) => Answer::late(limit).into(),
         }
@@ -195,21 +196,20 @@ async fn ask_runner(exe: &Path, request: &Request, env: Vec<(String, OsString)>)
     let mut answer = Vec::new();
     output.take(ANSWER_BYTES).read_to_end(&mut answer).await?;
     // The runner was killed, alone or with the service's namespace.
-    Ok(serde_json::from_slice(&answer)
-        .unwrap_or_else(|_| Answer::Failed("killed by signal 9".to_owned()).into()))
+    Ok(Reply::parse(&answer)
+        .unwrap_or_else(|_| Answer::Failed(records::KILLED.with(&[&libc::SIGKILL])).into()))
 }
 
 /// Runs the command in `/`, as the workload's user, and without its secrets. All processes of its group end with it.
 async fn run_on_host(command: &[String], process: &Process, limit: Duration) -> Answer {
     let attempt = async {
-        let [program, arguments @ ..] = command else { return Err("its command is empty".to_owned()) };
-        let find =
-            |name: &String| User::find(name).ok_or_else(|| format!("this node has no user \"{name}\""));
+        let [program, arguments @ ..] = command else { return Err(checks::EMPTY_COMMAND.text()) };
+        let find = |name: &String| User::find(name).ok_or_else(|| checks::NO_USER.with(&[&name]));
         let user = process.user.as_ref().map(find).transpose()?;
         let not_started = |error: io::Error| {
             let path = process.env.get("PATH").map_or(user::DEFAULT_PATH, String::as_str);
             holdfast_command_check::explain(command, Path::new("/"), path, &error)
-                .unwrap_or_else(|| format!("can't start {program}: {error}"))
+                .unwrap_or_else(|| checks::CANNOT_START.with(&[&program, &error]))
         };
         let mut command = user::command(program, arguments, user, &process.env);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());

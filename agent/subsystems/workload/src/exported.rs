@@ -11,6 +11,7 @@ use cluster_core::{
     },
     ids::InstanceId,
     limits::clip,
+    text::{Text, catalogue::signs},
 };
 use holdfast_metrics::exposition::{BYTES_MAX, Format, History, Page, Selected, parse};
 use holdfast_notify::network::http::root_cause;
@@ -30,7 +31,7 @@ pub const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 const FAILURES: u32 = 3;
 
 /// The newest values of an instance, or why its page can't be read. A selector without an entry has no value yet.
-type Values = Result<BTreeMap<Selector, Result<f64, Absence>>, String>;
+type Values = Result<BTreeMap<Selector, Result<f64, Absence>>, Text>;
 
 #[derive(Clone, Debug, Default)]
 pub struct Exported {
@@ -62,7 +63,7 @@ impl Exported {
 
     /// Why the metrics of an instance haven't been read for a while.
     #[must_use]
-    pub fn problem(&self, instance: InstanceId) -> Option<String> {
+    pub fn problem(&self, instance: InstanceId) -> Option<Text> {
         self.lock().get(&instance)?.as_ref().err().cloned()
     }
 
@@ -120,7 +121,7 @@ impl Scrapes {
 async fn follow(exported: Exported, instance: InstanceId, source: Source) {
     let client = match http_client() {
         Ok(client) => client,
-        Err(error) => return tracing::warn!(error, "metrics of workloads can't be read"),
+        Err(error) => return tracing::warn!(%error, "metrics of workloads can't be read"),
     };
     let (mut wanted, mut failures) = (exported.wanted.subscribe(), 0);
     let mut histories: BTreeMap<Selector, History> = BTreeMap::new();
@@ -152,7 +153,7 @@ async fn follow(exported: Exported, instance: InstanceId, source: Source) {
             Err(error) => {
                 failures += 1;
                 if failures == 1 {
-                    tracing::warn!(%instance, url = source.url, error, "an instance doesn't export its metrics");
+                    tracing::warn!(%instance, url = source.url, error = error.as_str(), "an instance doesn't export its metrics");
                 }
                 exported.set(instance, (failures >= FAILURES).then_some(Err(error)));
                 // A change of the rules doesn't shorten the time that a program has to recover.
@@ -180,13 +181,13 @@ pub async fn examine(workload: &str, url: &str, selectors: &[Selector], has_star
     }
 }
 
-fn unreadable(workload: &str, problem: &str) -> Absence {
-    Absence { reason: format!("the metrics of {workload} can't be read: {problem}"), is_near: true }
+fn unreadable(workload: &str, problem: &Text) -> Absence {
+    Absence { reason: signs::METRICS_UNREADABLE.with(&[&workload, &problem]), is_near: true }
 }
 
 type Found = Vec<(Selector, Result<Selected, Absence>)>;
 
-async fn scrape(client: &Client, source: &Source, selectors: Vec<Selector>) -> Result<Found, String> {
+async fn scrape(client: &Client, source: &Source, selectors: Vec<Selector>) -> Result<Found, Text> {
     let get = async {
         let mut answer =
             client.get(&source.url).send().await.map_err(|error| root_cause(&error.without_url()))?;

@@ -8,6 +8,7 @@ use cluster_core::{
     health::Judge,
     ids::InstanceId,
     ledger::{CheckSpec, Probe},
+    text::Text,
     time::WallTime,
 };
 use holdfast_common::clock;
@@ -38,7 +39,7 @@ pub struct Checked {
     /// The text of the check's `Probe`.
     pub check: String,
     pub passing: bool,
-    pub output: String,
+    pub output: Text,
     /// It fails, but the instance may still be starting.
     pub starting: bool,
     /// When the last probe passed, if one has.
@@ -145,8 +146,8 @@ async fn follow(
         let is_young = age + begun.elapsed() < Duration::from_millis(check.start_period_ms);
         let outcome = match &check.probe {
             Probe::Exec(command) => match exec.run(command, limit, is_young).await {
-                Answer::Passed(said) => Ok(shown(&said)),
-                Answer::Failed(why) | Answer::NotRun(why) => Err(shown(&why)),
+                Answer::Passed(said) => Ok(said.filtered(shown)),
+                Answer::Failed(why) | Answer::NotRun(why) => Err(why.filtered(shown)),
                 Answer::Unknown => continue,
             },
             probe => prober.probe(probe, limit).await,

@@ -1,7 +1,7 @@
 //! Puts what a rule for log messages has found into the terms of diagnoses.
 
-use cluster_core::ledger::Cause;
-use holdfast_logs::known;
+use cluster_core::{ledger::Cause, text::Text};
+use holdfast_logs::{known, secrets};
 
 /// What a rule for messages names as the cause, in the terms of diagnoses.
 pub fn cause(cause: known::Cause) -> Cause {
@@ -32,4 +32,19 @@ pub fn clause(sentence: &str) -> String {
         }
         _ => text.to_owned(),
     }
+}
+
+/// What a known message means, as a part of a sentence, and without secrets.
+pub fn meaning(found: &known::Match<'_>) -> Text {
+    let english = clause(&found.summary);
+    let shown = |name: &&str| {
+        let capture =
+            found.captures.iter().find(|(other, value)| other == name && found.summary.contains(value));
+        capture.map_or("", |(_, value)| value.as_str())
+    };
+    let text = match &found.built_in_names {
+        Some(names) => Text::of_log_rule(english, found.rule, &names.iter().map(shown).collect::<Vec<_>>()),
+        None => Text::literal(&english),
+    };
+    text.filtered(|text| secrets::mask(text).into_owned())
 }

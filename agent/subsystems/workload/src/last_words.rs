@@ -1,12 +1,13 @@
 //! Finds out from the last lines of an instance's output, and from what its guard knows, why it ended.
 
-use crate::known_messages::{cause, clause};
+use crate::known_messages::{cause, meaning};
 use cluster_core::{
     instance::{Cause as EndCause, Exit, Outcome},
     ledger::{Cause, Clue, LastWords},
+    text::{Text, catalogue::starts},
 };
 use holdfast_common::addresses::authority;
-use holdfast_guard::guard::{EXCEEDED_MEMORY, WENT_TO_BACKGROUND};
+
 use holdfast_logs::{
     Level, Line, Rules,
     known::{self, Match},
@@ -27,26 +28,26 @@ const COUNTED: u8 = 96;
 /// What a program wrote so long before its last error had another reason, in milliseconds.
 const ONE_REASON_MS: i64 = 5_000;
 
-const WINDOWS_LINE_ENDS: &str =
-    "its script has Windows line ends: convert them with `sed -i 's/\\r$//' SCRIPT`";
 const PYTHON_TRACE: &str = "Traceback (most recent call last)";
 
 /// `lines`: oldest first.
-pub fn read(lines: &[String], outcome: &Outcome, rules: &Rules) -> LastWords {
+pub fn read(lines: &[Text], outcome: &Outcome, rules: &Rules) -> LastWords {
     let killed = match outcome {
-        Outcome::Unhealthy { why, .. } if why.starts_with(EXCEEDED_MEMORY) => {
+        Outcome::Unhealthy { why, .. } if why.has(starts::EXCEEDED_MEMORY) => {
             let summary = why.clone();
             Some(Clue { cause: Cause::OutOfMemory, confidence: COUNTED, summary, target: None })
         }
         _ => None,
     };
-    let mut masked: Vec<String> = lines.iter().map(|line| secrets::mask(line).into_owned()).collect();
+    let mut masked: Vec<Text> =
+        lines.iter().map(|line| line.clone().filtered(|line| secrets::mask(line).into_owned())).collect();
     let has_failed = matches!(outcome, Outcome::Ran { exit: Exit::Code(1..), cause: EndCause::Exited });
     if has_failed && lines.iter().rev().take(2).any(|line| tells_of_carriage_return(line)) {
-        masked.push(WINDOWS_LINE_ENDS.to_owned());
+        masked.push(starts::SCRIPT_LINE_ENDS.text());
     }
-    let mistake =
-        masked.last().filter(|line| line.starts_with(WENT_TO_BACKGROUND) || *line == WINDOWS_LINE_ENDS);
+    let mistake = masked
+        .last()
+        .filter(|line| line.has(starts::WENT_TO_BACKGROUND) || line.has(starts::SCRIPT_LINE_ENDS));
     let mistake = mistake.map(|line| Clue {
         cause: Cause::BadConfiguration,
         confidence: COUNTED,
@@ -59,7 +60,7 @@ pub fn read(lines: &[String], outcome: &Outcome, rules: &Rules) -> LastWords {
 /// Whether the guard has found that the program put itself into the background.
 #[must_use]
 pub fn went_to_background(words: &LastWords) -> bool {
-    words.lines.last().is_some_and(|line| line.starts_with(WENT_TO_BACKGROUND))
+    words.lines.last().is_some_and(|line| line.has(starts::WENT_TO_BACKGROUND))
 }
 
 /// Whether `env`, a shell or `sleep` complains of a word that ends with a carriage return. A line of advice may follow.
@@ -73,7 +74,7 @@ fn tells_of_carriage_return(line: &str) -> bool {
 }
 
 /// What the last error names as the reason. An earlier error only counts if the program didn't go on after it.
-fn reason(lines: &[String], rules: &Rules) -> Option<Clue> {
+fn reason(lines: &[Text], rules: &Rules) -> Option<Clue> {
     let mut joiner = Joiner::default();
     let mut events: Vec<String> =
         lines.iter().filter_map(|line| joiner.push(&without_colors(line))).map(|event| event.text).collect();
@@ -156,7 +157,7 @@ fn clue(found: &Match<'_>) -> Clue {
     Clue {
         cause,
         confidence: if cause == Cause::WorkloadCrashed { CRASHED } else { NAMED },
-        summary: secrets::mask(&clause(&found.summary)).into_owned(),
+        summary: meaning(found),
         target: target(found),
     }
 }
@@ -182,7 +183,7 @@ mod tests {
     }
 
     fn clue(lines: &[&str]) -> Option<(Cause, Option<String>)> {
-        let lines: Vec<String> = lines.iter().map(|line| (*line).to_owned()).collect();
+        let lines: Vec<Text> = lines.iter().map(|line| (*line).into()).collect();
         read(&lines, &ended(), &Rules::built_in()).clue.map(|clue| (clue.cause, clue.target))
     }
 
@@ -193,7 +194,10 @@ mod tests {
             ["/usr/bin/env: 'bash\\r': No such file or directory", "/usr/bin/env: use -[v]S to pass options"];
         assert_eq!(clue(&env), mistake);
         assert_eq!(clue(&["run: line 2: $'\\r': command not found"]), mistake);
-        assert_eq!(clue(&["started", WENT_TO_BACKGROUND]), mistake);
+        let background = starts::WENT_TO_BACKGROUND.with(&[&starts::USE_UNIT.text()]);
+        assert_eq!(clue(&["started", &background]), None, "the program has written this line");
+        let words = read(&["started".into(), background], &ended(), &Rules::built_in());
+        assert_eq!(words.clue.map(|clue| clue.cause), Some(Cause::BadConfiguration));
         assert_eq!(clue(&["read '\\r'"]), None);
     }
 
@@ -265,7 +269,7 @@ mod tests {
             assert_eq!(clue(lines), None, "{lines:?}");
         }
         let confidence = |lines: &[&str]| {
-            let lines: Vec<String> = lines.iter().map(|line| (*line).to_owned()).collect();
+            let lines: Vec<Text> = lines.iter().map(|line| (*line).into()).collect();
             read(&lines, &ended(), &Rules::built_in()).clue.map(|clue| clue.confidence)
         };
         let full = "write /srv/db: no space left on device";
@@ -304,7 +308,7 @@ mod tests {
 
     #[test]
     fn secrets_are_masked() {
-        let words = read(&["login with password=hunter2 failed".to_owned()], &ended(), &Rules::built_in());
+        let words = read(&["login with password=hunter2 failed".into()], &ended(), &Rules::built_in());
         assert!(!words.lines[0].contains("hunter2"), "{words:?}");
     }
 }

@@ -10,6 +10,7 @@ use crate::{
 use cluster_core::{
     ids::Generation,
     ledger::{Body, Driver, Ledger, Mark, Readiness, WorkloadSpec},
+    text::{Text, ToText},
     time::WallTime,
 };
 use holdfast_backup::Settings;
@@ -72,7 +73,7 @@ async fn prepare(
     spec: WorkloadSpec,
     settings: Option<Settings>,
     abilities: Abilities,
-) -> Result<(), String> {
+) -> Result<(), Text> {
     if let Some(settings) = drivers::image_settings(&spec, &abilities)? {
         download(&exe, &settings).await?;
     }
@@ -82,18 +83,18 @@ async fn prepare(
     }
     let found = backups::list(&exe, &settings, &drivers::store_variables(&spec)).await?;
     match settings.missing_snapshot(found.iter().map(|found| found.taken_at)) {
-        Some(newest) => Err(backups::lacks(&settings, newest)),
+        Some(newest) => Err(backups::lacks(&settings, newest).into()),
         None => Ok(()),
     }
 }
 
-async fn check_user(settings: Settings) -> Result<(), String> {
+async fn check_user(settings: Settings) -> Result<(), Text> {
     // A directory service may be slow.
     let found = tokio::task::spawn_blocking(move || settings.find_user()).await;
-    found.map_err(|error| error.to_string())?.map(drop).map_err(|error| error.to_string())
+    found.map_err(|error| error.to_string())?.map(drop).map_err(|error| error.to_text())
 }
 
-async fn download(exe: &Path, settings: &holdfast_docker::Settings) -> Result<(), String> {
+async fn download(exe: &Path, settings: &holdfast_docker::Settings) -> Result<(), Text> {
     let text = serde_json::to_string(settings).map_err(|error| error.to_string())?;
     let mut prepare = Command::new(exe);
     prepare.arg("docker-prepare").env(holdfast_docker::VARIABLE, text);

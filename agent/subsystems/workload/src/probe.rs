@@ -1,6 +1,9 @@
 //! Probes a service once over the network, as a health check asks for it.
 
-use cluster_core::{ledger::Probe, time::span_of};
+use cluster_core::{
+    ledger::Probe,
+    text::{Text, ToText, catalogue::checks},
+};
 use holdfast_notify::network::http::{root_cause, shown};
 use reqwest::{Client, redirect::Policy};
 use std::{sync::LazyLock, time::Duration};
@@ -16,7 +19,7 @@ const PAGE_BYTES: usize = 1_024;
 /// Makes each probe with a new connection, as a client of the service would.
 pub struct CheckProber {
     /// Only made if there is an HTTP check.
-    http: LazyLock<Result<Client, String>>,
+    http: LazyLock<Result<Client, Text>>,
 }
 
 impl CheckProber {
@@ -29,7 +32,7 @@ impl CheckProber {
     ///
     /// # Errors
     /// The service doesn't answer within `limit`, or says that it isn't healthy.
-    pub async fn probe(&self, probe: &Probe, limit: Duration) -> Result<String, String> {
+    pub async fn probe(&self, probe: &Probe, limit: Duration) -> Result<Text, Text> {
         let attempt = async {
             match probe {
                 Probe::Http(url) => self.http(url, None).await,
@@ -39,18 +42,20 @@ impl CheckProber {
                 Probe::Exec(_) => unreachable!("`ExecCheck` runs commands"),
             }
         };
-        let late = |_| Err(format!("no answer within {}", span_of(limit)));
+        let late = |_| Err(checks::NO_ANSWER.with(&[&limit]));
         tokio::time::timeout(limit, attempt).await.unwrap_or_else(late)
     }
 
-    async fn http(&self, url: &str, host: Option<&str>) -> Result<String, String> {
+    async fn http(&self, url: &str, host: Option<&str>) -> Result<Text, Text> {
         let client = self.http.as_ref().map_err(Clone::clone)?;
         let request = host.into_iter().fold(client.get(url), |request, host| request.header("host", host));
         let answer = request.send().await;
         let mut answer = answer.map_err(|error| root_cause(&error.without_url()))?;
-        let status = answer.status();
-        if status.as_u16() < 400 {
-            return Ok(status.to_string());
+        let code = answer.status();
+        let status = checks::HTTP_STATUS
+            .with(&[&code.as_u16(), &code.canonical_reason().unwrap_or("<unknown status code>")]);
+        if code.as_u16() < 400 {
+            return Ok(status);
         }
         let mut page = Vec::new();
         while let Ok(Some(chunk)) = answer.chunk().await {
@@ -61,14 +66,14 @@ impl CheckProber {
         }
         match shown(&String::from_utf8_lossy(&page)) {
             // A page for browsers says no more than the status.
-            text if text.is_empty() || text.starts_with('<') => Err(status.to_string()),
-            text => Err(format!("{status}: {text}")),
+            text if text.is_empty() || text.starts_with('<') => Err(status),
+            text => Err(status.with_detail(&text)),
         }
     }
 }
 
 /// Certificates aren't verified: the target is a service of this host, whose certificate names its public address.
-pub(super) fn http_client() -> Result<Client, String> {
+pub(super) fn http_client() -> Result<Client, Text> {
     // An error means that the same provider is installed already.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let client = Client::builder()
@@ -78,15 +83,15 @@ pub(super) fn http_client() -> Result<Client, String> {
         .pool_max_idle_per_host(0)
         .tls_certs_only([])
         .tls_danger_accept_invalid_certs(true);
-    client.build().map_err(|error| format!("no HTTP client: {}", root_cause(&error)))
+    client.build().map_err(|error| checks::NO_HTTP_CLIENT.with(&[&root_cause(&error)]))
 }
 
-async fn tcp(address: &str) -> Result<String, String> {
+async fn tcp(address: &str) -> Result<Text, Text> {
     let connected = TcpStream::connect(address).await;
-    connected.map(|_| "connected".to_owned()).map_err(|error| error.to_string())
+    connected.map(|_| checks::CONNECTED.text()).map_err(|error| error.to_text())
 }
 
-async fn grpc(target: &str) -> Result<String, String> {
+async fn grpc(target: &str) -> Result<Text, Text> {
     let (address, service) = target.split_once('/').unwrap_or((target, ""));
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| root_cause(&error))?;
     let channel = endpoint.connect().await.map_err(|error| root_cause(&error))?;
@@ -94,8 +99,8 @@ async fn grpc(target: &str) -> Result<String, String> {
     let answer = HealthClient::new(channel).check(request).await;
     let answer = answer.map_err(|status| format!("{:?}: {}", status.code(), shown(status.message())))?;
     match answer.into_inner().status() {
-        ServingStatus::Serving => Ok("SERVING".to_owned()),
-        other => Err(other.as_str_name().to_owned()),
+        ServingStatus::Serving => Ok("SERVING".into()),
+        other => Err(other.as_str_name().into()),
     }
 }
 
@@ -126,7 +131,7 @@ mod tests {
         address
     }
 
-    async fn http_probe(answer: &'static str, limit: Duration) -> Result<String, String> {
+    async fn http_probe(answer: &'static str, limit: Duration) -> Result<Text, Text> {
         let url = format!("http://{}/health", server(answer).await);
         CheckProber::new().probe(&Probe::Http(url), limit).await
     }
@@ -138,15 +143,15 @@ mod tests {
         let redirect = "HTTP/1.1 302 Found\r\nlocation: http://192.0.2.1/\r\ncontent-length: 0\r\n\r\n";
         assert_eq!(probe(redirect).await.as_deref(), Ok("302 Found"));
         let busy = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 8\r\n\r\nno\x1b db\r\n";
-        assert_eq!(probe(busy).await, Err("503 Service Unavailable: no  db".to_owned()));
+        assert_eq!(probe(busy).await, Err("503 Service Unavailable: no  db".into()));
         let page = "HTTP/1.1 404 Not Found\r\ncontent-length: 13\r\n\r\n<html></html>";
-        assert_eq!(probe(page).await, Err("404 Not Found".to_owned()));
+        assert_eq!(probe(page).await, Err("404 Not Found".into()));
     }
 
     #[tokio::test]
     async fn a_service_that_hangs_fails_over_http_though_its_port_is_open() {
         let limit = Duration::from_millis(200);
-        assert_eq!(http_probe("", limit).await, Err("no answer within 200 ms".to_owned()));
+        assert_eq!(http_probe("", limit).await, Err("no answer within 200 ms".into()));
         let open = Probe::Tcp(server("").await);
         assert_eq!(CheckProber::new().probe(&open, LIMIT).await.as_deref(), Ok("connected"));
     }
@@ -176,7 +181,7 @@ mod tests {
         let probe =
             |target: String| async move { CheckProber::new().probe(&Probe::Grpc(target), LIMIT).await };
         assert_eq!(probe(address.clone()).await.as_deref(), Ok("SERVING"));
-        assert_eq!(probe(format!("{address}/shop")).await, Err("NOT_SERVING".to_owned()));
+        assert_eq!(probe(format!("{address}/shop")).await, Err("NOT_SERVING".into()));
         let unknown = probe(format!("{address}/bank")).await.unwrap_err();
         assert!(unknown.starts_with("NotFound: "), "{unknown}");
     }

@@ -5,7 +5,7 @@
 //! without these files has started isn't followed.
 
 use crate::health_checks::Checked;
-use cluster_core::{ids::InstanceId, time::Instant};
+use cluster_core::{ids::InstanceId, text::Text, time::Instant};
 use holdfast_guard::client_files::{ClientFiles, Readiness, StopSettings};
 use std::{
     collections::BTreeMap,
@@ -23,7 +23,7 @@ pub enum News {
     /// How long a stop may take, in milliseconds.
     StopTimeout(u64),
     /// The readiness, and its reason for people.
-    Readiness(Readiness, String),
+    Readiness(Readiness, Text),
     /// The start is over. `excused`: a check of the workload's file has failed meanwhile.
     Started { excused: bool },
 }
@@ -132,12 +132,13 @@ impl Clients {
             } else if let Some(excused) = self.starting.lock().remove(&instance) {
                 news.push((instance, News::Started { excused }));
             }
-            let Some(status) = status.filter(|_| may_report) else { continue };
+            let Some(mut status) = status.filter(|_| may_report) else { continue };
             let stop_timeout_ms = client.stop.and_then(|stop| stop.timeout_ms).or(status.stop_timeout_ms);
             if core::mem::replace(&mut client.stop_timeout_ms, stop_timeout_ms) != stop_timeout_ms {
                 news.extend(stop_timeout_ms.map(|ms| (instance, News::StopTimeout(ms))));
             }
             if client.readiness.replace(readiness) != Some(readiness) && client.files.readiness_counts() {
+                client.files.restore_ids(&mut status.output);
                 news.push((instance, News::Readiness(readiness, status.output)));
             }
         }
@@ -197,7 +198,7 @@ mod tests {
                 instance: INSTANCE,
                 check,
                 passing: false,
-                output,
+                output: output.into(),
                 starting: false,
                 passed_at: None,
             };

@@ -146,7 +146,12 @@ async fn save(
     loop {
         let saved = backups::save(&exe, job.command, &job.settings, &job.variables).await;
         if let Err(why) = &saved {
-            tracing::warn!(workload, index, why, "data of an instance that doesn't run here can't be saved");
+            tracing::warn!(
+                workload,
+                index,
+                why = why.as_str(),
+                "data of an instance that doesn't run here can't be saved"
+            );
         }
         let is_saved = saved.is_ok();
         let (snapshot, error) = match saved {

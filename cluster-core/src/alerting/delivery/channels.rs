@@ -8,6 +8,7 @@ use crate::{
     ids::LogId,
     ledger::{Ledger, Message, NotificationState},
     limits::CHANNEL_FAILURES_MAX,
+    text::{Text, catalogue::alerts},
 };
 use std::collections::BTreeMap;
 
@@ -18,12 +19,12 @@ pub struct Channels {
     /// The latest message that each channel is known to have delivered. It is kept here, since a notification loses
     /// that state when a repetition reuses it.
     delivered: BTreeMap<String, u64>,
-    failing: BTreeMap<String, String>,
+    failing: BTreeMap<String, Text>,
 }
 
 impl Channels {
     /// The failing channels, each with the reason of its last failed attempt.
-    pub fn failing(&mut self, ledger: &Ledger) -> &BTreeMap<String, String> {
+    pub fn failing(&mut self, ledger: &Ledger) -> &BTreeMap<String, Text> {
         if self.seen != ledger.applied {
             self.seen = ledger.applied;
             self.update(ledger);
@@ -32,7 +33,7 @@ impl Channels {
     }
 
     fn update(&mut self, ledger: &Ledger) {
-        let mut failed: BTreeMap<&str, (u64, &str)> = BTreeMap::new();
+        let mut failed: BTreeMap<&str, (u64, &Text)> = BTreeMap::new();
         for n in ledger.alerts.values().flat_map(|alert| &alert.notifications) {
             match n.state {
                 // `Sent` without a time means that the message may have arrived. That proves nothing about the channel.
@@ -42,8 +43,8 @@ impl Channels {
                     *last = n.message.max(*last);
                 }
                 NotificationState::Failed => {
-                    let last = failed.entry(n.channel.as_str()).or_default();
-                    *last = (n.message, n.reason.as_str()).max(*last);
+                    let last = failed.entry(n.channel.as_str()).or_insert((n.message, &n.reason));
+                    *last = (n.message, &n.reason).max(*last);
                 }
                 NotificationState::Pending | NotificationState::Suppressed => {}
             }
@@ -61,11 +62,9 @@ impl Channels {
             });
             if in_a_row || for_good.is_some() {
                 let tried = ledger.messages.values().filter(|message| message.channel == *channel);
-                let last_reason =
-                    tried.map(|message| message.reason.as_str()).rfind(|reason| !reason.is_empty());
-                let last_reason =
-                    last_reason.or(for_good.map(|(_, reason)| *reason)).unwrap_or("no reason given");
-                self.failing.insert(channel.clone(), last_reason.to_owned());
+                let last_reason = tried.map(|message| &message.reason).rfind(|reason| !reason.is_empty());
+                let last_reason = last_reason.or(for_good.map(|(_, reason)| *reason)).cloned();
+                self.failing.insert(channel.clone(), last_reason.unwrap_or_else(|| alerts::NO_REASON.text()));
             }
         }
     }

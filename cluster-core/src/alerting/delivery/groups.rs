@@ -18,6 +18,7 @@ use crate::{
     alerting::{PROPOSE_AGAIN, config::Compiled, matching::value, recurrence::Recurrence},
     ledger::{Alert, Escalation, Ledger, Notification, NotificationState, Phase, Route, Why},
     limits::MESSAGE_ALERTS_MAX,
+    text::{Text, catalogue::delivery},
     time::{Instant, WallTime},
 };
 use core::time::Duration;
@@ -48,7 +49,7 @@ pub struct Member<'a> {
     pub id: u64,
     pub alert: &'a Alert,
     pub delivery_state: DeliveryState,
-    pub muted: Option<String>,
+    pub muted: Option<Text>,
     escalated: bool,
     acknowledged: bool,
     /// An earlier alert with the same key must be settled on this channel first, or it ended a moment ago and the
@@ -71,7 +72,7 @@ pub struct NextMessage {
 /// How an alert reaches a channel.
 struct Way {
     route: Option<usize>,
-    muted: Option<String>,
+    muted: Option<Text>,
     escalated: bool,
 }
 
@@ -192,7 +193,7 @@ fn channels_of(
         for channel in &route.channels {
             if on || !ways.contains_key(channel) {
                 let schedule = route.schedule.as_deref().unwrap_or_default();
-                let muted = (!on).then(|| format!("outside of schedule \"{schedule}\""));
+                let muted = (!on).then(|| delivery::OUTSIDE_SCHEDULE.with(&[&schedule]));
                 let better = ways.get(channel).is_none_or(|way| way.muted.is_some());
                 if better {
                     ways.insert(channel.clone(), Way { route: Some(i), muted, escalated: false });

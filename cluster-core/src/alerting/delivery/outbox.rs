@@ -15,6 +15,7 @@ use crate::{
     ids::NodeId,
     ledger::{Body, ChannelState, Ledger, Message, Phase, SendOutcome},
     limits::{FAILOVER_AFTER_MS, NOTIFICATION_ATTEMPTS_MAX, QUIET_MAX_MS, SEND_WITHIN_MAX_MS},
+    text::{Text, catalogue::delivery},
     time::{Instant, WallTime},
 };
 use core::time::Duration;
@@ -238,7 +239,7 @@ impl Outbox {
         match &mut flight.progress {
             Progress::Intended(_) if committed && uses_failover => {
                 let last_reason = if message.reason.is_empty() {
-                    "its provider asked for a pause"
+                    &delivery::PROVIDER_PAUSE.text()
                 } else {
                     &message.reason
                 };
@@ -255,15 +256,14 @@ impl Outbox {
                 effects.push(Effect::Send { message: id, attempt, deadline });
             }
             Progress::Intended(_) if committed => {
-                flight.progress =
-                    Progress::Finished(failed("its intent was committed too late to be sent", false), None);
+                flight.progress = Progress::Finished(failed(&delivery::INTENT_TOO_LATE.text(), false), None);
             }
             Progress::Intended(last) if now.since(*last) >= PROPOSE_AGAIN => {
                 *last = now;
                 effects.push(Effect::Propose(intended(id, attempt, term, flight.within), wall));
             }
             Progress::Sending if now >= deadline + REPORT_GRACE => {
-                flight.progress = Progress::Finished(failed("the sender didn't report in time", true), None);
+                flight.progress = Progress::Finished(failed(&delivery::SENDER_SILENT.text(), true), None);
             }
             Progress::Intended(_) | Progress::Sending | Progress::Finished(..) => {}
         }
@@ -298,7 +298,7 @@ impl Outbox {
                 }
                 if intent.attempt >= NOTIFICATION_ATTEMPTS_MAX {
                     // No attempt is left, so the outcome of this one stays unknown.
-                    let outcome = failed("its sender was cut off, and no attempt is left", true);
+                    let outcome = failed(&delivery::SENDER_LOST.text(), true);
                     let progress = Progress::Finished(outcome, None);
                     let attempt = intent.attempt;
                     self.flights.insert(id, Flight { channel, attempt, began: now, within, progress });
@@ -335,7 +335,7 @@ fn intended(message: u64, attempt: u32, term: u64, within: Duration) -> Body {
 }
 
 /// `heard`: the message may have been delivered.
-fn failed(reason: &str, heard: bool) -> SendOutcome {
+fn failed(reason: &Text, heard: bool) -> SendOutcome {
     SendOutcome::Failed { reason: reason.to_owned(), retry: true, after_ms: None, heard }
 }
 

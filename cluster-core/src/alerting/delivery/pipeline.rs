@@ -18,6 +18,7 @@ use crate::{
     ids::LogId,
     ledger::{Alert, Body, Ledger, Notification, NotificationState, Phase, Why},
     limits::{MESSAGE_ALERTS_MAX, MESSAGES_MAX},
+    text::Text,
     time::{Instant, WallTime},
 };
 use core::time::Duration;
@@ -129,12 +130,12 @@ impl Pipeline {
         effects: &mut Vec<Effect>,
     ) {
         self.muting.retain(|_, at| now.since(*at) < PROPOSE_AGAIN);
-        let mut news: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
+        let mut news: BTreeMap<(&str, Text), Vec<u64>> = BTreeMap::new();
         for (key, members) in groups {
             for member in members.iter().filter(|m| m.delivery_state == DeliveryState::Unsent) {
-                let reason = member.muted.as_deref().unwrap_or_default();
-                let about = (member.id, key.channel.clone(), reason.to_owned());
-                if noted(member.alert, &key.channel) != reason && !self.muting.contains_key(&about) {
+                let reason = member.muted.clone().unwrap_or_default();
+                let about = (member.id, key.channel.clone(), reason.to_string());
+                if noted(member.alert, &key.channel) != reason.as_str() && !self.muting.contains_key(&about) {
                     self.muting.insert(about, now);
                     news.entry((key.channel.as_str(), reason)).or_default().push(member.id);
                 }
@@ -143,7 +144,7 @@ impl Pipeline {
         for ((channel, reason), alerts) in news {
             for alerts in alerts.chunks(MESSAGE_ALERTS_MAX) {
                 let (alerts, channels) = (alerts.to_vec(), vec![channel.to_owned()]);
-                let reason = reason.to_owned();
+                let reason = reason.clone();
                 effects.push(Effect::Propose(Body::AlertsMuted { alerts, channels, reason }, wall));
             }
         }

@@ -6,7 +6,8 @@
 use crate::{
     alerting::{config::Compiled, matching::value},
     ledger::{Alert, Ledger},
-    limits::{SENTENCE_BYTES, clip},
+    limits::SENTENCE_BYTES,
+    text::{Text, catalogue::delivery},
     time::WallTime,
 };
 use std::collections::BTreeMap;
@@ -42,12 +43,12 @@ impl<'a> Suppression<'a> {
 
     /// Why the alert is suppressed, if it is. The text is clipped as in the ledger, so that the two can be compared.
     #[must_use]
-    pub fn why(&self, id: u64, alert: &Alert) -> Option<String> {
+    pub fn why(&self, id: u64, alert: &Alert) -> Option<Text> {
         let why = self.inhibited(id, alert).or_else(|| self.silenced(alert)).or_else(|| self.maintained(id));
-        why.map(|why| clip(&why, SENTENCE_BYTES))
+        why.map(|why| why.clipped(SENTENCE_BYTES))
     }
 
-    fn inhibited(&self, id: u64, alert: &Alert) -> Option<String> {
+    fn inhibited(&self, id: u64, alert: &Alert) -> Option<Text> {
         let target = (id, alert);
         for rule in &self.compiled.matched(id).targets {
             // Of two alerts that inhibit each other, the first one is sent.
@@ -59,7 +60,10 @@ impl<'a> Suppression<'a> {
             if let Some((_, source)) = sources.find(inhibits) {
                 let labels = ["node", "workload"].map(|label| value(source, label));
                 let of = labels.into_iter().find(|name| !name.is_empty()).unwrap_or_default();
-                return Some(format!("inhibited by {} {of}", source.name).trim_end().to_owned());
+                return Some(match of {
+                    "" => delivery::INHIBITED.with(&[&source.name]),
+                    _ => delivery::INHIBITED_BY_SUBJECT.with(&[&source.name, &of]),
+                });
             }
         }
         None
@@ -89,13 +93,13 @@ impl<'a> Suppression<'a> {
             && sources.intersection(targets).any(|rule| self.inhibits(*rule, source, target))
     }
 
-    fn silenced(&self, alert: &Alert) -> Option<String> {
+    fn silenced(&self, alert: &Alert) -> Option<Text> {
         let id = self.silences.iter().find(|id| self.compiled.silences(**id, alert))?;
         let silence = &self.ledger.silences[id];
-        Some(format!("silence {id} by {}: {}", silence.author, silence.comment))
+        Some(delivery::SILENCED.with(&[&id, &silence.author, &silence.comment]))
     }
 
-    fn maintained(&self, id: u64) -> Option<String> {
+    fn maintained(&self, id: u64) -> Option<Text> {
         let is_active = |i: &&usize| {
             let maintenance = &self.ledger.alerting.maintenances[**i];
             maintenance.from.is_none_or(|from| from <= self.wall)
@@ -103,6 +107,6 @@ impl<'a> Suppression<'a> {
                 && self.compiled.is_on(maintenance.schedule.as_ref(), self.wall)
         };
         let i = self.compiled.matched(id).maintenances.iter().find(is_active)?;
-        Some(format!("maintenance \"{}\"", self.ledger.alerting.maintenances[*i].comment))
+        Some(delivery::MAINTENANCE.with(&[&self.ledger.alerting.maintenances[*i].comment]))
     }
 }

@@ -143,7 +143,7 @@ fn a_single_voter_causes_no_alert() {
 
 fn sign(cause: Cause, weight: u8, until: Option<WallTime>) -> Sign {
     let (subject, text) = (String::new(), "so it is".to_owned());
-    Sign { kind: SignKind::Trouble, at: WallTime(1), until, cause, weight, subject, text }
+    Sign { kind: SignKind::Trouble, at: WallTime(1), until, cause, weight, subject, text: text.into() }
 }
 
 #[test]

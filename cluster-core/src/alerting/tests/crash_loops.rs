@@ -4,6 +4,7 @@ use super::super::*;
 use crate::{
     ledger::{Exit, FailureState, Report},
     recovery::harness::{Play, WALL, singleton},
+    text::Text,
 };
 
 /// Three nodes, on which `payments` runs for this long after each start.
@@ -77,7 +78,14 @@ fn crash(play: &mut Play, restarts: u32) {
     let (exit, detail) = (Exit::Code(1), String::new());
     report(
         play,
-        Report::Restarting { exit, restart_in_ms: 500, restarts, detail, lease_ended: false, ended_at: None },
+        Report::Restarting {
+            exit,
+            restart_in_ms: 500,
+            restarts,
+            detail: detail.into(),
+            lease_ended: false,
+            ended_at: None,
+        },
     );
     play.run(500);
     let started_at = WallTime(WALL + play.now);
@@ -94,7 +102,7 @@ fn crashes_on_the_next_node_belong_to_the_same_alert() {
     let host = play.where_is("payments", 0);
     (1..=3).for_each(|restarts| crash(&mut play, restarts));
     play.run(15_000);
-    report(&mut play, Report::GaveUp { exit: Exit::Code(1), detail: String::new() });
+    report(&mut play, Report::GaveUp { exit: Exit::Code(1), detail: Text::default() });
     (1..=3).for_each(|restarts| crash(&mut play, restarts));
     assert!(play.ledger.failures.len() > 5, "{:?}", play.ledger.failures);
     assert_eq!((play.count("alert"), play.count("ended")), (1, 0), "{:?}", play.trace);

@@ -21,7 +21,7 @@ fn a_node_that_is_sick_for_five_seconds_causes_an_alert() {
     let mut play = cluster();
     let sick = |play: &mut Play| {
         play.live.heard.insert(NodeId(2), Heard::Sick);
-        let sick = Sickness { why: "its disk is full".to_owned(), stuck: false };
+        let sick = Sickness { why: "its disk is full".into(), stuck: false };
         play.live.sick.insert(NodeId(2), sick);
     };
     sick(&mut play);

@@ -39,7 +39,7 @@ fn phases(got: &Got) -> (usize, usize) {
 pub(super) fn muted(play: &Play, key: &str) -> String {
     let alert = play.ledger.alerts.values().find(|alert| alert.dedup_key == key).expect("such an alert");
     let why = alert.notifications.iter().find(|n| n.state == NotificationState::Suppressed);
-    why.map(|n| n.reason.clone()).unwrap_or_default()
+    why.map(|n| n.reason.clone()).unwrap_or_default().to_string()
 }
 
 #[test]

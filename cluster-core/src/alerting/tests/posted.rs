@@ -86,7 +86,7 @@ fn post_between(play: &mut Play, began: u64, ended: Option<u64>) {
         Some(ended) => Body::PostedEnded {
             dedup_key,
             ended_at: WallTime(WALL + ended),
-            summary: "it is over: db-1 is full".to_owned(),
+            summary: "it is over: db-1 is full".into(),
         },
         None => Body::AlertPosted {
             name: "DiskFull".to_owned(),

@@ -9,6 +9,7 @@ use crate::{
         Heard,
         harness::{Play, WALL, replicas},
     },
+    text::ToText,
 };
 
 fn rule(name: &str, over: Over, condition: &str, for_ms: u64) -> Rule {
@@ -303,13 +304,13 @@ fn rules_that_cannot_fire_are_named() {
     play.run(1_000);
     let hosts = rule_check::hosts(&play.ledger.workloads["shop"]);
     assert_eq!(hosts.len(), 2);
-    let absence = Absence { reason: "it is absent".to_owned(), is_near: false };
+    let absence = Absence { reason: "it is absent".into(), is_near: false };
     let absent = Absences::from([(("shop".to_owned(), "metric:a".to_owned()), absence)]);
     // `reporting`: how many of the hosts have said that they lack the metric.
     let problem = |over, condition: &str, reporting: usize| {
         let absences = hosts.iter().take(reporting).map(|host| (*host, absent.clone())).collect();
         let found = RuleCheck::new(&[rule("R", over, condition, 0)]).problems(&play.ledger, &absences);
-        found.first().map(ToString::to_string).unwrap_or_default()
+        found.first().map(ToText::to_text).unwrap_or_default()
     };
     for (over, condition, expected) in [
         (Over::Workloads, "metric('a') > 1", "Rule R can't fire now: it is absent."),

@@ -17,7 +17,7 @@ pub(in crate::alerting) fn left(ledger: &Ledger, workload: &str, index: u32, lef
         severity: Severity::Critical,
         failure: None,
         labels: labels(workload, index, node),
-        summary: alerts::DATA_LEFT.with(&[&subject, &Text::from(left.describe())]),
+        summary: alerts::DATA_LEFT.with(&[&subject, &left.describe()]),
         description: vec![
             alerts::RESTORE_LEFT_DATA.with(&[&format!("{workload}{at}"), &id]),
             alerts::DISCARD_LEFT_DATA.with(&[&workload, &id]),
@@ -32,7 +32,7 @@ pub(in crate::alerting) fn waits(
     workload: &str,
     index: u32,
     node: NodeId,
-    why: &str,
+    why: &Text,
 ) -> Draft {
     let (subject, node) = (instance_name(ledger, workload, index), ledger.node_name(node));
     Draft {
@@ -40,7 +40,7 @@ pub(in crate::alerting) fn waits(
         severity: Severity::Critical,
         failure: None,
         labels: labels(workload, index, &node),
-        summary: alerts::DATA_WAITS.with(&[&subject, &Text::from(why)]),
+        summary: alerts::DATA_WAITS.with(&[&subject, &why]),
         description: vec![alerts::STARTS_WITH_NODE.with(&[&node])],
     }
 }

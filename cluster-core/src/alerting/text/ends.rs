@@ -29,7 +29,7 @@ pub(in crate::alerting) fn ended(ledger: &Ledger, alert: &Alert) -> Text {
         .filter(is_latest)
         .and_then(|failure| failure.recovered_at.map(|end| end.since_ms(failure.last_seen_at)))
         .map(seconds);
-    let recovered = |name: &str, plain: &Template, timed: &Template| match &after {
+    let recovered = |name: &str, plain: &Template<1>, timed: &Template<2>| match &after {
         Some(after) => timed.with(&[&name, after]),
         None => plain.with(&[&name]),
     };

@@ -14,7 +14,7 @@ pub(in crate::alerting) fn failed(
     workload: &Workload,
     id: FailureId,
     failure: &Failure,
-    reason: &str,
+    reason: &Text,
 ) -> Draft {
     let name = workload.spec.name.as_str();
     let advice = if workload.spec.kind == Kind::Cron {
@@ -32,7 +32,7 @@ pub(in crate::alerting) fn failed(
         severity: Severity::Critical,
         failure: Some(id),
         labels,
-        summary: alerts::JOB_FAILED.with(&[&name, &Text::from(reason)]),
+        summary: alerts::JOB_FAILED.with(&[&name, &reason]),
         description: lines,
     }
 }

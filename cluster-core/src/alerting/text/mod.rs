@@ -20,7 +20,7 @@ use crate::{
     limits::is_evidence_full,
     recovery::{Unplaceable, circuit_breaker::CircuitBreaker},
     text::{
-        Template, Text,
+        Template, Text, ToText,
         catalogue::{
             alerts,
             general::{self, CLAUSES, NAMES},
@@ -101,7 +101,7 @@ pub(super) fn quorum(ledger: &Ledger, voters: usize, away: &[NodeId]) -> Draft {
     let mut lines = Vec::new();
     if !known.is_empty() {
         let names: Vec<String> = known.iter().map(|id| ledger.node_name(*id)).collect();
-        lines.push(alerts::VOTERS_AWAY.with(&[&all_names(&names)]));
+        lines.push(alerts::VOTERS_AWAY.with(&[&Text::names(&names)]));
     }
     if !removed.is_empty() {
         lines.push(alerts::VOTERS_REMOVED.with(&[&removed.len()]));
@@ -188,10 +188,7 @@ pub(super) fn unplaceable(ledger: &Ledger, workload: &str, found: &[Unplaceable]
     let items: Vec<Text> = found
         .iter()
         .take(MAX_DESCRIBED)
-        .map(|slot| {
-            general::DETAIL
-                .with(&[&instance_name(ledger, workload, slot.index), &Text::from(slot.why.to_string())])
-        })
+        .map(|slot| general::DETAIL.with(&[&instance_name(ledger, workload, slot.index), &slot.why]))
         .collect();
     Draft {
         name: "Unplaceable",
@@ -211,9 +208,7 @@ pub(super) fn rolled_back(workload: &str, taken_back: &RolledBack) -> Draft {
         failure: None,
         labels: BTreeMap::from([("workload".to_owned(), workload.to_owned())]),
         summary: alerts::ROLLED_BACK.with(&[&workload, &version]),
-        description: vec![
-            alerts::ROLLED_BACK_DETAILS.with(&[&Text::from(taken_back.reason.as_str()), &workload]),
-        ],
+        description: vec![alerts::ROLLED_BACK_DETAILS.with(&[&taken_back.reason, &workload])],
     }
 }
 
@@ -249,7 +244,7 @@ pub(super) fn ledger_backup_overdue(backup: &BackupStatus, most: Duration) -> Dr
 
 /// Why the last backup failed, if it did, and then the advice.
 fn with_last_error(backup: &BackupStatus, advice: Text) -> Vec<Text> {
-    let error = backup.error.as_deref().map(|error| alerts::LAST_ATTEMPT.with(&[&Text::from(error)]));
+    let error = backup.error.as_ref().map(|error| alerts::LAST_ATTEMPT.with(&[&error]));
     error.into_iter().chain([advice]).collect()
 }
 
@@ -261,13 +256,13 @@ pub(super) fn circuit_breaker(circuit_breaker: &CircuitBreaker) -> Draft {
         labels: BTreeMap::new(),
         summary: alerts::BRAKE_ENGAGED.with(&[&circuit_breaker.losses, &circuit_breaker.limit]),
         description: vec![
-            alerts::BRAKE_ADVICE.with(&[&all_names(&circuit_breaker.dead), &circuit_breaker.limit]),
+            alerts::BRAKE_ADVICE.with(&[&Text::names(&circuit_breaker.dead), &circuit_breaker.limit]),
         ],
     }
 }
 
 /// `why`: the reason of the last failed attempt.
-pub(super) fn channel(ledger: &Ledger, channel: &str, why: &str) -> Draft {
+pub(super) fn channel(ledger: &Ledger, channel: &str, why: &Text) -> Draft {
     let waiting = ledger.messages.values().filter(|message| message.channel == channel).count();
     let kind = ledger.alerting.channels.get(channel).map_or("", |channel| channel.kind.as_str());
     Draft {
@@ -275,20 +270,20 @@ pub(super) fn channel(ledger: &Ledger, channel: &str, why: &str) -> Draft {
         severity: Severity::Warning,
         failure: None,
         labels: BTreeMap::from([("channel".to_owned(), channel.to_owned())]),
-        summary: alerts::CHANNEL_FAILS.with(&[&channel, &kind, &Text::from(why)]),
+        summary: alerts::CHANNEL_FAILS.with(&[&channel, &kind, &why]),
         description: vec![alerts::CHANNEL_ADVICE.with(&[&waiting, &channel])],
     }
 }
 
 /// `refusal`: how many recipients accepted the last message, and why the others refused it.
-pub(super) fn recipients(ledger: &Ledger, channel: &str, refusal: &str) -> Draft {
+pub(super) fn recipients(ledger: &Ledger, channel: &str, refusal: &Text) -> Draft {
     let kind = ledger.alerting.channels.get(channel).map_or("", |channel| channel.kind.as_str());
     Draft {
         name: "RecipientRefused",
         severity: Severity::Warning,
         failure: None,
         labels: BTreeMap::from([("channel".to_owned(), channel.to_owned())]),
-        summary: alerts::RECIPIENT_REFUSED.with(&[&channel, &kind, &Text::from(refusal)]),
+        summary: alerts::RECIPIENT_REFUSED.with(&[&channel, &kind, &refusal]),
         description: vec![alerts::RECIPIENT_ADVICE.with(&[&channel])],
     }
 }
@@ -364,7 +359,7 @@ pub(super) fn instance_name(ledger: &Ledger, workload: &str, index: u32) -> Stri
 }
 
 /// Lists the first items, and counts the others.
-fn first_items(separator: &Template, items: &[Text]) -> Text {
+fn first_items(separator: &Template<0>, items: &[impl ToText]) -> Text {
     let named = separator.join(&items[..items.len().min(MAX_NAMED)]);
     if items.len() > MAX_NAMED {
         general::AND_MORE.with(&[&named, &(items.len() - MAX_NAMED)])
@@ -375,21 +370,13 @@ fn first_items(separator: &Template, items: &[Text]) -> Text {
 
 /// Lists the first names, and counts the others.
 pub(super) fn first_names(names: &[String]) -> Text {
-    first_items(&NAMES, &literals(names))
+    first_items(&NAMES, names)
 }
 
-fn all_names(names: &[String]) -> Text {
-    NAMES.join(&literals(names))
-}
-
-fn literals(names: &[String]) -> Vec<Text> {
-    names.iter().map(|name| Text::literal(name)).collect()
-}
-
-/// Lines of evidence, which have no ids. A line that is repeated is told once.
-pub(super) fn sentences(lines: &[String]) -> impl Iterator<Item = Text> {
+/// Lines of evidence. A line that is repeated is told once.
+pub(super) fn sentences(lines: &[Text]) -> impl Iterator<Item = Text> {
     let repeated = if is_evidence_full(lines) { &general::REPEATED_OR_MORE } else { &general::REPEATED };
-    fold_lines(lines).into_iter().map(move |line| match (Text::from(line.last.as_str()), line.count) {
+    fold_lines(lines).into_iter().map(move |line| match (line.last.clone(), line.count) {
         (text, 1) => text,
         (text, count) => repeated.with(&[&text, &count]),
     })

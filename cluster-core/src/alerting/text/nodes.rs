@@ -53,9 +53,9 @@ pub(in crate::alerting) fn agent(ledger: &Ledger, id: NodeId, signs: &[Sign]) ->
 }
 
 /// `why`: the reason that the node reports.
-pub(in crate::alerting) fn sick(ledger: &Ledger, id: NodeId, why: Option<&String>) -> Draft {
+pub(in crate::alerting) fn sick(ledger: &Ledger, id: NodeId, why: Option<&Text>) -> Draft {
     let name = ledger.node_name(id);
-    let why = why.map_or_else(|| alerts::NO_REASON.text(), |why| Text::from(why.as_str()));
+    let why = why.map_or_else(|| alerts::NO_REASON.text(), Text::clone);
     let mut lines = vec![alerts::NO_NEW_WORK.with(&[&name])];
     lines.extend(placed(ledger, id));
     draft(ledger, "NodeSick", id, alerts::NODE_SICK.with(&[&name, &why]), lines)
@@ -67,7 +67,7 @@ pub(in crate::alerting) fn fence_failed(ledger: &Ledger, id: NodeId) -> Draft {
     let node = &ledger.nodes[&id];
     let why = node.fence_failure.as_ref().map_or_else(
         || alerts::NO_FENCING.text(),
-        |failure| general::DETAIL.with(&[&failure.by, &Text::from(failure.error.as_str())]),
+        |failure| general::DETAIL.with(&[&failure.by, &failure.error]),
     );
     let waiting: Vec<String> = ledger
         .waiting_for(id)
@@ -98,7 +98,7 @@ pub(in crate::alerting) fn trouble(ledger: &Ledger, id: NodeId, sign: &Sign) -> 
     let mut lines = vec![words::for_node(sign.cause, &name)];
     lines.extend(placed(ledger, id));
     let summary = match sign.cause {
-        Cause::Unknown => alerts::NODE_TROUBLE.with(&[&name, &Text::from(sign.text.as_str())]),
+        Cause::Unknown => alerts::NODE_TROUBLE.with(&[&name, &sign.text]),
         cause => general::SUBJECT.with(&[&name, &words::of_node(cause, &sign.text)]),
     };
     let mut draft = draft(ledger, "NodeTrouble", id, summary, lines);
@@ -109,7 +109,7 @@ pub(in crate::alerting) fn trouble(ledger: &Ledger, id: NodeId, sign: &Sign) -> 
 pub(in crate::alerting) fn unusual(ledger: &Ledger, id: NodeId, sign: &Sign) -> Draft {
     let name = ledger.node_name(id);
     let lines = vec![alerts::UNUSUAL_ADVICE.with(&[&name])];
-    let summary = alerts::UNUSUAL.with(&[&name, &Text::from(sign.text.as_str())]);
+    let summary = alerts::UNUSUAL.with(&[&name, &sign.text]);
     let mut draft = draft(ledger, "Unusual", id, summary, lines);
     draft.severity = Severity::Info;
     draft.labels.insert("metric".to_owned(), sign.subject.clone());
@@ -127,7 +127,7 @@ pub(in crate::alerting) fn suspect(ledger: &Ledger, id: NodeId) -> Draft {
 pub(in crate::alerting) fn quarantined(ledger: &Ledger, id: NodeId) -> Draft {
     let name = ledger.node_name(id);
     let evidence = ledger.nodes[&id].held_back.as_ref().map(|held| held.evidence.clone()).unwrap_or_default();
-    let why = evidence.first().map_or_else(|| alerts::UNSTABLE.text(), |why| Text::from(why.as_str()));
+    let why = evidence.first().map_or_else(|| alerts::UNSTABLE.text(), Text::clone);
     let mut lines = vec![alerts::QUARANTINE_ADVICE.with(&[&name])];
     lines.extend(sentences(&evidence));
     draft(ledger, "Quarantined", id, alerts::QUARANTINED.with(&[&name, &why]), lines)

@@ -143,7 +143,7 @@ fn a_node_that_died_with_its_observers_is_found() {
          5000 until",
     );
     let evidence = &bench.deaths[0][0].evidence;
-    assert!(evidence.contains(&"n8 n9 n10 watch it too, and are gone themselves".to_owned()));
+    assert!(evidence.contains(&"n8 n9 n10 watch it too, and are gone themselves".into()));
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn a_poll_decides_what_stays_between_the_watermarks() {
          7800 dead n11
          9000 until",
     );
-    let polled = |line: &String| line.starts_with("of 4 other observers that the leader asked, ");
+    let polled = |line: &Text| line.starts_with("of 4 other observers that the leader asked, ");
     assert!(bench.deaths[0][0].evidence.iter().any(polled));
 }
 

@@ -12,6 +12,7 @@ use crate::{
         tests::{Script, id, node_up, replicas},
     },
     recovery::{Heard, LiveView},
+    text::Text,
     time::WallTime,
 };
 use core::time::Duration;
@@ -149,7 +150,7 @@ impl Story {
             exit: Exit::Code(1),
             restart_in_ms: 0,
             restarts,
-            detail: String::new(),
+            detail: Text::default(),
             lease_ended: false,
             ended_at: None,
         };
@@ -445,7 +446,7 @@ fn a_database_does_not_begin_before_each_host_has_said_what_it_has() {
     story.0.ok(story.0.instance_report(
         "db",
         1,
-        Report::GaveUp { exit: Exit::Code(1), detail: String::new() },
+        Report::GaveUp { exit: Exit::Code(1), detail: Text::default() },
     ));
     ["n1", "n3"].into_iter().for_each(|node| story.holds(node, None, 0));
     assert_eq!(story.steps(), []);

@@ -11,7 +11,11 @@ use crate::{
         ACCESS_NAME_BYTES, AUTHORITIES_MAX, CERTIFICATE_BYTES, CERTIFICATE_LASTS_MAX_MS, GRANTS_MAX,
         NUMBER_MAX, TOKEN_USES_MAX, TOKENS_MAX,
     },
-    time::{WallTime, span},
+    text::{
+        Text,
+        catalogue::{events, rejections},
+    },
+    time::WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,15 +58,15 @@ impl Ledger {
                 self.forget_old_revocations(entry.now);
                 self.access.revoked_names.insert(name.clone(), entry.now);
                 self.access.issued.remove(name);
-                self.operator_event(entry, name, format!("the certificates of {name} were revoked"));
+                self.operator_event(entry, name, events::CERTIFICATES_REVOKED.with(&[&name]));
                 Ok(Reply::Done)
             }
             AccessChange::RightGranted { name, right } => self.right_granted(entry, name, *right),
             AccessChange::Enforced => {
                 if !self.access.enforced {
                     self.access.enforced = true;
-                    let summary = "certificates have only the rights that are granted to them from now on";
-                    self.operator_event(entry, "access", summary.to_owned());
+                    let summary = events::ROLES_ENFORCED.text();
+                    self.operator_event(entry, "access", summary);
                 }
                 Ok(Reply::Done)
             }
@@ -75,17 +79,16 @@ impl Ledger {
         let counts = |issued: &Issued| issued.ends_at.is_none_or(|ends_at| ends_at > entry.now);
         let others = known.iter().filter(|(other, issued)| *other != name && counts(issued)).count();
         if others >= GRANTS_MAX {
-            let message =
-                format!("{GRANTS_MAX} people have certificates: revoke some with `holdfast cert revoke`");
+            let message = rejections::TOO_MANY_CERTIFICATES.with(&[&GRANTS_MAX]);
             return Err(reject(RejectionReason::TooManyCertificates, message));
         }
         known.retain(|_, issued| counts(issued));
         known.insert(name.to_owned(), issued);
         let until = match issued.ends_at {
-            Some(ends_at) => format!("for {}", span(ends_at.since_ms(entry.now))),
-            None => "until it is revoked".to_owned(),
+            Some(ends_at) => events::VALID_FOR.with(&[&Text::duration(ends_at.since_ms(entry.now))]),
+            None => events::VALID_UNTIL_REVOKED.text(),
         };
-        let summary = format!("a certificate for {name} was issued: {}, {until}", issued.role.name());
+        let summary = events::CERTIFICATE_ISSUED.with(&[&name, &Text::word(issued.role.name()), &until]);
         self.operator_event(entry, name, summary);
         Ok(Reply::Done)
     }
@@ -100,7 +103,7 @@ impl Ledger {
     ) -> Outcome {
         let bytes = certificate.len() + cross_signed.map_or(0, String::len);
         if bytes > CERTIFICATE_BYTES {
-            return Err(reject(RejectionReason::TooLarge, "the authority's certificate is too large"));
+            return Err(reject(RejectionReason::TooLarge, rejections::AUTHORITY_TOO_LARGE.text()));
         }
         let access = &mut *self.access;
         if access.authorities.iter().any(|known| known.id == id) {
@@ -129,9 +132,9 @@ impl Ledger {
         });
         access.signers.clear();
         let summary = if is_first {
-            "an authority signs the cluster's certificates".to_owned()
+            events::AUTHORITY_ADDED.text()
         } else {
-            format!("a new authority signs certificates; the old one counts for {} more", span(overlap_ms))
+            events::AUTHORITY_REPLACED.with(&[&Text::duration(overlap_ms)])
         };
         self.operator_event(entry, "access", summary);
         Ok(Reply::Done)
@@ -152,7 +155,7 @@ impl Ledger {
 
     fn token_created(&mut self, entry: &Entry<'_>, id: &str, token: Token) -> Outcome {
         if token.right == AccessRight::Join && !(1..=TOKEN_USES_MAX).contains(&token.uses) {
-            return Err(reject(RejectionReason::Invalid, format!("uses: give 1 to {TOKEN_USES_MAX}")));
+            return Err(reject(RejectionReason::Invalid, rejections::TOKEN_USES.with(&[&TOKEN_USES_MAX])));
         }
         let counts_only_usable = self.has(Feature::UsableTokenLimit);
         let tokens = &mut self.access.tokens;
@@ -160,20 +163,20 @@ impl Ledger {
         let is_listed = |old: &Token| entry.now.since_ms(old.expires_at) < EXPIRED_TOKEN_LISTED_MS;
         let counts = |old: &Token| if counts_only_usable { old.is_usable(entry.now) } else { is_listed(old) };
         if tokens.values().filter(|old| counts(old)).count() >= TOKENS_MAX {
-            let message = format!("{TOKENS_MAX} tokens exist: delete some with `holdfast token delete ID`");
+            let message = rejections::TOO_MANY_TOKENS.with(&[&TOKENS_MAX]);
             return Err(reject(RejectionReason::TooManyTokens, message));
         }
         if tokens.contains_key(id) {
-            return Err(reject(RejectionReason::Exists, "this token exists already"));
+            return Err(reject(RejectionReason::Exists, rejections::TOKEN_EXISTS.text()));
         }
         tokens.retain(|_, old| is_listed(old));
         forget_ended_tokens(tokens, entry.now);
         let right = match token.right {
-            AccessRight::Join => format!("lets {} nodes join", token.uses),
-            AccessRight::Role(role) => format!("has the role {}", role.name()),
+            AccessRight::Join => events::TOKEN_FOR_NODES.with(&[&token.uses]),
+            AccessRight::Role(role) => events::TOKEN_WITH_ROLE.with(&[&Text::word(role.name())]),
         };
-        let lasts = span(token.expires_at.since_ms(entry.now));
-        let summary = format!("token {id} ({}) was created: it {right}, for {lasts}", token.name);
+        let lasts = Text::duration(token.expires_at.since_ms(entry.now));
+        let summary = events::TOKEN_CREATED.with(&[&id, &token.name, &right, &lasts]);
         tokens.insert(id.to_owned(), token);
         self.operator_event(entry, "access", summary);
         Ok(Reply::Done)
@@ -181,12 +184,9 @@ impl Ledger {
 
     fn token_deleted(&mut self, entry: &Entry<'_>, id: &str) -> Outcome {
         let Some(token) = self.access.tokens.remove(id) else {
-            return Err(reject(
-                RejectionReason::NotFound,
-                format!("there is no token {id}: see `holdfast token list`"),
-            ));
+            return Err(reject(RejectionReason::NotFound, rejections::NO_TOKEN.with(&[&id])));
         };
-        self.operator_event(entry, "access", format!("token {id} ({}) was deleted", token.name));
+        self.operator_event(entry, "access", events::TOKEN_DELETED.with(&[&id, &token.name]));
         Ok(Reply::Done)
     }
 
@@ -194,10 +194,7 @@ impl Ledger {
         self.check_join_token(id, node, entry.now)?;
         let is_taken = |other: NodeId, listed: &Node| other != node && listed.state != NodeState::Left;
         if let Some((other, _)) = self.node_by_name(name).filter(|(other, listed)| is_taken(*other, listed)) {
-            let message = format!(
-                "another host of the cluster is named {name} (node {other}): give this one another name, or, if the \
-                 other is gone for good, run `holdfast node remove {name}`"
-            );
+            let message = rejections::HOST_NAME_TAKEN.with(&[&name, &other]);
             return Err(reject(RejectionReason::NameTaken, message));
         }
         if let Some(token) = self.access.tokens.get_mut(id) {
@@ -207,7 +204,7 @@ impl Ledger {
             // It was removed, and is let in again. Only its earlier certificates stay refused.
             *until = entry.now;
         }
-        self.operator_event(entry, name, format!("{name} got a certificate with token {id}"));
+        self.operator_event(entry, name, events::TOKEN_USED.with(&[&name, &id]));
         Ok(Reply::Done)
     }
 
@@ -216,26 +213,25 @@ impl Ledger {
     /// # Errors
     /// The token doesn't exist, isn't for nodes, has expired, or is used up.
     pub fn check_join_token(&self, id: &str, node: NodeId, now: WallTime) -> Result<(), Rejection> {
-        let advice = "create a new one with `holdfast token create --role node`";
+        let advice = rejections::CREATE_TOKEN.text();
         let Some(token) = self.access.tokens.get(id) else {
-            let message =
-                format!("this cluster has no token {id}: it was deleted or has long expired; {advice}");
+            let message = rejections::UNKNOWN_TOKEN.with(&[&id, &advice]);
             return Err(reject(RejectionReason::UnknownToken, message));
         };
         if token.right != AccessRight::Join {
-            let message = format!("token {id} ({}) isn't for nodes; {advice}", token.name);
+            let message = rejections::TOKEN_NOT_FOR_NODES.with(&[&id, &token.name, &advice]);
             return Err(reject(RejectionReason::WrongToken, message));
         }
         if token.expires_at <= now {
-            let ago = span(now.since_ms(token.expires_at).max(1_000));
+            let ago = Text::duration(now.since_ms(token.expires_at).max(1_000));
             return Err(reject(
                 RejectionReason::TokenExpired,
-                format!("token {id} expired {ago} ago; {advice}"),
+                rejections::TOKEN_EXPIRED.with(&[&id, &ago, &advice]),
             ));
         }
         let used = token.used_by.len();
         if !token.used_by.contains(&node) && used >= usize::try_from(token.uses).unwrap_or(usize::MAX) {
-            let message = format!("token {id} was used by {used} nodes, as many as it is for; {advice}");
+            let message = rejections::TOKEN_USED_UP.with(&[&id, &used, &advice]);
             return Err(reject(RejectionReason::TokenUsedUp, message));
         }
         Ok(())
@@ -247,21 +243,18 @@ impl Ledger {
         if right.is_some() && grants.len() >= GRANTS_MAX && !grants.contains_key(name) {
             return Err(reject(
                 RejectionReason::TooManyGrants,
-                format!("{GRANTS_MAX} names have a role: take some away"),
+                rejections::TOO_MANY_GRANTS.with(&[&GRANTS_MAX]),
             ));
         }
         let summary = match right {
             Some(right) => {
                 grants.insert(name.to_owned(), right);
-                format!("{name} has the role {}", right.name())
+                events::ROLE_GRANTED.with(&[&name, &Text::word(right.name())])
             }
             None if grants.remove(name).is_none() => {
-                return Err(reject(
-                    RejectionReason::NotFound,
-                    format!("{name} has no role: see `holdfast access show`"),
-                ));
+                return Err(reject(RejectionReason::NotFound, rejections::NO_ROLE.with(&[&name])));
             }
-            None => format!("{name} has no role any more"),
+            None => events::ROLE_REMOVED.with(&[&name]),
         };
         self.operator_event(entry, name, summary);
         Ok(Reply::Done)
@@ -352,7 +345,7 @@ pub(in crate::ledger) fn check_saved(access: &SavedAccess) -> Result<(), Rejecti
 
 fn check_name(name: &str) -> Result<(), Rejection> {
     if name.is_empty() || name.len() > ACCESS_NAME_BYTES || name.chars().any(char::is_control) {
-        let message = format!("a name has 1 to {ACCESS_NAME_BYTES} bytes, without control characters");
+        let message = rejections::INVALID_NAME.with(&[&ACCESS_NAME_BYTES]);
         return Err(reject(RejectionReason::Invalid, message));
     }
     Ok(())
@@ -362,7 +355,7 @@ fn check_lifetime(lasts_ms: u64) -> Result<(), Rejection> {
     if lasts_ms == 0 || lasts_ms > CERTIFICATE_LASTS_MAX_MS {
         return Err(reject(
             RejectionReason::Invalid,
-            format!("give a time of at most {}", span(CERTIFICATE_LASTS_MAX_MS)),
+            rejections::VALID_TOO_LONG.with(&[&Text::duration(CERTIFICATE_LASTS_MAX_MS)]),
         ));
     }
     Ok(())

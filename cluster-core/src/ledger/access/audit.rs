@@ -11,6 +11,7 @@ use crate::{
         shared::Shared,
     },
     limits::{ACCESS_NAME_BYTES, AUDIT_MAX, AUDIT_MAX_AT_LEVEL_2, clip},
+    text::Text,
     time::WallTime,
 };
 use std::collections::{BTreeMap, VecDeque};
@@ -35,16 +36,16 @@ impl Ledger {
         &mut self,
         entry: &Entry<'_>,
         subject: &str,
-        summary: &str,
+        summary: &Text,
     ) -> Outcome {
         self.operator_event(entry, &clip(subject, ACCESS_NAME_BYTES), summary.to_owned());
         Ok(Reply::Done)
     }
 
     /// Masks tokens that were given by mistake in the place of a name. Every viewer reads events and the audit trail.
-    pub(in crate::ledger) fn without_tokens(&self, text: String) -> String {
+    pub(in crate::ledger) fn without_tokens(&self, text: &str) -> String {
         if !self.has(Feature::MaskedTokens) || !text.contains(TOKEN_PREFIX) {
-            return text;
+            return text.to_owned();
         }
         let mut parts = text.split(TOKEN_PREFIX);
         let first = parts.next().unwrap_or_default().to_owned();

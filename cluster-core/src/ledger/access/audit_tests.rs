@@ -28,7 +28,7 @@ fn ask(script: &mut Script, level: u16, actor: &str, body: Body) {
 }
 
 fn act(script: &mut Script, actor: &str, subject: &str) {
-    ask(script, 3, actor, Body::ActionRecorded { subject: subject.to_owned(), summary: "done".to_owned() });
+    ask(script, 3, actor, Body::ActionRecorded { subject: subject.to_owned(), summary: "done".into() });
 }
 
 fn has(script: &Script, subject: &str) -> bool {

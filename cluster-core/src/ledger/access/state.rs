@@ -5,6 +5,7 @@
 use crate::{
     ids::NodeId,
     ledger::{is_default, shared::Shared},
+    text::Text,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -160,9 +161,9 @@ pub struct AuditRecord {
     pub caller: Caller,
     /// What was changed, such as the name of a workload, and how. Empty if the change has no event.
     pub subject: String,
-    pub summary: String,
+    pub summary: Text,
     /// Why the ledger rejected it.
-    pub rejected: Option<String>,
+    pub rejected: Option<Text>,
     /// How many later records with the same actor, method and day are left out. Feature level 3.
     #[serde(default, skip_serializing_if = "is_default")]
     pub left_out: u64,

@@ -10,28 +10,32 @@ use crate::{
         workloads::{index::Mark, validate_runtime::check_hook},
     },
     limits::{ADDRESSES_MAX, DRAIN_WAIT_MAX_MS, SENTENCE_BYTES, clip},
+    text::{
+        Text,
+        catalogue::{events, general, rejections},
+    },
 };
 use core::net::{IpAddr, SocketAddr};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What can be checked without the ledger.
 pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
-    let says = |what: &str| format!("workload {}: {what}", spec.name);
+    let says = |what: Text| general::OF_WORKLOAD.with(&[&spec.name, &what]);
     ensure(spec.is_service() || (spec.addresses.is_empty() && spec.drain_wait_ms.is_none()), || {
-        says("a job has no address and no drain_wait")
+        says(rejections::JOB_WITH_ADDRESS.text())
     })?;
     ensure(spec.drain_wait_ms.is_none_or(|ms| ms <= DRAIN_WAIT_MAX_MS), || {
-        says("drain_wait is out of range: 0 s to 5 min")
+        says(rejections::DRAIN_WAIT_RANGE.text())
     })?;
     ensure(spec.addresses.len() <= ADDRESSES_MAX, || {
-        says(&format!("it may have {ADDRESSES_MAX} addresses at most"))
+        says(rejections::TOO_MANY_ADDRESSES.with(&[&ADDRESSES_MAX]))
     })?;
     let mut seen = BTreeSet::new();
     for AddressSpec { ip, interface, command, port, .. } in &spec.addresses {
-        ensure(AddressSpec::is_unicast(*ip), || says(&format!("no host can be reached at {ip}")))?;
-        ensure(seen.insert(ip), || says(&format!("it has the address {ip} twice")))?;
+        ensure(AddressSpec::is_unicast(*ip), || says(rejections::NOT_UNICAST.with(&[&ip])))?;
+        ensure(seen.insert(ip), || says(rejections::ADDRESS_TWICE.with(&[&ip])))?;
         ensure(interface.as_deref().is_none_or(AddressSpec::is_interface_name) && *port != Some(0), || {
-            says(&format!("the interface or the port of the address {ip} isn't usable"))
+            says(rejections::ADDRESS_UNUSABLE.with(&[&ip]))
         })?;
         command.iter().try_for_each(|command| check_hook(&spec.name, command))?;
     }
@@ -60,9 +64,7 @@ impl Ledger {
             for AddressSpec { ip, .. } in &spec.addresses {
                 if let Some((kind, other)) = users.insert(*ip, ("workload", &spec.name)) {
                     let name = &spec.name;
-                    let message = format!(
-                        "workload {name}: {ip} is the address of the {kind} {other}; choose another one"
-                    );
+                    let message = rejections::ADDRESS_TAKEN.with(&[&name, &ip, &Text::word(kind), &other]);
                     return Err(reject(RejectionReason::Invalid, message));
                 }
             }
@@ -91,10 +93,10 @@ impl Ledger {
             let is_new =
                 |problem: &&AddressProblem| !workload.address_problems(*ip).contains(&(node, problem));
             if let Some(problem) = problem.as_ref().filter(is_new) {
-                events.push((*ip, problem.describe(*ip, name, &on).to_string()));
+                events.push((*ip, problem.describe(*ip, name, &on)));
             }
             if *is_held && !workload.address_holders(*ip).contains(&node) {
-                events.push((*ip, format!("the address {ip} of {name} is on {on}")));
+                events.push((*ip, events::ADDRESS_MOVED.with(&[ip, &name, &on])));
             }
             if *is_held {
                 workload.last_holders.retain(|holder| holder.ip != *ip);

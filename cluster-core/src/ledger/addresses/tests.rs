@@ -33,7 +33,7 @@ fn report(script: &mut Script, index: u32, hardware: Option<Hardware>, problem: 
 
 fn refusal(script: &mut Script, body: Body) -> String {
     let Reply::Rejected(rejection) = script.propose(body) else { panic!("it was accepted") };
-    rejection.message
+    rejection.message.to_string()
 }
 
 #[test]

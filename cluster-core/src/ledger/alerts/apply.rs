@@ -13,7 +13,10 @@ use crate::{
         validate,
     },
     limits::{ALERTS_MAX, DESCRIPTION_BYTES, FAILURE_ALERTS_MAX, NAME_BYTES, SENTENCE_BYTES, VALUE_BYTES},
-    text::Text,
+    text::{
+        Text,
+        catalogue::{events, general},
+    },
     time::WallTime,
 };
 use std::collections::BTreeSet;
@@ -41,11 +44,7 @@ impl Ledger {
         self.alerting_since = entry.now;
         self.drop_messages_of_removed_channels();
         let (channels, routes) = (config.channels.len(), config.routes.len());
-        self.operator_event(
-            entry,
-            "alerting",
-            format!("alerting applied: {channels} channels, {routes} routes"),
-        );
+        self.operator_event(entry, "alerting", events::ALERTING_APPLIED.with(&[&channels, &routes]));
         Ok(Reply::Done)
     }
 
@@ -136,12 +135,12 @@ impl Ledger {
 
     /// The summary of an alert's event. From feature level 2 on the name isn't repeated if the alert's summary begins
     /// with it.
-    fn event_text(&self, name: &str, summary: &str) -> String {
+    fn event_text(&self, name: &str, summary: &Text) -> Text {
         let begins = summary.strip_prefix(name).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric));
         if self.has(Feature::ReadableEvents) && begins {
             summary.to_owned()
         } else {
-            format!("{name}: {summary}")
+            general::DETAIL.with(&[&name, &summary])
         }
     }
 

@@ -20,8 +20,9 @@ use crate::{
     },
     limits::{
         FAILOVER_AFTER_MS, MESSAGE_ALERTS_MAX, MESSAGES_MAX, NOTIFICATION_ATTEMPTS_MAX, QUIET_MAX_MS,
-        SEND_WITHIN_MAX_MS, SENTENCE_BYTES, clip,
+        SEND_WITHIN_MAX_MS, SENTENCE_BYTES,
     },
+    text::{Text, catalogue::records},
     time::WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,7 +125,7 @@ impl Ledger {
             let notification = alert.notification_or_new(channel, *phase);
             notification.state = NotificationState::Pending;
             (notification.message, notification.incident, notification.attempts) = (id, incident, 0);
-            notification.reason.clear();
+            notification.reason = Text::default();
             notification.maybe_repeated = false;
         }
         let open = self.is_open(channel, incident);
@@ -137,7 +138,7 @@ impl Ledger {
             queued_at: entry.now,
             attempts: 0,
             intent: None,
-            reason: String::new(),
+            reason: Text::default(),
             maybe_repeated: false,
             uncertain: false,
             recipients: BTreeMap::new(),
@@ -214,20 +215,20 @@ impl Ledger {
         let pace = self.paces.entry(message.channel.clone()).or_default();
         let settled = match outcome {
             SendOutcome::Sent => {
-                message.reason.clear();
+                message.reason = Text::default();
                 (pace.failed_in_a_row, pace.quiet_until) = (0, None);
-                pace.refused.clear();
+                pace.refused = Text::default();
                 Some(NotificationState::Sent)
             }
             SendOutcome::SentToSome { reason } => {
-                message.reason = clip(reason, SENTENCE_BYTES);
+                message.reason = reason.clipped(SENTENCE_BYTES);
                 (pace.failed_in_a_row, pace.quiet_until) = (0, None);
                 pace.refused.clone_from(&message.reason);
                 Some(NotificationState::Sent)
             }
             SendOutcome::Failed { reason, retry, after_ms, heard } => {
                 message.uncertain |= *heard;
-                message.reason = clip(reason, SENTENCE_BYTES);
+                message.reason = reason.clipped(SENTENCE_BYTES);
                 if *retry {
                     pace.failed_in_a_row = pace.failed_in_a_row.saturating_add(1);
                 }
@@ -284,7 +285,7 @@ impl Ledger {
                 continue;
             }
             if message.reason.is_empty() {
-                "the channel keeps failing".clone_into(&mut message.reason);
+                message.reason = records::CHANNEL_KEEPS_FAILING.text();
             }
             self.update_notifications(id);
             told.extend(self.settle_without_failover(entry, id, NotificationState::Failed, by, Some(&to)));
@@ -337,7 +338,7 @@ impl Ledger {
             }
             if let Some(to) = to {
                 notification.reason =
-                    clip(&format!("{}; {to} is told instead", notification.reason), SENTENCE_BYTES);
+                    records::SENT_TO_FALLBACK.with(&[&notification.reason, &to]).clipped(SENTENCE_BYTES);
             }
         });
         let Some(to) = to else { return Vec::new() };
@@ -364,7 +365,7 @@ impl Ledger {
                     (None, true) => NotificationState::Failed,
                     (None, false) => NotificationState::Suppressed,
                 };
-                "the channel was removed".clone_into(&mut notification.reason);
+                notification.reason = records::CHANNEL_REMOVED.text();
             });
         }
     }
@@ -459,7 +460,7 @@ fn new_notification(channel: &str, phase: Phase) -> Notification {
         sent_at: None,
         settled_at: None,
         by: None,
-        reason: String::new(),
+        reason: Text::default(),
         maybe_repeated: false,
         uncertain: false,
     }

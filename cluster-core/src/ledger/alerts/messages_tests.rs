@@ -17,7 +17,7 @@ fn firing(channels: &[&str]) -> (Script, u64) {
 }
 
 fn failed(retry: bool) -> SendOutcome {
-    SendOutcome::Failed { reason: "refused".to_owned(), retry, after_ms: None, heard: false }
+    SendOutcome::Failed { reason: "refused".into(), retry, after_ms: None, heard: false }
 }
 
 fn queued(channel: &str, alert: u64, phase: Phase, why: Why) -> Body {
@@ -253,7 +253,11 @@ fn the_end_is_sent_if_some_recipients_got_the_message() {
     let message = script.queue("hook", alert, Firing);
     script.ok(intended(message, 1));
     let reason = "4 of 5 numbers accepted".to_owned();
-    script.ok(done(message, 1, SendOutcome::Failed { reason, retry: false, after_ms: None, heard: true }));
+    script.ok(done(
+        message,
+        1,
+        SendOutcome::Failed { reason: reason.into(), retry: false, after_ms: None, heard: true },
+    ));
     let told = script.notification(alert, "hook", Firing);
     assert!(told.state == NotificationState::Failed && told.may_be_delivered());
     script.ok(ended("node:n1"));
@@ -340,7 +344,7 @@ fn an_incident_is_open_while_one_of_its_alerts_fires() {
 /// The outcome of an attempt after which these recipients need no further one.
 fn partial(settled: &[(&str, &str)], reason: &str) -> SendOutcome {
     let recipients = settled.iter().map(|(name, why)| ((*name).to_owned(), (*why).to_owned())).collect();
-    SendOutcome::Partial { recipients, reason: reason.to_owned(), after_ms: None }
+    SendOutcome::Partial { recipients, reason: reason.into(), after_ms: None }
 }
 
 #[test]
@@ -369,9 +373,9 @@ fn a_message_that_some_recipients_refused_for_good_counts_as_sent_and_has_the_re
     let (mut script, alert) = firing(&["mail"]);
     let message = script.queue("mail", alert, Firing);
     let reason = "1 of 2 accepted; not b: 550 no such user";
-    let some = SendOutcome::SentToSome { reason: reason.to_owned() };
+    let some = SendOutcome::SentToSome { reason: reason.into() };
     assert_eq!(done(1, 1, some.clone()).needed_level(), 2);
-    let failed = SendOutcome::Failed { reason: reason.to_owned(), retry: false, after_ms: None, heard: true };
+    let failed = SendOutcome::Failed { reason: reason.into(), retry: false, after_ms: None, heard: true };
     assert_eq!(some.clone().for_level(1), failed);
     script.ok(intended(message, 1));
     script.ok(done(message, 1, some));

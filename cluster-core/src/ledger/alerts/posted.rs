@@ -128,7 +128,7 @@ impl Ledger {
         entry: &Entry<'_>,
         dedup_key: &str,
         ended_at: WallTime,
-        summary: &str,
+        summary: &Text,
     ) -> Outcome {
         if self.is_outdated_end(dedup_key, ended_at) {
             return Err(reject(
@@ -137,7 +137,7 @@ impl Ledger {
             ));
         }
         let id = self.unended_alert(dedup_key);
-        let reply = self.alert_ended(entry, dedup_key, &summary.into())?;
+        let reply = self.alert_ended(entry, dedup_key, summary)?;
         if let Some(alert) = id.and_then(|id| self.alerts.get_mut(&id)) {
             alert.posted_ended_at = Some(ended_at);
         }

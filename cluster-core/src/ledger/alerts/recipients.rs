@@ -8,6 +8,7 @@ use super::{
 use crate::{
     ledger::{Feature, Ledger, SendOutcome},
     limits::{CHANNEL_TEXTS_MAX, RECIPIENT_REASON_BYTES, SENTENCE_BYTES, clip},
+    text::Text,
 };
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ impl Message {
     pub(super) fn record_recipients(
         &mut self,
         settled: &BTreeMap<String, String>,
-        reason: &str,
+        reason: &Text,
         pace: &mut ChannelState,
     ) {
         let delivered_before = self.is_partly_delivered();
@@ -32,7 +33,7 @@ impl Message {
                 self.recipients.insert(recipient.clone(), clip(refusal, RECIPIENT_REASON_BYTES));
             }
         }
-        self.reason = clip(reason, SENTENCE_BYTES);
+        self.reason = reason.clipped(SENTENCE_BYTES);
         match (delivered_before, self.is_partly_delivered()) {
             (true, _) => {}
             (false, true) => (pace.failed_in_a_row, self.uncertain) = (0, true),
@@ -46,7 +47,7 @@ impl Ledger {
     pub(super) fn clear_refusals(&mut self, config: &AlertingConfig) {
         for (name, pace) in &mut self.paces {
             if self.alerting.channels.get(name) != config.channels.get(name) {
-                pace.refused.clear();
+                pace.refused = Text::default();
             }
         }
     }

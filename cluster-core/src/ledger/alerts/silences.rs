@@ -9,7 +9,11 @@ use crate::{
         Feature, Ledger, Phase, RejectionReason, Reply,
         apply::{Entry, Outcome, reject},
     },
-    limits::{CHANNELS_MAX, MESSAGE_ALERTS_MAX, SENTENCE_BYTES, SILENCE_LISTED_MS, SILENCES_MAX, clip},
+    limits::{CHANNELS_MAX, MESSAGE_ALERTS_MAX, SENTENCE_BYTES, SILENCE_LISTED_MS, SILENCES_MAX},
+    text::{
+        Text,
+        catalogue::{events, rejections},
+    },
     time::WallTime,
 };
 
@@ -18,7 +22,7 @@ impl Ledger {
         validate_config::silence(silence)?;
         self.forget_old_silences();
         if silence.ends_at <= entry.now {
-            return Err(reject(RejectionReason::Invalid, "the silence is over already"));
+            return Err(reject(RejectionReason::Invalid, rejections::SILENCE_IN_PAST.text()));
         }
         if self.silences.len() >= SILENCES_MAX && self.has(Feature::RoomForSilences) {
             self.forget_first_ended_silence(entry.now);
@@ -26,7 +30,7 @@ impl Ledger {
         if self.silences.len() >= SILENCES_MAX {
             return Err(reject(
                 RejectionReason::TooManySilences,
-                format!("{SILENCES_MAX} silences are listed: end some"),
+                rejections::TOO_MANY_SILENCES.with(&[&SILENCES_MAX]),
             ));
         }
         let mut silence = Silence { is_ended: false, ..silence.clone() };
@@ -38,9 +42,9 @@ impl Ledger {
             "" if self.has(Feature::ReadableEvents) => {
                 let labels: Vec<&str> =
                     silence.matchers.iter().map(|matcher| matcher.label.as_str()).collect();
-                format!("silence {id} added, for alerts with certain values of {}", labels.join(", "))
+                events::SILENCE_ADDED.with(&[&id, &Text::names(&labels)])
             }
-            comment => format!("silence {id} added: {comment}"),
+            comment => events::SILENCE_ADDED_WITH_COMMENT.with(&[&id, &comment]),
         };
         self.operator_event(entry, "alerting", text);
         self.silences.insert(id, silence);
@@ -52,15 +56,15 @@ impl Ledger {
         let stays_ended = self.has(Feature::EndedSilences);
         let silence = self.silences.get_mut(&id);
         let silence =
-            silence.ok_or_else(|| reject(RejectionReason::NotFound, format!("there is no silence {id}")))?;
+            silence.ok_or_else(|| reject(RejectionReason::NotFound, rejections::NO_SILENCE.with(&[&id])))?;
         if silence.ends_at <= entry.now {
-            return Err(reject(RejectionReason::Ended, format!("silence {id} is over already")));
+            return Err(reject(RejectionReason::Ended, rejections::SILENCE_EXPIRED.with(&[&id])));
         }
         silence.ends_at = entry.now;
         silence.is_ended = stays_ended;
         // A silence that hasn't started yet will never start.
         silence.starts_at = silence.starts_at.min(entry.now);
-        self.operator_event(entry, "alerting", format!("silence {id} ended"));
+        self.operator_event(entry, "alerting", events::SILENCE_ENDED.with(&[&id]));
         Ok(Reply::Done)
     }
 
@@ -80,13 +84,13 @@ impl Ledger {
         &mut self,
         alerts: &[u64],
         channels: &[String],
-        reason: &str,
+        reason: &Text,
     ) -> Outcome {
         if alerts.len() > MESSAGE_ALERTS_MAX || channels.len() > CHANNELS_MAX {
             let message = format!("at most {MESSAGE_ALERTS_MAX} alerts on {CHANNELS_MAX} channels at once");
             return Err(reject(RejectionReason::Invalid, message));
         }
-        let reason = clip(reason, SENTENCE_BYTES);
+        let reason = reason.clipped(SENTENCE_BYTES);
         let mut changed = false;
         for alert in alerts {
             let Some(alert) = self.alerts.get_mut(alert) else { continue };

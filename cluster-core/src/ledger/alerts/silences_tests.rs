@@ -112,7 +112,7 @@ fn the_reason_for_muting_is_recorded_once_until_a_message_is_queued() {
     let muted = |reason: &str| Body::AlertsMuted {
         alerts: vec![alert],
         channels: vec!["hook".to_owned()],
-        reason: reason.to_owned(),
+        reason: reason.into(),
     };
     script.ok(muted("silence 12"));
     assert_eq!(script.refused(muted("silence 12")), "UNCHANGED");

@@ -42,9 +42,12 @@ pub struct Alert {
     pub dedup_key: String,
     pub failure: Option<FailureId>,
     pub labels: BTreeMap<String, String>,
+    #[serde(serialize_with = "crate::text::with_ids")]
     pub summary: Text,
     /// Summary of the end; empty while the alert fires.
+    #[serde(serialize_with = "crate::text::with_ids")]
     pub resolution: Text,
+    #[serde(serialize_with = "crate::text::with_ids")]
     pub description: Text,
     pub starts_at: WallTime,
     pub ends_at: Option<WallTime>,
@@ -111,7 +114,7 @@ pub struct Notification {
     #[serde(default)]
     pub settled_at: Option<WallTime>,
     pub by: Option<NodeId>,
-    pub reason: String,
+    pub reason: Text,
     /// An attempt was interrupted, and the channel has no key by which the provider recognises a repetition.
     pub maybe_repeated: bool,
     /// It may have been delivered: the result of an attempt never became known, or some recipients have it.
@@ -141,7 +144,7 @@ pub struct Message {
     /// The attempt under way: its intent is committed, its result is not.
     pub intent: Option<Intent>,
     /// Why the last attempt failed.
-    pub reason: String,
+    pub reason: Text,
     /// An attempt was interrupted, and the channel has no key by which the provider recognises a repetition.
     pub maybe_repeated: bool,
     /// It may have been delivered: the result of an attempt never became known, or some recipients have it.
@@ -178,8 +181,8 @@ pub struct ChannelState {
     pub quiet_until: Option<WallTime>,
     /// Answers of recipients that refused the last delivered message for good, while others accepted it. Feature level
     /// 2.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub refused: String,
+    #[serde(default, skip_serializing_if = "Text::is_empty")]
+    pub refused: Text,
 }
 
 impl ChannelState {

@@ -12,12 +12,10 @@
 use super::state::{Alert, Notification, NotificationState};
 use crate::{
     ledger::{Ledger, Phase},
+    text::{Text, catalogue::records},
     time::WallTime,
 };
 use std::collections::BTreeSet;
-
-const OVER: &str = "it was over before it could be told";
-const FIRES_AGAIN: &str = "it fired again before its end was told";
 
 impl Ledger {
     /// Withdraws the queued firing notifications of alert `id` if it has ended. Called when it ends, and after each
@@ -25,7 +23,7 @@ impl Ledger {
     pub(super) fn withdraw_waiting_firing(&mut self, now: WallTime, id: u64) {
         let Some(alert) = self.alerts.get(&id).filter(|alert| alert.ends_at.is_some()) else { return };
         for (channel, message) in pending_notifications(alert, Phase::Firing) {
-            self.withdraw(now, (id, Phase::Firing), &channel, message, OVER);
+            self.withdraw(now, (id, Phase::Firing), &channel, message, &records::RESOLVED_BEFORE_SENT.text());
         }
     }
 
@@ -42,7 +40,13 @@ impl Ledger {
             .collect();
         for earlier in earlier.into_iter().rev() {
             for (channel, message) in pending_notifications(&self.alerts[&earlier], Phase::Resolved) {
-                self.withdraw(now, (earlier, Phase::Resolved), &channel, message, FIRES_AGAIN);
+                self.withdraw(
+                    now,
+                    (earlier, Phase::Resolved),
+                    &channel,
+                    message,
+                    &records::FIRED_AGAIN.text(),
+                );
             }
             self.take_over(id, earlier);
         }
@@ -114,7 +118,7 @@ impl Ledger {
 
     /// Removes one notification from a queued message, unless an attempt at the message is under way. If some
     /// recipients have accepted the message, the notification counts as sent, and the others don't get it any more.
-    fn withdraw(&mut self, now: WallTime, told: (u64, Phase), channel: &str, message_id: u64, reason: &str) {
+    fn withdraw(&mut self, now: WallTime, told: (u64, Phase), channel: &str, message_id: u64, reason: &Text) {
         let Some(message) = self.messages.get_mut(&message_id).filter(|message| message.intent.is_none())
         else {
             return;
@@ -148,7 +152,7 @@ impl Alert {
     fn end_elsewhere(&mut self, channel: &str) {
         let end = self.notification_or_new(channel, Phase::Resolved);
         (end.state, end.message) = (NotificationState::Suppressed, 0);
-        FIRES_AGAIN.clone_into(&mut end.reason);
+        end.reason = records::FIRED_AGAIN.text();
     }
 
     /// Whether a later alert continues this one on the channel: it fired again before the channel was notified of its

@@ -197,7 +197,7 @@ fn an_ended_alert_is_kept_for_a_while_if_a_channel_has_no_notification() {
     let message = script.ledger.applied.index;
     script.ok(Body::MessageIntended { message, attempt: 1, term: 1, send_within_ms: 5_000 });
     let reason = "refused".to_owned();
-    let outcome = SendOutcome::Failed { reason, retry: false, after_ms: None, heard: false };
+    let outcome = SendOutcome::Failed { reason: reason.into(), retry: false, after_ms: None, heard: false };
     script.ok(Body::MessageDone { message, attempt: 1, by: id("n1"), outcome });
     script.ok(ended("first"));
     for n in 1..ALERTS_MAX {

@@ -8,6 +8,10 @@ use crate::{
         DeathRecord, Driver, EventType, HeldInstance, InstanceState, Ledger, Placement, Report, Scheduling,
         Workload, apply::Entry, instances::apply::ReportedInstance,
     },
+    text::{
+        Text,
+        catalogue::{events, records},
+    },
     time::WallTime,
 };
 
@@ -64,7 +68,7 @@ impl Ledger {
         for (name, generation) in here.collect::<Vec<_>>() {
             let Some(away) = self.away_mut(&name, generation) else { continue };
             if has_booted && (away.is_exclusive || away.placement.epoch.is_long()) {
-                away.placement.evict("its host restarted");
+                away.placement.evict(&records::HOST_RESTARTED.text());
             }
             if away.placement.evicted.is_some() {
                 continue;
@@ -78,7 +82,7 @@ impl Ledger {
             if self.deserves_slot(&name, &away) {
                 self.give_slot_back(entry, &name, generation);
             } else if has_booted && self.slot_serves(&name, away.index) {
-                self.evict_away(&name, generation, "another node runs it now");
+                self.evict_away(&name, generation, &records::RUNS_ELSEWHERE.text());
             }
         }
     }
@@ -122,7 +126,7 @@ impl Ledger {
         let (node, runs) = (placement.node, placement.state == InstanceState::Running);
         let Some(slot) = self.slot_mut(name, index) else { return };
         if slot.restoring.is_some() {
-            placement.evict("its data is restored");
+            placement.evict(&records::DATA_RESTORED.text());
         }
         (slot.lost, slot.loss_accepted, slot.idle) = (None, None, false);
         if let Some(newest) = slot.data.as_mut().filter(|newest| newest.generation == generation) {
@@ -143,17 +147,22 @@ impl Ledger {
         let on = self.node_name(node);
         let fields =
             [("node", on.clone()), ("index", index.to_string()), ("generation", generation.to_string())];
-        let summary = format!("{name} stays on {on}, generation {generation}");
+        let summary = events::INSTANCE_STAYS.with(&[&name, &on, &generation]);
         self.event(entry, EventType::NodeBack, name, summary, &fields);
     }
 
     /// Orders an instance that is away to end. Returns whether there is one with this generation.
-    pub(in crate::ledger) fn evict_away(&mut self, name: &str, generation: Generation, reason: &str) -> bool {
+    pub(in crate::ledger) fn evict_away(
+        &mut self,
+        name: &str,
+        generation: Generation,
+        reason: &Text,
+    ) -> bool {
         self.away_mut(name, generation).map(|away| away.placement.evict(reason)).is_some()
     }
 
     /// Orders those to end that the workload doesn't want any more. They end even if it is started again meanwhile.
-    pub(in crate::ledger) fn evict_unwanted_away(&mut self, name: &str, reason: &str) {
+    pub(in crate::ledger) fn evict_unwanted_away(&mut self, name: &str, reason: &Text) {
         let workload = self.workloads.get(name);
         for away in self.away.get_mut(name).into_iter().flatten() {
             if !workload.is_some_and(|workload| workload.wants(away.index)) {
@@ -191,11 +200,7 @@ impl Ledger {
         }
         self.take_away(name, generation);
         if !self.confirm_lost(entry, reported, generation) {
-            self.add_exited_event(
-                entry,
-                reported,
-                &format!("generation {generation} ended, confirmed by its node"),
-            );
+            self.add_exited_event(entry, reported, &records::EXIT_CONFIRMED.with(&[&generation]));
         }
         self.finish_drain(reported.node);
         true

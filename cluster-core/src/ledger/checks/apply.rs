@@ -6,7 +6,8 @@ use crate::{
         Feature, InstanceState, Ledger, Method, Placement, WorkloadSpec, apply::Entry,
         instances::apply::ReportedInstance,
     },
-    limits::{CHECK_OUTPUT_BYTES, clip},
+    limits::CHECK_OUTPUT_BYTES,
+    text::{Text, catalogue::records},
     time::WallTime,
 };
 
@@ -18,7 +19,7 @@ impl Ledger {
         reported: ReportedInstance<'_>,
         check: &str,
         (passing, starting): (bool, bool),
-        output: &str,
+        output: &Text,
         passed_ms_ago: Option<u64>,
     ) {
         let name = reported.workload;
@@ -44,8 +45,8 @@ impl Ledger {
                     .is_none_or(|known| (known.passing, known.starting) != (passing, starting))
         });
         let Some(placement) = placement else { return };
-        let output = clip(output, CHECK_OUTPUT_BYTES);
-        let evidence = format!("{check} failed: {output}");
+        let output = output.clipped(CHECK_OUTPUT_BYTES);
+        let evidence = records::CHECK_FAILED.with(&[&check, &output]);
         let passed_since = placement.checks.get(check).filter(|known| known.passing).map(|known| known.since);
         let ago = |ms: u64| WallTime(entry.now.0.saturating_sub(ms));
         let last_well_at = match passed_since {
@@ -56,7 +57,7 @@ impl Ledger {
             .checks
             .insert(check.to_owned(), CheckResult { passing, starting, since: entry.now, output });
         if !passing && !starting && placement.evicted.is_none() {
-            let evidence = format!("{evidence} (on {})", self.node_name(reported.node));
+            let evidence = records::REMARK_ON_NODE.with(&[&evidence, &self.node_name(reported.node)]);
             let is_new = self.slot(name, reported.index).is_some_and(|slot| slot.failure.is_none());
             let failure = self.record_instance_failure(
                 entry,

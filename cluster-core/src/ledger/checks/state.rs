@@ -1,6 +1,6 @@
 //! Health checks of workloads in the replicated state: what is checked, and the last results.
 
-use crate::time::WallTime;
+use crate::{text::Text, time::WallTime};
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
@@ -95,5 +95,5 @@ pub struct CheckResult {
     pub starting: bool,
     pub since: WallTime,
     /// What the service answered, or why there was no answer.
-    pub output: String,
+    pub output: Text,
 }

@@ -14,7 +14,7 @@ fn result(passing: bool) -> Report {
     Report::Checked {
         check: CHECK.to_owned(),
         passing,
-        output: output.to_owned(),
+        output: output.into(),
         starting: false,
         passed_ms_ago: None,
     }
@@ -79,7 +79,7 @@ fn a_failing_check_is_a_failure_until_the_checks_pass_again() {
         exit: Exit::Signal(15),
         restart_in_ms: 500,
         restarts: 1,
-        detail: format!("{CHECK} failed"),
+        detail: format!("{CHECK} failed").into(),
         lease_ended: false,
         ended_at: None,
     };

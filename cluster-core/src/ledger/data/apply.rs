@@ -11,7 +11,11 @@ use crate::{
         instances::apply::ReportedInstance,
         workloads::index::Mark,
     },
-    limits::{FORMER_IDS_MAX, LEFT_MAX, SENTENCE_BYTES, clip, clip_evidence},
+    limits::{FORMER_IDS_MAX, LEFT_MAX, SENTENCE_BYTES, clip_evidence},
+    text::{
+        Text,
+        catalogue::{events, records, rejections},
+    },
     time::{WallTime, date_and_time, from_to},
 };
 
@@ -24,16 +28,16 @@ impl LeftData {
 
     /// What is missing, and where it is.
     #[must_use]
-    pub fn describe(&self) -> String {
+    pub fn describe(&self) -> Text {
         let span = match self.from {
-            Some(from) => format!("writes from {}", from_to(from, self.until)),
-            None => format!("all writes until {} UTC", date_and_time(self.until)),
+            Some(from) => records::WRITES_BETWEEN.with(&[&from_to(from, self.until)]),
+            None => records::WRITES_UNTIL.with(&[&date_and_time(self.until)]),
         };
         let place = match &self.snapshot {
-            Some(snapshot) => format!("they are in the snapshot {}", snapshot.id),
-            None => format!("they are on {} in {}", self.node_name, self.path),
+            Some(snapshot) => records::WRITES_IN_SNAPSHOT.with(&[&snapshot.id]),
+            None => records::WRITES_ON_NODE.with(&[&self.node_name, &self.path]),
         };
-        format!("{span} are missing; {place}")
+        records::WRITES_MISSING.with(&[&span, &place])
     }
 }
 
@@ -211,13 +215,7 @@ impl Ledger {
             failure.evidence.push(text.clone());
             failure.evidence = clip_evidence(&failure.evidence);
         }
-        self.event(
-            entry,
-            EventType::DataLeft,
-            name,
-            format!("{name} went on with older data: {text}"),
-            &fields,
-        );
+        self.event(entry, EventType::DataLeft, name, events::DATA_LEFT.with(&[&name, &text]), &fields);
     }
 
     /// The node has found this snapshot in the store. That doesn't show that it can write another one.
@@ -240,12 +238,12 @@ impl Ledger {
         let stale = || reject(RejectionReason::Stale, format!("{name} {index} has other data by now"));
         let store = self.store_of(name);
         let slot = self.slot_mut(name, *index).ok_or_else(stale)?;
-        let error = error.as_ref().map(|error| clip(error, SENTENCE_BYTES));
+        let error = error.as_ref().map(|error| error.clipped(SENTENCE_BYTES));
         if let Some(left) = slot.left.iter_mut().find(|left| left.generation == *generation) {
             left.error = error;
             let Some(snapshot) = snapshot else { return Ok(Reply::Done) };
             (left.snapshot, left.store) = (Some((**snapshot).clone()), store);
-            let summary = format!("what {name} went on without is saved as the snapshot {}", snapshot.id);
+            let summary = events::LEFT_DATA_SAVED.with(&[&name, &snapshot.id]);
             self.event(entry, EventType::DataLeft, name, summary, &[]);
             return Ok(Reply::Done);
         }
@@ -289,7 +287,7 @@ impl Ledger {
             node.stops = true;
             node.agent.process.shutdown_index.get_or_insert(entry.at.index);
         }
-        self.operator_event(entry, &name, format!("the host of {name} shuts down"));
+        self.operator_event(entry, &name, events::HOST_SHUTS_DOWN.with(&[&name]));
         Ok(Reply::Done)
     }
 
@@ -306,10 +304,7 @@ impl Ledger {
     /// Checks that no newest data would go away with this node.
     pub(in crate::ledger) fn check_saved(&self, id: NodeId, node: &str) -> Result<(), Rejection> {
         let Some(name) = self.unsaved_on(id) else { return Ok(()) };
-        let message = format!(
-            "the newest data of {name} is only on {node}, as its last snapshot failed: try `holdfast backup now {name}`, \
-             or give the data up with `holdfast leave --accept-loss`"
-        );
+        let message = rejections::DATA_NOT_SAVED.with(&[&name, &node]);
         Err(reject(RejectionReason::NotSaved, message))
     }
 }

@@ -10,6 +10,10 @@ use crate::{
         workloads::index::Mark,
     },
     limits::LEFT_MAX,
+    text::{
+        Text,
+        catalogue::{events, rejections},
+    },
 };
 
 impl Slot {
@@ -46,11 +50,9 @@ impl Ledger {
             slot.discarded.push(generation);
             Some(slot.left.remove(at))
         });
-        let none = || {
-            reject(RejectionReason::NotFound, format!("{name} {index} has no such data that was left behind"))
-        };
+        let none = || reject(RejectionReason::NotFound, rejections::NO_LEFT_DATA.with(&[&name, &index]));
         let found = found.ok_or_else(none)?;
-        let summary = format!("data of {name} that was left on {} is discarded", found.node_name);
+        let summary = events::LEFT_DATA_DISCARDED.with(&[&name, &found.node_name]);
         self.operator_event(entry, name, summary);
         Ok(Reply::Done)
     }
@@ -103,8 +105,8 @@ impl Ledger {
         }
         accepted.dedup();
         if !accepted.is_empty() {
-            let names = accepted.join(", ");
-            let summary = format!("{names} may start elsewhere, from the newest snapshot if there is data");
+            let names = Text::names(&accepted);
+            let summary = events::LOSS_ACCEPTED.with(&[&names]);
             if by_leader {
                 self.event(entry, EventType::SafeToStart, &accepted[0], summary, &[]);
             } else {
@@ -153,24 +155,21 @@ impl Ledger {
             let runs =
                 slot.placement.as_ref().is_some_and(|placement| placement.state == InstanceState::Running);
             if !runs && slot.data.as_ref().is_none_or(|newest| newest.saved) {
-                let message = format!("instance {index} of {name} doesn't run: start it first");
+                let message = rejections::INSTANCE_NOT_RUNNING.with(&[&index, &name]);
                 return Err(reject(RejectionReason::NotWanted, message));
             }
             slot.backup.iter_mut().for_each(|backup| backup.newest = None);
         }
-        self.operator_event(entry, name, format!("the snapshots of {name} begin anew"));
+        self.operator_event(entry, name, events::SNAPSHOTS_RESET.with(&[&name]));
         Ok(Reply::Done)
     }
 
     pub(in crate::ledger) fn store_taken_over(&mut self, entry: &Entry<'_>, cluster: ClusterId) -> Outcome {
         if self.cluster.as_ref().is_some_and(|own| own.id == cluster) || self.former_ids.contains(&cluster) {
-            return Err(reject(
-                RejectionReason::Unchanged,
-                "the snapshots of this id belong to this cluster already",
-            ));
+            return Err(reject(RejectionReason::Unchanged, rejections::SNAPSHOTS_OWNED.text()));
         }
         self.add_former_id(cluster);
-        self.operator_event(entry, "ledger", format!("the snapshots of cluster {cluster} are taken over"));
+        self.operator_event(entry, "ledger", events::SNAPSHOTS_ADOPTED.with(&[&cluster]));
         Ok(Reply::Done)
     }
 }

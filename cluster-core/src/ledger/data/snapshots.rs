@@ -10,6 +10,10 @@ use crate::{
         instances::apply::ReportedInstance,
     },
     limits::{DATA_LINKS_MAX, SENTENCE_BYTES, clip},
+    text::{
+        Text,
+        catalogue::{events, records, rejections},
+    },
     time::WallTime,
 };
 
@@ -20,7 +24,7 @@ impl Ledger {
         let unsaved = ended.and_then(|slot| slot.data.as_ref()).filter(|newest| !newest.saved);
         if let Some(away) = unsaved.filter(|newest| !self.nodes.get(&newest.node).is_some_and(Node::is_there))
         {
-            let message = format!("the newest data of {name} is on {}, which is away", away.node_name);
+            let message = rejections::DATA_NODE_AWAY.with(&[&name, &away.node_name]);
             return Err(reject(RejectionReason::NotWanted, message));
         }
         let is_unsaved = unsaved.is_some();
@@ -29,16 +33,14 @@ impl Ledger {
         } else {
             let slot = self.slot_with_data(name, index)?;
             if !is_unsaved && slot.placement.as_ref().is_none_or(|placement| placement.evicted.is_some()) {
-                let message = format!(
-                    "instance {index} of {name} doesn't run: its last snapshot was written when it was stopped"
-                );
+                let message = rejections::NOTHING_TO_BACK_UP.with(&[&index, &name]);
                 return Err(reject(RejectionReason::NotWanted, message));
             }
         }
         self.snapshots_mut(name, index)?.ordered_at = Some(entry.now);
         // The leader orders one before each move.
         if !entry.actor.starts_with("node:") {
-            self.operator_event(entry, name, format!("a snapshot of {name} is ordered"));
+            self.operator_event(entry, name, events::BACKUP_ORDERED.with(&[&name]));
         }
         Ok(Reply::Done)
     }
@@ -58,16 +60,16 @@ impl Ledger {
         // Stopping the instance writes another snapshot, which isn't meant.
         let newest = slot.backup.as_ref().and_then(|backup| backup.newest.as_ref());
         let Some(id) = snapshot.or(newest.map(|newest| newest.id.as_str())).map(str::to_owned) else {
-            let message = format!("instance {index} of {name} has no snapshot yet");
+            let message = rejections::NO_SNAPSHOT.with(&[&index, &name]);
             return Err(reject(RejectionReason::NotFound, message));
         };
         let id = clip(&id, SENTENCE_BYTES);
         slot.restoring = Some(Restoring::Snapshot(id.clone()));
         slot.moving = None;
         slot.ordered_at = entry.now;
-        slot.placement.iter_mut().for_each(|placement| placement.evict("its data is restored"));
+        slot.placement.iter_mut().for_each(|placement| placement.evict(&records::DATA_RESTORED.text()));
         self.retry_unrecoverable(name);
-        self.operator_event(entry, name, format!("the data of {name} is restored from the snapshot {id}"));
+        self.operator_event(entry, name, events::RESTORE_ORDERED.with(&[&name, &id]));
         Ok(Reply::Done)
     }
 
@@ -80,10 +82,7 @@ impl Ledger {
         let workload = self.workload_mut(name)?;
         let has_backup = workload.spec.backup().is_some();
         let none = |what: &str| {
-            reject(
-                RejectionReason::Invalid,
-                format!("{name} has no snapshots: its file has no section {what}"),
-            )
+            reject(RejectionReason::Invalid, rejections::NO_BACKUP_SECTION.with(&[&name, &what]))
         };
         match &mut workload.roles {
             Some(roles) if has_backup => Ok(&mut roles.backup),
@@ -109,13 +108,10 @@ impl Ledger {
     pub(super) fn slot_with_data(&mut self, name: &str, index: u32) -> Result<&mut Slot, Rejection> {
         let workload = self.workload_mut(name)?;
         if workload.spec.data.is_none() {
-            return Err(reject(
-                RejectionReason::Invalid,
-                format!("{name} has no data: its file has no section data"),
-            ));
+            return Err(reject(RejectionReason::Invalid, rejections::NO_DATA_SECTION.with(&[&name])));
         }
         let desired = workload.desired();
-        let missing = || format!("{name} has {desired} instances, none with index {index}");
+        let missing = || rejections::NO_INDEX.with(&[&name, &desired, &index]);
         workload.slots.get_mut(&index).ok_or_else(|| reject(RejectionReason::NotFound, missing()))
     }
 
@@ -136,11 +132,11 @@ impl Ledger {
         &mut self,
         entry: &Entry<'_>,
         reported: ReportedInstance<'_>,
-        reason: &str,
+        reason: &Text,
         order: Option<WallTime>,
     ) {
         let Some(backup) = self.backup_mut(entry, reported, order) else { return };
-        backup.error = Some(clip(reason, SENTENCE_BYTES));
+        backup.error = Some(reason.clipped(SENTENCE_BYTES));
     }
 
     pub(in crate::ledger) fn apply_data_links(&mut self, reported: ReportedInstance<'_>, links: &[DataLink]) {
@@ -172,7 +168,6 @@ fn check_database(database: &Database<'_>) -> Result<(), Rejection> {
     if database.workload.stopped {
         return Err(crate::ledger::databases::roles::is_stopped(name));
     }
-    let no_primary =
-        || reject(RejectionReason::NotWanted, format!("{name} has no primary that accepts writes"));
+    let no_primary = || reject(RejectionReason::NotWanted, rejections::NO_PRIMARY.with(&[&name]));
     database.backup_server().map(drop).ok_or_else(no_primary)
 }

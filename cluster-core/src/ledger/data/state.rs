@@ -5,6 +5,7 @@ use crate::{
     ids::{Generation, NodeId},
     ledger::{BackupSpec, is_default},
     limits::{SENTENCE_BYTES, clip},
+    text::Text,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub struct BackupStatus {
     pub newest: Option<Snapshot>,
     /// Why the last attempt failed, until one succeeds.
-    pub error: Option<String>,
+    pub error: Option<Text>,
     /// When an operator, or the leader before a move, ordered a snapshot that isn't written yet.
     pub ordered_at: Option<WallTime>,
     /// When the last attempt ended. From feature level 3 on.
@@ -118,7 +119,7 @@ pub struct LeftData {
     pub store: String,
     /// Why the last attempt to save it failed.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub error: Option<String>,
+    pub error: Option<Text>,
 }
 
 /// Why an instance may start from older data than the newest, until it has started.

@@ -10,6 +10,10 @@ use crate::{
         apply::{Entry, Outcome, reject},
     },
     limits::NUMBER_MAX,
+    text::{
+        Text, ToText,
+        catalogue::{events, records, rejections},
+    },
 };
 
 /// A server that has missed more promotions makes a new copy.
@@ -20,10 +24,7 @@ pub(in crate::ledger) fn stale(what: &str) -> Rejection {
 }
 
 pub(in crate::ledger) fn is_stopped(name: &str) -> Rejection {
-    reject(
-        RejectionReason::NotWanted,
-        format!("{name} is stopped: run `holdfast workload start {name}` first"),
-    )
+    reject(RejectionReason::NotWanted, rejections::DATABASE_STOPPED.with(&[&name]))
 }
 
 impl Workload {
@@ -43,7 +44,7 @@ impl Ledger {
     ) -> Outcome {
         self.workload_mut(name)?;
         let Some(database) = Database::named(self, name) else {
-            return Err(reject(RejectionReason::Invalid, format!("{name} is no database with standbys")));
+            return Err(reject(RejectionReason::Invalid, rejections::NOT_A_DATABASE.with(&[&name])));
         };
         if database.workload.stopped && !change.is_of_leader() {
             return Err(is_stopped(name));
@@ -67,13 +68,12 @@ impl Ledger {
                 roles.confirming_copy = node.and_then(|node| database.reported_copy(node));
                 roles.round += 1;
                 let on = self.node_name(primary.node);
-                node.is_none()
-                    .then(|| format!("no standby confirms the commits of {name}: only {on} may continue"))
+                node.is_none().then(|| events::NO_CONFIRMING_STANDBY.with(&[&name, &on]))
             }
             RoleChange::SwitchOrdered { to } => {
                 let to = switch_target(&database, to)?;
                 roles.switch = Some(Switch { to, since: entry.now });
-                Some(format!("the primary of {name} is switched to {}", self.node_name(to)))
+                Some(events::SWITCH_ORDERED.with(&[&name, &self.node_name(to)]))
             }
             RoleChange::SwitchBegun { generation } => {
                 let is_ordered = roles.switch.is_some();
@@ -87,7 +87,7 @@ impl Ledger {
             }
             RoleChange::SwitchGivenUp => {
                 let to = self.node_name(roles.switch.take().ok_or_else(|| stale("the switch"))?.to);
-                Some(format!("the switch of {name} is given up: the standby on {to} hasn't caught up"))
+                Some(events::SWITCH_ABANDONED.with(&[&name, &to]))
             }
             RoleChange::SlotReleased { index } => {
                 let slot = self.slot(name, index).filter(|slot| slot.placement.is_none());
@@ -95,23 +95,17 @@ impl Ledger {
                 let node = node.ok_or_else(|| stale("the release"))?;
                 roles.rebuilds.remove(&node);
                 self.release_slot(entry, name, index);
-                Some(format!(
-                    "the copy of {name} on {} is given up, and its directory stays",
-                    self.node_name(node)
-                ))
+                Some(events::COPY_RELEASED.with(&[&name, &self.node_name(node)]))
             }
             RoleChange::RebuildOrdered { node } => {
                 check_rebuild(&database, node)?;
                 roles.rebuilds.insert(node, entry.id);
-                Some(format!("the standby of {name} on {} makes a new copy", self.node_name(node)))
+                Some(events::REBUILD_ORDERED.with(&[&name, &self.node_name(node)]))
             }
             RoleChange::LossAccepted { to } => {
                 let to = consent_target(&database, to)?;
                 roles.consent = Some(Consent { to });
-                Some(format!(
-                    "{name} may go on with the data on {}, without later commits",
-                    self.node_name(to)
-                ))
+                Some(events::COMMIT_LOSS_ACCEPTED.with(&[&name, &self.node_name(to)]))
             }
         };
         self.workload_mut(name)?.roles = Some(Box::new(roles));
@@ -127,7 +121,7 @@ impl Ledger {
 
     fn release_slot(&mut self, entry: &Entry<'_>, name: &str, index: u32) {
         for away in self.away.get_mut(name).into_iter().flatten().filter(|away| away.index == index) {
-            away.placement.evict("another node has its copy now");
+            away.placement.evict(&records::COPY_ELSEWHERE.text());
         }
         if let Some(slot) = self.slot_mut(name, index) {
             (slot.pinned, slot.ordered_at) = (None, entry.now);
@@ -144,19 +138,16 @@ fn promoted(
     entry: &Entry<'_>,
     (after, node, instance): (Generation, NodeId, InstanceId),
     roles: &mut Roles,
-) -> Result<Option<String>, Rejection> {
+) -> Result<Option<Text>, Rejection> {
     let (ledger, name, successors) = (database.ledger, database.name(), database.successors());
     let on = ledger.node_name(node);
     if after != database.generation() || !database.has_no_writer() {
-        return Err(reject(RejectionReason::NotSafe, format!("another primary of {name} may accept writes")));
+        return Err(reject(RejectionReason::NotSafe, rejections::OTHER_PRIMARY.with(&[&name])));
     }
     let is_it =
         |server: &crate::database::Server<'_>| (server.node, server.placement.instance) == (node, instance);
     let Some((held, loss)) = successors.iter().find(|(held, _)| is_it(&held.server)) else {
-        return Err(reject(
-            RejectionReason::DataElsewhere,
-            format!("the server of {name} on {on} may lack commits"),
-        ));
+        return Err(reject(RejectionReason::DataElsewhere, rejections::MAY_LACK_COMMITS.with(&[&name, &on])));
     };
     let epoch =
         ledger.nodes.get(&node).map(|node| node.epoch).filter(|epoch| ledger.is_current(node, *epoch));
@@ -198,14 +189,10 @@ fn promoted(
     roles.rebuilds.remove(&node);
     Ok(Some(match loss {
         _ if roles.ready_restore().is_some() => {
-            format!("{on} becomes the primary of {name}, generation {generation}, with restored data")
+            events::PROMOTED_WITH_RESTORE.with(&[&on, &name, &generation])
         }
-        Loss::Nothing => format!("{on} becomes the primary of {name}, generation {generation}"),
-        Loss::Seconds | Loss::Accepted => {
-            format!(
-                "{on} becomes the primary of {name}, generation {generation}, and may lack the last commits"
-            )
-        }
+        Loss::Nothing => events::PROMOTED.with(&[&on, &name, &generation]),
+        Loss::Seconds | Loss::Accepted => events::PROMOTED_WITH_LOSS.with(&[&on, &name, &generation]),
     }))
 }
 
@@ -214,7 +201,7 @@ fn primary_stalled(
     entry: &Entry<'_>,
     generation: Generation,
     roles: &mut Roles,
-) -> Result<String, Rejection> {
+) -> Result<Text, Rejection> {
     let primary = roles.primary.as_mut().filter(|primary| primary.generation == generation);
     let (Some(primary), Some(to)) = (primary, database.replacement_of_stalled_primary()) else {
         return Err(stale("the stall"));
@@ -222,56 +209,46 @@ fn primary_stalled(
     primary.steps_down = true;
     roles.switch = Some(Switch { to, since: entry.now });
     roles.outages.begin(entry.now);
-    Ok(format!(
-        "the primary of {} on {} can't write to its disk, so {} replaces it",
-        database.name(),
-        database.ledger.node_name(primary.node),
-        database.ledger.node_name(to)
-    ))
+    Ok(events::PRIMARY_STALLED.with(&[
+        &database.name(),
+        &database.ledger.node_name(primary.node),
+        &database.ledger.node_name(to),
+    ]))
 }
 
 fn switch_target(database: &Database<'_>, to: Option<NodeId>) -> Result<NodeId, Rejection> {
     let name = database.name();
-    let refuse = |why: String| {
-        reject(RejectionReason::NotWanted, format!("{why}; see `holdfast workload show {name}`"))
-    };
+    let refuse =
+        |why: Text| reject(RejectionReason::NotWanted, rejections::SEE_WORKLOAD.with(&[&why, &name]));
     let Some((primary, _)) = database.leading().filter(|(primary, _)| !primary.steps_down) else {
-        return Err(refuse(format!("{name} has no primary that accepts writes")));
+        return Err(refuse(rejections::NO_PRIMARY.with(&[&name])));
     };
     let Some(to) = to.or_else(|| database.best_next_primary()).or_else(|| database.best_standby()) else {
-        return Err(refuse(format!("no standby of {name} follows its primary")));
+        return Err(refuse(rejections::NO_STANDBY.with(&[&name])));
     };
     let on = database.ledger.node_name(to);
     if to == primary.node {
-        return Err(reject(RejectionReason::Unchanged, format!("{on} is the primary of {name} already")));
+        return Err(reject(RejectionReason::Unchanged, rejections::PRIMARY_ALREADY.with(&[&on, &name])));
     }
     if database.would_serve_worse(to) {
-        return Err(refuse(format!("the standby of {name} on {on} couldn't serve all clients")));
+        return Err(refuse(rejections::STANDBY_UNFIT.with(&[&name, &on])));
     }
-    if database.is_fit(to) {
-        Ok(to)
-    } else {
-        Err(refuse(format!("{on} has no standby of {name} that follows its primary")))
-    }
+    if database.is_fit(to) { Ok(to) } else { Err(refuse(rejections::NO_STANDBY_ON_NODE.with(&[&on, &name]))) }
 }
 
 fn check_rebuild(database: &Database<'_>, node: NodeId) -> Result<(), Rejection> {
     let (name, on) = (database.name(), database.ledger.node_name(node));
     let waits_for_it = database.spec.strict && database.spec.lose == Lose::Nothing;
     let why = match database.leading() {
-        _ if !database.workload.has_copy_on(node) => format!("{on} has no copy of {name}"),
-        None => format!("{name} has no primary to copy from"),
-        Some((primary, _)) if primary.node == node => {
-            format!("{on} is the primary of {name}: run `holdfast workload switch {name}` first")
-        }
+        _ if !database.workload.has_copy_on(node) => rejections::NO_COPY.with(&[&on, &name]),
+        None => rejections::NO_PRIMARY_TO_COPY.with(&[&name]),
+        Some((primary, _)) if primary.node == node => rejections::REBUILD_OF_PRIMARY.with(&[&on, &name]),
         Some(_)
             if waits_for_it
                 && database.is_fit(node)
                 && !database.nodes().any(|other| other != node && database.is_fit(other)) =>
         {
-            format!(
-                "commits of {name} would wait until the copy is done, as it is strict and has no other standby"
-            )
+            rejections::REBUILD_BLOCKS_COMMITS.with(&[&name])
         }
         Some(_) => return Ok(()),
     };
@@ -282,15 +259,14 @@ fn consent_target(database: &Database<'_>, to: Option<NodeId>) -> Result<NodeId,
     let name = database.name();
     if let Some(primary) = database.primary() {
         let on = database.ledger.node_name(primary.node);
-        let why = format!(
-            "{on} is the primary of {name}; `holdfast workload switch {name}` changes that without a loss"
-        );
+        let why = rejections::PRIMARY_EXISTS.with(&[&on, &name]);
         return Err(reject(RejectionReason::NotWanted, why));
     }
     let mut held =
         database.held().into_iter().filter(|held| database.has_data(held)).map(|held| held.server.node);
     held.find(|node| to.is_none_or(|to| to == *node)).ok_or_else(|| {
-        let place = to.map_or_else(|| "any node".to_owned(), |to| database.ledger.node_name(to));
-        reject(RejectionReason::NotWanted, format!("no server with data of {name} is ready on {place}"))
+        let place =
+            to.map_or_else(|| rejections::ANY_NODE.text(), |to| database.ledger.node_name(to).to_text());
+        reject(RejectionReason::NotWanted, rejections::NO_SERVER_READY.with(&[&name, &place]))
     })
 }

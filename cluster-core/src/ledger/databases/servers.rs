@@ -14,6 +14,7 @@ use crate::{
         workloads::index::Mark,
     },
     limits::{NAME_BYTES, RETIRED_MAX, SENTENCE_BYTES, clip},
+    text::catalogue::{events, rejections},
     time::WallTime,
 };
 use std::collections::BTreeSet;
@@ -100,11 +101,11 @@ impl Ledger {
         self.snapshots_mut(name, 0)?;
         let node = Database::named(self, name).and_then(|database| database.restoring_server());
         let node =
-            node.ok_or_else(|| reject(RejectionReason::NotWanted, format!("no server of {name} runs")))?;
+            node.ok_or_else(|| reject(RejectionReason::NotWanted, rejections::NO_SERVER.with(&[&name])))?;
         let snapshot = snapshot.map(|id| clip(id, SENTENCE_BYTES));
         let summary = match &snapshot {
-            Some(id) => format!("the data of {name} is restored from the snapshot {id}"),
-            None => format!("the data of {name} is restored from its newest snapshot"),
+            Some(id) => events::RESTORE_ORDERED.with(&[&name, &id]),
+            None => events::NEWEST_RESTORE_ORDERED.with(&[&name]),
         };
         let restore = DatabaseRestore { order: entry.id, node, snapshot, download: None };
         self.roles_mut(name).into_iter().for_each(|roles| roles.restore = Some(restore.clone()));
@@ -219,15 +220,15 @@ impl Ledger {
             .and_then(|placement| placement.server.as_ref().map(|known| known.kept.clone()));
         if !report.kept.is_empty() && known.is_some_and(|known| known != report.kept) {
             let node = self.node_name(node);
-            let summary = format!("{node} keeps the data that {name} has replaced in {}", report.kept);
+            let summary = events::REPLACED_DATA_KEPT.with(&[&node, &name, &report.kept]);
             self.event(entry, EventType::RoleChanged, name, summary, &[("node", node)]);
         }
         for (node, is_primary) in events {
             let node = self.node_name(node);
             let summary = if is_primary {
-                format!("{name} accepts writes on {node}")
+                events::PRIMARY_READY.with(&[&name, &node])
             } else {
-                format!("{node} confirms the commits of {name}")
+                events::STANDBY_CONFIRMS.with(&[&node, &name])
             };
             self.event(entry, EventType::RoleChanged, name, summary, &[("node", node)]);
         }

@@ -15,7 +15,7 @@ impl Ledger {
     pub(in crate::ledger) fn failure_diagnosed(&mut self, id: FailureId, diagnosis: &Diagnosis) -> Outcome {
         let failure = self.failure_mut(id)?;
         let diagnosis = Box::new(diagnosis.clipped());
-        if failure.diagnosis.as_ref() == Some(&diagnosis) {
+        if failure.diagnosis.as_ref().is_some_and(|known| known.is_identical(&diagnosis)) {
             return Err(reject(
                 RejectionReason::Duplicate,
                 format!("failure {id} has this diagnosis already"),

@@ -2,7 +2,7 @@
 
 use crate::{
     ledger::is_default,
-    limits::{LAST_LINES_MAX, SENTENCE_BYTES, STORY_MAX, clip},
+    limits::{self, LAST_LINES_MAX, SENTENCE_BYTES, STORY_MAX},
     text::Text,
     time::WallTime,
 };
@@ -95,7 +95,7 @@ pub struct Clue {
     /// How sure the rule is that found it, in percent.
     pub confidence: u8,
     /// Such as "no space is left on the disk".
-    pub summary: String,
+    pub summary: Text,
     /// What it needs and can't reach, as its output names it: HOST:PORT or a name.
     #[serde(default, skip_serializing_if = "is_default")]
     pub target: Option<String>,
@@ -108,14 +108,14 @@ pub struct LastWords {
     pub clue: Option<Clue>,
     /// Oldest first. Secrets are masked.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub lines: Vec<String>,
+    pub lines: Vec<Text>,
 }
 
 impl LastWords {
     /// The last line that can say why the program ended. Runtimes write stack traces and the like after it.
     #[must_use]
-    pub fn telling_line(&self) -> Option<&str> {
-        let follows = |line: &&String| {
+    pub fn telling_line(&self) -> Option<&Text> {
+        let follows = |line: &&Text| {
             let text = line.trim();
             let is_call = text.ends_with(')') && !text.contains(' ');
             let is_address = text.split_once(": 0x").is_some_and(|(number, _)| number.parse::<u32>().is_ok());
@@ -126,15 +126,15 @@ impl LastWords {
                 || is_address
                 || begins.iter().any(|begin| text.starts_with(begin))
         };
-        self.lines.iter().rev().find(|line| !follows(line)).or(self.lines.last()).map(String::as_str)
+        self.lines.iter().rev().find(|line| !follows(line)).or(self.lines.last())
     }
 
     pub(in crate::ledger) fn clipped(&self) -> Self {
-        let clip = |text: &String| clip(text, SENTENCE_BYTES / 4);
+        let clip = |text: &Text| text.clipped(SENTENCE_BYTES / 4);
         let skipped = self.lines.len().saturating_sub(LAST_LINES_MAX);
         let clue = self.clue.as_ref().map(|clue| Clue {
             summary: clip(&clue.summary),
-            target: clue.target.as_ref().map(clip),
+            target: clue.target.as_ref().map(|target| limits::clip(target, SENTENCE_BYTES / 4)),
             ..clue.clone()
         });
         Self { clue, lines: self.lines.iter().skip(skipped).map(clip).collect() }
@@ -145,7 +145,7 @@ impl LastWords {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moment {
     pub at: WallTime,
-    pub text: String,
+    pub text: Text,
 }
 
 /// The cause of a failure, as far as the evidence shows it.
@@ -155,12 +155,14 @@ pub struct Diagnosis {
     /// In percent. 0 if the cause isn't known.
     pub confidence: u8,
     /// What happened, as the rest of a sentence that begins with the subject's name: "ran out of memory: …".
+    #[serde(serialize_with = "crate::text::with_ids")]
     pub summary: Text,
     /// What a person can do.
+    #[serde(serialize_with = "crate::text::with_ids")]
     pub recommended: Text,
     /// How the node was before the first change. Empty if that isn't known.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub normal: String,
+    pub normal: Text,
     /// What changed before the failure, oldest first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub story: Vec<Moment>,
@@ -178,13 +180,20 @@ impl Diagnosis {
         self.confidence >= Self::CONFIDENT
     }
 
+    /// Unlike `==`, this compares the ids of the texts, too.
+    pub(super) fn is_identical(&self, other: &Self) -> bool {
+        self == other
+            && self.summary.encoded() == other.summary.encoded()
+            && self.recommended.encoded() == other.recommended.encoded()
+    }
+
     pub(in crate::ledger) fn remove_text_ids(&mut self) {
         self.summary.remove_ids();
         self.recommended.remove_ids();
     }
 
     pub(in crate::ledger) fn clipped(&self) -> Self {
-        let clip = |text: &str| clip(text, SENTENCE_BYTES / 2);
+        let clip = |text: &Text| text.clipped(SENTENCE_BYTES / 2);
         let moment = |moment: &Moment| Moment { at: moment.at, text: clip(&moment.text) };
         Self {
             cause: self.cause,
@@ -230,9 +239,8 @@ mod tests {
             (&["  File \"a.py\", line 3", "KeyError: 'total'"], 1),
             (&["\tonly a frame"], 0),
         ] {
-            let words =
-                LastWords { clue: None, lines: lines.iter().map(|line| (*line).to_owned()).collect() };
-            assert_eq!(words.telling_line(), Some(lines[says]));
+            let words = LastWords { clue: None, lines: lines.iter().map(|line| (*line).into()).collect() };
+            assert_eq!(words.telling_line(), Some(&lines[says].into()));
         }
     }
 }

@@ -10,8 +10,11 @@ use crate::{
         apply::{Entry, Outcome, reject},
     },
     limits::{
-        EVIDENCE_BYTES, EVIDENCE_LINES, FAILURES_MAX, FOLDED_MAX, SENTENCE_BYTES, STEPS_MAX, clip,
-        clip_evidence,
+        EVIDENCE_BYTES, EVIDENCE_LINES, FAILURES_MAX, FOLDED_MAX, SENTENCE_BYTES, STEPS_MAX, clip_evidence,
+    },
+    text::{
+        Text,
+        catalogue::{events, rejections},
     },
     time::WallTime,
 };
@@ -50,11 +53,11 @@ impl Failure {
     }
 
     /// Ends the current step, if it is unfinished.
-    pub(in crate::ledger) fn finish_step(&mut self, now: WallTime, outcome: &str, detail: &str) {
+    pub(in crate::ledger) fn finish_step(&mut self, now: WallTime, outcome: &str, detail: &Text) {
         if let Some(step) = self.steps.last_mut().filter(|step| step.finished_at.is_none()) {
             step.finished_at = Some(now);
             outcome.clone_into(&mut step.outcome);
-            step.detail = clip(detail, SENTENCE_BYTES);
+            step.detail = detail.clipped(SENTENCE_BYTES);
         }
     }
 
@@ -142,7 +145,7 @@ impl Ledger {
         name: &str,
         index: u32,
         method: Method,
-        evidence: String,
+        evidence: Text,
         since: WallTime,
     ) -> FailureId {
         let subject = Subject::Workload(name.to_owned(), index);
@@ -186,7 +189,7 @@ impl Ledger {
         ];
         let name = failure.name.clone();
         self.failures.insert(id, failure);
-        self.event(entry, EventType::FailureOpened, &name, format!("{name} failed"), &fields);
+        self.event(entry, EventType::FailureOpened, &name, events::FAILURE_OPENED.with(&[&name]), &fields);
         self.fold_failures();
         id
     }
@@ -225,7 +228,7 @@ impl Ledger {
         };
         let generation = placement.map(|p| p.generation);
         let Some(failure) = self.failures.get_mut(&id) else { return };
-        failure.finish_step(entry.now, "superseded", "");
+        failure.finish_step(entry.now, "superseded", &Text::default());
         failure.state = FailureState::Recovering;
         failure.begin_step(Step {
             action,
@@ -236,7 +239,7 @@ impl Ledger {
             started_at: entry.now,
             finished_at: None,
             outcome: String::new(),
-            detail: String::new(),
+            detail: Text::default(),
         });
     }
 
@@ -245,7 +248,7 @@ impl Ledger {
         entry: &Entry<'_>,
         id: FailureId,
         outcome: &str,
-        detail: &str,
+        detail: &Text,
     ) {
         if let Some(failure) = self.failures.get_mut(&id) {
             failure.finish_step(entry.now, outcome, detail);
@@ -299,13 +302,13 @@ impl Ledger {
             return self.recover_failure(entry, id, why, entry.now);
         }
         let Some(failure) = self.failures.get_mut(&id) else { return };
-        failure.finish_step(entry.now, why, "");
+        failure.finish_step(entry.now, why, &Text::default());
         failure.state = FailureState::Closed;
         failure.closed_at = Some(entry.now);
         let name = failure.name.clone();
         self.release_subject(id);
         let fields = [("failure_id", id.to_string()), ("outcome", why.to_owned())];
-        let summary = format!("the failure of {name} is closed ({why})");
+        let summary = events::FAILURE_CLOSED.with(&[&name, &Text::word(why)]);
         self.event(entry, EventType::FailureClosed, &name, summary, &fields);
     }
 
@@ -331,20 +334,19 @@ impl Ledger {
         at: WallTime,
     ) {
         let Some(failure) = self.failures.get_mut(&id) else { return };
-        failure.finish_step(at, outcome, "");
+        failure.finish_step(at, outcome, &Text::default());
         failure.state = FailureState::Recovered;
         failure.recovered_at = Some(at);
         let down_ms = at.since_ms(failure.last_seen_at);
         let name = failure.name.clone();
         self.release_subject(id);
         let fields = [("failure_id", id.to_string()), ("outcome", outcome.to_owned())];
-        let summary = format!("{name} recovered ({outcome}) after {}", self.span(down_ms));
+        let summary = events::FAILURE_RECOVERED.with(&[&name, &Text::word(outcome), &self.span(down_ms)]);
         self.event(entry, EventType::FailureRecovered, &name, summary, &fields);
     }
 
     pub(in crate::ledger) fn failure_mut(&mut self, id: FailureId) -> Result<&mut Failure, Rejection> {
-        let unknown =
-            || reject(RejectionReason::NotFound, format!("there is no failure {id}, or it is too long ago"));
+        let unknown = || reject(RejectionReason::NotFound, rejections::NO_FAILURE.with(&[&id]));
         self.failures.get_mut(&id).ok_or_else(unknown)
     }
 
@@ -354,7 +356,7 @@ impl Ledger {
             failure.acknowledged_at = Some(entry.now);
             failure.acknowledged_by = Some(entry.actor.to_owned());
             let name = failure.name.clone();
-            self.operator_event(entry, &name, format!("failure {id} of {name} was acknowledged"));
+            self.operator_event(entry, &name, events::FAILURE_ACKNOWLEDGED.with(&[&id, &name]));
         }
         Ok(Reply::Done)
     }
@@ -364,11 +366,7 @@ impl Ledger {
         if failure.acknowledged_at.take().is_some() {
             failure.acknowledged_by = None;
             let name = failure.name.clone();
-            self.operator_event(
-                entry,
-                &name,
-                format!("the acknowledgement of failure {id} of {name} was taken back"),
-            );
+            self.operator_event(entry, &name, events::FAILURE_UNACKNOWLEDGED.with(&[&id, &name]));
         }
         Ok(Reply::Done)
     }
@@ -377,7 +375,7 @@ impl Ledger {
         &mut self,
         entry: &Entry<'_>,
         id: FailureId,
-        reason: &str,
+        reason: &Text,
     ) -> Outcome {
         let failure = self.failure_mut(id)?;
         if !failure.is_open() {
@@ -431,8 +429,8 @@ impl Ledger {
 
 /// Makes room for a new line of evidence by removing lines from the second on. The first line tells how the failure
 /// began, and the newest what is wrong now.
-fn trim_evidence(lines: &mut Vec<String>, new: &str) {
-    let bytes = |lines: &[String]| lines.iter().map(String::len).sum::<usize>() + new.len();
+fn trim_evidence(lines: &mut Vec<Text>, new: &str) {
+    let bytes = |lines: &[Text]| lines.iter().map(|line| line.len()).sum::<usize>() + new.len();
     while lines.len() > 1 && (lines.len() >= EVIDENCE_LINES || bytes(lines) > EVIDENCE_BYTES) {
         lines.remove(1);
     }

@@ -3,6 +3,7 @@
 use crate::{
     ids::{FailureId, Generation, InstanceId, LeaseEpoch, NodeId},
     ledger::{Diagnosis, Exit, LastWords, is_default},
+    text::Text,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -56,7 +57,7 @@ pub struct Failure {
     pub epoch: LeaseEpoch,
     pub caused_by: Option<FailureId>,
     pub method: Method,
-    pub evidence: Vec<String>,
+    pub evidence: Vec<Text>,
     pub last_seen_at: WallTime,
     pub detected_at: WallTime,
     pub declared_at: WallTime,
@@ -110,7 +111,7 @@ pub struct Step {
     pub started_at: WallTime,
     pub finished_at: Option<WallTime>,
     pub outcome: String,
-    pub detail: String,
+    pub detail: Text,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,7 +156,7 @@ pub struct Event {
     pub kind: EventType,
     /// A node's or workload's name.
     pub subject: String,
-    pub summary: String,
+    pub summary: Text,
     pub fields: BTreeMap<String, String>,
 }
 

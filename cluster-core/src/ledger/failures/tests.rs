@@ -4,6 +4,7 @@ use crate::{
     availability::{By, availability},
     ledger::tests::*,
     limits::{FAILURES_MAX, STEPS_MAX},
+    text::Text,
 };
 
 fn opened(subject: Subject) -> Body {
@@ -23,7 +24,7 @@ fn a_lost_host_opens_a_failure_for_the_node_and_for_each_instance() {
     assert_eq!((failure.name.as_str(), failure.method, failure.epoch), ("n1", Method::Heartbeat, epoch));
     assert_eq!((failure.last_seen_at, failure.detected_at), (WallTime(4_100), WallTime(4_700)));
     assert_eq!((failure.declared_at, failure.revoked_at), (WallTime(5_000), Some(WallTime(5_000))));
-    assert_eq!((failure.evidence.as_slice(), failure.safe_at), (&["silent for 900 ms".to_owned()][..], None));
+    assert_eq!((failure.evidence.as_slice(), failure.safe_at), (&["silent for 900 ms".into()][..], None));
     let failure = script.failure(db);
     assert_eq!((failure.caused_by, failure.method), (Some(node), Method::Heartbeat));
     assert_eq!((failure.last_seen_at, failure.safe_at), (WallTime(4_100), None));
@@ -99,7 +100,7 @@ fn an_unrecoverable_failure_still_recovers_when_the_instance_runs() {
     script.run_singleton("db", "n1");
     let epoch = script.declare_dead("n1");
     let failure = script.open_failure(instance("db", 0));
-    let unrecoverable = Body::FailureUnrecoverable { failure, reason: "no node left".to_owned() };
+    let unrecoverable = Body::FailureUnrecoverable { failure, reason: "no node left".into() };
     script.ok(unrecoverable.clone());
     let record = script.failure(failure);
     assert_eq!((record.state, record.steps[0].action), (FailureState::Unrecoverable, Action::Page));
@@ -138,7 +139,7 @@ fn steps_and_failures_are_limited_and_folded_failures_still_count() {
             exit: Exit::Code(1),
             restart_in_ms: 1,
             restarts: round + 1,
-            detail: String::new(),
+            detail: Text::default(),
             lease_ended: false,
             ended_at: None,
         };
@@ -165,7 +166,7 @@ fn steps_and_failures_are_limited_and_folded_failures_still_count() {
                 exit: Exit::Code(1),
                 restart_in_ms: 1,
                 restarts,
-                detail: String::new(),
+                detail: Text::default(),
                 lease_ended: false,
                 ended_at: None,
             },
@@ -182,10 +183,10 @@ fn a_changed_specification_retries_an_unrecoverable_instance() {
     script.ok(script.instance_report(
         "db",
         0,
-        Report::GaveUp { exit: Exit::Code(1), detail: "broken".to_owned() },
+        Report::GaveUp { exit: Exit::Code(1), detail: "broken".into() },
     ));
     let (failure, _) = script.ledger.open_failures().next().unwrap();
-    script.ok(Body::FailureUnrecoverable { failure, reason: "tried everywhere".to_owned() });
+    script.ok(Body::FailureUnrecoverable { failure, reason: "tried everywhere".into() });
     let mut fixed = singleton("db");
     fixed.exec.command = vec!["/bin/fixed".to_owned()];
     script.ok(Body::WorkloadsApplied { specs: vec![fixed], if_version: None });

@@ -10,7 +10,11 @@ use crate::{
         apply::{Entry, Outcome, reject},
         voters::disaster_recovery::NO_NODE,
     },
-    limits::{SENTENCE_BYTES, clip},
+    limits::SENTENCE_BYTES,
+    text::{
+        Text,
+        catalogue::{events, general, records},
+    },
     time::WallTime,
 };
 
@@ -18,8 +22,6 @@ use crate::{
 const GAVE_UP_ON_MAX: usize = 64;
 
 const SIGKILL: i32 = 9;
-/// What events and answers say for `Slot::was_killed`.
-pub const KILLED_AT_STOP: &str = "killed, as it didn't end within its time to stop";
 
 /// The instance that a report is about, and the node that reports.
 #[derive(Clone, Copy)]
@@ -30,18 +32,17 @@ pub(in crate::ledger) struct ReportedInstance<'a> {
     pub instance: InstanceId,
 }
 
-fn describe_exit(exit: Exit) -> String {
+fn describe_exit(exit: Exit) -> Text {
     match exit {
-        Exit::Code(code) => format!("exited with code {code}"),
-        Exit::Signal(signal) => format!("killed by signal {signal}"),
-        Exit::NeverRan => "couldn't be started".to_owned(),
+        Exit::Code(code) => records::EXITED.with(&[&code]),
+        Exit::Signal(signal) => records::KILLED.with(&[&signal]),
+        Exit::NeverRan => records::NOT_STARTED.text(),
     }
 }
 
 /// How the instance ended, followed by the detail if there is one.
-fn describe_failure(exit: Exit, detail: &str) -> String {
-    let detail = clip(detail, SENTENCE_BYTES);
-    if detail.is_empty() { describe_exit(exit) } else { format!("{}: {detail}", describe_exit(exit)) }
+fn describe_failure(exit: Exit, detail: &Text) -> Text {
+    describe_exit(exit).with_detail(&detail.clipped(SENTENCE_BYTES))
 }
 
 impl Ledger {
@@ -169,7 +170,7 @@ impl Ledger {
             placement.pid = pid;
             placement.started_at = Some(started);
             placement.unconfined = unconfined;
-            placement.detail = String::new();
+            placement.detail = Text::default();
             placement.state = InstanceState::Running;
         });
         let on = self.node_name(reported.node);
@@ -179,7 +180,7 @@ impl Ledger {
             ("generation", generation.to_string()),
             ("pid", pid.to_string()),
         ];
-        let summary = format!("{} on {on}, generation {generation}", reported.workload);
+        let summary = events::INSTANCE_STARTED.with(&[&reported.workload, &on, &generation]);
         // Workers that end by plan would push everything else out of the events.
         let is_routine = self.slot(reported.workload, reported.index).is_some_and(Slot::cycles);
         if !is_routine {
@@ -204,29 +205,21 @@ impl Ledger {
         }
         self.apply_starting(reported);
         if is_first {
-            self.add_exited_event(
-                entry,
-                reported,
-                "exited with code 0 and starts again; further such ends aren't listed",
-            );
+            self.add_exited_event(entry, reported, &records::EXITS_REGULARLY.text());
         }
     }
 
     fn apply_paused(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>, ms: u64) {
         let on = self.node_name(reported.node);
-        let summary = format!(
-            "{} on {on} was paused for {} without a lease, and goes on",
-            reported.workload,
-            self.span(ms)
-        );
+        let summary = events::INSTANCE_RESUMED.with(&[&reported.workload, &on, &self.span(ms)]);
         let fields = [("node", on), ("index", reported.index.to_string()), ("paused_ms", ms.to_string())];
         self.event(entry, EventType::NodeBack, reported.workload, summary, &fields);
     }
 
     fn apply_memory_kills(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>, count: u32) {
         let text = match count {
-            1 => "the kernel killed one of its processes: out of memory".to_owned(),
-            _ => format!("the kernel killed {count} of its processes: out of memory"),
+            1 => records::MEMORY_KILL.text(),
+            _ => records::MEMORY_KILLS.with(&[&count]),
         };
         self.add_exited_event(entry, reported, &text);
     }
@@ -249,7 +242,7 @@ impl Ledger {
             return;
         }
         self.reset_old_moves(entry, reported);
-        let detail = format!("{how}, restarts in {}", self.span(restart_in_ms));
+        let detail = records::RESTARTS_IN.with(&[&how, &self.span(restart_in_ms)]);
         let mut since = entry.now;
         let wanted = self.update_placement(reported, |placement| {
             // The node's clock may be wrong.
@@ -264,7 +257,7 @@ impl Ledger {
         });
         self.add_exited_event(entry, reported, &detail);
         if wanted {
-            let evidence = format!("{how} on {}", self.node_name(reported.node));
+            let evidence = records::EXIT_ON_NODE.with(&[&how, &self.node_name(reported.node)]);
             let failure = self.record_instance_failure(
                 entry,
                 reported.workload,
@@ -279,17 +272,26 @@ impl Ledger {
         }
     }
 
-    fn apply_gave_up(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>, exit: Exit, detail: &str) {
+    fn apply_gave_up(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        exit: Exit,
+        detail: &Text,
+    ) {
         let failed = self.free_slot(entry, reported);
         let avoids_node = self.has(Feature::RetryOnOtherNodes);
-        let detail = clip(detail, SENTENCE_BYTES);
+        let detail = detail.clipped(SENTENCE_BYTES);
         let is_job =
             self.workloads.get(reported.workload).is_some_and(|workload| self.counts_attempts(workload));
         let (how, on) = (describe_exit(exit), self.node_name(reported.node));
-        let mut evidence =
-            if is_job { format!("{how} on {on}") } else { format!("{how} on {on}, restarts used up") };
+        let mut evidence = if is_job {
+            records::EXIT_ON_NODE.with(&[&how, &on])
+        } else {
+            records::RESTARTS_USED_UP.with(&[&how, &on])
+        };
         if !detail.is_empty() {
-            evidence = format!("{evidence}: {detail}");
+            evidence = general::DETAIL.with(&[&evidence, &detail]);
         }
         self.add_exited_event(entry, reported, &evidence);
         self.end_attempt(entry, reported, (Some(exit), false), &evidence);
@@ -326,16 +328,17 @@ impl Ledger {
     fn apply_ended(&mut self, entry: &Entry<'_>, reported: ReportedInstance<'_>, exit: Option<Exit>) {
         let evicted = self.placement_mut(reported).and_then(|placement| placement.evicted.clone());
         let failed = self.free_slot(entry, reported);
-        let (how, on) = (exit.map_or("ended".to_owned(), describe_exit), self.node_name(reported.node));
+        let (how, on) = (exit.map_or(Text::word("ended"), describe_exit), self.node_name(reported.node));
         let was_killed =
             evicted.is_some() && exit == Some(Exit::Signal(SIGKILL)) && self.has(Feature::KillReports);
         self.slot_mut(reported.workload, reported.index)
             .into_iter()
             .for_each(|slot| slot.was_killed = was_killed);
-        self.add_exited_event(entry, reported, if was_killed { KILLED_AT_STOP } else { &how });
+        let event = if was_killed { &records::KILLED_AT_STOP.text() } else { &how };
+        self.add_exited_event(entry, reported, event);
         let evidence = match &evicted {
-            Some(reason) => format!("stopped on {on}: {reason}"),
-            None => format!("{how} on {on} without being asked to"),
+            Some(reason) => records::STOPPED_ON_NODE.with(&[&on, &reason]),
+            None => records::UNEXPECTED_EXIT.with(&[&how, &on]),
         };
         self.end_attempt(entry, reported, (exit, evicted.is_some()), &evidence);
         if failed {
@@ -423,11 +426,7 @@ impl Ledger {
         if confirmed {
             self.update_waits_for(reported.workload);
             self.mark_failure_safe(entry, reported.workload, reported.index);
-            self.add_exited_event(
-                entry,
-                reported,
-                &format!("generation {generation} ended, confirmed by its node"),
-            );
+            self.add_exited_event(entry, reported, &records::EXIT_CONFIRMED.with(&[&generation]));
         }
         confirmed
     }
@@ -436,11 +435,11 @@ impl Ledger {
         &mut self,
         entry: &Entry<'_>,
         reported: ReportedInstance<'_>,
-        text: &str,
+        text: &Text,
     ) {
         let on = self.node_name(reported.node);
         let fields = [("node", on.clone()), ("index", reported.index.to_string())];
-        let summary = format!("{} on {on}: {text}", reported.workload);
+        let summary = events::INSTANCE_EXITED.with(&[&reported.workload, &on, &text]);
         self.event(entry, EventType::InstanceExited, reported.workload, summary, &fields);
     }
 }

@@ -10,7 +10,11 @@ use crate::{
         apply::{Entry, Outcome, reject},
         data::place::DataPlace,
     },
-    limits::{REVOCATIONS_MAX, SENTENCE_BYTES, clip},
+    limits::{REVOCATIONS_MAX, SENTENCE_BYTES},
+    text::{
+        Text, ToText,
+        catalogue::{events, rejections},
+    },
     time::WallTime,
 };
 
@@ -33,8 +37,8 @@ impl Slot {
 
 impl Placement {
     /// Asks the instance to end. If it was asked before, the first reason stays.
-    pub(in crate::ledger) fn evict(&mut self, reason: &str) {
-        self.evicted.get_or_insert_with(|| clip(reason, SENTENCE_BYTES));
+    pub(in crate::ledger) fn evict(&mut self, reason: &Text) {
+        self.evicted.get_or_insert_with(|| reason.clipped(SENTENCE_BYTES));
         self.state = InstanceState::Stopping;
     }
 }
@@ -92,7 +96,7 @@ impl Ledger {
             started_at: None,
             restarts: 0,
             unconfined: false,
-            detail: String::new(),
+            detail: Text::default(),
             checks: Default::default(),
             ports,
             restore,
@@ -124,7 +128,7 @@ impl Ledger {
 
     fn check_slot(&self, name: &str, index: u32, version: u64) -> Result<(), Rejection> {
         let Some(workload) = self.workloads.get(name) else {
-            return Err(reject(RejectionReason::NotFound, format!("there is no workload {name}")));
+            return Err(reject(RejectionReason::NotFound, rejections::NO_WORKLOAD.with(&[&name])));
         };
         if workload.stopped || workload.deleted {
             return Err(reject(RejectionReason::NotWanted, format!("{name} is stopped or deleted")));
@@ -141,11 +145,11 @@ impl Ledger {
             let desired = workload.desired();
             return Err(reject(
                 RejectionReason::NotWanted,
-                format!("{name} has {desired} instances, none with index {index}"),
+                rejections::NO_INDEX.with(&[&name, &desired, &index]),
             ));
         };
         if slot.placement.is_none() && !slot.run.may_repeat(&workload.spec.recovery) {
-            return Err(reject(RejectionReason::NotWanted, format!("{name} has no attempt left")));
+            return Err(reject(RejectionReason::NotWanted, rejections::NO_ATTEMPT_LEFT.with(&[&name])));
         }
         if let Some(placement) = &slot.placement {
             let (on, generation) = (self.node_name(placement.node), placement.generation);
@@ -178,7 +182,7 @@ impl Ledger {
         if pinned.map_or_else(|| workload.has_copy_on(node), |pinned| pinned != node) {
             return Err(reject(
                 RejectionReason::DataElsewhere,
-                format!("{name} {index} belongs on another node"),
+                rejections::PINNED_ELSEWHERE.with(&[&name, &index]),
             ));
         }
         Ok(())
@@ -196,7 +200,7 @@ impl Ledger {
             DataPlace::Only(other) | DataPlace::AfterSave(other) => other,
             DataPlace::AfterLoss { node, .. } => node,
         };
-        let message = format!("{name} {index} has newer data on {}", self.node_name(has_it));
+        let message = rejections::NEWER_DATA_ELSEWHERE.with(&[&name, &index, &self.node_name(has_it)]);
         Err(reject(RejectionReason::DataElsewhere, message))
     }
 
@@ -215,18 +219,15 @@ impl Ledger {
         let node = self.listed(id)?;
         let name = &node.profile.name;
         if node.state != NodeState::Alive {
-            return Err(reject(RejectionReason::NodeNotAlive, format!("node {name} isn't alive")));
+            return Err(reject(RejectionReason::NodeNotAlive, rejections::NODE_NOT_ALIVE.with(&[&name])));
         }
         if node.scheduling != Scheduling::Eligible && !has_data {
             let quarantined = node.scheduling == Scheduling::Quarantined;
-            let is = if quarantined { "is quarantined" } else { "is being drained" };
-            return Err(reject(RejectionReason::NodeNotEligible, format!("node {name} {is}")));
+            let why = if quarantined { rejections::NODE_QUARANTINED } else { rejections::NODE_DRAINING };
+            return Err(reject(RejectionReason::NodeNotEligible, why.with(&[&name])));
         }
         if node.profile.role == Role::Witness {
-            return Err(reject(
-                RejectionReason::NodeIsWitness,
-                format!("node {name} is a witness: it votes and runs nothing"),
-            ));
+            return Err(reject(RejectionReason::NodeIsWitness, rejections::NODE_IS_WITNESS.with(&[&name])));
         }
         let holds_it = node.epoch_of(LeaseKind::of(epoch)) == Some(epoch)
             && (epoch.is_short() || self.has(Feature::LongLease));
@@ -234,7 +235,7 @@ impl Ledger {
             let holds = node.epoch;
             return Err(reject(
                 RejectionReason::EpochMismatch,
-                format!("node {name} holds epoch {holds}, not {epoch}"),
+                rejections::OTHER_EPOCH.with(&[&name, &holds, &epoch]),
             ));
         }
         Ok(())
@@ -254,27 +255,19 @@ impl Ledger {
         let cancels_moves = self.has(Feature::CancelledMoves);
         let workload = self.workload_mut(name)?;
         if workload.stopped {
-            return Err(reject(RejectionReason::NotWanted, format!("{name} is stopped: start it first")));
+            return Err(reject(RejectionReason::NotWanted, rejections::MOVE_OF_STOPPED.with(&[&name])));
         }
         if workload.spec.kind == Kind::Daemon {
-            return Err(reject(
-                RejectionReason::Invalid,
-                format!("{name} runs once on each node, so it can't move"),
-            ));
+            return Err(reject(RejectionReason::Invalid, rejections::MOVE_OF_DAEMON.with(&[&name])));
         }
         if workload.spec.database.is_some() {
-            let message = format!(
-                "the servers of {name} stay with their data; `holdfast workload switch {name}` changes its primary"
-            );
+            let message = rejections::MOVE_OF_DATABASE.with(&[&name]);
             return Err(reject(RejectionReason::Invalid, message));
         }
         let is_last_attempt =
             |slot: &Slot| slot.placement.is_some() && !slot.run.may_repeat(&workload.spec.recovery);
         if workload.slots.values().any(is_last_attempt) {
-            let message = format!(
-                "{name} is a job without another attempt, so a move would end it for good: wait for its end, or begin it \
-                 anew with `holdfast workload restart {name}`"
-            );
+            let message = rejections::MOVE_OF_LAST_ATTEMPT.with(&[&name]);
             return Err(reject(RejectionReason::Invalid, message));
         }
         let mut moves = false;
@@ -291,19 +284,20 @@ impl Ledger {
             }
         }
         if !moves {
-            let what = index.map_or_else(|| name.to_owned(), |index| format!("instance {index} of {name}"));
+            let what =
+                index.map_or_else(|| name.to_text(), |index| rejections::INSTANCE.with(&[&index, &name]));
             let is_placed = workload
                 .slots
                 .iter()
                 .any(|(at, slot)| index.is_none_or(|index| index == *at) && slot.placement.is_some());
             let why = match to {
-                Some(to) if is_placed => format!("{what} runs on {} already", self.node_name(to)),
-                _ => format!("{what} isn't placed anywhere"),
+                Some(to) if is_placed => rejections::RUNS_THERE_ALREADY.with(&[&what, &self.node_name(to)]),
+                _ => rejections::NOT_PLACED.with(&[&what]),
             };
             return Err(reject(RejectionReason::Unchanged, why));
         }
-        let where_to = to.map_or("another node".to_owned(), |to| self.node_name(to));
-        self.operator_event(entry, name, format!("{name} is moved to {where_to}"));
+        let where_to = to.map_or(events::ANOTHER_NODE.text(), |to| self.node_name(to).to_text());
+        self.operator_event(entry, name, events::MOVE_ORDERED.with(&[&name, &where_to]));
         Ok(Reply::Done)
     }
 

@@ -7,7 +7,8 @@ use crate::{
         Ledger, Preparation, Readiness, RejectionReason, Reply,
         apply::{Entry, Outcome, reject},
     },
-    limits::{SENTENCE_BYTES, clip},
+    limits::SENTENCE_BYTES,
+    text::Text,
 };
 
 impl Ledger {
@@ -38,7 +39,7 @@ impl Ledger {
         index: u32,
         version: u64,
         node: NodeId,
-        error: Option<&str>,
+        error: Option<&Text>,
     ) -> Outcome {
         let slot = self.slot_mut(name, index);
         let order = slot.and_then(|slot| slot.preparation.as_mut());
@@ -46,7 +47,7 @@ impl Ledger {
             return Err(reject(RejectionReason::Stale, format!("{name} {index} isn't being prepared there")));
         };
         order.state = match error {
-            Some(why) => Readiness::Failed(clip(why, SENTENCE_BYTES)),
+            Some(why) => Readiness::Failed(why.clipped(SENTENCE_BYTES)),
             None => Readiness::Ready,
         };
         Ok(Reply::Done)

@@ -2,6 +2,7 @@
 
 use crate::{
     ledger::{AddressStatus, DataLink, Exit, LastWords, ServerReport, Snapshot},
+    text::Text,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,7 @@ pub enum Report {
         restart_in_ms: u64,
         restarts: u32,
         /// Why it ended, if the exit alone doesn't tell.
-        detail: String,
+        detail: Text,
         /// The guard ended it because the lease of the node was about to run out. Nothing is wrong with the workload.
         #[serde(default)]
         lease_ended: bool,
@@ -33,7 +34,7 @@ pub enum Report {
     /// The node has used up its restarts. It never starts this generation again, and the process tree is empty.
     GaveUp {
         exit: Exit,
-        detail: String,
+        detail: Text,
     },
     /// The node has recorded durably that the process tree of this generation is empty and never starts again. The next
     /// placement is safe.
@@ -45,7 +46,7 @@ pub enum Report {
         /// The text of its `Probe`.
         check: String,
         passing: bool,
-        output: String,
+        output: Text,
         /// It fails, but the instance may still be starting. Only people need to know.
         #[serde(default, skip_serializing_if = "core::ops::Not::not")]
         starting: bool,
@@ -64,7 +65,7 @@ pub enum Report {
         order: Option<WallTime>,
     },
     BackupFailed {
-        reason: String,
+        reason: Text,
         order: Option<WallTime>,
     },
     /// The instance has started from the snapshot of this time. Zero: without data, although there was some. Feature

@@ -6,6 +6,7 @@ use crate::{
         Feature, InstanceState, Kind, Ledger, Node, NodeState, Role, Run, Slot, Workload, apply::Entry,
         workloads::index::Mark,
     },
+    text::{Text, catalogue::records},
     time::WallTime,
 };
 use std::collections::BTreeSet;
@@ -30,13 +31,13 @@ impl Ledger {
         for index in surplus {
             let slot = workload.slots.get_mut(&index);
             if let Some(placement) = slot.and_then(|slot| slot.placement.as_mut()) {
-                placement.evict("fewer replicas");
+                placement.evict(&records::SCALED_DOWN.text());
             }
         }
         self.remove_free_slots(entry, name);
         self.adopt_retired_data(name);
         self.fit_database(name);
-        self.evict_unwanted_away(name, "fewer replicas");
+        self.evict_unwanted_away(name, &records::SCALED_DOWN.text());
     }
 
     /// Adapts the workloads that run once on each node, after a node has joined or left.
@@ -89,11 +90,11 @@ impl Workload {
 
     /// Ends all instances. From feature level 2 on each is evicted with this reason. It then ends even if the workload
     /// is started again meanwhile, and its end is never a failure.
-    pub(in crate::ledger) fn end_instances(&mut self, reason: Option<&str>) {
+    pub(in crate::ledger) fn end_instances(&mut self, reason: Option<&Text>) {
         for slot in self.slots.values_mut() {
             (slot.lost, slot.moving) = (None, None);
             match &mut slot.placement {
-                Some(placement) if reason.is_some() => placement.evict(reason.unwrap_or_default()),
+                Some(placement) if let Some(reason) = reason => placement.evict(reason),
                 Some(placement) => placement.state = InstanceState::Stopping,
                 None => slot.last = InstanceState::Stopped,
             }
@@ -110,7 +111,7 @@ impl Workload {
             slot.ordered_at = ordered_at.unwrap_or_default();
             match &mut slot.placement {
                 Some(placement) if ordered_at.is_some() => {
-                    placement.evict("restarted by an operator");
+                    placement.evict(&records::RESTARTED_BY_OPERATOR.text());
                     (slot.idle, slot.run_again, slot.run) = (idle, false, Run::default());
                     slot.forget_moves();
                 }

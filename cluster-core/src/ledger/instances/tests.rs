@@ -1,20 +1,20 @@
 //! Instances are placed and evicted, and their nodes report on them.
 
-use crate::ledger::tests::*;
+use crate::{ledger::tests::*, text::Text};
 
 fn exited(restarts: u32) -> Report {
     Report::Restarting {
         exit: Exit::Code(1),
         restart_in_ms: 500,
         restarts,
-        detail: String::new(),
+        detail: Text::default(),
         lease_ended: false,
         ended_at: None,
     }
 }
 
 fn gave_up() -> Report {
-    Report::GaveUp { exit: Exit::Signal(9), detail: "3 restarts in 5 min".to_owned() }
+    Report::GaveUp { exit: Exit::Signal(9), detail: "3 restarts in 5 min".into() }
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn reports_and_evictions_of_an_old_generation_are_stale() {
     assert_eq!(script.refused(old), "STALE");
     let evicted = |generation| {
         let (workload, reason) = ("db".to_owned(), "move".to_owned());
-        Body::Evicted { workload, index: 0, generation, reason, stays: false }
+        Body::Evicted { workload, index: 0, generation, reason: reason.into(), stays: false }
     };
     let generation = script.placement("db", 0).generation;
     assert_eq!(script.refused(evicted(Generation(1))), "STALE");

@@ -9,7 +9,8 @@ use crate::{
         apply::{Entry, Outcome, reject},
         instances::apply::ReportedInstance,
     },
-    limits::{SENTENCE_BYTES, clip},
+    limits::SENTENCE_BYTES,
+    text::{Text, catalogue::events},
     time::WallTime,
     time_source::SET_BACK_MS,
 };
@@ -93,8 +94,8 @@ impl Ledger {
             workload.overdue = Some(OverdueRun { since, last_at: entry.now, reason });
         }
         let missed = match late {
-            Some(OverdueReason::NotStarted) => Some("nobody could start it then"),
-            Some(OverdueReason::Skipped) => Some("the run before it wasn't over"),
+            Some(OverdueReason::NotStarted) => Some(events::RUN_NOT_STARTED.text()),
+            Some(OverdueReason::Skipped) => Some(events::RUN_OVERLAPPED.text()),
             Some(OverdueReason::Delayed) | None => None,
         };
         if missed.is_none() {
@@ -104,7 +105,7 @@ impl Ledger {
             slot.idle |= slot.failure.is_none();
         }
         if let Some(why) = missed {
-            let summary = format!("{name} missed a run: {why}");
+            let summary = events::RUN_MISSED.with(&[&name, &why]);
             self.event(entry, EventType::InstanceExited, name, summary, &[("due", at.0.to_string())]);
         }
         Ok(Reply::Done)
@@ -141,7 +142,7 @@ impl Ledger {
         entry: &Entry<'_>,
         reported: ReportedInstance<'_>,
         (exit, was_stopped): (Option<Exit>, bool),
-        how: &str,
+        how: &Text,
     ) {
         let slot = self.slot_mut(reported.workload, reported.index);
         let Some(run) = slot.map(|slot| &mut slot.run).filter(|run| run.began_at.is_some()) else { return };
@@ -149,7 +150,8 @@ impl Ledger {
             (run.attempts, run.failed_starts) =
                 (run.attempts.saturating_sub(1), run.failed_starts.saturating_add(1));
         }
-        run.last_end = Some(AttemptEnd { at: entry.now, exit, was_stopped, how: clip(how, SENTENCE_BYTES) });
+        run.last_end =
+            Some(AttemptEnd { at: entry.now, exit, was_stopped, how: how.clipped(SENTENCE_BYTES) });
     }
 
     /// Gives a run up. An attempt that still runs is ended, and the leader repeats the entry after that. The failure
@@ -159,7 +161,7 @@ impl Ledger {
         entry: &Entry<'_>,
         name: &str,
         began_at: WallTime,
-        reason: &str,
+        reason: &Text,
     ) -> Outcome {
         let workload = self.workload_mut(name)?;
         let (is_wanted, recovery) = (workload.wants(0), workload.spec.recovery);
@@ -226,7 +228,7 @@ impl Ledger {
             slot.forget_moves();
             slot.failure
         });
-        self.add_exited_event(entry, reported, "completed");
+        self.add_exited_event(entry, reported, &Text::word("completed"));
         if let Some(failure) = failure {
             self.recover_failure(entry, failure, "completed", entry.now);
         }

@@ -3,6 +3,7 @@
 
 use crate::{
     ledger::{Exit, RecoverySpec, is_default},
+    text::Text,
     time::WallTime,
 };
 use core::time::Duration;
@@ -42,7 +43,7 @@ pub struct AttemptEnd {
     #[serde(default, skip_serializing_if = "is_default")]
     pub was_stopped: bool,
     /// For people.
-    pub how: String,
+    pub how: Text,
 }
 
 impl Run {

@@ -11,6 +11,10 @@ use crate::{
         workloads::index::Mark,
     },
     limits::{DEATHS_MAX, PROMISES_MAX, REVOCATIONS_MAX, clip_evidence},
+    text::{
+        Text,
+        catalogue::{events, general, records},
+    },
     time::WallTime,
 };
 use std::collections::BTreeSet;
@@ -66,7 +70,7 @@ impl Ledger {
         // Evidence names its observers. If there is none, name at least the observers.
         if evidence.is_empty() && !death.observers.is_empty() {
             let names: Vec<String> = death.observers.iter().map(|id| self.node_name(*id)).collect();
-            evidence.insert(0, format!("reported by {}", names.join(" ")));
+            evidence.insert(0, records::REPORTED_BY.with(&[&general::SPACED_NAMES.join(&names)]));
         }
         let mut record = DeathRecord {
             method: Method::Heartbeat,
@@ -90,7 +94,7 @@ impl Ledger {
         let name = node.profile.name.clone();
         let unseen_ms = entry.now.since_ms(record.last_seen_at);
         let unseen = self.span(unseen_ms);
-        let summary = format!("{name} is dead (view {}), last seen {unseen} ago", self.view_epoch);
+        let summary = events::NODE_DEAD.with(&[&name, &self.view_epoch, &unseen]);
         let fields = [("view_epoch", self.view_epoch.to_string()), ("evidence", record.evidence.join("; "))];
         self.event(entry, EventType::NodeDead, &name, summary, &fields);
         let ran_on = self.nodes.get(&death.node).is_some_and(Node::only_agent_was_silent);
@@ -114,7 +118,7 @@ impl Ledger {
         id: NodeId,
         epoch: LeaseEpoch,
         last_seen_at: WallTime,
-        evidence: &[String],
+        evidence: &[Text],
     ) -> Outcome {
         if !self.is_current(id, epoch) {
             return Err(reject(
@@ -172,7 +176,7 @@ impl Ledger {
         let name = self.node_name(id);
         let names: Vec<&str> = held.iter().map(|h| h.workload.as_str()).collect();
         let fields = [("epoch", epoch.to_string()), ("workloads", names.join(" "))];
-        let summary = format!("{name}'s lease (epoch {epoch}) is revoked");
+        let summary = events::LEASE_REVOKED.with(&[&name, &epoch]);
         self.event(entry, EventType::LeaseRevoked, &name, summary, &fields);
     }
 
@@ -220,7 +224,7 @@ impl Ledger {
         });
         if let Some(failure) = slot.failure.and_then(|id| self.failures.get_mut(&id)) {
             // The slot was being recovered, and its new placement is lost as well.
-            failure.finish_step(entry.now, "lost", "");
+            failure.finish_step(entry.now, "lost", &Text::default());
             failure.state = FailureState::Open;
             failure.epoch = death.epoch;
             failure.revoked_at = Some(entry.now);
@@ -298,9 +302,9 @@ impl Ledger {
         }
         let fields = [("epoch", epoch.to_string()), ("workloads", workloads.join(" "))];
         let summary = match node {
-            NO_NODE => "all leases from before the recovery are over".to_owned(),
-            _ if epoch.is_long() => format!("{name}'s long lease is over"),
-            _ => format!("{name}'s lease (epoch {epoch}) is over"),
+            NO_NODE => events::OLD_LEASES_EXPIRED.text(),
+            _ if epoch.is_long() => events::LONG_LEASE_EXPIRED.with(&[&name]),
+            _ => events::LEASE_EXPIRED.with(&[&name, &epoch]),
         };
         self.event(entry, EventType::SafeToStart, &name, summary, &fields);
     }

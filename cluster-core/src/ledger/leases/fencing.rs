@@ -10,6 +10,10 @@ use crate::{
         workloads::index::Mark,
     },
     limits::{ACTOR_BYTES, SENTENCE_BYTES, clip, clip_evidence},
+    text::{
+        Text,
+        catalogue::{events, general, records, rejections},
+    },
 };
 
 impl Ledger {
@@ -21,7 +25,7 @@ impl Ledger {
         id: NodeId,
         epoch: LeaseEpoch,
         by: &str,
-        evidence: &[String],
+        evidence: &[Text],
     ) -> Outcome {
         let name = self.check_death(id, epoch)?;
         if self.nodes.get(&id).is_some_and(|node| node.off.is_some()) {
@@ -29,9 +33,9 @@ impl Ledger {
         }
         let by = clip(by, ACTOR_BYTES);
         let fields = [("by", by.clone()), ("evidence", clip_evidence(evidence).join("; "))];
-        let summary = format!("the host of {name} is off, confirmed by {by}");
+        let summary = events::HOST_OFF.with(&[&name, &by]);
         self.event(entry, EventType::NodeConfirmedOff, &name, summary, &fields);
-        self.add_fence_step(entry, id, "off", &format!("confirmed by {by}"));
+        self.add_fence_step(entry, id, "off", &records::CONFIRMED_BY.with(&[&by]));
         if let Some(node) = self.nodes.get_mut(&id) {
             node.off = Some(ConfirmedOff { at: entry.now, by });
             node.fence_failure = None;
@@ -59,20 +63,16 @@ impl Ledger {
         let death = match (node.state, &node.death) {
             (NodeState::Dead, Some(death)) => death,
             (NodeState::Left, _) => {
-                let message = format!("{name} left the cluster before, so nothing waits for it");
+                let message = rejections::NODE_HAS_LEFT.with(&[&name]);
                 return Err(reject(RejectionReason::NotDead, message));
             }
             _ => {
-                let message = format!(
-                    "{name} isn't dead: the cluster declares a lost node dead within seconds, and only then its host \
-                     can be confirmed off. To take a node down that works, run `holdfast node drain {name}`"
-                );
+                let message = rejections::NODE_NOT_DEAD.with(&[&name]);
                 return Err(reject(RejectionReason::NotDead, message));
             }
         };
         if death.epoch != epoch {
-            let message =
-                format!("{name} came back and died again meanwhile: check once more that it is off");
+            let message = rejections::NODE_DIED_AGAIN.with(&[&name]);
             return Err(reject(RejectionReason::Stale, message));
         }
         Ok(name)
@@ -85,7 +85,7 @@ impl Ledger {
         id: NodeId,
         epoch: LeaseEpoch,
         by: &str,
-        error: &str,
+        error: &Text,
         is_wrong: bool,
     ) -> Outcome {
         let lives = |node: &Node| node.state == NodeState::Alive && node.epoch == epoch;
@@ -93,7 +93,7 @@ impl Ledger {
             node if lives(node) => node.profile.name.clone(),
             _ => self.check_death(id, epoch)?,
         };
-        let (by, error) = (clip(by, ACTOR_BYTES), clip(error, SENTENCE_BYTES));
+        let (by, error) = (clip(by, ACTOR_BYTES), error.clipped(SENTENCE_BYTES));
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.off.is_none()) else {
             return Err(reject(RejectionReason::Stale, format!("the host of {name} is off")));
         };
@@ -102,11 +102,11 @@ impl Ledger {
         let is_wrong = is_wrong || before.is_some_and(|before| before.is_wrong);
         node.fence_failure = Some(FenceFailure { since, by: by.clone(), error: error.clone(), is_wrong });
         let summary = match node.state {
-            NodeState::Alive => format!("the host of {name} couldn't be switched off if it died: {error}"),
-            _ => format!("the host of {name} couldn't be switched off: {error}"),
+            NodeState::Alive => events::FENCE_TEST_FAILED.with(&[&name, &error]),
+            _ => events::FENCE_FAILED.with(&[&name, &error]),
         };
         self.event(entry, EventType::NodeFenceFailed, &name, summary, &[("by", by.clone())]);
-        self.add_fence_step(entry, id, "failed", &format!("{by}: {error}"));
+        self.add_fence_step(entry, id, "failed", &general::DETAIL.with(&[&by, &error]));
         Ok(Reply::Done)
     }
 
@@ -121,7 +121,7 @@ impl Ledger {
     }
 
     /// Adds what was done about the host to the failure of the node, if there is one already.
-    fn add_fence_step(&mut self, entry: &Entry<'_>, id: NodeId, outcome: &str, detail: &str) {
+    fn add_fence_step(&mut self, entry: &Entry<'_>, id: NodeId, outcome: &str, detail: &Text) {
         let failure = self.nodes.get(&id).and_then(|node| node.failure);
         let Some(failure) = failure.and_then(|failure| self.failures.get_mut(&failure)) else { return };
         failure.begin_step(Step {
@@ -133,7 +133,7 @@ impl Ledger {
             started_at: entry.now,
             finished_at: Some(entry.now),
             outcome: outcome.to_owned(),
-            detail: clip(detail, SENTENCE_BYTES),
+            detail: detail.clipped(SENTENCE_BYTES),
         });
     }
 

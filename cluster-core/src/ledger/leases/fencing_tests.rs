@@ -1,6 +1,6 @@
 //! Invariant 1: a confirmation that a host is off makes only the epochs safe that ended before.
 
-use crate::ledger::tests::*;
+use crate::{ledger::tests::*, text::catalogue::evidence};
 
 fn confirmed(script: &Script, node: &str) -> Body {
     let epoch = script.node(node).death.as_ref().map_or(LeaseEpoch(0), |death| death.epoch);
@@ -156,7 +156,7 @@ fn a_drill_doesnt_pause_the_machine() {
     script.ok(requires_fence(node_up("n1", 1, None)));
     script.run_singleton("db", "n1");
     let mut death = script.death("n1");
-    death.evidence = vec![crate::diagnosis::DRILL.to_owned()];
+    death.evidence = vec![evidence::DRILL.text()];
     let epoch = death.epoch;
     script.ok(Body::NodesDead { deaths: vec![death] });
     script.mark_safe(epoch);
@@ -170,7 +170,7 @@ fn a_device_that_called_a_living_host_off_isnt_believed_until_it_works() {
         node: id("n1"),
         epoch: script.epoch("n1"),
         by: "fence_x".to_owned(),
-        error: "it says off".to_owned(),
+        error: "it says off".into(),
         is_wrong,
     };
     script.ok(failed(&script, true));

@@ -8,6 +8,10 @@ use crate::{
         apply::{Entry, Outcome, reject},
     },
     limits::clip_evidence,
+    text::{
+        Text,
+        catalogue::{events, records},
+    },
     time::WallTime,
 };
 
@@ -76,7 +80,7 @@ impl Ledger {
         entry: &Entry<'_>,
         id: NodeId,
         epoch: LeaseEpoch,
-        evidence: &[String],
+        evidence: &[Text],
     ) -> Outcome {
         let is_current = self.nodes.get(&id).is_some_and(|node| node.long_epoch == epoch);
         let is_used = is_current || self.away_on(id).any(|(_, away)| away.placement.epoch == epoch);
@@ -120,12 +124,12 @@ impl Ledger {
             .collect();
         self.revocations.insert(epoch, Revocation::new(id, (entry.at, entry.now), held.clone()));
         for HeldInstance { workload, generation, .. } in &held {
-            self.evict_away(workload, *generation, "its lease was revoked");
+            self.evict_away(workload, *generation, &records::LEASE_REVOKED.text());
             self.update_waits_for(workload);
         }
         let name = self.node_name(id);
         let names: Vec<&str> = held.iter().map(|held| held.workload.as_str()).collect();
         let fields = [("epoch", epoch.to_string()), ("workloads", names.join(" "))];
-        self.event(entry, EventType::LeaseRevoked, &name, format!("{name}'s long lease is revoked"), &fields);
+        self.event(entry, EventType::LeaseRevoked, &name, events::LONG_LEASE_REVOKED.with(&[&name]), &fields);
     }
 }

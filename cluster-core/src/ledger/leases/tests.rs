@@ -109,7 +109,7 @@ fn a_node_that_lost_its_lease_stays_alive_and_gets_a_new_epoch() {
         node: id("n1"),
         epoch,
         last_seen_at: WallTime(500),
-        evidence: vec!["no majority for 2,000 ms".to_owned()],
+        evidence: vec!["no majority for 2,000 ms".into()],
     };
     assert_eq!(script.refused(lost(LeaseEpoch(99))), "STALE");
     script.ok(lost(epoch));

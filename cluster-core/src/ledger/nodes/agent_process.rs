@@ -8,6 +8,7 @@ use crate::{
         apply::{Entry, Outcome, reject},
         is_default,
     },
+    text::catalogue::events,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -58,7 +59,7 @@ impl Ledger {
             return Err(reject(RejectionReason::Stale, format!("node {name} began a new life since")));
         };
         node.agent.process.stopped = true;
-        self.operator_event(entry, &name, format!("the agent of {name} was stopped in order"));
+        self.operator_event(entry, &name, events::AGENT_STOPPED.with(&[&name]));
         Ok(Reply::Done)
     }
 

@@ -9,6 +9,7 @@ use crate::{
         validate,
     },
     limits::{NODE_GONE_LISTED_MS, NODES_MAX, REMOVED_MAX},
+    text::catalogue::{events, records, rejections},
     time::WallTime,
 };
 use std::collections::BTreeSet;
@@ -17,7 +18,7 @@ const NONE: LeaseEpoch = LeaseEpoch(0);
 
 impl Ledger {
     pub(in crate::ledger) fn listed(&self, node: NodeId) -> Result<&Node, Rejection> {
-        let unknown = || reject(RejectionReason::NotFound, format!("node {node} isn't listed"));
+        let unknown = || reject(RejectionReason::NotFound, rejections::NO_NODE.with(&[&node]));
         self.nodes.get(&node).ok_or_else(unknown)
     }
 
@@ -70,7 +71,13 @@ impl Ledger {
             };
             self.nodes.insert(*node, node_record);
             self.view_epoch = ViewEpoch(self.view_epoch.0 + 1);
-            self.event(entry, EventType::NodeJoined, &profile.name, format!("{} joined", profile.name), &[]);
+            self.event(
+                entry,
+                EventType::NodeJoined,
+                &profile.name,
+                events::NODE_JOINED.with(&[&profile.name]),
+                &[],
+            );
             self.fit_daemons(entry);
             self.retry_all_unrecoverable();
             return Ok(Reply::Epoch(issued));
@@ -114,9 +121,7 @@ impl Ledger {
         self.mark_node_alive(entry, *node);
         if let Some(off) = wrongly_off {
             let (name, by) = (&profile.name, off.by);
-            let summary = format!(
-                "the host of {name} was never off, although {by} confirmed it: its workloads may have run twice"
-            );
+            let summary = events::HOST_NEVER_OFF.with(&[&name, &by]);
             self.event(entry, EventType::NodeConfirmedOff, name, summary, &[("by", by)]);
         }
         self.fit_daemons(entry);
@@ -149,10 +154,7 @@ impl Ledger {
             return Ok(());
         }
         let name = &profile.name;
-        let message = format!(
-            "{name} was removed from the cluster while its agent ran: stop the agent on {name} for good, or start it \
-             again to have {name} back"
-        );
+        let message = rejections::NODE_REMOVED.with(&[&name]);
         Err(reject(RejectionReason::Removed, message))
     }
 
@@ -164,10 +166,7 @@ impl Ledger {
             && other != node
             && !(self.has(Feature::ReusedNodeNames) && listed.state == NodeState::Left)
         {
-            let message = format!(
-                "the name {name} belongs to node {other}: give node {node} another name, or, if {other} is gone \
-                 for good, run `holdfast node remove {name}`"
-            );
+            let message = rejections::NODE_NAME_TAKEN.with(&[&name, &other, &node]);
             return Err(reject(RejectionReason::NameTaken, message));
         }
         self.check_room_for_node(node)
@@ -183,7 +182,7 @@ impl Ledger {
 
     pub(in crate::ledger) fn check_room_for_node(&self, node: NodeId) -> Result<(), Rejection> {
         if !self.nodes.contains_key(&node) && self.nodes.len() >= NODES_MAX {
-            let message = format!("{NODES_MAX} nodes are listed, the most there may be: remove some first");
+            let message = rejections::TOO_MANY_NODES.with(&[&NODES_MAX]);
             return Err(reject(RejectionReason::TooManyNodes, message));
         }
         Ok(())
@@ -213,7 +212,7 @@ impl Ledger {
         }
         if was != NodeState::Alive || had_died {
             let fields = [("incarnation", node.incarnation.to_string()), ("epoch", node.epoch.to_string())];
-            self.event(entry, EventType::NodeBack, &name, format!("{name} is back"), &fields);
+            self.event(entry, EventType::NodeBack, &name, events::NODE_BACK.with(&[&name]), &fields);
             self.retry_all_unrecoverable();
         }
         if let Some(failure) = failure {
@@ -227,7 +226,7 @@ impl Ledger {
         if matches!(node.scheduling, Scheduling::Eligible | Scheduling::Quarantined) {
             let name = node.profile.name.clone();
             self.set_scheduling(id, Scheduling::Draining);
-            self.operator_event(entry, &name, format!("{name} is draining"));
+            self.operator_event(entry, &name, events::NODE_DRAINING.with(&[&name]));
             self.finish_drain(id);
         }
         Ok(Reply::Done)
@@ -240,7 +239,7 @@ impl Ledger {
             self.set_scheduling(id, Scheduling::Eligible);
             self.clear_losses(id);
             self.end_consent_on(id);
-            self.operator_event(entry, &name, format!("{name} is eligible again"));
+            self.operator_event(entry, &name, events::NODE_ELIGIBLE.with(&[&name]));
             self.retry_all_unrecoverable();
         }
         Ok(Reply::Done)
@@ -277,10 +276,7 @@ impl Ledger {
             return Ok(node);
         }
         let (name, holds) = (&node.profile.name, node.epoch);
-        Err(reject(
-            RejectionReason::EpochMismatch,
-            format!("node {name} holds epoch {holds}, not {epoch}: ask again"),
-        ))
+        Err(reject(RejectionReason::EpochMismatch, rejections::EPOCH_CHANGED.with(&[&name, &holds, &epoch])))
     }
 
     /// A node leaves for good. Nothing is placed on it, so nothing waits for its epoch and no revocation is kept.
@@ -293,16 +289,11 @@ impl Ledger {
         let node = self.check_epoch(id, epoch)?;
         let name = node.profile.name.clone();
         if node.state != NodeState::Alive {
-            return Err(reject(
-                RejectionReason::NotAlive,
-                format!("node {name} isn't alive: it can be removed, not leave"),
-            ));
+            return Err(reject(RejectionReason::NotAlive, rejections::DEAD_NODE_LEAVES.with(&[&name])));
         }
         let placed = self.instances_on(id);
         if placed > 0 {
-            let message = format!(
-                "{placed} instances are still placed on {name}: run `holdfast node drain {name}` first"
-            );
+            let message = rejections::NOT_DRAINED.with(&[&placed, &name]);
             return Err(reject(RejectionReason::NotDrained, message));
         }
         self.check_saved(id, &name)?;
@@ -317,7 +308,7 @@ impl Ledger {
             node.held_back = None;
         }
         self.view_epoch = ViewEpoch(self.view_epoch.0 + 1);
-        self.event(entry, EventType::NodeLeft, &name, format!("{name} left for good"), &[]);
+        self.event(entry, EventType::NodeLeft, &name, events::NODE_LEFT.with(&[&name]), &[]);
         if let Some(failure) = failure {
             self.close_failure(entry, failure, "left");
         }
@@ -338,27 +329,18 @@ impl Ledger {
         let (name, failure, alive) =
             (node.profile.name.clone(), node.failure, node.state == NodeState::Alive);
         if self.unconfirmed_nodes().contains(&id) {
-            let message = format!(
-                "{name} was lost before the cluster was recovered, and may still run workloads: once it is off, run \
-                 `holdfast node confirm-off {name}`, then remove it"
-            );
+            let message = rejections::LOST_BEFORE_RECOVERY.with(&[&name]);
             return Err(reject(RejectionReason::NotConfirmed, message));
         }
         if self.must_be_fenced(id) {
-            let message = format!(
-                "{name} must be off before its singletons start elsewhere (`fencing.required`): once it is off, run \
-                 `holdfast node confirm-off {name}`, then remove it"
-            );
+            let message = rejections::NOT_FENCED.with(&[&name]);
             return Err(reject(RejectionReason::NotConfirmed, message));
         }
         if self.runs_exclusive_without_lease(id) {
-            let message = format!(
-                "{name} may run a workload that moves only once its host is off (move_after = \"confirmed\"): once it \
-         is off, run `holdfast node confirm-off {name}`, then remove it"
-            );
+            let message = rejections::NOT_CONFIRMED_OFF.with(&[&name]);
             return Err(reject(RejectionReason::NotConfirmed, message));
         }
-        let evidence = vec![format!("{} removed the node {name}", entry.actor)];
+        let evidence = vec![records::NODE_REMOVED_BY.with(&[&entry.actor, &name])];
         self.end_leases(entry, id, &DeathRecord::now(entry.now, Method::Operator, epoch, evidence));
         // Its agent ends them when it learns of the removal.
         self.forget_away(|placement| placement.node == id && placement.epoch == NONE);
@@ -376,7 +358,7 @@ impl Ledger {
             self.view_epoch = ViewEpoch(self.view_epoch.0 + 1);
         }
         self.fit_daemons(entry);
-        self.operator_event(entry, &name, format!("{name} was removed"));
+        self.operator_event(entry, &name, events::NODE_REMOVED.with(&[&name]));
         self.remove_safe_revocations();
         Ok(Reply::Done)
     }
@@ -397,9 +379,11 @@ impl Ledger {
             }
             let Some(node) = self.nodes.remove(&id) else { continue };
             self.forget_away(|placement| placement.node == id && placement.epoch == NONE);
-            let (name, how) =
-                (node.profile.name, if node.state == NodeState::Left { "left" } else { "died" });
-            let summary = format!("{name} isn't listed any more: it {how} a day ago");
+            let name = node.profile.name;
+            let summary = match node.state {
+                NodeState::Left => events::LEFT_NODE_FORGOTTEN.with(&[&name]),
+                _ => events::DEAD_NODE_FORGOTTEN.with(&[&name]),
+            };
             self.event(entry, EventType::NodeLeft, &name, summary, &[]);
         }
         self.fit_daemons(entry);
@@ -424,5 +408,5 @@ impl Ledger {
 
 /// The end of an epoch because the host restarted. It is noticed when the node comes up with another boot id.
 fn host_restarted(entry: &Entry<'_>, epoch: LeaseEpoch) -> DeathRecord {
-    DeathRecord::now(entry.now, Method::Connection, epoch, vec!["its host restarted".to_owned()])
+    DeathRecord::now(entry.now, Method::Connection, epoch, vec![records::HOST_RESTARTED.text()])
 }

@@ -11,6 +11,7 @@ use crate::{
         apply::{Entry, Outcome, reject},
     },
     limits::clip_evidence,
+    text::{Text, catalogue::events},
 };
 
 impl Ledger {
@@ -42,12 +43,12 @@ impl Ledger {
         // A change between gone and stalled continues the same outage.
         let since = node.agent.since.unwrap_or(*since).min(entry.now);
         let evidence = clip_evidence(evidence);
-        let is = if *state == AgentState::Gone { "is gone" } else { "says nothing" };
+        let event = if *state == AgentState::Gone { events::AGENT_GONE } else { events::AGENT_STALLED };
         let work = match self.has(Feature::ReadableEvents) {
-            true => "its workloads run on while its keeper renews its lease",
-            false => "its workloads run on",
+            true => events::WORKLOADS_KEEP_LEASE.text(),
+            false => events::WORKLOADS_CONTINUE.text(),
         };
-        let summary = format!("{name}'s agent {is}, but its host answers: {work}");
+        let summary = event.with(&[&name, &work]);
         let names: Vec<String> = observers.iter().map(|id| self.node_name(*id)).collect();
         let fields = [
             ("agent", if *state == AgentState::Gone { "gone" } else { "stalled" }.to_owned()),
@@ -73,7 +74,7 @@ impl Ledger {
         let name = node.profile.name.clone();
         let down_ms = was.since.map_or(0, |since| entry.now.since_ms(since));
         let fields = [("agent", "up".to_owned()), ("down_ms", down_ms.to_string())];
-        let summary = format!("{name}'s agent is up again, {} after it was last heard", self.span(down_ms));
+        let summary = events::AGENT_BACK.with(&[&name, &self.span(down_ms)]);
         self.event(entry, EventType::NodeBack, &name, summary, &fields);
     }
 
@@ -82,7 +83,7 @@ impl Ledger {
         entry: &Entry<'_>,
         id: NodeId,
         drain: bool,
-        evidence: &[String],
+        evidence: &[Text],
     ) -> Outcome {
         let node = self.listed(id)?;
         let name = node.profile.name.clone();
@@ -93,8 +94,8 @@ impl Ledger {
             ));
         }
         let evidence = clip_evidence(evidence);
-        let is = if drain { "is drained" } else { "is quarantined" };
-        let summary = format!("{name} {is}: {}", evidence.first().map_or("no reason was given", |e| e));
+        let event = if drain { events::NODE_DRAINED } else { events::NODE_QUARANTINED };
+        let summary = event.with(&[&name, evidence.first().unwrap_or(&events::NO_REASON.text())]);
         let fields = [("actor", entry.actor.to_owned()), ("evidence", evidence.join("; "))];
         self.set_scheduling(id, if drain { Scheduling::Draining } else { Scheduling::Quarantined });
         if let Some(node) = self.nodes.get_mut(&id) {
@@ -110,7 +111,7 @@ impl Ledger {
         &mut self,
         entry: &Entry<'_>,
         id: NodeId,
-        evidence: &[String],
+        evidence: &[Text],
     ) -> Outcome {
         let node = self.listed(id)?;
         let name = node.profile.name.clone();
@@ -127,7 +128,7 @@ impl Ledger {
         }
         let evidence = clip_evidence(evidence);
         let fields = [("actor", entry.actor.to_owned()), ("evidence", evidence.join("; "))];
-        let summary = format!("{name} is eligible again");
+        let summary = events::NODE_ELIGIBLE.with(&[&name]);
         self.event(entry, EventType::OperatorAction, &name, summary, &fields);
         self.retry_all_unrecoverable();
         Ok(Reply::Done)

@@ -9,16 +9,12 @@ fn agent(node: &str, incarnation: u64, state: AgentState, since_ms: u64) -> Body
         state,
         since: WallTime(since_ms),
         observers: vec![id("n2")],
-        evidence: vec!["n2: its host answers, but its agent's process is gone".to_owned()],
+        evidence: vec!["n2: its host answers, but its agent's process is gone".into()],
     }
 }
 
 fn held_back(node: &str, drain: bool) -> Body {
-    Body::NodeHeldBack {
-        node: id(node),
-        drain,
-        evidence: vec!["it was lost 3 times within 10 min".to_owned()],
-    }
+    Body::NodeHeldBack { node: id(node), drain, evidence: vec!["it was lost 3 times within 10 min".into()] }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use crate::{
     availability::{By, availability},
     ledger::tests::*,
+    text::Text,
 };
 
 fn named(name: &str) -> String {
@@ -27,16 +28,16 @@ fn evict(script: &Script) -> Body {
         workload: named("db"),
         index: 0,
         generation,
-        reason: "n1 is drained".to_owned(),
+        reason: "n1 is drained".into(),
         stays: false,
     }
 }
 
 fn give_up(script: &mut Script, index: u32) -> FailureId {
-    let report = Report::GaveUp { exit: Exit::Code(1), detail: "no database".to_owned() };
+    let report = Report::GaveUp { exit: Exit::Code(1), detail: "no database".into() };
     script.ok(script.instance_report("db", index, report));
     let (failure, _) = script.ledger.open_failures().next().expect("it failed");
-    script.ok(Body::FailureUnrecoverable { failure, reason: "there is no other node to try".to_owned() });
+    script.ok(Body::FailureUnrecoverable { failure, reason: "there is no other node to try".into() });
     failure
 }
 
@@ -70,7 +71,7 @@ fn an_ordered_end_is_no_failure_even_if_the_workload_was_started_again_meanwhile
             exit: Exit::Signal(15),
             restart_in_ms: 500,
             restarts: 1,
-            detail: String::new(),
+            detail: Text::default(),
             lease_ended: false,
             ended_at: None,
         };
@@ -130,7 +131,7 @@ fn a_failure_recovers_when_its_instance_has_run_for_a_while_and_counts_from_the_
         exit: Exit::Code(1),
         restart_in_ms: 500,
         restarts,
-        detail: String::new(),
+        detail: Text::default(),
         lease_ended: false,
         ended_at: None,
     };
@@ -214,7 +215,7 @@ fn a_start_skips_the_wait_for_a_restart_and_leaves_running_instances_alone() {
         exit: Exit::Code(1),
         restart_in_ms: 3_600_000,
         restarts: 1,
-        detail: String::new(),
+        detail: Text::default(),
         lease_ended: false,
         ended_at: None,
     };
@@ -241,7 +242,7 @@ fn the_first_and_the_newest_evidence_are_kept() {
             exit: Exit::Code(1),
             restart_in_ms: 1,
             restarts,
-            detail,
+            detail: detail.into(),
             lease_ended: false,
             ended_at: None,
         };

@@ -94,7 +94,7 @@ fn a_node_is_drained_when_its_last_instance_has_ended() {
     assert_eq!(script.refused(script.placed("db", 0, "n1")), "ALREADY_PLACED");
     assert_eq!(script.refused(Body::NodeLeft { node: id("n1"), epoch: script.epoch("n1") }), "NOT_DRAINED");
     let (workload, reason) = ("db".to_owned(), "drain".to_owned());
-    script.ok(Body::Evicted { workload, index: 0, generation, reason, stays: false });
+    script.ok(Body::Evicted { workload, index: 0, generation, reason: reason.into(), stays: false });
     assert_eq!(script.placement("db", 0).state, InstanceState::Stopping);
     script.report_ended("db", 0);
     assert_eq!(script.node("n1").scheduling, Scheduling::Drained);

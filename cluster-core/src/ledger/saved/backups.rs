@@ -6,7 +6,8 @@ use crate::{
         apply::{Entry, Outcome, reject},
         workloads::validate_runtime,
     },
-    limits::{SENTENCE_BYTES, clip},
+    limits::SENTENCE_BYTES,
+    text::{Text, catalogue::events},
 };
 
 impl Ledger {
@@ -23,8 +24,8 @@ impl Ledger {
             return Ok(Reply::Done);
         }
         let summary = match spec {
-            Some(spec) => format!("the ledger is backed up every {}", self.span(spec.every_ms)),
-            None => "the ledger isn't backed up any more".to_owned(),
+            Some(spec) => events::LEDGER_BACKUP_SET.with(&[&self.span(spec.every_ms)]),
+            None => events::LEDGER_BACKUP_REMOVED.text(),
         };
         self.backup = spec.map(|spec| {
             let (spec, status) = (spec.clone(), BackupStatus::default());
@@ -40,13 +41,13 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
-    pub(in crate::ledger) fn ledger_backup_failed(&mut self, reason: &str) -> Outcome {
-        self.ledger_backup_status()?.error = Some(clip(reason, SENTENCE_BYTES));
+    pub(in crate::ledger) fn ledger_backup_failed(&mut self, reason: &Text) -> Outcome {
+        self.ledger_backup_status()?.error = Some(reason.clipped(SENTENCE_BYTES));
         Ok(Reply::Done)
     }
 
     fn ledger_backup_status(&mut self) -> Result<&mut BackupStatus, Rejection> {
         let backup = self.backup.as_mut().map(|backup| &mut backup.status);
-        backup.ok_or_else(|| reject(RejectionReason::NotWanted, "the ledger isn't backed up any more"))
+        backup.ok_or_else(|| reject(RejectionReason::NotWanted, events::LEDGER_BACKUP_REMOVED.text()))
     }
 }

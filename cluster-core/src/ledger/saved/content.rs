@@ -10,6 +10,7 @@ use crate::{
         NotificationState, Pause, Phase, Run, Slot, Subject, Version, Workload, shared::Shared,
     },
     limits::PAUSES_MAX,
+    text::Text,
     time::WallTime,
 };
 
@@ -99,7 +100,7 @@ impl Workload {
 impl Failure {
     fn end_with_cluster(&mut self, at: WallTime) {
         if !self.has_ended() {
-            self.finish_step(at, RESTORED, "");
+            self.finish_step(at, RESTORED, &Text::default());
             self.state = FailureState::Closed;
             self.closed_at = Some(at);
         }
@@ -147,7 +148,7 @@ impl Notification {
     fn suppress(&mut self) {
         self.state = NotificationState::Suppressed;
         self.message = 0;
-        RESTORED.clone_into(&mut self.reason);
+        self.reason = Text::word(RESTORED);
     }
 }
 

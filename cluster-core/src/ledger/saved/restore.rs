@@ -15,6 +15,7 @@ use crate::{
         workloads::validate_runtime,
     },
     limits::{ALERTS_MAX, EVENTS_MAX, NUMBER_MAX},
+    text::catalogue::{events, rejections},
 };
 
 /// After a restore, ids begin at a multiple of this. A cluster writes fewer entries between the last save of its ledger
@@ -36,7 +37,7 @@ impl Ledger {
             return Err(reject(RejectionReason::TooManyRestores, message));
         }
         let (origin, content) = (origin.clone(), SavedContent::default());
-        let summary = format!("the ledger of cluster {} is being restored", origin.cluster);
+        let summary = events::LEDGER_RESTORE_BEGUN.with(&[&origin.cluster]);
         self.restore = Some(Box::new(LedgerRestore { id, origin, parts: 0, content }));
         self.operator_event(entry, "ledger", summary);
         Ok(Reply::Done)
@@ -48,7 +49,7 @@ impl Ledger {
             return Ok(Reply::Done);
         }
         if part > next {
-            return Err(reject(RejectionReason::Invalid, format!("part {next} of the restore is missing")));
+            return Err(reject(RejectionReason::Invalid, rejections::RESTORE_PART_MISSING.with(&[&next])));
         }
         let lease_ms = self.cluster.as_ref().map_or(0, |cluster| cluster.settings.lease_ms);
         for workload in content.workloads.values() {
@@ -80,8 +81,7 @@ impl Ledger {
         self.check_empty()?;
         let arrived = self.check_restore(id)?.parts;
         if arrived != parts {
-            let message =
-                format!("{arrived} of {parts} parts of the restore have arrived: repeat the restore");
+            let message = rejections::RESTORE_INCOMPLETE.with(&[&arrived, &parts]);
             return Err(reject(RejectionReason::Invalid, message));
         }
         let Some(restore) = self.restore.take() else { unreachable!("check_restore found it") };
@@ -95,17 +95,16 @@ impl Ledger {
         self.add_content(entry, content, link_key);
         let age = self.span(entry.now.since_ms(origin.saved_at));
         let name = &origin.cluster;
-        let summary =
-            format!("the ledger of cluster {name} was restored, saved {age} ago: {workloads} workloads");
+        let summary = events::LEDGER_RESTORED.with(&[&name, &age, &workloads]);
         self.operator_event(entry, "ledger", summary);
         Ok(Reply::Done)
     }
 
     pub(in crate::ledger) fn restore_cancelled(&mut self, entry: &Entry<'_>, id: Option<u64>) -> Outcome {
         let Some(restore) = self.restore.take_if(|restore| id.is_none_or(|id| restore.id == id)) else {
-            return Err(reject(RejectionReason::NotFound, "no restore of the ledger is under way"));
+            return Err(reject(RejectionReason::NotFound, rejections::NO_RESTORE.text()));
         };
-        let summary = format!("the restore of the ledger of cluster {} was given up", restore.origin.cluster);
+        let summary = events::LEDGER_RESTORE_CANCELLED.with(&[&restore.origin.cluster]);
         self.operator_event(entry, "ledger", summary);
         Ok(Reply::Done)
     }
@@ -116,11 +115,7 @@ impl Ledger {
     /// A restore isn't finished. The message says how to go on.
     pub fn check_no_restore(&self) -> Result<(), Rejection> {
         let Some(restore) = &self.restore else { return Ok(()) };
-        let message = format!(
-            "the restore of the ledger of cluster {} isn't finished: repeat `holdfast raft snapshot restore`, or give \
-             it up with `holdfast raft snapshot restore --cancel`",
-            restore.origin.cluster
-        );
+        let message = rejections::RESTORE_UNFINISHED.with(&[&restore.origin.cluster]);
         Err(reject(RejectionReason::RestoreUnfinished, message))
     }
 
@@ -130,24 +125,17 @@ impl Ledger {
     /// The cluster was never founded, or has workloads or an alerting configuration.
     pub fn check_empty(&self) -> Result<(), Rejection> {
         let Some(cluster) = &self.cluster else {
-            return Err(reject(
-                RejectionReason::NotFounded,
-                "this cluster isn't founded yet: try again shortly",
-            ));
+            return Err(reject(RejectionReason::NotFounded, rejections::RESTORE_BEFORE_FOUNDING.text()));
         };
         let name = &cluster.name;
-        let advice = "a saved ledger can only be restored into a new cluster";
+        let advice = rejections::NEW_CLUSTER_NEEDED.text();
         if let Some(workload) = self.workloads.keys().next() {
             let count = self.workloads.len();
-            let message =
-                format!("cluster {name} isn't empty: it has {count} workloads, such as {workload}; {advice}");
+            let message = rejections::HAS_WORKLOADS.with(&[&name, &count, &workload, &advice]);
             return Err(reject(RejectionReason::NotEmpty, message));
         }
         if self.alerting != AlertingConfig::default() {
-            let message = format!(
-                "cluster {name} isn't empty: it has an alerting configuration; {advice}. To use this one, apply an \
-                 empty alerting file first"
-            );
+            let message = rejections::HAS_ALERTING.with(&[&name, &advice]);
             return Err(reject(RejectionReason::NotEmpty, message));
         }
         Ok(())
@@ -155,8 +143,7 @@ impl Ledger {
 
     fn check_restore(&self, id: u64) -> Result<&LedgerRestore, Rejection> {
         let restore = self.restore.as_deref().filter(|restore| restore.id == id);
-        let gone =
-            || reject(RejectionReason::Stale, "this restore was given up, or another one has replaced it");
+        let gone = || reject(RejectionReason::Stale, rejections::RESTORE_REPLACED.text());
         restore.ok_or_else(gone)
     }
 

@@ -289,7 +289,7 @@ fn the_status_of_the_ledgers_backup_is_kept_until_the_setting_changes() {
     assert_eq!(script.refused(Body::LedgerBackedUp { newest: newest.clone() }), "NOT_WANTED");
     assert_eq!(script.refused(Body::LedgerBackupSet { backup: Some(backup_spec(1)) }), "INVALID");
     script.ok(Body::LedgerBackupSet { backup: Some(backup_spec(60_000)) });
-    script.ok(Body::LedgerBackupFailed { reason: "no space".to_owned() });
+    script.ok(Body::LedgerBackupFailed { reason: "no space".into() });
     script.ok(Body::LedgerBackupSet { backup: Some(backup_spec(60_000)) });
     let status = |script: &Script| script.ledger.backup.as_ref().unwrap().status.clone();
     assert_eq!(status(&script).error.as_deref(), Some("no space"), "the same setting changes nothing");

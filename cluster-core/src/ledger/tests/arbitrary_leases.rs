@@ -97,7 +97,7 @@ fn body_of(ledger: &Ledger, may_run: &[Started], step: &Step) -> Option<Body> {
         }
         Step::Evict(nth) => {
             let Started { index, generation, .. } = *may_run.get(*nth)?;
-            Body::Evicted { workload, index, generation, reason: "it moves".to_owned(), stays: false }
+            Body::Evicted { workload, index, generation, reason: "it moves".into(), stays: false }
         }
         Step::Report(nth, report) => {
             let Started { node, index, generation, .. } = *may_run.get(*nth)?;

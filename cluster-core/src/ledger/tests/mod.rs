@@ -197,7 +197,7 @@ impl Script {
             last_seen_at: WallTime(self.now_ms - 900),
             suspected_at: WallTime(self.now_ms - 300),
             observers: vec![],
-            evidence: vec!["silent for 900 ms".to_owned()],
+            evidence: vec!["silent for 900 ms".into()],
         }
     }
 

@@ -2,7 +2,7 @@
 //! command from it.
 
 use super::*;
-use crate::ids::ClusterId;
+use crate::{ids::ClusterId, text::Text};
 use proptest::{collection::vec, prelude::*, sample::select};
 
 /// A command described by small numbers. What depends on the ledger, such as current epochs and generations, is mostly
@@ -145,11 +145,11 @@ fn report() -> impl Strategy<Value = Report> {
         exit: Exit::Code(1),
         restart_in_ms: 5,
         restarts,
-        detail: String::new(),
+        detail: Text::default(),
         lease_ended: restarts == 3,
         ended_at: None,
     });
-    let gave_up = Just(Report::GaveUp { exit: Exit::Signal(9), detail: "é".repeat(3) });
+    let gave_up = Just(Report::GaveUp { exit: Exit::Signal(9), detail: "é".repeat(3).into() });
     let ended = proptest::option::of(Just(Exit::Code(0))).prop_map(|exit| Report::Ended { exit });
     prop_oneof![Just(Report::Starting), running, restarting, gave_up, ended]
 }
@@ -163,14 +163,14 @@ fn subject() -> impl Strategy<Value = Subject> {
 
 fn outcome() -> impl Strategy<Value = SendOutcome> {
     let failed = any::<bool>().prop_map(|retry| SendOutcome::Failed {
-        reason: "no".to_owned(),
+        reason: "no".into(),
         retry,
         after_ms: None,
         heard: !retry,
     });
     let partial = any::<bool>().prop_map(|accepted| SendOutcome::Partial {
         recipients: [("a".to_owned(), if accepted { "" } else { "no" }.to_owned())].into(),
-        reason: "no".to_owned(),
+        reason: "no".into(),
         after_ms: None,
     });
     prop_oneof![Just(SendOutcome::Sent), failed, partial]
@@ -250,7 +250,7 @@ pub(super) fn proposal(ledger: &Ledger, random_command: &RandomCommand) -> Body 
         last_seen_at: WallTime(u64::MAX),
         suspected_at: WallTime(0),
         observers: vec![NodeId(77)],
-        evidence: vec!["silence".repeat(100); 10],
+        evidence: vec!["silence".repeat(100).into(); 10],
     };
     match random_command {
         RandomCommand::Up { node, boot, honest } => {
@@ -289,7 +289,7 @@ pub(super) fn proposal(ledger: &Ledger, random_command: &RandomCommand) -> Body 
             state: *state,
             since: WallTime(u64::MAX),
             observers: vec![NodeId(77)],
-            evidence: vec!["silence".repeat(100); 10],
+            evidence: vec!["silence".repeat(100).into(); 10],
         },
         RandomCommand::HoldBack { node, drain } => {
             Body::NodeHeldBack { node: NodeId(*node), drain: *drain, evidence: vec![] }
@@ -305,7 +305,7 @@ pub(super) fn proposal(ledger: &Ledger, random_command: &RandomCommand) -> Body 
             let failure = ledger.failures.keys().nth(*nth).copied().unwrap_or_default();
             let reason = "é".repeat(2_000);
             if *page {
-                Body::FailureUnrecoverable { failure, reason }
+                Body::FailureUnrecoverable { failure, reason: reason.into() }
             } else {
                 Body::FailureAcknowledged { failure }
             }
@@ -339,7 +339,7 @@ pub(super) fn proposal(ledger: &Ledger, random_command: &RandomCommand) -> Body 
                 workload: name.to_owned(),
                 index,
                 generation: p.generation,
-                reason: "move".to_owned(),
+                reason: "move".into(),
                 stays: *nth % 2 == 1,
             },
             None => Body::LeaderElected { node: NodeId(1) },

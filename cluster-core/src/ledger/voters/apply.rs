@@ -7,7 +7,10 @@ use crate::{
         EventType, Ledger, RejectionReason, Reply, VoterSettings,
         apply::{Entry, Outcome, reject},
     },
-    time::span,
+    text::{
+        Text,
+        catalogue::{events, rejections},
+    },
 };
 
 /// A shorter time would move votes at every restart of a host or of an agent.
@@ -18,26 +21,19 @@ impl Ledger {
     pub(in crate::ledger) fn voters_set(&mut self, entry: &Entry<'_>, voters: VoterSettings) -> Outcome {
         let VoterSettings { count, timeout_ms } = voters;
         if count % 2 == 0 || count > 7 {
-            return Err(reject(
-                RejectionReason::InvalidVoters,
-                format!("{count} voters can't be: 1, 3, 5 or 7"),
-            ));
+            return Err(reject(RejectionReason::InvalidVoters, rejections::VOTER_COUNT.with(&[&count])));
         }
         if !(TIMEOUT_MIN_MS..=TIMEOUT_MAX_MS).contains(&timeout_ms) {
-            let (min, max) = (span(TIMEOUT_MIN_MS), span(TIMEOUT_MAX_MS));
-            let message =
-                format!("a dead voter can't keep its vote for {}: {min} to {max}", span(timeout_ms));
+            let (min, max) = (Text::duration(TIMEOUT_MIN_MS), Text::duration(TIMEOUT_MAX_MS));
+            let message = rejections::VOTER_TIMEOUT_RANGE.with(&[&Text::duration(timeout_ms), &min, &max]);
             return Err(reject(RejectionReason::InvalidVoters, message));
         }
         let Some(cluster) = &mut self.cluster else {
-            return Err(reject(RejectionReason::NotFounded, "the cluster isn't founded yet".to_owned()));
+            return Err(reject(RejectionReason::NotFounded, rejections::NOT_FOUNDED.text()));
         };
         cluster.voters = Some(voters);
         let name = cluster.name.clone();
-        let summary = format!(
-            "the cluster shall have up to {count} voters; a dead one is replaced after {}",
-            span(timeout_ms)
-        );
+        let summary = events::VOTERS_SET.with(&[&count, &Text::duration(timeout_ms)]);
         self.operator_event(entry, &name, summary);
         Ok(Reply::Done)
     }
@@ -47,19 +43,20 @@ impl Ledger {
         entry: &Entry<'_>,
         joined: &[NodeId],
         left: &[NodeId],
-        reason: &str,
+        reason: &Text,
     ) -> Outcome {
-        let names =
-            |nodes: &[NodeId]| nodes.iter().map(|node| self.node_name(*node)).collect::<Vec<_>>().join(", ");
+        let names = |nodes: &[NodeId]| {
+            Text::names(&nodes.iter().map(|node| self.node_name(*node)).collect::<Vec<_>>())
+        };
         let (joined, left) = (names(joined), names(left));
-        let change = match (joined.is_empty(), left.is_empty()) {
-            (false, false) => format!("{joined} joined the voters instead of {left}"),
-            (false, true) => format!("{joined} joined the voters"),
-            (true, _) => format!("{left} left the voters"),
+        let summary = match (joined.is_empty(), left.is_empty()) {
+            (false, false) => events::VOTERS_REPLACED.with(&[&joined, &left, reason]),
+            (false, true) => events::VOTERS_JOINED.with(&[&joined, reason]),
+            (true, _) => events::VOTERS_LEFT.with(&[&left, reason]),
         };
         let subject = if joined.is_empty() { left.clone() } else { joined.clone() };
-        let fields = [("joined", joined), ("left", left)];
-        self.event(entry, EventType::VotersChanged, &subject, format!("{change}: {reason}"), &fields);
+        let fields = [("joined", joined.into()), ("left", left.into())];
+        self.event(entry, EventType::VotersChanged, &subject, summary, &fields);
         Ok(Reply::Done)
     }
 }

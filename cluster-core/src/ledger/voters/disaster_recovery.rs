@@ -15,6 +15,7 @@ use crate::{
         apply::{Entry, Outcome, reject},
     },
     limits::{PAST_RECOVERIES_MAX, RECOVERIES_MAX},
+    text::catalogue::{events, general, records, rejections},
 };
 use std::collections::BTreeSet;
 
@@ -22,8 +23,6 @@ use std::collections::BTreeSet;
 pub(in crate::ledger) const NO_NODE: NodeId = NodeId(0);
 /// Blocks all instances of a singleton or of replicas with data, and no other replica.
 pub(in crate::ledger) const NO_INDEX: u32 = u32::MAX;
-/// Why singletons on the nodes that are left are stopped.
-const MAY_RUN_ELSEWHERE: &str = "it may run on a lost node";
 
 impl Revocation {
     /// Whether it holds back what lost voters may have started, and isn't the end of one node's epoch.
@@ -49,10 +48,10 @@ impl Ledger {
         lost_minority: bool,
     ) -> Outcome {
         let Some(cluster) = &mut self.cluster else {
-            return Err(reject(RejectionReason::NotFounded, "there is no cluster to recover"));
+            return Err(reject(RejectionReason::NotFounded, rejections::NOTHING_TO_RECOVER.text()));
         };
         if self.recoveries >= RECOVERIES_MAX {
-            let message = format!("the cluster was recovered {RECOVERIES_MAX} times, the most there may be");
+            let message = rejections::TOO_MANY_RECOVERIES.with(&[&RECOVERIES_MAX]);
             return Err(reject(RejectionReason::TooManyRecoveries, message));
         }
         let replaced = core::mem::replace(&mut cluster.id, id);
@@ -71,7 +70,7 @@ impl Ledger {
         let past = PastRecovery { replaced, at: entry.now, on: on.clone(), lost: ids.clone() };
         self.past_recoveries.push_back(past);
         let names: Vec<String> = ids.iter().map(|id| self.node_name(*id)).collect();
-        let summary = format!("the cluster was recovered on {on}, without {}", names.join(" "));
+        let summary = events::CLUSTER_RECOVERED.with(&[&on, &general::SPACED_NAMES.join(&names)]);
         self.operator_event(entry, &cluster_name, summary);
 
         self.block(entry, LeaseEpoch(entry.at.index), &ids, |_| true);
@@ -88,7 +87,7 @@ impl Ledger {
             death.method = Method::Operator;
             let epoch = death.epoch;
             if off.contains(&id) {
-                let evidence = ["confirmed when the cluster was recovered".to_owned()];
+                let evidence = [records::CONFIRMED_AT_RECOVERY.text()];
                 // Never rejected: the node is dead under this epoch.
                 let by = if entry.actor == "local" { "an operator" } else { entry.actor };
                 let _done = self.node_confirmed_off(entry, id, epoch, by, &evidence);
@@ -106,7 +105,7 @@ impl Ledger {
         let left = self.nodes.iter().filter(|(_, node)| node.state == NodeState::Alive);
         let left: Vec<_> = left.map(|(id, node)| (*id, node.epoch, node.long_epoch)).collect();
         for (id, short, long) in left {
-            let evidence = vec!["its lease ended without a majority of the voters".to_owned()];
+            let evidence = vec![records::LEASE_EXPIRED_WITHOUT_QUORUM.text()];
             let death = DeathRecord::now(entry.now, Method::Lease, short, evidence);
             if self.placements_on(id).any(|(_, _, placement)| placement.epoch == long && long.is_long()) {
                 self.revoke_long(entry, id, long, &death);
@@ -160,7 +159,7 @@ impl Ledger {
         for workload in self.workloads.values_mut().filter(|workload| must_end(&workload.spec)) {
             for slot in workload.slots.values_mut() {
                 if let Some(placement) = &mut slot.placement {
-                    placement.evict(MAY_RUN_ELSEWHERE);
+                    placement.evict(&records::MAY_RUN_ON_LOST_NODE.text());
                     slot.ordered_at = entry.now;
                 }
             }

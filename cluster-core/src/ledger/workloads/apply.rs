@@ -14,6 +14,7 @@ use crate::{
         validate,
     },
     limits::{PAUSES_MAX, SLOTS_MAX, SPECS_BYTES, WORKLOADS_MAX},
+    text::catalogue::{events, records, rejections},
     time::WallTime,
 };
 use std::collections::BTreeSet;
@@ -41,14 +42,12 @@ impl Ledger {
             validate::spec(spec, lease_ms, self.level, |ms| self.span(ms))?;
             let name = &spec.name;
             if !names.insert(name) {
-                return Err(reject(RejectionReason::Invalid, format!("workload {name} is there twice")));
+                return Err(reject(RejectionReason::Invalid, rejections::WORKLOAD_TWICE.with(&[&name])));
             }
             self.check_database(spec)?;
             let Some(known) = self.workloads.get(name) else { continue };
             if known.spec.kind != spec.kind {
-                let message = format!(
-                    "workload {name} is of another kind: delete it, wait until it is gone, apply again"
-                );
+                let message = rejections::KIND_CHANGED.with(&[&name]);
                 return Err(reject(RejectionReason::KindChange, message));
             }
         }
@@ -57,7 +56,7 @@ impl Ledger {
         if self.workloads.len() + new > WORKLOADS_MAX {
             return Err(reject(
                 RejectionReason::TooManyWorkloads,
-                format!("there may be {WORKLOADS_MAX} workloads at most"),
+                rejections::TOO_MANY_WORKLOADS.with(&[&WORKLOADS_MAX]),
             ));
         }
         let replaced: usize = names.iter().map(|name| self.workloads.sizes_of(name).slots).sum();
@@ -66,7 +65,7 @@ impl Ledger {
         if kept + asked > SLOTS_MAX {
             return Err(reject(
                 RejectionReason::TooManyInstances,
-                format!("there may be {SLOTS_MAX} instances at most"),
+                rejections::TOO_MANY_INSTANCES.with(&[&SLOTS_MAX]),
             ));
         }
         if self.has(Feature::SpecSizeLimit) { self.check_specs_bytes(specs) } else { Ok(()) }
@@ -86,10 +85,7 @@ impl Ledger {
         if after <= SPECS_BYTES || after <= before {
             return Ok(());
         }
-        let message = format!(
-            "the specifications of all workloads would have {after} bytes together, and {SPECS_BYTES} are the most: \
-             delete workloads, or move long commands and environments into files on the hosts"
-        );
+        let message = rejections::WORKLOADS_TOO_LARGE.with(&[&after, &SPECS_BYTES]);
         Err(reject(RejectionReason::WorkloadsTooLarge, message))
     }
 
@@ -103,7 +99,7 @@ impl Ledger {
     fn check_version(&self, specs: &[WorkloadSpec], if_version: Option<u64>) -> Result<(), Rejection> {
         let Some(wanted) = if_version else { return Ok(()) };
         let [spec] = specs else {
-            let message = "a version can be asked for with one workload only: apply them one by one";
+            let message = rejections::VERSION_OF_SEVERAL.text();
             return Err(reject(RejectionReason::Invalid, message));
         };
         let known = self.workloads.get(&spec.name).filter(|workload| !workload.deleted);
@@ -112,9 +108,7 @@ impl Ledger {
             return Ok(());
         }
         let name = &spec.name;
-        let message = format!(
-            "workload {name} is at version {current}, not {wanted}: look at it again (`holdfast workload show {name}`)"
-        );
+        let message = rejections::VERSION_MISMATCH.with(&[&name, &current, &wanted]);
         Err(reject(RejectionReason::VersionMismatch, message))
     }
 
@@ -212,7 +206,7 @@ impl Ledger {
 
     pub(in crate::ledger) fn workload_mut(&mut self, name: &str) -> Result<&mut Workload, Rejection> {
         let known = self.workloads.get_mut(name).filter(|workload| !workload.deleted);
-        known.ok_or_else(|| reject(RejectionReason::NotFound, format!("there is no workload {name}")))
+        known.ok_or_else(|| reject(RejectionReason::NotFound, rejections::NO_WORKLOAD.with(&[&name])))
     }
 
     /// Stops a workload. Its placements stay until their nodes confirm that the instances have ended.
@@ -228,10 +222,10 @@ impl Ledger {
             workload.pauses.remove(0);
         }
         workload.pauses.push(Pause { from: entry.now, to: None });
-        workload.end_instances(ends.then_some("stopped by an operator"));
-        self.evict_unwanted_away(name, "stopped by an operator");
+        workload.end_instances(ends.then_some(&records::STOPPED_BY_OPERATOR.text()));
+        self.evict_unwanted_away(name, &records::STOPPED_BY_OPERATOR.text());
         self.close_failures(entry, name, "stopped");
-        self.operator_event(entry, name, format!("{name} was stopped"));
+        self.operator_event(entry, name, events::WORKLOAD_STOPPED.with(&[&name]));
         Ok(Reply::Done)
     }
 
@@ -255,7 +249,7 @@ impl Ledger {
             workload.update.iter_mut().for_each(|update| update.since = entry.now);
         }
         workload.start_instances(ordered_at, keeps_backup);
-        self.operator_event(entry, name, format!("{name} was started"));
+        self.operator_event(entry, name, events::WORKLOAD_STARTED.with(&[&name]));
         Ok(Reply::Done)
     }
 
@@ -265,7 +259,7 @@ impl Ledger {
         let (newest, counts_attempts) = (self.generation, self.has(Feature::JobAttempts));
         let workload = self.workload_mut(name)?;
         if workload.stopped {
-            let message = format!("{name} is stopped: run it again with `holdfast workload start {name}`");
+            let message = rejections::RESTART_OF_STOPPED.with(&[&name]);
             return Err(reject(RejectionReason::NotWanted, message));
         }
         if counts_attempts && !workload.spec.is_service() {
@@ -277,7 +271,7 @@ impl Ledger {
         }
         workload.restart_through = newest;
         self.start_failed(entry, name);
-        self.operator_event(entry, name, format!("{name} is restarted, one instance at a time"));
+        self.operator_event(entry, name, events::WORKLOAD_RESTARTED.with(&[&name]));
         Ok(Reply::Done)
     }
 
@@ -286,11 +280,11 @@ impl Ledger {
         let workload = self.workload_mut(name)?;
         workload.deleted = true;
         workload.version = entry.id;
-        workload.end_instances(ends.then_some("deleted by an operator"));
-        self.evict_unwanted_away(name, "deleted by an operator");
+        workload.end_instances(ends.then_some(&records::DELETED_BY_OPERATOR.text()));
+        self.evict_unwanted_away(name, &records::DELETED_BY_OPERATOR.text());
         self.close_failures(entry, name, "deleted");
         self.retire_copies(name);
-        self.operator_event(entry, name, format!("{name} was deleted"));
+        self.operator_event(entry, name, events::WORKLOAD_DELETED.with(&[&name]));
         self.remove_free_slots(entry, name);
         Ok(Reply::Done)
     }

@@ -7,6 +7,7 @@ use crate::{
         AddressStatus, BackupStatus, CheckResult, DataRole, DeathRecord, LastHolder, LastWords, LeftData,
         LossAccepted, NewestData, OverdueRun, Restoring, Roles, Run, ServerReport, is_default,
     },
+    text::Text,
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -97,7 +98,7 @@ pub struct Version {
     pub applied_at: WallTime,
     pub actor: String,
     /// Why it was applied, unless an operator applied it from a file. Once it has failed, why.
-    pub note: String,
+    pub note: Text,
     /// It was taken back, because its instances weren't healthy.
     #[serde(default, skip_serializing_if = "is_default")]
     pub failed: bool,
@@ -115,7 +116,7 @@ pub struct RolledBack {
     /// The version that was taken back.
     pub version: u64,
     pub at: WallTime,
-    pub reason: String,
+    pub reason: Text,
 }
 
 /// A planned stop. `to` is `None` while it lasts.
@@ -220,7 +221,7 @@ pub enum Readiness {
     Waits,
     Ready,
     /// Why the node can't run the instance.
-    Failed(String),
+    Failed(Text),
 }
 
 /// An order to move an instance to another node.
@@ -252,14 +253,14 @@ pub struct Placement {
     pub version: u64,
     pub placed_at: WallTime,
     /// Why the instance was asked to end. The node stops it and confirms the end.
-    pub evicted: Option<String>,
+    pub evicted: Option<Text>,
     pub instance: InstanceId,
     pub state: InstanceState,
     pub pid: u32,
     pub started_at: Option<WallTime>,
     pub restarts: u32,
     pub unconfined: bool,
-    pub detail: String,
+    pub detail: Text,
     /// The last results of its health checks, by the text of the check. Empty after each start.
     #[serde(default, skip_serializing_if = "is_default")]
     pub checks: BTreeMap<String, CheckResult>,

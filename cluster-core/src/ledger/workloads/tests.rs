@@ -240,7 +240,7 @@ fn applying_the_old_file_again_settles_a_change_that_was_taken_back() {
     let mut changed = singleton("db");
     changed.exec.command = vec!["/bin/false".to_owned()];
     let version = script.apply(changed);
-    let failed = Some(FailedUpdate { version, reason: "it ended".to_owned() });
+    let failed = Some(FailedUpdate { version, reason: "it ended".into() });
     script.ok(Body::WorkloadRolledBack { name: "db".to_owned(), to: None, failed });
     assert!(script.ledger.workloads["db"].rolled_back.is_some());
     let current = script.ledger.workloads["db"].version;

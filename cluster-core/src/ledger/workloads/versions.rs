@@ -13,7 +13,11 @@ use crate::{
         EventType, FailedUpdate, Feature, Ledger, RejectionReason, Reply,
         apply::{Entry, Outcome, reject},
     },
-    limits::{SENTENCE_BYTES, SPECS_BYTES, VERSIONS_MAX, clip},
+    limits::{SENTENCE_BYTES, SPECS_BYTES, VERSIONS_MAX},
+    text::{
+        Text,
+        catalogue::{events, records, rejections},
+    },
 };
 
 impl Ledger {
@@ -30,13 +34,13 @@ impl Ledger {
             }
             Some(known) => {
                 known.rolled_back = None;
-                known.replace_spec(entry, spec, "");
+                known.replace_spec(entry, spec, &Text::default());
             }
             None => {
                 let version = entry.id;
                 let mut workload = Workload::new(spec.clone(), version, entry.now);
                 if Feature::WorkloadVersions.is_in(self.level) {
-                    workload.begin_version(entry, "");
+                    workload.begin_version(entry, &Text::default());
                     workload.update = spec.is_service().then_some(Update { version, since: entry.now });
                     workload.scheduled_through = entry.now;
                 }
@@ -56,7 +60,7 @@ impl Ledger {
         self.update_waits_for(name);
         self.limit_versions(name);
         let version = entry.id;
-        let summary = format!("{name} applied, version {version}");
+        let summary = events::WORKLOAD_APPLIED.with(&[&name, &version]);
         let fields = [("version", version.to_string()), ("actor", entry.actor.to_owned())];
         self.event(entry, EventType::WorkloadApplied, name, summary, &fields);
     }
@@ -98,16 +102,13 @@ impl Ledger {
         }
         let Some(found) = workload.earlier(to) else {
             let message = match to {
-                Some(to) => {
-                    format!("{name} has no version {to}: `holdfast workload history {name}` lists them")
-                }
-                None => format!("{name} has no earlier version"),
+                Some(to) => rejections::NO_VERSION.with(&[&name, &to]),
+                None => rejections::NO_EARLIER_VERSION.with(&[&name]),
             };
             return Err(reject(RejectionReason::NotFound, message));
         };
         if !workload.differs(found) {
-            let message =
-                format!("{name} is at version {current}, which is the same as version {}", found.version);
+            let message = rejections::SAME_VERSION.with(&[&name, &current, &found.version]);
             return Err(reject(RejectionReason::Unchanged, message));
         }
         let (version, spec) = (found.version, found.spec.as_deref().expect("it differs").clone());
@@ -119,24 +120,24 @@ impl Ledger {
         let workload = self.workload_mut(name)?;
         let note = match failed {
             Some(failed) => {
-                format!("back to version {version}, as version {} failed: {}", failed.version, failed.reason)
+                records::ROLLED_BACK_AFTER_FAILURE.with(&[&version, &failed.version, &failed.reason])
             }
-            None => format!("back to version {version}"),
+            None => records::ROLLED_BACK.with(&[&version]),
         };
         workload.replace_spec(entry, &spec, &note);
         if let Some(failed) = failed
             && let Some(known) = workload.versions.iter_mut().find(|known| known.version == failed.version)
         {
-            (known.failed, known.note) = (true, clip(&failed.reason, SENTENCE_BYTES));
+            (known.failed, known.note) = (true, failed.reason.clipped(SENTENCE_BYTES));
         }
         workload.rolled_back = failed.map(|failed| {
             // The instances of the good version still run. If it fails now, it fails for another reason.
             workload.update = None;
-            let reason = clip(&failed.reason, SENTENCE_BYTES);
+            let reason = failed.reason.clipped(SENTENCE_BYTES);
             RolledBack { version: failed.version, at: entry.now, reason }
         });
         self.settle_change(entry, name);
-        self.operator_event(entry, name, format!("{name} goes {note}"));
+        self.operator_event(entry, name, events::WORKLOAD_ROLLED_BACK.with(&[&name, &note]));
         Ok(Reply::Versions(vec![(name.to_owned(), entry.id)]))
     }
 
@@ -153,7 +154,7 @@ impl Ledger {
                 format!("version {version} of {name} isn't being applied"),
             ));
         }
-        let summary = format!("all instances of {name} are healthy in version {version}");
+        let summary = events::UPDATE_FINISHED.with(&[&name, &version]);
         let fields = [("version", version.to_string())];
         self.event(entry, EventType::WorkloadApplied, name, summary, &fields);
         Ok(Reply::Done)
@@ -182,18 +183,18 @@ impl Workload {
     }
 
     /// Adds the present specification to the known versions.
-    fn begin_version(&mut self, entry: &Entry<'_>, note: &str) {
+    fn begin_version(&mut self, entry: &Entry<'_>, note: &Text) {
         self.versions.push(Version {
             version: entry.id,
             spec: None,
             applied_at: entry.now,
             actor: entry.actor.to_owned(),
-            note: clip(note, SENTENCE_BYTES),
+            note: note.clipped(SENTENCE_BYTES),
             failed: false,
         });
     }
 
-    fn replace_spec(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec, note: &str) {
+    fn replace_spec(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec, note: &Text) {
         let (version, keeps_instances) = (entry.id, Feature::KeptInstances.is_in(entry.level));
         if keeps_instances && self.deleted {
             (self.gaps, self.overdue) = Default::default();
@@ -213,7 +214,7 @@ impl Workload {
             if self.versions.is_empty() {
                 // It was applied at feature level 1.
                 let (version, applied_at) = (self.version, self.created_at);
-                let (actor, note) = (String::new(), String::new());
+                let (actor, note) = (String::new(), Text::default());
                 self.versions.push(Version { version, spec: None, applied_at, actor, note, failed: false });
             }
             let last = self.versions.last_mut().expect("there is one");
@@ -254,7 +255,7 @@ impl Workload {
 
     /// Begins a new run of a `once` workload. An attempt of the earlier program is ended, and doesn't count.
     fn run_new_program(&mut self, entry: &Entry<'_>) {
-        let reason = format!("replaced by version {}", self.version);
+        let reason = records::REPLACED_BY_VERSION.with(&[&self.version]);
         for slot in self.slots.values_mut() {
             // That attempt may complete before it gets the order.
             slot.run_again = !slot.idle;

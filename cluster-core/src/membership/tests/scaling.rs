@@ -157,7 +157,7 @@ fn a_quiet_exchange_is_empty_and_one_with_a_newcomer_is_not() {
 fn all_members_learn_that_a_node_is_sick() {
     let mut lab = super::super::lab::Lab::formed(30, 1);
     lab.run_to(5_000);
-    lab.member(4, Event::Sick(Some(Sickness { why: "its disk is full".repeat(20), stuck: true })));
+    lab.member(4, Event::Sick(Some(Sickness { why: "its disk is full".repeat(20).into(), stuck: true })));
     lab.run_to(8_000);
     let seen = |lab: &super::super::lab::Lab, host: usize| {
         lab.hosts[host].members.member(super::super::lab::id(4)).and_then(|m| m.record.sick.clone())

@@ -72,7 +72,7 @@ impl Play {
         let node = self.id(name);
         let incarnation = self.ledger.nodes[&node].incarnation;
         let (since, observers, evidence) =
-            (WallTime(WALL + self.now - ago_ms), vec![], vec!["n1: so it is".to_owned()]);
+            (WallTime(WALL + self.now - ago_ms), vec![], vec!["n1: so it is".into()]);
         self.commit(Body::AgentState { node, incarnation, state, since, observers, evidence });
     }
 

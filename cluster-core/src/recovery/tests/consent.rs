@@ -53,7 +53,7 @@ fn only_an_instance_that_cant_start_may_begin_without_its_newest_snapshot() {
     assert!(!any_data(&play), "it waits for its host");
 
     let (mut play, _) = database(with_data());
-    report(&mut play, Report::GaveUp { exit: Exit::Code(1), detail: "its snapshot isn't there".to_owned() });
+    report(&mut play, Report::GaveUp { exit: Exit::Code(1), detail: "its snapshot isn't there".into() });
     accept(&mut play);
     assert!(any_data(&play));
 }

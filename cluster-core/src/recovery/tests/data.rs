@@ -9,6 +9,7 @@ use crate::{
         Action, BackupSpec, DataSpec, DockerSpec, Driver, Exit, KeepLonger, Kind, NodeProfile, Readiness,
         Report, Restore, Restoring, Slot, Snapshot, WorkloadSpec,
     },
+    text::ToText,
     time::WallTime,
 };
 
@@ -58,7 +59,7 @@ fn get_ready(play: &mut Play, error: Option<&str>) -> NodeId {
         index: 0,
         version: order.version,
         node: order.node,
-        error: error.map(str::to_owned),
+        error: error.map(Into::into),
     });
     order.node
 }
@@ -72,7 +73,7 @@ fn data_is_restored_once_before_the_instance_moves() {
     play.run(300);
     let home = play.node_of("db", 0).unwrap();
     play.broken.insert("db".to_owned());
-    report(&mut play, Report::GaveUp { exit: Exit::Code(1), detail: "the data is corrupt".to_owned() });
+    report(&mut play, Report::GaveUp { exit: Exit::Code(1), detail: "the data is corrupt".into() });
     play.run(1_000);
     let failure = play.ledger.failures.values().next().unwrap();
     let steps: Vec<_> =
@@ -110,7 +111,7 @@ fn an_order_for_a_snapshot_lasts_until_it_is_carried_out() {
     assert!(order.is_some());
     report(&mut play, Report::BackedUp { newest: Box::new(first), order: None });
     assert_eq!(slot(&play).backup.as_ref().unwrap().ordered_at, order, "that was an earlier one");
-    report(&mut play, Report::BackupFailed { reason: "the disk is full".to_owned(), order });
+    report(&mut play, Report::BackupFailed { reason: "the disk is full".into(), order });
     let backup = slot(&play).backup.clone().unwrap();
     assert_eq!((backup.ordered_at, backup.error.as_deref()), (None, Some("the disk is full")));
     assert_eq!(backup.newest.map(|newest| newest.id).as_deref(), Some("first"));
@@ -211,7 +212,7 @@ fn a_change_to_an_unknown_unit_stops_nothing() {
         play.apply(vec![unit("dp.service")]);
         play.run(3_000);
         profiles(&mut play, |profile| {
-            profile.lacks.insert("systemd:dp.service".to_owned(), "it isn't installed".to_owned());
+            profile.lacks.insert("systemd:dp.service".to_owned(), "it isn't installed".into());
         });
         play.run(130_000);
         assert_eq!(placements(&play), before, "{kind:?}");
@@ -243,7 +244,7 @@ fn replicas_of_a_unit_run_on_different_nodes_and_first_where_it_runs_already() {
     play.run(1_000);
     assert_eq!((nodes(&play).len(), play.node_of("web", 3)), (3, None));
     let found = unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live });
-    assert_eq!(found[0].why.to_string(), "no node can run it: 3 whose unit another instance has");
+    assert_eq!(found[0].why.to_text(), "no node can run it: 3 whose unit another instance has");
 }
 
 /// Units that run without Holdfast: where the only one runs is the data.

@@ -121,7 +121,7 @@ fn a_host_that_shuts_down_without_a_last_snapshot_is_waited_for() {
 #[test]
 fn an_instance_that_was_given_up_takes_its_data_along() {
     let (mut play, host) = database(with_data());
-    report(&mut play, Report::GaveUp { exit: crate::ledger::Exit::Code(1), detail: "it crashed".to_owned() });
+    report(&mut play, Report::GaveUp { exit: crate::ledger::Exit::Code(1), detail: "it crashed".into() });
     play.run(1_000);
     assert!(![host.as_str(), "nowhere"].contains(&play.where_is("db", 0).as_str()));
     assert!(slot(&play).left.is_empty(), "{:?}", slot(&play).left);
@@ -167,10 +167,7 @@ fn a_node_with_data_that_no_snapshot_has_isnt_drained() {
 }
 
 fn give_up(play: &mut Play) {
-    report(
-        play,
-        Report::GaveUp { exit: crate::ledger::Exit::Code(1), detail: "its restore failed".to_owned() },
-    );
+    report(play, Report::GaveUp { exit: crate::ledger::Exit::Code(1), detail: "its restore failed".into() });
 }
 
 #[test]
@@ -208,7 +205,7 @@ fn starts_that_fail_leave_no_data() {
             exit,
             restart_in_ms: 1_000,
             restarts: 1,
-            detail,
+            detail: detail.into(),
             lease_ended: false,
             ended_at: Default::default(),
         },

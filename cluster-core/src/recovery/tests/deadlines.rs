@@ -98,7 +98,7 @@ fn leases_are_revoked_one_by_one_when_many_nodes_receive_nothing() {
 #[test]
 fn an_unconfirmed_stop_on_a_stuck_node_ends_its_lease() {
     let (mut play, deaf) = with_a_deaf_node();
-    let sick = Sickness { why: "it hears no news of the ledger".to_owned(), stuck: true };
+    let sick = Sickness { why: "it hears no news of the ledger".into(), stuck: true };
     play.live.heard.insert(deaf, Heard::Sick);
     play.live.sick.insert(deaf, sick);
     play.run(60_000);

@@ -1,8 +1,9 @@
 //! Scripts of jobs: their attempts, deadlines, drains and alerts.
 
 use super::super::harness::{Play, singleton};
-use crate::ledger::{
-    Body, Cause, CronSchedule, Exit, InstanceState, Kind, MoveAfter, Reply, Report, WorkloadSpec,
+use crate::{
+    ledger::{Body, Cause, CronSchedule, Exit, InstanceState, Kind, MoveAfter, Reply, Report, WorkloadSpec},
+    text::Text,
 };
 
 const MINUTE: u64 = 60_000;
@@ -37,7 +38,7 @@ fn await_attempt(play: &mut Play, nth: usize) {
 }
 
 fn fail(play: &mut Play, exit: Exit) {
-    play.report("job", 0, Report::GaveUp { exit, detail: String::new() });
+    play.report("job", 0, Report::GaveUp { exit, detail: Text::default() });
 }
 
 fn has_failed(play: &Play) -> bool {

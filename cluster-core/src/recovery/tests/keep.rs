@@ -4,6 +4,7 @@ use super::super::harness::{Play, WALL, replicas, singleton};
 use crate::{
     ids::Generation,
     ledger::{Body, CheckSpec, Exit, InstanceState, Kind, Probe, READY_CHECK, Report, WorkloadSpec},
+    text::Text,
     time::WallTime,
 };
 
@@ -19,7 +20,7 @@ fn web(kind: Kind, command: &str, port: u16) -> WorkloadSpec {
 }
 
 fn checked(check: String, passing: bool) -> Report {
-    Report::Checked { check, passing, output: String::new(), starting: !passing, passed_ms_ago: None }
+    Report::Checked { check, passing, output: Text::default(), starting: !passing, passed_ms_ago: None }
 }
 
 /// Runs with nodes that check their instances each half second. Returns the least number that served.
@@ -124,7 +125,7 @@ fn scaling_down_removes_the_least_healthy_and_scaling_up_fills_the_gap() {
         exit,
         restart_in_ms: 9_000,
         restarts: 1,
-        detail,
+        detail: detail.into(),
         lease_ended: false,
         ended_at: None,
     };

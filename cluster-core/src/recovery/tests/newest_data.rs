@@ -11,6 +11,7 @@ use crate::{
     ledger::{
         AgentState, DataPlace, LossScope, MoveAfter, NodeState, Placement, Report, Slot, Wait, WorkloadSpec,
     },
+    text::ToText,
     time::WallTime,
 };
 
@@ -185,7 +186,7 @@ fn replicas_never_share_a_data_directory() {
     play.run(20_000);
     assert_eq!(play.where_is("db", 0), "nowhere");
     let found = unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live });
-    assert!(found[0].why.to_string().contains("whose data directory another instance uses"), "{found:?}");
+    assert!(found[0].why.to_text().contains("whose data directory another instance uses"), "{found:?}");
 }
 
 /// A disk inside the data directory was replaced, or the whole disk.

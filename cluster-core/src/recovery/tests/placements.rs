@@ -4,6 +4,7 @@ use super::super::{
     harness::{Play, replicas, singleton},
     *,
 };
+use crate::text::ToText;
 
 /// A cluster whose last node has three instances, and the others none.
 fn with_a_busy_last_node(zones: &[&str]) -> Play {
@@ -85,7 +86,7 @@ fn suspected_unheard_and_draining_nodes_get_no_work() {
     play.run(500);
     assert_eq!(play.count("placed"), 0);
     let found = unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live });
-    assert_eq!(found[0].why.to_string(), "no node can run it: 1 draining, 2 suspect or not heard");
+    assert_eq!(found[0].why.to_text(), "no node can run it: 1 draining, 2 suspect or not heard");
     play.live.heard.insert(NodeId(1), Heard::Alive);
     play.run(100);
     assert_eq!(play.where_is("counter", 0), "n1");

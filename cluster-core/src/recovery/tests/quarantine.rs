@@ -5,7 +5,7 @@ use super::super::{
     quarantine::{SICK_AFTER, STEADY_AFTER},
     *,
 };
-use crate::ledger::Scheduling;
+use crate::{ledger::Scheduling, text::ToText};
 
 const MINUTE: u64 = 60_000;
 
@@ -110,7 +110,7 @@ fn a_sick_node_keeps_its_work_and_gets_no_more() {
     play.apply(vec![singleton("late")]);
     play.run(300);
     let found = unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live });
-    assert_eq!(found[0].why.to_string(), "no node can run it: 2 sick");
+    assert_eq!(found[0].why.to_text(), "no node can run it: 2 sick");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_node_that_cannot_prove_an_end_is_not_drained() {
     play.run(300);
     let host = play.node_of("counter", 0).expect("placed");
     play.live.heard.insert(host, Heard::Sick);
-    play.live.sick.insert(host, Sickness { why: "its disk hangs".to_owned(), stuck: true });
+    play.live.sick.insert(host, Sickness { why: "its disk hangs".into(), stuck: true });
     play.run(MINUTE);
     assert_eq!(play.node_of("counter", 0), Some(host));
     assert_eq!(scheduling(&play, &play.name(host)), Scheduling::Eligible);
@@ -255,7 +255,7 @@ fn what_other_nodes_lack_makes_a_node_the_last_one() {
     let mut play = shop();
     for node in [1, 2, 3].map(NodeId) {
         let lacks = &mut play.ledger.nodes.get_mut(&node).expect("listed").profile.lacks;
-        lacks.insert("limits:tasks".to_owned(), "it has no such controller".to_owned());
+        lacks.insert("limits:tasks".to_owned(), "it has no such controller".into());
     }
     let mut spec = singleton("db");
     spec.resources.tasks = 100;

@@ -4,7 +4,10 @@ use super::super::{
     harness::{Play, WALL, replicas, singleton},
     *,
 };
-use crate::ledger::{AgentState, CronSchedule, InstanceState, Kind, WorkloadSpec};
+use crate::{
+    ledger::{AgentState, CronSchedule, InstanceState, Kind, WorkloadSpec},
+    text::ToText,
+};
 
 fn runs(command: &str, spec: WorkloadSpec) -> WorkloadSpec {
     let mut spec = spec;
@@ -111,7 +114,7 @@ fn three_replicas_on_one_port_use_three_hosts_and_come_back() {
     play.run(20_000);
     assert_eq!(nodes(&play).len(), 2, "no other host has the port free");
     let found = unplaceable(&RecoveryView { ledger: &play.ledger, live: &play.live });
-    assert_eq!(found[0].why.to_string(), "no node can run it: 1 dead or left, 2 whose port 8080 is taken");
+    assert_eq!(found[0].why.to_text(), "no node can run it: 1 dead or left, 2 whose port 8080 is taken");
     play.return_of("n2");
     play.run(500);
     assert_eq!(nodes(&play).len(), 3, "{:?}", play.trace);
@@ -137,7 +140,7 @@ fn resources_requirements_and_missing_engines_exclude_nodes() {
     assert_eq!((play.where_is("db", 0), play.where_is("cache", 0)), ("n2".to_owned(), "nowhere".to_owned()));
     let view = RecoveryView { ledger: &play.ledger, live: &play.live };
     let reasons: Vec<String> =
-        placement::explain(&view, "cache", 0).into_iter().map(|(_, why)| why).collect();
+        placement::explain(&view, "cache", 0).into_iter().map(|(_, why)| why.into()).collect();
     assert!(reasons[0].contains("placement.require"), "{reasons:?}");
     assert_eq!(reasons[1], "it has 0.500 CPUs free, and the workload asks for 1.000");
 }

@@ -17,6 +17,7 @@ use super::{LiveView, circuit_breaker::CircuitBreaker};
 use crate::{
     ids::NodeId,
     ledger::{Ledger, NodeState},
+    text::Text,
     time::WallTime,
     timing::Timing,
 };
@@ -100,8 +101,8 @@ pub enum Blocked {
     NoPrimary,
     /// No node can run it: why, and the reason of each node that is alive.
     NoNode {
-        why: String,
-        nodes: Vec<(NodeId, String)>,
+        why: Text,
+        nodes: Vec<(NodeId, Text)>,
     },
     /// It waits for something else, such as the end of many other starts.
     Waits,

@@ -5,7 +5,6 @@ use super::{
     estimates::{Estimate, Starts},
     servers,
 };
-use crate::lease::{LONG_LEASE_MS, is_enough, length_of};
 use crate::{
     database::Database,
     ids::{Generation, Incarnation, InstanceId, LeaseEpoch, LogId, NodeId, RequestId},
@@ -22,6 +21,10 @@ use crate::{
     },
     time::{Instant, WallTime},
     timing::Timing,
+};
+use crate::{
+    lease::{LONG_LEASE_MS, is_enough, length_of},
+    text::{Text, ToText},
 };
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -234,7 +237,7 @@ impl VirtualCluster {
         };
         let alive = |id: &NodeId| self.ledger.nodes.get(id).is_some_and(|n| n.state == NodeState::Alive);
         let nodes = placement::explain(&view, name, index).into_iter().filter(|(id, _)| alive(id)).collect();
-        Some(Blocked::NoNode { why: why.to_string(), nodes })
+        Some(Blocked::NoNode { why: why.to_text(), nodes })
     }
 
     fn add(&mut self, at: u64, event: Event) {
@@ -572,7 +575,7 @@ impl VirtualCluster {
                 let passed = checks.into_iter().flatten().map(|check| Report::Checked {
                     check: check.probe.to_string(),
                     passing: true,
-                    output: String::new(),
+                    output: Text::default(),
                     starting: false,
                     passed_ms_ago: None,
                 });

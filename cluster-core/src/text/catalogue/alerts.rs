@@ -22,8 +22,7 @@ templates! {
     118 SERVING_AFTER "serving after {0}"
     119 QUORUM_AT_RISK "{0} of {1} voters are online: if one more is lost, all singletons stop"
     120 VOTERS_AWAY "Away: {0}. Start their agents again."
-    121 VOTERS_REMOVED "{0} voters were removed or never joined: add nodes that can vote instead, and keep the \
-        others running."
+    121 VOTERS_REMOVED "{0} voters were removed or never joined: add nodes that can vote instead, and keep the others running."
     122 QUORUM_LOST "no majority of the voters ran for {0}, so singletons were stopped"
     123 STOPPED_INSTANCES "Stopped: {0}. They start again by themselves."
     124 GIVEN_UP "{0} keeps failing and is given up{1}: a person is needed"
@@ -33,8 +32,7 @@ templates! {
         \"holdfast workload start {0}\". \"holdfast failure show {1}\" shows its current state."
     128 UNPLACEABLE "{0} has no suitable node for {1} of {2} instances"
     129 ROLLED_BACK "the change of {0} to version {1} was taken back"
-    130 ROLLED_BACK_DETAILS "{0}. The last good version runs again. \"holdfast workload history {1}\" lists all \
-        versions."
+    130 ROLLED_BACK_DETAILS "{0}. The last good version runs again. \"holdfast workload history {1}\" lists all versions."
     131 SNAPSHOT_OLD "the newest snapshot of {0} is more than {1} old"
     132 NO_SNAPSHOT "{0} has run for {1} without a snapshot of its data"
     133 LAST_ATTEMPT "The last attempt failed: {0}."
@@ -42,15 +40,15 @@ templates! {
     135 LEDGER_BACKUP_OLD "the cluster's ledger has had no new backup for {0}"
     136 LEDGER_BACKUP_ADVICE "`holdfast status` shows when another attempt has failed."
     137 BRAKE_ENGAGED "nothing is moved: {0} losses within a minute, and the limit for automatic moves is {1}"
-    138 BRAKE_ADVICE "Dead: {0}. Bring nodes back, or remove those that are gone for good (`holdfast node remove`). \
-        Work is moved again once {1} or fewer are dead."
+    138 BRAKE_ADVICE "Dead: {0}. Bring nodes back, or remove those that are gone for good (`holdfast node remove`). Work \
+        is moved again once {1} or fewer are dead."
     139 CHANNEL_FAILS "the channel {0} ({1}) doesn't deliver: {2}"
-    140 CHANNEL_ADVICE "Queued messages: {0}. Try the channel with `holdfast alert test {1}`. This alert ends when \
-        the channel delivers a message again."
+    140 CHANNEL_ADVICE "Queued messages: {0}. Try the channel with `holdfast alert test {1}`. This alert ends when the \
+        channel delivers a message again."
     141 RECIPIENT_REFUSED "the channel {0} ({1}) doesn't reach all its recipients: {2}"
-    142 RECIPIENT_ADVICE "Correct or remove the refused recipients in the alerting file, and apply it. Try the \
-        channel with `holdfast alert test {0}`. This alert ends when all recipients accept a message, or when the \
-        channel's settings change."
+    142 RECIPIENT_ADVICE "Correct or remove the refused recipients in the alerting file, and apply it. Try the channel \
+        with `holdfast alert test {0}`. This alert ends when all recipients accept a message, or when the channel's \
+        settings change."
     143 DATA_LEFT "{0} went on with older data: {1}"
     144 RESTORE_LEFT_DATA "To bring them back, in the place of what was written since: `holdfast backup restore {0} \
         --snapshot {1}`."
@@ -80,20 +78,19 @@ templates! {
     166 REPAIR_FENCING_EARLY "Repair the fencing before {0} dies."
     167 NODE_TROUBLE "{0} is in trouble: {1}"
     168 UNUSUAL "a value of {0} is unusual: {1}"
-    169 UNUSUAL_ADVICE "Nothing has failed. `holdfast node recording {0}` shows its last minutes. \
-        `false_alarms_per_week` in the alerting file says how often this may be raised without a reason; 0 ends it."
+    169 UNUSUAL_ADVICE "Nothing has failed. `holdfast node recording {0}` shows its last minutes. `false_alarms_per_week` \
+        in the alerting file says how often this may be raised without a reason; 0 ends it."
     170 NODE_SUSPECT "{0} is suspected: the leader doesn't hear it, but it isn't declared dead"
-    171 SUSPECT_DETAILS "The leader doesn't hear it, but too few other nodes report the same to declare it dead. \
-        Most likely some hosts reach it and others don't."
+    171 SUSPECT_DETAILS "The leader doesn't hear it, but too few other nodes report the same to declare it dead. Most \
+        likely some hosts reach it and others don't."
     172 QUARANTINED "{0} is given no work: {1}"
     173 UNSTABLE "it is unstable"
     174 QUARANTINE_ADVICE "It gets work again once it was healthy for a while, or with `holdfast node undrain {0}`."
     175 DISK_FILLING "a disk of {0} is {1} % full"
     176 DISK_ADVICE "`df -h` on {0} shows which one, and so does its agent's log. Make room, or enlarge it."
     177 CERTIFICATE_EXPIRES "the certificate of {0} expires on {1}"
-    178 CERTIFICATE_ADVICE "Once it has expired, new connections to and from {0}'s agent are refused, and {0} counts \
-        as lost. Put a new certificate where `[tls]` in its agent.toml says, and restart the agent. Instances on {0} \
-        keep running."
+    178 CERTIFICATE_ADVICE "Once it has expired, new connections to and from {0}'s agent are refused, and {0} counts as \
+        lost. Put a new certificate where `[tls]` in its agent.toml says, and restart the agent. Instances on {0} keep running."
     179 PLACED "Placed on it: {0}."
     180 AT_ONCE "{0} at once: {1}"
     181 MORE_ALERTS "and {0} more"
@@ -101,47 +98,59 @@ templates! {
     183 TEST "Test of channel {0}"
     184 TEST_DETAILS "An operator asked for this; nothing is wrong."
     185 JOB_FAILED "the job {0} has failed: {1}"
-    186 JOB_FAILED_ADVICE "It isn't repeated. See `holdfast workload logs {0}` and `holdfast failure show {1}`. \
-        `holdfast workload start {0}` runs it again."
-    187 CRON_FAILED_ADVICE "It runs again at its next time. See `holdfast workload logs {0}` and `holdfast failure show {1}`. \
-        `holdfast workload start {0}` runs it now."
+    186 JOB_FAILED_ADVICE "It isn't repeated. See `holdfast workload logs {0}` and `holdfast failure show {1}`. `holdfast \
+        workload start {0}` runs it again."
+    187 CRON_FAILED_ADVICE "It runs again at its next time. See `holdfast workload logs {0}` and `holdfast failure show \
+        {1}`. `holdfast workload start {0}` runs it now."
     188 RUN_NOT_STARTED "a run of {0} was skipped: no node could start it in time"
     189 RUN_SKIPPED "a run of {0} was skipped: the one before it isn't over"
     190 RUN_DELAYED "a run of {0} is overdue: the one before it isn't over"
     191 RUN_OVERDUE_ADVICE "`holdfast workload show {0}` says what it does now. A `deadline` in its file ends a run that hangs."
-    192 ADDRESS_NO_SUBNET "{2} has no subnet that contains the address {0} of {1}: choose another address, or name its interface"
+    192 ADDRESS_NO_SUBNET "{2} has no subnet that contains the address {0} of {1}: choose another address, or name its \
+        interface"
     193 ADDRESS_NO_INTERFACE "{2} has no interface {3} for the address {0} of {1}"
     194 ADDRESS_NO_LINK "the interface {3} of {2} has no link, so it can't have the address {0} of {1}"
     195 ADDRESS_REFUSED "{2} can't set the address {0} of {1}: {3}"
     196 ADDRESS_OTHER_DEVICE "another device, {2}, answers for the address {0} of {1}: free the address, or choose another one"
-    197 ADDRESS_OTHER_PROGRAM "another program has set the address {0} of {1} on {2}: Holdfast manages it once that program has removed it"
-    198 ADDRESS_DELETED "another program deleted the address {0} of {1} on {2}, and it was set again: systemd-networkd does that without KeepConfiguration=yes"
+    197 ADDRESS_OTHER_PROGRAM "another program has set the address {0} of {1} on {2}: Holdfast manages it once that \
+        program has removed it"
+    198 ADDRESS_DELETED "another program deleted the address {0} of {1} on {2}, and it was set again: systemd-networkd \
+        does that without KeepConfiguration=yes"
     199 ADDRESS_COMMAND_FAILED "the command for the address {0} of {1} fails on {2}: {3}"
     200 ADDRESS_PORT_FAILED "{2} can't open the port for the address {0} of {1}: {3}"
     201 ADDRESS_ADVICE "Clients may not reach {0}. `holdfast doctor` asks for its address from each host."
     202 PROMOTING "the database {0} accepts no writes until {1} is its primary"
     203 AWAITS_OLD_PRIMARY "the database {0} accepts no writes: {1} takes over once the last primary has certainly ended"
     204 AWAITS_DATA "the database {0} accepts no writes: it waits for a server with every commit, on {1}"
-    205 AWAITS_DATA_OR_CONSENT "the database {0} accepts no writes: it waits for a server with every commit, on {1}. To go on without the last commits, run `holdfast workload promote {0} --accept-loss`"
+    205 AWAITS_DATA_OR_CONSENT "the database {0} accepts no writes: it waits for a server with every commit, on {1}. To \
+        go on without the last commits, run `holdfast workload promote {0} --accept-loss`"
     206 SERVERS_START "the database {0} accepts no writes until its servers have started"
-    207 NEWEST_UNKNOWN "the database {0} accepts no writes: a copy that isn't there may be the newest one. To go on with the best that is there, run `holdfast workload promote {0} --accept-loss`"
+    207 NEWEST_UNKNOWN "the database {0} accepts no writes: a copy that isn't there may be the newest one. To go on with \
+        the best that is there, run `holdfast workload promote {0} --accept-loss`"
     208 NOTHING_TO_TAKE_OVER "the database {0} can't begin: {1} has no database in {2}; correct `from` or `path`"
-    209 FOREIGN_DATA "the database {0} can't begin: {1} has a database in {2} already; name the host to take it from in `from`, or choose another `path`"
+    209 FOREIGN_DATA "the database {0} can't begin: {1} has a database in {2} already; name the host to take it from in \
+        `from`, or choose another `path`"
     210 COMMITS_WAIT "no standby of the database {0} confirms commits, so they wait on {1}"
     211 PRIMARY_ALONE "the database {0} has no standby that follows: its newest commits are only on {1}"
     212 LOG_KEPT "the primary of the database {0} on {1} keeps {2} GiB of its log for the standby on {3}"
     213 SERVER_FAILS "the server of the database {0} on {1} has a problem: {2}"
     214 STANDBY_BEHIND "the standby of the database {0} on {1} is {2} behind"
     215 STANDBY_SILENT "the standby of the database {0} on {1} doesn't follow its primary"
-    216 DATABASE_ADVICE "`holdfast workload show {0}` has the role of each server, and `holdfast workload logs {0} --index N` its messages."
-    217 NO_COPY "the database {0} accepts no writes: no server has its data in {1}. Put it there, or run `holdfast backup restore {0}`"
+    216 DATABASE_ADVICE "`holdfast workload show {0}` has the role of each server, and `holdfast workload logs {0} \
+        --index N` its messages."
+    217 NO_COPY "the database {0} accepts no writes: no server has its data in {1}. Put it there, or run `holdfast backup \
+        restore {0}`"
     218 PRIMARY_MOVED "the database {0} has its primary on {1} now"
     219 PRIMARY_LOST "the database {0} has lost its primary"
-    220 PASSWORDS_DIFFER "the passwords of the database {0} differ between {1} and its primary on {2}; make their files the same, or logins fail after a switch"
-    221 TWO_DATABASES "the database {0} can't begin: {1} has another one in {2} than the other hosts. Stop the workload, and remove that directory there; or take `from` out"
-    222 OUTDATED_COPY "the data of the database {0} in {2} on {1} is missing, or older than it was: check that the right disk is mounted"
+    220 PASSWORDS_DIFFER "the passwords of the database {0} differ between {1} and its primary on {2}; make their files \
+        the same, or logins fail after a switch"
+    221 TWO_DATABASES "the database {0} can't begin: {1} has another one in {2} than the other hosts. Stop the workload, \
+        and remove that directory there; or take `from` out"
+    222 OUTDATED_COPY "the data of the database {0} in {2} on {1} is missing, or older than it was: check that the right \
+        disk is mounted"
     223 STANDBY_REPLAYS_LATE "the standby of the database {0} on {1} receives all commits, but replays them {2} late"
     250 SLOW_STOP "{0} has been stopping on {1} for more than a minute"
-    251 SLOW_STOP_ADVICE "`holdfast workload logs {0}` shows what the instance is doing. `recovery.stop_timeout` limits the time for a stop."
+    251 SLOW_STOP_ADVICE "`holdfast workload logs {0}` shows what the instance is doing. `recovery.stop_timeout` limits \
+        the time for a stop."
     252 SLOW_STOP_OVER "{0} is no longer stopping on {1}"
 }

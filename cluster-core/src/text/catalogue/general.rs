@@ -17,4 +17,12 @@ templates! {
     14 AND_MORE_NAMES "{0} and {1} more"
     15 REPEATED "{0} ({1} times)"
     16 REPEATED_OR_MORE "{0} ({1} times or more)"
+    17 SPACED_NAMES " "
+    18 REMARK "{0} ({1})"
+    19 ADVISED "{0}; {1}"
+    20 MINUTES "{0} min"
+    21 OF_WORKLOAD "workload {0}: {1}"
+    22 REPEATED_WITHIN "{0} ({1} times within {2})"
+    23 AND " and "
+    24 WORD "{0}"
 }

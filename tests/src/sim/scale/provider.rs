@@ -128,7 +128,8 @@ impl World {
             }
             Progress::Back { taken: false } => {
                 let reason = "503, try again".to_owned();
-                let outcome = SendOutcome::Failed { reason, retry: true, after_ms: None, heard: false };
+                let outcome =
+                    SendOutcome::Failed { reason: reason.into(), retry: true, after_ms: None, heard: false };
                 self.finished(leader, sent.got.id, sent.attempt, outcome);
             }
         }

@@ -22,6 +22,7 @@ use cluster_core::{
         LiveView,
         rejoin::{Rejoin, RejoinRequest},
     },
+    text::ToText,
 };
 use core::time::Duration;
 use std::{
@@ -123,7 +124,7 @@ impl World {
             last_seen_at: self.ago(leader, f.silence),
             suspected_at: self.ago(leader, f.suspected),
             observers: vec![id(observer)],
-            evidence: vec!["one observer said so".to_owned()],
+            evidence: vec!["one observer said so".into()],
         };
         let deaths: Vec<Death> = gone.map(death).collect();
         if !deaths.is_empty() && self.commit_time(leader).is_some() {
@@ -306,7 +307,11 @@ impl World {
         let Err(held) = returns.ask(now, &ask) else { return false };
         let RejoinRequest { unheard, silences, .. } = ask;
         self.trace(|| {
-            format!("n{} has to wait: {held}; unheard for {unheard:?}, silent for {silences:?}", node.0)
+            format!(
+                "n{} has to wait: {}; unheard for {unheard:?}, silent for {silences:?}",
+                node.0,
+                held.to_text()
+            )
         });
         self.call(leader, asker, Mail::Held);
         true

@@ -21,6 +21,7 @@ use cluster_core::{
     alerting::selector,
     ledger::{Body, LinkKey},
     limits::ALERTING_PARTS_MAX,
+    text::catalogue::requests,
 };
 use holdfast_proto::v1::{self, alert_service_server::AlertService};
 use tonic::{Request, Response, Status};
@@ -125,7 +126,8 @@ impl AlertService for Alerts {
                 Ok(detail) => (true, detail),
                 Err(detail) => (false, detail),
             };
-            self.0.record(&call, &channel, format!("channel {channel} was tested")).await;
+            let summary = requests::CHANNEL_TESTED.with(&[&channel]);
+            self.0.record(&call, &channel, summary).await;
             let by = self.0.backend.identity.name.clone();
             Ok(v1::TestChannelResponse { delivered, detail, by })
         };

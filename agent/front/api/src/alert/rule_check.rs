@@ -12,6 +12,7 @@ use cluster_core::{
     },
     ids::NodeId,
     ledger::{InstanceState, Ledger, Over, Rule, Severity},
+    text::ToText,
 };
 use futures::future::join_all;
 use holdfast_common::clock;
@@ -39,13 +40,15 @@ pub async fn examine(api: &Api, call: &Call, request: v1::ExamineRulesRequest) -
         let absent = |((workload, variable), Absence { reason, is_near })| v1::AbsentMetric {
             workload,
             variable,
-            reason,
+            reason: reason.into(),
             near: is_near,
         };
         answer.absent_metrics = absent_here(api, &rules).await.into_iter().map(absent).collect();
     } else {
-        let problem =
-            |problem: RuleProblem| v1::RuleProblem { summary: problem.to_string(), rule: problem.rule };
+        let problem = |problem: RuleProblem| v1::RuleProblem {
+            summary: problem.to_text().to_string(),
+            rule: problem.rule,
+        };
         answer.problems = problems(api, call, &rules).await.into_iter().map(problem).collect();
     }
     answer
@@ -56,7 +59,7 @@ pub async fn findings(api: &Api, call: &Call) -> Vec<Finding> {
     let rules = api.backend.read(|ledger| ledger.alerting.rules.clone());
     let warning = |problem: &RuleProblem| {
         let advice = "Correct the rule or the workload; `holdfast alert check FILE` repeats the check.";
-        Finding::warning(&format!("rule {}", problem.rule), problem.to_string(), advice)
+        Finding::warning(&format!("rule {}", problem.rule), problem.to_text().to_string(), advice)
     };
     match problems(api, call, &rules).await.as_slice() {
         [] if rules.is_empty() => Vec::new(),
@@ -100,7 +103,7 @@ async fn absent_on(api: &Api, call: &Call, node: NodeId, rules: &[Rule]) -> Opti
         call.forward_request(v1::ExamineRulesRequest { rules: of_workloads.collect(), only_here: true });
     let answer = timeout(ANSWERS_WITHIN + ROUND_TRIP, service.examine_rules(request)).await.ok()?.ok()?;
     let absence = |absent: v1::AbsentMetric| {
-        ((absent.workload, absent.variable), Absence { reason: absent.reason, is_near: absent.near })
+        ((absent.workload, absent.variable), Absence { reason: absent.reason.into(), is_near: absent.near })
     };
     Some(answer.into_inner().absent_metrics.into_iter().map(absence).collect())
 }

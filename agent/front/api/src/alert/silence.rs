@@ -15,6 +15,7 @@ use cluster_core::{
     alerting::{BadExpression, Matching},
     ledger::{Body, MatchOp, Matcher, Reply, Silence},
     limits::{MATCHERS_MAX, SILENCE_LISTED_MS},
+    text::catalogue::requests,
     time::WallTime,
 };
 use holdfast_common::clock;
@@ -98,7 +99,7 @@ pub async fn list(
 
 fn not_found(id: &str) -> Status {
     let id = holdfast_notify::text::cut(id, 40).escape_debug().to_string();
-    let text = format!("there is no silence {id}; `holdfast alert silences` shows all that are kept");
+    let text = requests::NO_SILENCE.with(&[&id]);
     errors::status(Code::NotFound, "SILENCE_NOT_FOUND", text)
 }
 
@@ -106,33 +107,29 @@ fn not_found(id: &str) -> Status {
 fn from_wire(message: v1::AddSilenceRequest, now: WallTime) -> Result<Silence, Status> {
     let count = message.matchers.len();
     if count == 0 {
-        let text = "a silence needs at least one matcher, such as alert=NodeDead";
+        let text = requests::NO_MATCHER.text();
         return Err(invalid("NO_MATCHER", text));
     }
     if count > MATCHERS_MAX {
-        let text = format!("{count} matchers are too many; give at most {MATCHERS_MAX}");
+        let text = requests::TOO_MANY_MATCHERS.with(&[&count, &MATCHERS_MAX]);
         return Err(invalid("TOO_MANY_MATCHERS", text));
     }
     let starts_at = message.starts_at.as_ref().map_or(now, wall_time).max(now);
     if starts_at.since_ms(now) > STARTS_WITHIN_MS {
-        let text = "the silence starts in more than a year; give an earlier start";
+        let text = requests::SILENCE_TOO_LATE.text();
         return Err(invalid("INVALID_START", text));
     }
     let for_ms = match &message.ends_at {
         Some(end) if wall_time(end) <= starts_at => {
-            return Err(invalid("INVALID_LENGTH", "the silence ends before it starts; give a later end"));
+            return Err(invalid("INVALID_LENGTH", requests::SILENCE_REVERSED.text()));
         }
         Some(end) => wall_time(end).since_ms(starts_at),
         None => message.for_ms,
     };
     if !(1..=LONGEST_MS).contains(&for_ms) {
         let text = match for_ms {
-            0 => "a silence needs an end; say for how long, such as 2h, at most 30d".to_owned(),
-            ms => format!(
-                "{} days are too long for a silence; give at most 30d, or write a [[maintenance]] \
-                 into the alerting file",
-                ms / 86_400_000
-            ),
+            0 => requests::SILENCE_ENDLESS.text(),
+            ms => requests::SILENCE_TOO_LONG.with(&[&(ms / 86_400_000)]),
         };
         return Err(invalid("INVALID_LENGTH", text));
     }
@@ -156,7 +153,7 @@ fn matcher(matcher: v1::Matcher) -> Result<Matcher, Status> {
         v1::MatchOp::Matches => MatchOp::Matches,
         v1::MatchOp::MatchesNot => MatchOp::MatchesNot,
         v1::MatchOp::Unspecified => {
-            let text = format!("the matcher of {} has no operator; use =, !=, =~ or !~", matcher.label);
+            let text = requests::NO_OPERATOR.with(&[&matcher.label]);
             return Err(invalid("INVALID_MATCHER", text));
         }
     };
@@ -196,8 +193,7 @@ pub fn to_wire(view: &ApiView<'_>, id: u64, silence: &Silence) -> v1::Silence {
 
 fn bad_expression(BadExpression { value, why }: BadExpression) -> Status {
     let shown = holdfast_notify::text::cut(&value, 80).escape_debug().to_string();
-    let text =
-        format!("\"{shown}\" isn't a regular expression that can be used: {why}; write one like \"web-.*\"");
+    let text = requests::INVALID_EXPRESSION.with(&[&shown, &why]);
     invalid("INVALID_MATCHER", text)
 }
 

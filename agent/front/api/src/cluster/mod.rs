@@ -17,9 +17,10 @@ use crate::{
 use cluster_core::{
     ids::{LeaseEpoch, NodeId},
     ledger::{Body, Ledger, LossScope, NodeState, Scheduling},
-    time::span_of,
+    text::{Text, catalogue::status},
 };
 use futures::stream::BoxStream;
+use holdfast_language::facts;
 use holdfast_proto::v1::{
     self, cluster_service_client::ClusterServiceClient, cluster_service_server::ClusterService,
 };
@@ -218,11 +219,8 @@ impl ClusterApi {
         reading.drill = drill;
         reading.status(|status| {
             if let Some(left) = drill {
-                let left = span_of(Duration::from_secs(left.as_secs() + 1));
-                status.reasons.insert(
-                    0,
-                    format!("A drill is under way, for {left} at most: `holdfast drill --undo` ends it."),
-                );
+                let left = Duration::from_secs(left.as_secs() + 1);
+                insert_reason(status, 0, &status::DRILL_RUNNING.with(&[&left]));
             }
             self.add_local_notes(status);
         })
@@ -233,8 +231,8 @@ impl ClusterApi {
         status.observed_by.clone_from(&self.0.backend.identity.name);
         let live = self.0.live();
         for note in live.unreached.iter().map(|unreached| &unreached.why).chain(&live.notes) {
-            if !status.reasons.contains(note) {
-                status.reasons.push(note.clone());
+            if !status.reasons.iter().any(|reason| note == reason) {
+                insert_reason(status, status.reasons.len(), note);
             }
         }
     }
@@ -287,4 +285,11 @@ fn nodes(reading: &Reading<'_>, message: &v1::ListNodesRequest) -> Result<v1::Li
 /// Refuses to show a state that is older than what this agent has shown before.
 fn check_age(reading: &Reading<'_>) -> Result<(), Status> {
     if reading.is_behind() { Err(errors::behind()) } else { Ok(()) }
+}
+
+fn insert_reason(status: &mut v1::GetStatusResponse, position: usize, reason: &Text) {
+    // An older leader sends no facts.
+    status.reasons_facts.resize_with(status.reasons.len(), v1::Fact::default);
+    status.reasons_facts.insert(position, facts::of(reason).unwrap_or_default());
+    status.reasons.insert(position, reason.to_string());
 }

@@ -17,6 +17,7 @@ use cluster_core::{
         Heard,
         what_if::{self, Forecast, Situation, Step},
     },
+    text::catalogue::requests,
     time::span_of,
 };
 use holdfast_common::clock;
@@ -119,7 +120,8 @@ impl DiagnosticsService for Diagnostics {
         );
         let begun = begun.await.map_err(refusal)?;
         tracing::warn!(actor = %call.sender.name, seconds = duration.as_secs(), "a drill has begun");
-        self.0.record(&call, "drill", format!("a drill of {} has begun: {nodes}", span_of(duration))).await;
+        let summary = requests::DRILL_BEGUN.with(&[&duration, &nodes]);
+        self.0.record(&call, "drill", summary).await;
         Ok(Response::new(v1::StartDrillResponse { drill: Some(self.report(&begun, true)) }))
     }
 
@@ -147,7 +149,7 @@ impl DiagnosticsService for Diagnostics {
             holdfast_drill::start::ask(&self.0.backend, 0, DrillAction::End).await.map_err(refusal)?;
         tracing::warn!(actor = %call.sender.name, ended, "the drill was ended");
         if ended {
-            self.0.record(&call, "drill", "the drill was ended".to_owned()).await;
+            self.0.record(&call, "drill", requests::DRILL_STOPPED.text()).await;
         }
         Ok(Response::new(v1::EndDrillResponse { ended }))
     }

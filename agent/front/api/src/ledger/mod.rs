@@ -14,7 +14,10 @@ use crate::{
     },
     view::backup,
 };
-use cluster_core::ledger::{BackupSpec, Body};
+use cluster_core::{
+    ledger::{BackupSpec, Body},
+    text::catalogue::requests,
+};
 use futures::stream::{BoxStream, Stream, StreamExt as _, unfold};
 use holdfast_access::credential::Credential;
 use holdfast_backup::Settings;
@@ -119,7 +122,7 @@ impl LedgerService for LedgerApi {
         let call = Call::of(&request, &self.0.backend);
         let v1::ReadStoredLedgerRequest { store, id } = request.into_inner();
         let file = Store::of(&self.0.backend, store)?.read(id.as_deref()).await?;
-        self.0.record(&call, "ledger", "a backup of a ledger was read".to_owned()).await;
+        self.0.record(&call, "ledger", requests::LEDGER_BACKUP_READ.text()).await;
         let pieces = pieces(file).map(|piece| Ok(v1::ReadStoredLedgerResponse { piece }));
         Ok(Response::new(pieces.boxed()))
     }
@@ -142,7 +145,7 @@ impl LedgerApi {
     /// The copy has the secrets of workloads and channels, so the audit trail names the caller.
     async fn save_for(&self, call: &Call) -> Result<Pieces, Status> {
         let pieces = save(&self.0.backend).await?;
-        self.0.record(call, "ledger", "a copy of the ledger was saved".to_owned()).await;
+        self.0.record(call, "ledger", requests::LEDGER_SAVED.text()).await;
         Ok(pieces)
     }
 }
@@ -202,7 +205,7 @@ async fn list(api: &Api, call: &Call) -> Result<v1::ListLedgerBackupsResponse, S
         to: to.clone(),
         every_ms: *every_ms,
         keep: *keep,
-        error: set.status.error,
+        error: set.status.error.map(String::from),
         backups: all.iter().map(|found| backup("", 0, found)).collect(),
     })
 }

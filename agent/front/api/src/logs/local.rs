@@ -2,7 +2,10 @@
 
 use super::{Items, place::Target};
 use crate::{errors, request::leader::Api, view::wall_time};
-use cluster_core::time::WallTime;
+use cluster_core::{
+    text::{ToText, catalogue::requests},
+    time::WallTime,
+};
 use futures::stream::{self, StreamExt as _};
 use holdfast_common::{
     clock,
@@ -153,10 +156,10 @@ async fn on_disk<T: Send + 'static>(
 ) -> Result<T, Status> {
     let cause = match time::timeout(REQUEST_TIMEOUT, task::spawn_blocking(read)).await {
         Ok(Ok(Ok(found))) => return Ok(found),
-        Ok(Ok(Err(error))) => error.to_string(),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "reading it took too long".to_owned(),
+        Ok(Ok(Err(error))) => error.to_text(),
+        Ok(Err(error)) => error.to_string().into(),
+        Err(_) => requests::LOG_TIMEOUT.text(),
     };
-    let text = format!("this instance's log can't be read here: {cause}");
+    let text = requests::LOG_UNREADABLE.with(&[&cause]);
     Err(errors::status(Code::NotFound, UNREADABLE, text))
 }

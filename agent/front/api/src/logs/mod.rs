@@ -18,7 +18,11 @@ use crate::{
     },
     view::timestamp,
 };
-use cluster_core::{ids::NodeId, time::WallTime};
+use cluster_core::{
+    ids::NodeId,
+    text::{Text, catalogue::requests},
+    time::WallTime,
+};
 use futures::{
     future,
     stream::{self, BoxStream, StreamExt as _, TryStreamExt as _},
@@ -95,7 +99,7 @@ impl Reader {
             return local::open(api, &self.target, &selection, self.tail_bytes, follow).await;
         }
         if self.call.hops >= MAX_HOPS {
-            return Err(errors::status(Code::Unavailable, "MOVING", "the instance is moving; try again"));
+            return Err(errors::status(Code::Unavailable, "MOVING", requests::INSTANCE_MOVING.text()));
         }
         let address = api.live().address_of(node, &api.backend.ledger);
         let address = address.ok_or_else(|| errors::node_not_found(&node.to_string()))?;
@@ -108,9 +112,8 @@ impl Reader {
             selection: Some(v1::LogSelection { node: node.to_string(), lowest_index: false, ..selection }),
         });
         let name = api.with_view(|view| view.name(node));
-        let unreachable = move |cause: &str| {
-            let text =
-                format!("{name} at {address} stores this log, but can't be reached: {cause}; try again");
+        let unreachable = move |cause: &Text| {
+            let text = requests::LOG_UNREACHABLE.with(&[&name, &address, &cause]);
             errors::status(Code::Unavailable, "NODE_UNREACHABLE", text)
         };
         match time::timeout(REQUEST_TIMEOUT, client.stream_logs(request)).await {
@@ -118,13 +121,13 @@ impl Reader {
                 // If the node dies, the connection's keep-alive ends the stream.
                 let explain = move |status: Status| match errors::reason(&status) {
                     Some(_) => status,
-                    None => unreachable(status.message()),
+                    None => unreachable(&errors::text(&status)),
                 };
                 Ok(response.into_inner().map_err(explain).boxed())
             }
-            Ok(Err(status)) if status.code() == Code::Unavailable => Err(unreachable(status.message())),
+            Ok(Err(status)) if status.code() == Code::Unavailable => Err(unreachable(&errors::text(&status))),
             Ok(Err(status)) => Err(status),
-            Err(_) => Err(unreachable("no answer")),
+            Err(_) => Err(unreachable(&requests::NO_ANSWER.text())),
         }
     }
 }

@@ -4,6 +4,7 @@ use crate::{errors, request::leader::Api};
 use cluster_core::{
     ids::NodeId,
     ledger::{Kind, Ledger, NodeState},
+    text::catalogue::requests,
     time::WallTime,
 };
 use holdfast_config::names::check_name;
@@ -103,9 +104,7 @@ pub fn placed_on(api: &Api, name: &str, index: u32) -> Result<Option<NodeId>, St
         let workload = ledger.workloads.get(name).ok_or_else(|| errors::workload_not_found(name))?;
         let slot = workload.slots.get(&index);
         if slot.is_none() && !workload.has_index(index) {
-            let text = format!(
-                "workload {name} has no instance {index}; `holdfast workload show {name}` lists them"
-            );
+            let text = requests::NO_INSTANCE.with(&[&name, &index]);
             return Err(errors::status(Code::NotFound, "INSTANCE_NOT_FOUND", text));
         }
         Ok(slot.and_then(|slot| slot.placement.as_ref()).map(|p| p.node))

@@ -8,7 +8,10 @@ use crate::{backend::Backend, errors, view::ApiView};
 use cluster_core::{
     ids::{NodeId, RequestId},
     ledger::{Body, Reply},
-    time::span_of,
+    text::{
+        Text,
+        catalogue::{checks, requests},
+    },
 };
 use holdfast_access::audit;
 use holdfast_common::{
@@ -158,13 +161,11 @@ impl Api {
                 }
                 Ok(Err(status)) if is_from_leader(&status) => forwarded_error(&status),
                 Ok(Err(status)) if is_refused(status.code()) => {
-                    return Err(self.unreachable(&leader, status.message()));
+                    return Err(self.unreachable(&leader, &errors::text(&status)));
                 }
-                Ok(Err(status)) => self.unreachable(&leader, status.message()),
+                Ok(Err(status)) => self.unreachable(&leader, &errors::text(&status)),
                 Err(_) => {
-                    return Err(
-                        self.unreachable(&leader, &format!("no answer within {}", span_of(remaining)))
-                    );
+                    return Err(self.unreachable(&leader, &checks::NO_ANSWER.with(&[&remaining])));
                 }
             };
             // It has just given up the lead, was elected just now and can't lead yet, or is gone.
@@ -181,7 +182,7 @@ impl Api {
         }
     }
 
-    fn unreachable(&self, leader: &Leader, cause: &str) -> Status {
+    fn unreachable(&self, leader: &Leader, cause: &Text) -> Status {
         let name = self.with_view(|view| view.name(leader.node));
         errors::leader_unreachable(&name, &leader.address, cause)
     }
@@ -209,7 +210,7 @@ impl Api {
             return Err(errors::leader_unreachable(
                 &self.with_view(|view| view.name(node)),
                 &address,
-                "the request was forwarded too often, as the leader is changing",
+                &requests::TOO_MANY_HOPS.text(),
             ));
         }
         let channel = self.channel(&address)?;
@@ -218,7 +219,7 @@ impl Api {
 
     pub fn channel(&self, address: &str) -> Result<Channel, Status> {
         let cause = |e: holdfast_transport::connector::BadAddress| {
-            errors::status(Code::Internal, "BAD_ADDRESS", format!("a member's address is invalid: {e}"))
+            errors::status(Code::Internal, "BAD_ADDRESS", requests::INVALID_ADDRESS.with(&[&e.to_string()]))
         };
         self.backend.client_peers.channel(address).map_err(cause)
     }
@@ -277,15 +278,14 @@ impl Api {
         let mut applied = self.backend.applied.clone();
         let here = time::timeout_at(call.deadline, applied.wait_for(|applied| *applied >= at.index)).await;
         if here.is_err() {
-            let text =
-                "the change was made, but this agent doesn't know its result yet; look at it in a moment";
+            let text = requests::RESULT_UNKNOWN.text();
             return Err(errors::status(Code::DeadlineExceeded, ErrorReason::Timeout.as_str(), text));
         }
         accepted(reply)
     }
 
     /// Puts an action into the audit trail that has written no entry.
-    pub async fn record(&self, call: &Call, subject: &str, summary: String) {
+    pub async fn record(&self, call: &Call, subject: &str, summary: Text) {
         audit::record(self.backend.raft.clone(), &call.sender, subject, summary).await;
     }
 
@@ -333,7 +333,7 @@ pub(crate) fn alert_service(channel: Channel) -> AlertServiceClient<Channel> {
 const _: () = assert!(MESSAGE_BYTES >= 1024 * 1024, "a status with a thousand nodes must fit");
 
 pub(crate) fn too_slow(remaining: Duration) -> Status {
-    let text = format!("no answer within {}; try again, or allow more time", span_of(remaining));
+    let text = requests::TIMEOUT.with(&[&remaining]);
     errors::status(Code::DeadlineExceeded, ErrorReason::Timeout.as_str(), text)
 }
 

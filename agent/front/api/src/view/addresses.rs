@@ -4,8 +4,10 @@ use super::{ApiView, status::Verdict};
 use cluster_core::{
     ids::NodeId,
     ledger::{AddressProblem, AgentState, Mark, Workload},
+    text::{Text, catalogue::status},
 };
 use holdfast_common::interfaces;
+use holdfast_language::facts;
 use holdfast_node::{
     directory::{Directory, name_of},
     snapshot::LiveState,
@@ -18,10 +20,14 @@ const PROBLEMS_MAX: usize = 5;
 
 impl ApiView<'_> {
     pub(super) fn addresses(&self, workload: &Workload) -> Vec<v1::WorkloadAddress> {
-        let address = |ip: IpAddr| v1::WorkloadAddress {
-            ip: ip.to_string(),
-            nodes: self.holders(workload, ip).into_iter().map(|node| self.name(node)).collect(),
-            problems: self.address_problems(workload, ip),
+        let address = |ip: IpAddr| {
+            let problems = self.address_problems(workload, ip);
+            v1::WorkloadAddress {
+                ip: ip.to_string(),
+                nodes: self.holders(workload, ip).into_iter().map(|node| self.name(node)).collect(),
+                problems: facts::sentences(&problems),
+                problems_facts: facts::of_each(&problems),
+            }
         };
         workload.spec.addresses.iter().map(|spec| address(spec.ip)).collect()
     }
@@ -65,7 +71,7 @@ impl ApiView<'_> {
     }
 
     /// A sentence for each address that works, but has a problem on some host.
-    pub(super) fn address_notes(&self) -> impl Iterator<Item = String> {
+    pub(super) fn address_notes(&self) -> impl Iterator<Item = Text> {
         let works =
             |(workload, ip): &(&Workload, IpAddr)| self.ledger.address_trouble(workload, *ip).is_none();
         self.all_addresses().filter(works).filter_map(|(workload, ip)| {
@@ -81,7 +87,7 @@ impl ApiView<'_> {
     }
 
     /// Each sentence once, and that of the owner first.
-    fn address_problems(&self, workload: &Workload, ip: IpAddr) -> Vec<String> {
+    fn address_problems(&self, workload: &Workload, ip: IpAddr) -> Vec<Text> {
         let mut sentences = Vec::new();
         for problem in
             self.ledger.address_trouble(workload, ip).into_iter().chain(workload.address_problems(ip))
@@ -102,15 +108,14 @@ impl ApiView<'_> {
         workload: &Workload,
         ip: IpAddr,
         (node, problem): (NodeId, &AddressProblem),
-    ) -> String {
+    ) -> Text {
         let node = self.name(node);
-        let mut sentence = problem.describe(ip, &workload.spec.name, &node).to_string();
+        let problem = problem.describe(ip, &workload.spec.name, &node);
+        let sentence =
+            if problem.ends_with('.') { problem } else { status::ADDRESS_PROBLEM.with(&[&problem]) };
         // The name of a node keeps its case.
         let begins_with_node = sentence.split(' ').next() == Some(node.as_str());
-        if let Some(first) = sentence.get_mut(..1).filter(|_| !begins_with_node) {
-            first.make_ascii_uppercase();
-        }
-        format!("{}.", sentence.trim_end_matches('.'))
+        if begins_with_node { sentence } else { sentence.capitalized() }
     }
 }
 
@@ -164,7 +169,12 @@ mod tests {
         assert_eq!(web.dns_answers, [IP]);
         assert_eq!(
             web.addresses,
-            [v1::WorkloadAddress { ip: IP.into(), nodes: vec!["n1".into()], problems: vec![] }]
+            [v1::WorkloadAddress {
+                ip: IP.into(),
+                nodes: vec!["n1".into()],
+                problems: vec![],
+                problems_facts: vec![]
+            }]
         );
         assert_eq!(verdict(&stage), (Health::Healthy, vec![]));
     }

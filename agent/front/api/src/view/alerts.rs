@@ -3,6 +3,7 @@
 use super::{ApiView, timestamp, unless_empty};
 use cluster_core::ledger::{Alert, Notification, NotificationState, Phase};
 use holdfast_config::convert::ToWire as _;
+use holdfast_language::facts;
 use holdfast_proto::v1;
 
 /// How long after its alert has ended a failed notification still degrades the cluster's health.
@@ -24,10 +25,12 @@ impl ApiView<'_> {
             failure_id: alert.failure.map(|id| id.0),
             labels: alert.labels.clone().into_iter().collect(),
             summary: alert.summary.to_string(),
+            summary_fact: facts::of(&alert.summary),
             starts_at: Some(timestamp(alert.shown_start())),
             ends_at: alert.ends_at.map(timestamp),
             notifications: alert.notifications.iter().map(|n| self.notification(n)).collect(),
             description: alert.description.to_string(),
+            description_fact: facts::of(&alert.description),
         }
     }
 
@@ -50,6 +53,7 @@ impl ApiView<'_> {
             sent_at: notification.sent_at.map(timestamp),
             by: notification.by.map(|id| self.name(id)),
             reason: unless_empty(&notification.reason),
+            reason_fact: facts::of(&notification.reason),
             maybe_repeated: notification.maybe_repeated,
         }
     }

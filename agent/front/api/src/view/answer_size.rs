@@ -1,10 +1,12 @@
 //! Shrinks a status to fit in one message. Leaves out first what clients can request separately.
 
+use cluster_core::text::catalogue::status;
 use holdfast_common::limits::PAGE_BYTES;
+use holdfast_language::facts;
 use holdfast_proto::v1;
 use prost::Message as _;
 
-/// Leaves parts out until the status fits: first the specifications, names in DNS and labels of the largest items, then
+/// Leaves parts out until the status fits: first the specifications, facts, names in DNS and labels of the largest items, then
 /// workloads and nodes, starting with the healthy ones. A reason says how many of these were left out.
 pub fn shrink_to_fit(status: &mut v1::GetStatusResponse) {
     let mut excess = status.encoded_len().saturating_sub(PAGE_BYTES);
@@ -17,6 +19,7 @@ pub fn shrink_to_fit(status: &mut v1::GetStatusResponse) {
         workload.checks.clear();
         workload.dns_name = None;
         workload.dns_answers.clear();
+        workload.instances.iter_mut().for_each(|instance| instance.detail_fact = None);
         before - workload.encoded_len()
     });
     excess = drop_details(&mut status.nodes, excess, |node| {
@@ -30,13 +33,13 @@ pub fn shrink_to_fit(status: &mut v1::GetStatusResponse) {
         node.state() == v1::NodeState::Alive && node.agent() == v1::AgentState::Up && !node.voter
     });
     let left_out = [
-        (workloads - status.workloads.len(), "workloads", "holdfast workload list"),
-        (nodes - status.nodes.len(), "nodes", "holdfast node list"),
+        (workloads - status.workloads.len(), status::WORKLOADS_NOT_SHOWN),
+        (nodes - status.nodes.len(), status::NODES_NOT_SHOWN),
     ];
-    for (count, what, command) in left_out.into_iter().filter(|(count, ..)| *count > 0) {
-        status
-            .reasons
-            .push(format!("{count} {what} aren't shown here, as there are too many; see `{command}`."));
+    for (count, reason) in left_out.into_iter().filter(|(count, ..)| *count > 0) {
+        let reason = reason.with(&[&count]);
+        status.reasons_facts.extend(facts::of(&reason));
+        status.reasons.push(reason.into());
     }
 }
 

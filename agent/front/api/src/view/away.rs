@@ -4,7 +4,9 @@ use super::{
     ApiView,
     status::{Verdict, listed},
 };
-use cluster_core::{ids::LeaseEpoch, lease::LeaseKind, ledger::Away, recovery::lease_for};
+use cluster_core::{
+    ids::LeaseEpoch, lease::LeaseKind, ledger::Away, recovery::lease_for, text::catalogue::status,
+};
 use holdfast_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +27,7 @@ impl ApiView<'_> {
             lease: lease_kind(away.placement.epoch).into(),
             reachable: self.ledger.is_back(away.placement.node)
                 && self.unreachable(away.placement.node).is_none(),
-            ends_because: away.placement.evicted.clone(),
+            ends_because: away.placement.evicted.clone().map(String::from),
         };
         self.ledger.away.get(workload).into_iter().flatten().map(shown).collect()
     }
@@ -44,8 +46,8 @@ impl ApiView<'_> {
         for ((node, is_to_end), names) in by_node {
             let (node, names) = (self.name(node), listed(&Vec::from_iter(names)));
             verdict.reasons.push(match is_to_end {
-                true => format!("{names} should end, but may still run on {node}, which can't be reached."),
-                false => format!("{names} may still run on {node}, which can't be reached."),
+                true => status::AWAY_UNWANTED.with(&[&names, &node]),
+                false => status::AWAY.with(&[&names, &node]),
             });
         }
     }
@@ -61,10 +63,7 @@ impl ApiView<'_> {
         let workloads = self.ledger.workloads.iter().filter(|(_, workload)| has_other_lease(workload));
         let names: Vec<String> = workloads.map(|(name, _)| name.clone()).collect();
         if !names.is_empty() {
-            verdict.reasons.push(format!(
-                "These workloads keep the lease that they were started with, until `holdfast workload restart NAME`: {}.",
-                listed(&names)
-            ));
+            verdict.reasons.push(status::OLD_LEASE_KIND.with(&[&listed(&names)]));
         }
     }
 }

@@ -1,8 +1,15 @@
 //! The results of health checks, as answers show them.
 
 use super::timestamp;
-use cluster_core::ledger::{AgentState, InstanceState, Ledger, Placement, READY_CHECK, Workload};
+use cluster_core::{
+    ledger::{AgentState, InstanceState, Ledger, Placement, READY_CHECK, Workload},
+    text::{
+        Text,
+        catalogue::{checks, records},
+    },
+};
 use holdfast_config::convert::ToWire as _;
+use holdfast_language::facts;
 use holdfast_proto::v1;
 
 /// The checks of all running instances. An agent that is down checks nothing.
@@ -13,18 +20,18 @@ pub fn results(ledger: &Ledger, workload: &Workload) -> Vec<v1::Check> {
     running
         .flat_map(|(index, placement)| {
             let node = ledger.nodes.get(&placement.node).filter(|node| node.agent.state != AgentState::Up);
-            let note = node.map(|node| {
-                format!("; nothing is known since then, as the agent of {} is down", node.profile.name)
-            });
-            of_instance(workload, index, placement).map(move |check| v1::Check {
-                output: check.output.map(|output| output + note.as_deref().unwrap_or_default()),
-                ..check
-            })
+            of_instance(workload, index, placement, node.map(|node| node.profile.name.as_str()))
         })
         .collect()
 }
 
-fn of_instance(workload: &Workload, index: u32, placement: &Placement) -> impl Iterator<Item = v1::Check> {
+/// `without_agent`: the name of the instance's node, if its agent is down.
+fn of_instance(
+    workload: &Workload,
+    index: u32,
+    placement: &Placement,
+    without_agent: Option<&str>,
+) -> impl Iterator<Item = v1::Check> {
     // Its kind is unspecified, because no file declares it.
     let readiness = placement.checks.get(READY_CHECK);
     let readiness =
@@ -38,12 +45,17 @@ fn of_instance(workload: &Workload, index: u32, placement: &Placement) -> impl I
             Some(result) if !result.starting => v1::CheckState::Failing,
             _ => v1::CheckState::Starting,
         };
+        let output = result.map(|result| match without_agent {
+            Some(node) => checks::OUTDATED.with(&[&result.output, &node]),
+            None => result.output.clone(),
+        });
         v1::Check {
             kind,
             target,
             state: state.into(),
             last_at: result.map(|result| timestamp(result.since)),
-            output: result.map(|result| result.output.clone()),
+            output_fact: output.as_ref().and_then(facts::of),
+            output: output.map(String::from),
             index,
         }
     })
@@ -51,15 +63,15 @@ fn of_instance(workload: &Workload, index: u32, placement: &Placement) -> impl I
 
 /// What the unit or the container of a running instance waits for.
 #[must_use]
-pub fn why_not_ready(placement: &Placement) -> Option<String> {
+pub fn why_not_ready(placement: &Placement) -> Option<Text> {
     let waits = placement.checks.get(READY_CHECK).filter(|result| result.starting);
     waits.filter(|_| placement.state == InstanceState::Running).map(|result| result.output.clone())
 }
 
 /// Why a running instance is unhealthy.
 #[must_use]
-pub fn why_unhealthy(placement: &Placement) -> Option<String> {
+pub fn why_unhealthy(placement: &Placement) -> Option<Text> {
     let failing = placement.checks.iter().find(|(_, result)| !result.passing && !result.starting);
     let (check, result) = failing.filter(|_| placement.state == InstanceState::Running)?;
-    Some(format!("{check} failed: {}", result.output))
+    Some(records::CHECK_FAILED.with(&[&check, &result.output]))
 }

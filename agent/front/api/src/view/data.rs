@@ -4,7 +4,9 @@ use super::{ApiView, timestamp};
 use cluster_core::{
     ledger::{DataLink, LeftData, Slot, Snapshot, Workload},
     recovery::waits_for_data::why_it_waits,
+    text::{Text, catalogue::status},
 };
+use holdfast_language::facts;
 use holdfast_proto::v1;
 use std::collections::BTreeSet;
 
@@ -18,11 +20,15 @@ impl ApiView<'_> {
     ) -> v1::Instance {
         let Some(slot) = slot else { return shown };
         let (name, index) = (&workload.spec.name, shown.index);
-        let newest_data = slot.data.as_ref().filter(|newest| !newest.saved).map(|newest| v1::NewestData {
-            node: self.name(newest.node),
-            path: newest.path.clone(),
-            until: newest.until.map(timestamp),
-            waits: why_it_waits(self.ledger, workload, slot),
+        let newest_data = slot.data.as_ref().filter(|newest| !newest.saved).map(|newest| {
+            let waits = why_it_waits(self.ledger, workload, slot);
+            v1::NewestData {
+                node: self.name(newest.node),
+                path: newest.path.clone(),
+                until: newest.until.map(timestamp),
+                waits_fact: waits.as_ref().and_then(facts::of),
+                waits: waits.map(String::from),
+            }
         });
         let left = slot.left.iter().map(|left| v1::LeftData {
             id: left.id(),
@@ -31,7 +37,8 @@ impl ApiView<'_> {
             from: left.from.map(timestamp),
             until: Some(timestamp(left.until)),
             backup: left.snapshot.as_ref().map(|snapshot| backup(name, index, snapshot)),
-            error: left.error.clone(),
+            error: left.error.clone().map(String::from),
+            error_fact: left.error.as_ref().and_then(facts::of),
         });
         let left = left.collect();
         // The snapshots of a database are shown with its first server.
@@ -41,7 +48,8 @@ impl ApiView<'_> {
         };
         v1::Instance {
             backup: status.newest.as_ref().map(|newest| backup(name, index, newest)),
-            backup_error: status.error.clone(),
+            backup_error: status.error.clone().map(String::from),
+            backup_error_fact: status.error.as_ref().and_then(facts::of),
             backup_ordered_at: status.ordered_at.map(timestamp),
             newest_data,
             left,
@@ -50,23 +58,20 @@ impl ApiView<'_> {
     }
 
     /// Warns of data behind symbolic links. A link may be intended, so these warnings don't change the health.
-    pub(super) fn link_warnings(&self) -> BTreeSet<String> {
+    pub(super) fn link_warnings(&self) -> BTreeSet<Text> {
         let mut warnings = BTreeSet::new();
         let workloads = self.ledger.workloads.marked(cluster_core::ledger::Mark::Data);
         for (name, workload) in workloads.filter(|(_, workload)| workload.spec.data.is_some()) {
             let backups = workload.slots.values().filter_map(|slot| slot.backup.as_ref());
             for DataLink { path, target } in backups.flat_map(|backup| &backup.links) {
-                warnings.insert(format!(
-                    "Some data of {name} isn't backed up and doesn't move with it: {path} is a symbolic link to {target}; \
-                     replace the link with the data, or with a bind mount."
-                ));
+                warnings.insert(status::DATA_LINK.with(&[&name, &path, &target]));
             }
         }
         warnings
     }
 
     /// Reports what an instance lost by going on with an older snapshot, until a person discards that data.
-    pub(super) fn left_data(&self) -> impl Iterator<Item = (v1::Health, String)> {
+    pub(super) fn left_data(&self) -> impl Iterator<Item = (v1::Health, Text)> {
         let slots = self.ledger.workloads.marked(cluster_core::ledger::Mark::Data);
         let left = slots.flat_map(|(name, workload)| {
             workload
@@ -83,18 +88,15 @@ const fn health(left: &LeftData) -> v1::Health {
     if left.snapshot.is_some() { v1::Health::Healthy } else { v1::Health::Degraded }
 }
 
-fn describe(name: &str, index: u32, left: &LeftData) -> String {
+fn describe(name: &str, index: u32, left: &LeftData) -> Text {
     let at = if index == 0 { String::new() } else { format!(" --index {index}") };
     let (what, id) = (left.describe(), left.id());
     let saved = match (&left.snapshot, &left.error) {
-        (Some(_), _) => String::new(),
-        (None, Some(why)) => format!(" {} can't save them: {why}.", left.node_name),
-        (None, None) => format!(" {} saves them as soon as its agent runs.", left.node_name),
+        (Some(_), _) => Text::default(),
+        (None, Some(why)) => status::LEFT_DATA_NOT_SAVED.with(&[&left.node_name, &why]),
+        (None, None) => status::LEFT_DATA_UNSAVED_YET.with(&[&left.node_name]),
     };
-    format!(
-        "{name} went on with older data: {what}.{saved} `holdfast backup restore {name}{at} --snapshot {id}` brings them \
-         back, in the place of what was written since; `holdfast backup discard {name} {id}` gives them up."
-    )
+    status::DATA_LEFT.with(&[&name, &what, &saved, &at, &id])
 }
 
 /// A snapshot of an instance's data.

@@ -5,7 +5,9 @@ use cluster_core::{
     database::{Database, troubles::Kind},
     ids::NodeId,
     ledger::{Confirming, ServerState, Workload},
+    text::{Text, catalogue::status},
 };
+use holdfast_language::facts;
 use holdfast_proto::v1::{self, ServerRole};
 
 impl ApiView<'_> {
@@ -15,6 +17,7 @@ impl ApiView<'_> {
             if let Confirming::Standby(node) = database.roles.confirming { Some(node) } else { None };
         let restore = database.roles.restore.as_ref();
         let restore_error = restore.and_then(|restore| restore.download.clone()?.err());
+        let problems: Vec<Text> = database.troubles().into_iter().map(|trouble| trouble.text).collect();
         Some(v1::Database {
             primary: database.leading().map(|(primary, _)| name(primary.node)),
             generation: database.generation().0,
@@ -24,11 +27,12 @@ impl ApiView<'_> {
             restoring_on: restore.filter(|_| restore_error.is_none()).map(|restore| name(restore.node)),
             restore_error,
             settled: database.is_settled(),
-            problems: database.troubles().iter().map(|trouble| trouble.text.to_string()).collect(),
+            problems: facts::sentences(&problems),
+            problems_facts: facts::of_each(&problems),
         })
     }
 
-    pub(super) fn database_reasons(&self) -> Vec<(v1::Health, String)> {
+    pub(super) fn database_reasons(&self) -> Vec<(v1::Health, Text)> {
         let mut reasons = Vec::new();
         for database in Database::all(self.ledger) {
             for trouble in database.troubles() {
@@ -38,16 +42,11 @@ impl ApiView<'_> {
                 } else {
                     v1::Health::Degraded
                 };
-                reasons.push((health, sentence(&trouble.text.to_string())));
+                reasons.push((health, status::DATABASE_PROBLEM.with(&[&trouble.text]).capitalized()));
             }
         }
         reasons
     }
-}
-
-fn sentence(text: &str) -> String {
-    let (first, rest) = text.split_at_checked(1).unwrap_or(("", text));
-    format!("{}{rest}.", first.to_uppercase())
 }
 
 fn server(database: &Database<'_>, node: NodeId) -> v1::DatabaseServer {

@@ -1,7 +1,11 @@
 //! Converts the ledger's events.
 
 use super::timestamp;
-use cluster_core::ledger::{AuditRecord, Event, EventType};
+use cluster_core::{
+    ledger::{AuditRecord, Event, EventType},
+    text::{Text, catalogue::requests},
+};
+use holdfast_language::facts;
 use holdfast_proto::v1;
 use std::collections::BTreeMap;
 
@@ -12,7 +16,8 @@ pub fn event(event: &Event) -> v1::Event {
         time: Some(timestamp(event.time)),
         r#type: kind(event.kind).into(),
         subject: event.subject.clone(),
-        summary: event.summary.clone(),
+        summary: event.summary.to_string(),
+        summary_fact: facts::of(&event.summary),
         fields: event.fields.clone().into_iter().collect(),
     }
 }
@@ -23,9 +28,9 @@ pub fn audit(record: &AuditRecord) -> v1::Event {
     let AuditRecord { index, time, actor, caller, subject, summary, rejected, left_out } = record;
     let (method, role, address) = (&caller.method, caller.role.name(), &caller.address);
     let what = match (rejected, summary.as_str()) {
-        (Some(why), _) => format!("rejected: {why}"),
-        (None, "") => "done".to_owned(),
-        (None, summary) => summary.to_owned(),
+        (Some(why), _) => requests::AUDIT_REJECTED.with(&[&why]),
+        (None, "") => requests::AUDIT_DONE.text(),
+        (None, _) => summary.clone(),
     };
     let fields = [
         ("actor", actor.as_str()),
@@ -35,21 +40,22 @@ pub fn audit(record: &AuditRecord) -> v1::Event {
         ("result", if rejected.is_some() { "rejected" } else { "done" }),
     ];
     let mut fields = BTreeMap::from(fields.map(|(key, value)| (key.to_owned(), value.to_owned())));
-    let mut summary = format!("{actor} ({role}, {address}) called {method}: {what}");
+    let mut summary = requests::AUDIT.with(&[&actor, &Text::word(role), &address, &method, &what]);
     if let Some(id) = &caller.token {
         fields.insert("token".to_owned(), id.clone());
-        summary += &format!("; with token {id}");
+        summary = requests::AUDIT_WITH_TOKEN.with(&[&summary, id]);
     }
     if *left_out > 0 {
         fields.insert("left_out".to_owned(), left_out.to_string());
-        summary += &format!("; {left_out} more such calls of that day are left out");
+        summary = requests::AUDIT_THINNED.with(&[&summary, left_out]);
     }
     v1::Event {
         index: *index,
         time: Some(timestamp(*time)),
         r#type: v1::EventType::Audit.into(),
         subject: if subject.is_empty() { method.clone() } else { subject.clone() },
-        summary,
+        summary_fact: facts::of(&summary),
+        summary: summary.into(),
         fields: fields.into_iter().collect(),
     }
 }

@@ -6,9 +6,10 @@ use cluster_core::{
     ids::FailureId,
     ledger::{Action, Cause, Diagnosis, Failure, FailureState, Method, Moment, Step, Subject},
     recovery::slot_needs::{self, Need},
-    text::catalogue::causes,
+    text::catalogue::{causes, general},
     time::WallTime,
 };
+use holdfast_language::facts;
 use holdfast_proto::v1;
 use std::collections::BTreeMap;
 
@@ -33,7 +34,8 @@ impl ApiView<'_> {
             acknowledged_by: failure.acknowledged_by.clone(),
             detection: Some(v1::Detection {
                 method: method(failure.method).into(),
-                evidence: failure.evidence.clone(),
+                evidence: facts::sentences(&failure.evidence),
+                evidence_facts: facts::of_each(&failure.evidence),
             }),
             diagnosis: Some(self.diagnosis(id, failure)),
             steps: failure.steps.iter().map(|s| self.step(s)).collect(),
@@ -51,7 +53,7 @@ impl ApiView<'_> {
             index,
             closed_at: failure.closed_at.map(timestamp),
             retry_at: self.retry_at(id).map(timestamp),
-            last_lines: failure.words.lines.clone(),
+            last_lines: facts::sentences(&failure.words.lines),
         }
     }
 
@@ -73,19 +75,26 @@ impl ApiView<'_> {
 
     fn diagnosis(&self, id: FailureId, failure: &Failure) -> v1::Diagnosis {
         let found = self.cause_of(id, failure);
-        let moment =
-            |moment: &Moment| v1::Moment { at: Some(timestamp(moment.at)), text: moment.text.clone() };
+        let moment = |moment: &Moment| v1::Moment {
+            at: Some(timestamp(moment.at)),
+            text: moment.text.to_string(),
+            text_fact: facts::of(&moment.text),
+        };
         let other = |(cause, confidence): &(Cause, u8)| v1::PossibleCause {
             cause: cause.word().to_owned(),
             confidence: f64::from(*confidence) / 100.0,
         };
+        let summary = general::SUBJECT.with(&[&failure.name, &found.summary]);
         v1::Diagnosis {
             cause: found.cause.word().to_owned(),
             confidence: f64::from(found.confidence) / 100.0,
-            summary: format!("{} {}", failure.name, found.summary),
-            evidence: failure.evidence.clone(),
+            summary_fact: facts::of(&summary),
+            summary: summary.into(),
+            evidence: facts::sentences(&failure.evidence),
             recommended: found.recommended.to_string(),
-            normal: found.normal,
+            recommended_fact: facts::of(&found.recommended),
+            normal: found.normal.to_string(),
+            normal_fact: facts::of(&found.normal),
             story: found.story.iter().map(moment).collect(),
             others: found.others.iter().map(other).collect(),
         }
@@ -123,6 +132,7 @@ impl ApiView<'_> {
             finished_at: step.finished_at.map(timestamp),
             outcome: unless_empty(&step.outcome),
             detail: unless_empty(&step.detail),
+            detail_fact: facts::of(&step.detail),
         }
     }
 }

@@ -1,7 +1,13 @@
 //! The runs of jobs, as answers show them.
 
 use super::{ApiView, status::Verdict};
-use cluster_core::ledger::{Exit, Kind, Mark, Slot, Workload};
+use cluster_core::{
+    ledger::{Exit, Kind, Mark, Slot, Workload},
+    text::{
+        Text,
+        catalogue::{general, instances, status},
+    },
+};
 use holdfast_proto::v1;
 
 /// What shells add to the number of the signal that has killed a process.
@@ -20,13 +26,13 @@ pub(super) fn with_run(instance: v1::Instance, slot: &Slot) -> v1::Instance {
 
 impl ApiView<'_> {
     /// Why the last run has failed, and what follows.
-    pub(super) fn why_run_failed(&self, workload: &Workload, slot: &Slot) -> String {
-        let reason = self.last_reason(slot).or(slot.run.last_end.as_ref().map(|end| end.how.as_str()));
+    pub(super) fn why_run_failed(&self, workload: &Workload, slot: &Slot) -> Text {
+        let reason = self.last_reason(slot).or(slot.run.last_end.as_ref().map(|end| &end.how));
         let next = match workload.spec.kind {
-            Kind::Cron => "runs again at its next time".to_owned(),
-            _ => format!("`holdfast workload start {}` runs it again", workload.spec.name),
+            Kind::Cron => instances::RUNS_AGAIN.text(),
+            _ => instances::START_AGAIN.with(&[&workload.spec.name]),
         };
-        reason.map_or(next.clone(), |reason| format!("{reason}; {next}"))
+        reason.map_or(next.clone(), |reason| general::ADVISED.with(&[&reason, &next]))
     }
 
     /// Reports the jobs whose last run has failed.
@@ -35,7 +41,7 @@ impl ApiView<'_> {
             let has_failed = |slot: &&Slot| slot.run.has_failed && slot.failure.is_some();
             if let Some(slot) = workload.slots.get(&0).filter(has_failed) {
                 let why = self.why_run_failed(workload, slot);
-                verdict.add(v1::Health::Degraded, format!("The last run of {name} has failed: {why}."));
+                verdict.add(v1::Health::Degraded, status::JOB_FAILED.with(&[&name, &why]));
             }
         }
     }

@@ -4,7 +4,12 @@ use super::{ApiView, EffectiveState, timestamp};
 use cluster_core::{
     ids::{LeaseEpoch, NodeId},
     ledger::{AgentState, Role, Scheduling, Slot},
+    text::{
+        Text,
+        catalogue::{evidence, instances},
+    },
 };
+use holdfast_language::facts;
 use holdfast_proto::v1;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -36,7 +41,8 @@ impl ApiView<'_> {
         let role = profile.map(|p| p.role).or(heard.map(|m| m.role)).unwrap_or_default();
         let incarnation = self.committed(id).map(|n| n.incarnation).max(heard.map(|m| m.incarnation));
         let epoch = self.committed(id).map_or(LeaseEpoch(0), |n| n.epoch);
-        v1::Node {
+        let unreachable = self.unreachable(id);
+        let mut node = v1::Node {
             id: id.to_string(),
             name: self.name(id),
             address: text(profile.map(|p| &p.address), heard.map(|m| &m.address)),
@@ -64,7 +70,9 @@ impl ApiView<'_> {
             workloads: Vec::new(),
             stale: false,
             shuts_down: self.committed(id).is_some_and(|n| n.stops),
-            unreachable: self.unreachable(id),
+            condition: v1::Condition::Unspecified.into(),
+            unreachable_fact: unreachable.as_ref().and_then(facts::of),
+            unreachable: unreachable.map(String::from),
             confirmed_off: self
                 .committed(id)
                 .and_then(|n| n.off.as_ref())
@@ -73,21 +81,24 @@ impl ApiView<'_> {
                 v1::FenceFailure {
                     since: Some(timestamp(failure.since)),
                     by: failure.by.clone(),
-                    error: failure.error.clone(),
+                    error: failure.error.to_string(),
+                    error_fact: facts::of(&failure.error),
                 }
             }),
-        }
+        };
+        node.set_condition(node.assess());
+        node
     }
 
     /// Why a live node can't receive commands to start or stop instances. `None` if no reason is known.
-    pub(super) fn unreachable(&self, id: NodeId) -> Option<String> {
+    pub(super) fn unreachable(&self, id: NodeId) -> Option<Text> {
         let state = self.state(id);
         if matches!(state, EffectiveState::Dead | EffectiveState::Left) {
             return None;
         }
         match self.agent(id, state) {
-            v1::AgentState::Gone => return Some("its agent is gone".to_owned()),
-            v1::AgentState::Stalled => return Some("its agent doesn't answer".to_owned()),
+            v1::AgentState::Gone => return Some(instances::AGENT_GONE.text()),
+            v1::AgentState::Stalled => return Some(evidence::AGENT_SILENT.text()),
             v1::AgentState::Up | v1::AgentState::Unspecified => {}
         }
         self.live.members.get(&id).and_then(|member| member.sick.clone())

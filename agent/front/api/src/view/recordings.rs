@@ -2,6 +2,7 @@
 
 use super::{ApiView, timestamp};
 use cluster_core::{diagnosis::Sign, ids::NodeId};
+use holdfast_language::facts;
 use holdfast_peer::recording::Frame;
 use holdfast_proto::v1;
 use holdfast_recording::summary;
@@ -31,7 +32,8 @@ impl ApiView<'_> {
             until: sign.until.map(timestamp),
             cause: sign.cause.word().to_owned(),
             subject: sign.subject.clone(),
-            text: sign.text.clone(),
+            text: sign.text.to_string(),
+            text_fact: facts::of(&sign.text),
         };
         let logs = frames.iter().flat_map(|frame| {
             frame.logs.iter().map(|log| v1::LogCount {

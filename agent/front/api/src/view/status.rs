@@ -13,7 +13,12 @@ use cluster_core::{
     ids::NodeId,
     lease::is_enough,
     ledger::{Node, NodeState, Notification, NotificationState, Scheduling, Subject, Workload},
+    text::{
+        Template, Text, ToText,
+        catalogue::{general, status},
+    },
 };
+use holdfast_language::facts;
 use holdfast_node::snapshot::{LiveNode, LiveState};
 use holdfast_proto::v1;
 use std::{collections::BTreeMap, sync::Arc};
@@ -32,12 +37,12 @@ const STOPS_WITHIN_MS: u64 = 300_000;
 pub(super) struct Verdict {
     health: v1::Health,
     /// The critical ones first: some systems show only the first sentence.
-    pub reasons: Vec<String>,
+    pub reasons: Vec<Text>,
     critical: usize,
 }
 
 impl Verdict {
-    pub fn add(&mut self, health: v1::Health, reason: String) {
+    pub fn add(&mut self, health: v1::Health, reason: Text) {
         self.health = self.health.max(health);
         if health == v1::Health::Critical {
             self.reasons.insert(self.critical, reason);
@@ -51,7 +56,7 @@ impl Verdict {
         if self.reasons.len() > REASONS {
             let more = self.reasons.len() - (REASONS - 1);
             self.reasons.truncate(REASONS - 1);
-            self.reasons.push(format!("There are {more} more reasons; see `holdfast failure list --open`."));
+            self.reasons.push(status::MORE_REASONS.with(&[&more]));
         }
         self
     }
@@ -81,7 +86,8 @@ impl ApiView<'_> {
             cluster: cluster.map_or(&self.me.cluster_name, |c| &c.name).clone(),
             cluster_id: cluster_id.map(|id| id.to_string()),
             health: verdict.health.into(),
-            reasons: verdict.reasons,
+            reasons: facts::sentences(&verdict.reasons),
+            reasons_facts: facts::of_each(&verdict.reasons),
             leader: self.live.leader.map(|id| self.name(id)),
             term: self.live.term,
             view_epoch: self.ledger.view_epoch.0,
@@ -131,10 +137,7 @@ impl ApiView<'_> {
         self.check_failures(&mut verdict);
         self.check_alerting(&mut verdict);
         if !consistent {
-            let copy = format!(
-                "This answer is what {} knows by itself and was not read through the leader: it may be old.",
-                self.me.name
-            );
+            let copy = status::STALE_ANSWER.with(&[&self.me.name]);
             verdict.reasons.push(copy);
         }
         for unreached in &self.live.unreached {
@@ -152,10 +155,7 @@ impl ApiView<'_> {
         }
         let me = &self.me.name;
         if self.live.is_starting {
-            let text = format!(
-                "No leader is known yet: the agent of {me} has just started and looks for its cluster; ask again in \
-                 a few seconds."
-            );
+            let text = status::AGENT_STARTING.with(&[&me]);
             return verdict.add(v1::Health::Degraded, text);
         }
         if self.live.voters.is_empty() && !self.live.mismatches.is_empty() {
@@ -164,15 +164,9 @@ impl ApiView<'_> {
         if self.live.voters.is_empty() {
             let name = &self.me.cluster_name;
             let text = if self.live.cluster.is_some() {
-                format!(
-                    "There is no leader: {me} belongs to cluster {name} and reaches none of its voters; nothing is \
-                     moved or changed meanwhile; start or reconnect their agents."
-                )
+                status::NO_VOTER_REACHED.with(&[&me, &name])
             } else {
-                format!(
-                    "There is no leader: {me} hasn't founded or joined a cluster yet; check its join.seeds and \
-                     join.expect, and that the other agents run."
-                )
+                status::NOT_JOINED.with(&[&me])
             };
             return verdict.add(v1::Health::Critical, text);
         }
@@ -182,32 +176,21 @@ impl ApiView<'_> {
             self.live.voters.keys().filter(|id| !online.contains(id)).map(|id| self.name(*id)).collect();
         let rejected = self.live.unreached.iter().find(|unreached| unreached.by_tls);
         let cause = if online.len() >= needed {
-            "an election should end within seconds".to_owned()
+            status::ELECTION_RUNNING.text()
         } else if let Some(rejected) = rejected {
-            rejected.why.trim_end_matches('.').to_owned()
+            rejected.why.clone()
         } else {
-            format!(
-                "start or reconnect the agents of {}, or, if their disks are lost for good, run `holdfast raft recover` \
-                 on {me}",
-                listed(&missing)
-            )
+            status::RESTART_VOTERS.with(&[&listed(&missing), &me])
         };
-        let text = format!(
-            "There is no leader: {me} hears {} of {all} voters and {needed} are needed; nothing is moved or changed \
-             meanwhile; {cause}.",
-            online.len()
-        );
+        let text = status::NO_LEADER.with(&[&me, &online.len(), &all, &needed, &cause]);
         verdict.add(v1::Health::Critical, text);
         if !is_enough(&self.live.voter_groups, |voter| online.contains(&voter)) {
-            let text = "Without enough voters no lease is renewed: replicas and daemons run on, databases and jobs end after \
-            a minute, and other singletons are paused or ended.";
-            verdict.reasons.push(text.to_owned());
+            let text = status::LEASES_NOT_RENEWED.text();
+            verdict.reasons.push(text);
         }
         let answers = |m: &Arc<LiveNode>| m.node != self.me.node && m.state == LiveState::Alive;
         if all > 1 && rejected.is_none() && !self.live.members.values().any(answers) {
-            let text = format!(
-                "If all hosts have new addresses, start the agent of {me} once with `holdfast agent --join HOST`."
-            );
+            let text = status::NEW_ADDRESSES.with(&[&me]);
             verdict.reasons.push(text);
         }
     }
@@ -223,13 +206,10 @@ impl ApiView<'_> {
             let alive = self.ledger.nodes.values().filter(|node| node.state == NodeState::Alive).count();
             if alive == 2 {
                 let text = match self.live.voters.keys().next() {
-    Some(only) if all == 1 => format!("If {} is lost, all singletons stop", self.name(*only)),
-    _ => "If either of the two hosts is lost, the other one keeps its own work, but takes nothing over without \
-          `holdfast raft recover`".to_owned(),
-};
-                verdict
-                    .reasons
-                    .push(format!("{text}: add a third host, or a witness, which runs no workloads."));
+                    Some(only) if all == 1 => status::SINGLE_VOTER.with(&[&self.name(*only)]),
+                    _ => status::VOTING_PAIR.text(),
+                };
+                verdict.reasons.push(status::TWO_HOSTS.with(&[&text]));
             }
             return;
         }
@@ -247,42 +227,41 @@ impl ApiView<'_> {
         };
         let mut advice = Vec::new();
         if !known.is_empty() {
-            let agents = if known.len() == 1 { "agent" } else { "agents" };
-            advice.push(format!("start the {agents} of {} again", listed(&known)));
+            let start = if known.len() == 1 { status::START_AGENT } else { status::START_AGENTS };
+            advice.push(start.with(&[&listed(&known)]));
         }
         if self.ledger.nodes.iter().any(could_vote) {
-            advice.push("otherwise another node soon votes instead".to_owned());
+            advice.push(status::VOTER_SOON_REPLACED.text());
         } else if unknown.is_empty() {
-            advice.push("or add a node that can vote instead".to_owned());
+            advice.push(status::ADD_VOTER.text());
         } else {
-            advice.push(format!("add a node that can vote instead of the lost one at {}", listed(&unknown)));
+            advice.push(status::REPLACE_VOTER.with(&[&listed(&unknown)]));
         }
         let needed = all / 2 + 1;
         let loss = match online.len().saturating_sub(needed) {
-            0 => "if one more is lost, all singletons stop".to_owned(),
-            spare => format!("if {} more are lost, all singletons stop", spare + 1),
+            0 => status::NO_SPARE_VOTER.text(),
+            spare => status::SPARE_VOTERS.with(&[&(spare + 1)]),
         };
         let text =
-            format!("Only {} of {all} voters are online, and {loss}: {}.", online.len(), advice.join("; "));
+            status::VOTERS_OFFLINE.with(&[&online.len(), &all, &loss, &general::STATEMENTS.join(&advice)]);
         verdict.add(v1::Health::Degraded, text);
     }
 
     fn check_workloads(&self, workloads: &[v1::Workload], verdict: &mut Verdict) {
         for workload in workloads {
             // Otherwise the verdict would change with each restart.
-            let failing = workload.instances.iter().filter(|i| i.keeps_failing && runs(i)).count();
-            let running = workload.running.saturating_sub(u32::try_from(failing).unwrap_or(u32::MAX));
+            let running = workload.steadily_running();
             let (name, desired) = (&workload.name, workload.desired);
             if running >= desired {
                 continue;
             }
             let known = self.ledger.workloads.get(name);
             let should_run = |i: &&v1::Instance| known.is_some_and(|known| self.should_run(known, i.index));
-            let runs = |i: &&v1::Instance| runs(i) && !i.keeps_failing;
+            let runs = |i: &&v1::Instance| i.condition() == v1::Condition::Running;
             let missing = || workload.instances.iter().filter(should_run).filter(|i| !runs(i));
             if workload.starting {
-                let starting: Vec<String> = missing().map(missing_instance).collect();
-                let text = format!("Workload {name} is starting: {}.", listed(&starting));
+                let starting: Vec<Text> = missing().map(missing_instance).collect();
+                let text = status::WORKLOAD_STARTING.with(&[&name, &listed(&starting)]);
                 let is_slow = |i: &v1::Instance| {
                     known.is_some_and(|known| self.since_order_ms(known, i.index) >= STARTS_WITHIN_MS)
                 };
@@ -290,13 +269,15 @@ impl ApiView<'_> {
                 verdict.add(if is_down_for_long { v1::Health::Degraded } else { v1::Health::Healthy }, text);
                 continue;
             }
-            let missing: Vec<String> = missing().map(missing_instance).collect();
+            let missing: Vec<Text> = missing().map(missing_instance).collect();
             let missing = listed(&missing);
-            let (health, what) = match running {
-                0 => (v1::Health::Critical, format!("No instance of workload {name} is running")),
-                _ => (v1::Health::Degraded, format!("Workload {name} runs {running} of {desired} instances")),
-            };
-            verdict.add(health, format!("{what}: {missing}; see `holdfast workload show {name}`."));
+            match running {
+                0 => verdict.add(v1::Health::Critical, status::WORKLOAD_DOWN.with(&[name, &missing])),
+                _ => verdict.add(
+                    v1::Health::Degraded,
+                    status::WORKLOAD_INCOMPLETE.with(&[name, &running, &desired, &missing]),
+                ),
+            }
         }
     }
 
@@ -317,10 +298,8 @@ impl ApiView<'_> {
                 workload.instances.iter().filter_map(|i| Some((i, i.backup_error.as_ref()?)))
             {
                 let (name, index) = (&workload.name, instance.index);
-                let text = format!(
-                    "The data of {name} can't be backed up, so a lost host may lose it: {why}; try `holdfast backup now \
-                     {name} --index {index}`."
-                );
+                let why = facts::text(why, instance.backup_error_fact.as_ref());
+                let text = status::BACKUP_FAILED.with(&[&name, &why, &index]);
                 verdict.add(v1::Health::Degraded, text);
             }
         }
@@ -329,19 +308,12 @@ impl ApiView<'_> {
     /// Reports a restore of the ledger that isn't finished, and backups of it that fail.
     fn check_ledger(&self, verdict: &mut Verdict) {
         if let Some(restore) = &self.ledger.restore {
-            let text = format!(
-                "The ledger of cluster {} is only partly restored, so no workload runs: repeat `holdfast raft snapshot \
-                 restore`, or give it up with `holdfast raft snapshot restore --cancel`.",
-                restore.origin.cluster
-            );
+            let text = status::LEDGER_PARTLY_RESTORED.with(&[&restore.origin.cluster]);
             verdict.add(v1::Health::Degraded, text);
         }
         let failed = self.ledger.backup.as_ref().and_then(|backup| backup.status.error.as_ref());
         if let Some(why) = failed {
-            let text = format!(
-                "The ledger can't be backed up: {why}; the leader tries again within 5 minutes, and `holdfast raft \
-                 snapshot save FILE` writes a copy by hand."
-            );
+            let text = status::LEDGER_BACKUP_FAILED.with(&[&why]);
             verdict.add(v1::Health::Degraded, text);
         }
     }
@@ -350,17 +322,12 @@ impl ApiView<'_> {
     fn check_stops(&self, workloads: &[v1::Workload], verdict: &mut Verdict) {
         for workload in workloads.iter().filter(|w| w.stopped) {
             let placed = self.ledger.workloads.get(&workload.name).into_iter().flat_map(|w| w.slots.values());
-            let on: Vec<String> = placed
+            let on: Vec<Text> = placed
                 .filter_map(|slot| slot.placement.as_ref())
-                .filter_map(|p| Some(format!("{} ({})", self.name(p.node), self.unreachable(p.node)?)))
+                .filter_map(|p| Some(general::REMARK.with(&[&self.name(p.node), &self.unreachable(p.node)?])))
                 .collect();
             if !on.is_empty() {
-                let text = format!(
-                    "Workload {} was stopped but may still be running: these nodes haven't confirmed it and can't \
-                     receive commands: {}.",
-                    workload.name,
-                    listed(&on)
-                );
+                let text = status::STOP_UNCONFIRMED.with(&[&workload.name, &listed(&on)]);
                 verdict.add(v1::Health::Degraded, text);
             }
         }
@@ -397,22 +364,23 @@ impl ApiView<'_> {
     fn check_slow_stops(&self, verdict: &mut Verdict) {
         let firing = self.ledger.alerts.values().filter(|alert| alert.ends_at.is_none());
         for alert in firing.filter(|alert| alert.name == SLOW_STOP && alert.valid_until.is_none()) {
-            verdict.add(v1::Health::Degraded, format!("A stop is slow: {}.", alert.summary));
+            verdict.add(v1::Health::Degraded, status::SLOW_STOP.with(&[&alert.summary]));
         }
     }
 
     fn check_failures(&self, verdict: &mut Verdict) {
-        let open: Vec<String> = self
+        let open: Vec<Text> = self
             .ledger
             .open_failures()
             .map(|(id, failure)| match failure.subject {
-                Subject::Node(_) => format!("{id} (node {})", failure.name),
-                Subject::Workload(_, index) => format!("{id} (workload {}, index {index})", failure.name),
+                Subject::Node(_) => status::FAILURE_OF_NODE.with(&[&id, &failure.name]),
+                Subject::Workload(_, index) => {
+                    status::FAILURE_OF_INSTANCE.with(&[&id, &failure.name, &index])
+                }
             })
             .collect();
         if !open.is_empty() {
-            let text =
-                format!("Open failures, by their ids: {}; see `holdfast failure show ID`.", listed(&open));
+            let text = status::OPEN_FAILURES.with(&[&listed(&open)]);
             verdict.add(v1::Health::Degraded, text);
         }
     }
@@ -423,18 +391,20 @@ impl ApiView<'_> {
             of_channel.entry(&notice.channel).or_default().push(notice);
         }
         for (channel, notices) in of_channel {
-            let text = format!(
-                "Channel {channel} doesn't deliver ({}): {}; see `holdfast alert list`, and try `holdfast alert test \
-                 {channel}`.",
-                delivery_counts(&notices),
-                notices.iter().max_by_key(|notice| notice.message).map_or("", |latest| &latest.reason),
-            );
+            let text = status::CHANNEL_FAILING.with(&[
+                &channel,
+                &delivery_counts(&notices),
+                &notices
+                    .iter()
+                    .max_by_key(|notice| notice.message)
+                    .map(|latest| latest.reason.clone())
+                    .unwrap_or_default(),
+            ]);
             verdict.add(v1::Health::Degraded, text);
         }
         if self.ledger.alerting.routes.iter().all(|route| route.channels.is_empty()) {
-            let text = "No alert route is set, so nobody is told of failures; apply one with \
-                        `holdfast alert apply FILE`.";
-            verdict.reasons.push(text.to_owned());
+            let text = status::NO_ALERT_ROUTE.text();
+            verdict.reasons.push(text);
         }
     }
 
@@ -456,33 +426,38 @@ pub(super) fn runs(instance: &v1::Instance) -> bool {
     instance.state() == v1::InstanceState::Running
 }
 
-fn missing_instance(instance: &v1::Instance) -> String {
-    let state = match instance.state() {
-        v1::InstanceState::Running if instance.keeps_failing => "failing".to_owned(),
-        state => state.as_str_name().trim_start_matches("INSTANCE_STATE_").to_lowercase(),
+fn missing_instance(instance: &v1::Instance) -> Text {
+    let state = match instance.condition() {
+        v1::Condition::KeepsFailing => "failing",
+        condition => condition.word_and_tone().0,
     };
-    let node = instance.node.as_ref().map(|n| format!(" on {n}")).unwrap_or_default();
-    let detail = instance.detail.as_ref().map(|d| format!(" ({d})")).unwrap_or_default();
-    format!("index {} is {state}{node}{detail}", instance.index)
+    let detail = instance.detail.is_some().then(|| facts::detail(instance));
+    let place = match (&instance.node, &detail) {
+        (Some(node), Some(detail)) => general::ON_NODE_WITH_CAUSE.with(&[node, detail]),
+        (Some(node), None) => general::ON_NODE.with(&[node]),
+        (None, Some(detail)) => general::WITH_CAUSE.with(&[detail]),
+        (None, None) => Text::default(),
+    };
+    status::MISSING_INSTANCE.with(&[&instance.index, &Text::word(state), &place])
 }
 
-fn delivery_counts(notices: &[&Notification]) -> String {
+fn delivery_counts(notices: &[&Notification]) -> Text {
     let given_up = notices.iter().filter(|notice| notice.state == NotificationState::Failed).count();
-    let counted = |n: usize, verb: [&str; 2]| match n {
+    let counted = |n: usize, one: Template<0>, many: Template<1>| match n {
         0 => None,
-        1 => Some(format!("1 notification {}", verb[0])),
-        n => Some(format!("{n} notifications {}", verb[1])),
+        1 => Some(one.text()),
+        n => Some(many.with(&[&n])),
     };
-    let waiting = counted(notices.len() - given_up, ["is being retried", "are being retried"]);
-    let given_up = counted(given_up, ["was given up", "were given up"]);
-    waiting.into_iter().chain(given_up).collect::<Vec<_>>().join(" and ")
+    let waiting = counted(notices.len() - given_up, status::ONE_RETRIED, status::MANY_RETRIED);
+    let given_up = counted(given_up, status::ONE_GIVEN_UP, status::MANY_GIVEN_UP);
+    general::AND.join(&waiting.into_iter().chain(given_up).collect::<Vec<_>>())
 }
 
-pub(super) fn listed(things: &[String]) -> String {
+pub(super) fn listed(things: &[impl ToText]) -> Text {
     match things.len() {
-        0 => "nothing".to_owned(),
-        n if n <= NAMED => things.join(", "),
-        n => format!("{} and {} others", things[..NAMED].join(", "), n - NAMED),
+        0 => "nothing".into(),
+        n if n <= NAMED => Text::names(things),
+        n => status::AND_OTHERS.with(&[&Text::names(&things[..NAMED]), &(n - NAMED)]),
     }
 }
 

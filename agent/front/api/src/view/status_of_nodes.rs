@@ -7,7 +7,10 @@ use super::{
 use cluster_core::{
     ledger::{AgentState, DeathRecord, Node, NodeState, Scheduling},
     needed_nodes::{NeededNodes, able_nodes},
-    time::span,
+    text::{
+        Text,
+        catalogue::{events, general, status},
+    },
 };
 use holdfast_node::snapshot::{LiveNode, LiveState};
 use holdfast_peer::read_index::Unreached;
@@ -32,10 +35,7 @@ impl ApiView<'_> {
                 continue;
             }
             let (name, address, node) = (&stranger.name, &stranger.address, stranger.node);
-            verdict.reasons.push(format!(
-                "The host at {address} (node {node}) can't join, as its name {name} belongs to node {id}: give it \
-                 another name, or, if node {id} is gone for good, run `holdfast node remove {name}`."
-            ));
+            verdict.reasons.push(status::NAME_TAKEN.with(&[&address, &node, &name, &id]));
         }
     }
 
@@ -43,12 +43,9 @@ impl ApiView<'_> {
     pub(super) fn check_clocks(&self, verdict: &mut Verdict) {
         let living = self.ledger.nodes.values().filter(|n| n.state == NodeState::Alive);
         for profile in living.map(|n| &n.profile).filter(|p| p.clock_ahead_ms != 0) {
-            let (name, by) = (&profile.name, span(profile.clock_ahead_ms.unsigned_abs()));
-            let side = if profile.clock_ahead_ms > 0 { "ahead" } else { "behind" };
-            verdict.reasons.push(format!(
-                "The clock of {name} is {by} {side}: correct it, and keep it synchronized with chrony or \
-                 systemd-timesyncd."
-            ));
+            let (name, by) = (&profile.name, Text::duration(profile.clock_ahead_ms.unsigned_abs()));
+            let reason = if profile.clock_ahead_ms > 0 { status::CLOCK_AHEAD } else { status::CLOCK_BEHIND };
+            verdict.reasons.push(reason.with(&[name, &by]));
         }
     }
 
@@ -59,11 +56,12 @@ impl ApiView<'_> {
             versions.entry(&node.profile.version).or_default().push(node.profile.name.clone());
         }
         if versions.len() > 1 {
-            let each = versions.iter().map(|(version, names)| format!("{version} on {}", listed(names)));
-            verdict.reasons.push(format!(
-                "The nodes run different versions ({}): upgrade all to the newest. Until then, what it adds isn't used.",
-                each.collect::<Vec<_>>().join("; ")
-            ));
+            let each = versions
+                .iter()
+                .map(|(version, names)| status::VERSION_ON_NODES.with(&[&version, &listed(names)]));
+            verdict
+                .reasons
+                .push(status::MIXED_VERSIONS.with(&[&general::STATEMENTS.join(&each.collect::<Vec<_>>())]));
         }
     }
 
@@ -75,36 +73,25 @@ impl ApiView<'_> {
                 // Its agent may be fine: another sentence says so.
                 _ if lives && self.is_rejected(name) => {}
                 _ if lives && node.agent() != v1::AgentState::Up => {
-                    let stalled = node.agent() == v1::AgentState::Stalled;
-                    let how = if stalled { "doesn't respond" } else { "is gone" };
-                    let port = if stalled {
-                        "; if the agent is running normally, a firewall may block its TCP port"
-                    } else {
-                        ""
-                    };
                     // Without a leader its lease may have ended.
                     let work = match (self.live.leader.is_some(), node.lease_epoch, node.workloads.is_empty())
                     {
-                        (true, 0, _) => "; its short lease has expired",
-                        (true, _, false) => " and its workloads keep running while its lease is renewed",
-                        _ => "",
+                        (true, 0, _) => status::SHORT_LEASE_EXPIRED.text(),
+                        (true, _, false) => status::WORKLOADS_CONTINUE.text(),
+                        _ => Text::default(),
                     };
                     let text = if self.ledger.node_by_name(name).is_some_and(|(_, n)| n.agent.process.stopped)
                     {
-                        format!(
-                            "The agent of {name} was stopped, and its host answers{work}; start the agent there \
-                             (`systemctl start holdfast`), or move its work with `holdfast node drain {name}`."
-                        )
+                        status::AGENT_STOPPED.with(&[&name, &work])
+                    } else if node.agent() == v1::AgentState::Stalled {
+                        status::AGENT_STALLED.with(&[&name, &work])
                     } else {
-                        format!(
-                            "The agent of {name} {how}, but its host answers{work}; restart the agent there (`systemctl \
-                             restart holdfast`) and look at its log{port}."
-                        )
+                        status::AGENT_GONE.with(&[&name, &work])
                     };
                     verdict.add(v1::Health::Degraded, text);
                 }
                 v1::NodeState::Dead if self.is_drilled(name) => {
-                    let text = format!("Node {name} is silent for a drill; `holdfast drill --undo` ends it.");
+                    let text = status::NODE_IN_DRILL.with(&[&name]);
                     verdict.add(v1::Health::Degraded, text);
                 }
                 v1::NodeState::Dead => {
@@ -112,23 +99,20 @@ impl ApiView<'_> {
                     let must_be_off =
                         self.ledger.must_be_fenced(id) || self.ledger.unconfirmed_nodes().contains(&id);
                     let way = if must_be_off {
-                        format!("once it is certainly off, run `holdfast node confirm-off {name}`")
+                        status::CONFIRM_OFF.with(&[&name])
                     } else {
-                        format!("remove it with `holdfast node remove {name}`")
+                        status::REMOVE_NODE.with(&[&name])
                     };
-                    let text = format!("Node {name} is dead: restart its host or its agent, or {way}.");
+                    let text = status::NODE_DEAD.with(&[&name, &way]);
                     verdict.add(v1::Health::Degraded, text);
                 }
                 v1::NodeState::Suspect => {
                     let what_follows = if self.live.leader.is_some() {
-                        "within seconds it will recover or be declared dead"
+                        status::VERDICT_SOON.text()
                     } else {
-                        "without a leader it can't be declared dead"
+                        status::NO_VERDICT.text()
                     };
-                    let text = format!(
-                        "Node {name} is suspect, as its heartbeats are missing; {what_follows}; check its \
-                         host and its network."
-                    );
+                    let text = status::NODE_SUSPECT.with(&[&name, &what_follows]);
                     verdict.add(v1::Health::Degraded, text);
                 }
                 v1::NodeState::Alive | v1::NodeState::Left | v1::NodeState::Unspecified => {}
@@ -152,27 +136,20 @@ impl ApiView<'_> {
     pub(super) fn check_fences(&self, verdict: &mut Verdict) {
         for (id, node) in self.ledger.nodes.iter().filter(|(_, node)| node.state != NodeState::Left) {
             let name = &node.profile.name;
-            let why = node.fence_failure.as_ref().map(|failure| format!("{}: {}", failure.by, failure.error));
+            let why = node
+                .fence_failure
+                .as_ref()
+                .map(|failure| general::DETAIL.with(&[&failure.by, &failure.error]));
             let waiting: BTreeSet<&str> =
                 self.ledger.waiting_for(*id).into_iter().map(|(workload, _)| workload).collect();
             let text = match why {
                 why if self.ledger.must_be_fenced(*id) && !waiting.is_empty() => {
                     let waiting: Vec<String> = waiting.into_iter().map(str::to_owned).collect();
-                    let why =
-                        why.map_or_else(String::new, |why| format!(", and can't be switched off ({why})"));
-                    format!(
-                        "The host of {name} must be off before {} may start elsewhere{why}: if it stays on, switch it off \
-                         by hand, and run `holdfast node confirm-off {name}`.",
-                        listed(&waiting)
-                    )
+                    let why = why.map_or_else(Text::default, |why| status::CANNOT_FENCE.with(&[&why]));
+                    status::WAITS_FOR_FENCE.with(&[&name, &listed(&waiting), &why])
                 }
-                Some(why) if node.state == NodeState::Dead => format!(
-                    "The host of {name} couldn't be switched off ({why}): test the fencing with `holdfast fencing test`."
-                ),
-                Some(why) => format!(
-                    "The host of {name} couldn't be switched off if it died ({why}): test the fencing with `holdfast \
-                     fencing test`."
-                ),
+                Some(why) if node.state == NodeState::Dead => status::FENCE_FAILED.with(&[&name, &why]),
+                Some(why) => status::FENCE_TEST_FAILED.with(&[&name, &why]),
                 None => continue,
             };
             verdict.add(v1::Health::Degraded, text);
@@ -183,11 +160,7 @@ impl ApiView<'_> {
     pub(super) fn check_unconfirmed(&self, verdict: &mut Verdict) {
         let unconfirmed = self.unconfirmed();
         if !unconfirmed.is_empty() {
-            let text = format!(
-                "The cluster was recovered without {0}, which may still run workloads: no singleton starts until each of \
-                 these nodes is off and confirmed with `holdfast node confirm-off NODE`.",
-                listed(&unconfirmed)
-            );
+            let text = status::NODES_UNCONFIRMED.with(&[&listed(&unconfirmed)]);
             verdict.add(v1::Health::Degraded, text);
         }
     }
@@ -203,17 +176,13 @@ impl ApiView<'_> {
         let is_up = |n: &&Arc<LiveNode>| n.state == LiveState::Alive && n.agent == AgentState::Up;
         for node in self.live.members.values().filter(is_up) {
             let (name, Some(why)) = (&node.name, &node.sick) else { continue };
-            let text =
-                format!("Node {name} reports that it can't do its work, and gets no new instances: {why}.");
+            let text = status::NODE_SICK.with(&[&name, &why]);
             verdict.add(v1::Health::Degraded, text);
         }
         for node in self.ledger.nodes.values().filter(|n| n.state == NodeState::Alive) {
             let (name, Some(held)) = (&node.profile.name, &node.held_back) else { continue };
-            let why = held.evidence.first().map_or("no reason was given", String::as_str);
-            let text = format!(
-                "Node {name} gets no new instances: {why}; it becomes eligible again after 10 healthy minutes, or with \
-                 `holdfast node undrain {name}`."
-            );
+            let why = held.evidence.first().cloned().unwrap_or_else(|| events::NO_REASON.text());
+            let text = status::NODE_HELD_BACK.with(&[&name, &why]);
             verdict.add(v1::Health::Degraded, text);
         }
         self.check_needed_nodes(verdict);
@@ -230,9 +199,7 @@ impl ApiView<'_> {
             let able = able.get_or_insert_with(|| able_nodes(self.ledger, is_sick));
             let Some(why) = needed.find(self.ledger, *id, able) else { continue };
             let (name, losses) = (&node.profile.name, Node::describe_repeated_losses());
-            verdict.reasons.push(format!(
-                "Node {name} isn't quarantined although {losses}, because {why}; check its host and its network."
-            ));
+            verdict.reasons.push(status::QUARANTINE_SKIPPED.with(&[&name, &losses, &why]));
         }
     }
 }

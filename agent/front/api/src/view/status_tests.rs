@@ -111,7 +111,7 @@ fn stalled_agent_is_degraded_while_its_workloads_run() {
 fn unconfirmed_stop_is_reported() {
     let mut stage = TestCluster::healthy();
     let members = Arc::make_mut(&mut stage.live.members);
-    Arc::make_mut(members.get_mut(&NodeId(2)).expect("listed")).sick = Some("it hears nothing".to_owned());
+    Arc::make_mut(members.get_mut(&NodeId(2)).expect("listed")).sick = Some("it hears nothing".into());
     stage.play(Body::WorkloadStopped { name: "counter".into() });
     let status = stage.view().status(true);
     assert_eq!(status.health(), Health::Degraded);
@@ -131,7 +131,7 @@ fn unconfirmed_stop_is_reported() {
 fn sick_node_is_degraded() {
     let mut stage = TestCluster::healthy();
     let members = Arc::make_mut(&mut stage.live.members);
-    Arc::make_mut(members.get_mut(&NodeId(3)).expect("listed")).sick = Some("its disk hangs".to_owned());
+    Arc::make_mut(members.get_mut(&NodeId(3)).expect("listed")).sick = Some("its disk hangs".into());
     let status = stage.view().status(true);
     assert_eq!(status.health(), Health::Degraded);
     let why = "Node n3 reports that it can't do its work, and gets no new instances: its disk hangs.";
@@ -141,7 +141,7 @@ fn sick_node_is_degraded() {
 #[test]
 fn quarantined_node_is_degraded() {
     let mut stage = TestCluster::healthy();
-    let evidence = vec!["it was lost 3 times within 10 min".to_owned()];
+    let evidence = vec!["it was lost 3 times within 10 min".into()];
     stage.play(Body::NodeHeldBack { node: NodeId(3), drain: false, evidence });
     let status = stage.view().status(true);
     assert_eq!(status.health(), Health::Degraded);
@@ -240,7 +240,7 @@ fn refused(stage: &mut TestCluster, alert: u64, channel: &str, retry: bool, reas
     stage.play(Body::MessageQueued { channel, told, incident: alert, why: Why::First });
     let message = stage.ledger.applied.index;
     stage.play(Body::MessageIntended { message, attempt: 1, term: 1, send_within_ms: 5_000 });
-    let outcome = SendOutcome::Failed { reason, retry, after_ms: None, heard: false };
+    let outcome = SendOutcome::Failed { reason: reason.into(), retry, after_ms: None, heard: false };
     stage.play(Body::MessageDone { message, attempt: 1, by: NodeId(1), outcome });
 }
 
@@ -290,7 +290,7 @@ fn half_restored_ledger_and_its_failing_backup_are_reported() {
         keep_longer: KeepLonger::default(),
     };
     stage.play(Body::LedgerBackupSet { backup: Some(spec) });
-    stage.play(Body::LedgerBackupFailed { reason: "the disk is full".to_owned() });
+    stage.play(Body::LedgerBackupFailed { reason: "the disk is full".into() });
     let status = stage.view().status(true);
     assert_eq!(status.health(), Health::Degraded);
     assert!(has_reason(&status, "cluster old is only partly restored"), "{:?}", status.reasons);
@@ -379,7 +379,7 @@ fn a_rejected_certificate_is_named_as_the_cause_and_not_lost_disks() {
     }
     let lost = stage.view().status(false);
     assert!(has_reason(&lost, "raft recover") && has_reason(&lost, "--join HOST"), "{:?}", lost.reasons);
-    let why = "n1 can't reach n2 at 10.0.0.2:7400: TLS: it has expired.".to_owned();
+    let why = "n1 can't reach n2 at 10.0.0.2:7400: TLS: it has expired.".into();
     stage.live.unreached = vec![Unreached { node: NodeId(2), why, by_tls: true }];
     let status = stage.view().status(false);
     assert!(status.reasons[0].ends_with("it has expired."), "{:?}", status.reasons);
@@ -419,7 +419,7 @@ fn a_stop_without_a_time_limit_is_not_healthy_for_long() {
     slot.ordered_at = stage.now;
     let placement = slot.placement.as_mut().expect("it runs");
     placement.stop_timeout_ms = Some(86_400_000);
-    placement.evicted = Some("its node is drained".to_owned());
+    placement.evicted = Some("its node is drained".into());
     for (later_ms, health) in [(0, Health::Healthy), (30_000, Health::Degraded), (270_000, Health::Critical)]
     {
         stage.now = WallTime(stage.now.0 + later_ms);
@@ -448,7 +448,14 @@ fn a_repaired_service_counts_as_running_before_its_failure_is_closed() {
         let (exit, detail, ended_at) = (Exit::Code(1), String::new(), stage.now.into());
         report(
             &mut stage,
-            Report::Restarting { exit, restart_in_ms: 0, restarts, detail, lease_ended: false, ended_at },
+            Report::Restarting {
+                exit,
+                restart_in_ms: 0,
+                restarts,
+                detail: detail.into(),
+                lease_ended: false,
+                ended_at,
+            },
         );
         let started_at = stage.now;
         report(&mut stage, Report::Running { pid: restarts, started_at, unconfined: false });

@@ -2,6 +2,7 @@
 
 use super::{timestamp, unless_empty};
 use cluster_core::{cron::Times, ledger::Workload, time::WallTime};
+use holdfast_language::facts;
 use holdfast_proto::v1;
 
 #[must_use]
@@ -19,6 +20,7 @@ pub fn of(workload: &Workload) -> Vec<v1::WorkloadVersion> {
             actor: known.actor.clone(),
             state: state.into(),
             note: unless_empty(&known.note),
+            note_fact: facts::of(&known.note),
         }
     });
     shown.collect()

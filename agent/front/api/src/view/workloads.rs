@@ -3,7 +3,7 @@
 use super::{
     ApiView, EffectiveState,
     away::lease_kind,
-    checks, timestamp, unless_empty,
+    checks, timestamp,
     versions::{self, next_run},
 };
 use cluster_core::{
@@ -17,8 +17,13 @@ use cluster_core::{
         slot_needs::{Need, need},
         waits_for_data::{why_it_cant_leave, why_it_waits, why_it_waits_for_an_end},
     },
+    text::{
+        Text, ToText,
+        catalogue::{general, instances, placement, records},
+    },
 };
 use holdfast_config::{convert::ToWire as _, workload::message::to_wire};
+use holdfast_language::facts;
 use holdfast_proto::v1;
 
 /// Replaces values that may be secret.
@@ -70,6 +75,7 @@ impl ApiView<'_> {
         let instances: Vec<v1::Instance> = indexes
             .into_iter()
             .map(|index| self.instance(workload, index, workload.slots.get(&index)))
+            .map(|instance| v1::Instance { condition: instance.assess().into(), ..instance })
             .collect();
         let count = |holds: &dyn Fn(&v1::Instance) -> bool| {
             let count = instances.iter().filter(|instance| holds(instance)).count();
@@ -88,7 +94,7 @@ impl ApiView<'_> {
         let mut missing =
             instances.iter().filter(|i| self.should_run(workload, i.index) && !super::status::runs(i));
         let starting = running < desired && missing.all(|i| self.is_starting(name, i.index));
-        v1::Workload {
+        let mut shown = v1::Workload {
             starting,
             name: name.to_owned(),
             kind: workload.spec.kind.to_wire(),
@@ -103,7 +109,9 @@ impl ApiView<'_> {
             addresses: self.addresses(workload),
             database: self.database(workload),
             ..v1::Workload::default()
-        }
+        };
+        shown.set_condition(shown.assess());
+        shown
     }
 
     /// How many instances should run now.
@@ -153,13 +161,20 @@ impl ApiView<'_> {
         let completed_at = slot.and_then(|slot| slot.completed_at).map(timestamp);
         let keeps_failing = slot.is_some_and(|slot| self.keeps_failing(slot));
         let state = state.into();
-        let shown =
-            v1::Instance { index, state, detail, completed_at, keeps_failing, ..v1::Instance::default() };
+        let shown = v1::Instance {
+            index,
+            state,
+            detail_fact: detail.as_ref().and_then(facts::of),
+            detail: detail.map(String::from),
+            completed_at,
+            keeps_failing,
+            ..v1::Instance::default()
+        };
         self.with_data(slot.into_iter().fold(shown, super::jobs::with_run), workload, slot)
     }
 
     /// Why the instance last failed, until its failure is over.
-    pub(super) fn last_reason(&self, slot: &Slot) -> Option<&str> {
+    pub(super) fn last_reason(&self, slot: &Slot) -> Option<&Text> {
         let failure = slot.failure.and_then(|id| self.ledger.failures.get(&id))?;
         // The failure of a job lasts through its next run.
         let is_of_earlier_run =
@@ -169,11 +184,11 @@ impl ApiView<'_> {
     }
 
     /// Why an instance that is to move still runs here.
-    fn why_it_stays(&self, workload: &Workload, index: u32, slot: &Slot) -> Option<String> {
+    fn why_it_stays(&self, workload: &Workload, index: u32, slot: &Slot) -> Option<Text> {
         // An order may be left from a move that isn't wanted any more.
         let need = need(self.ledger, workload, index);
         if matches!(need, Need::AwaitJob { .. }) {
-            return Some("the drain of its node waits for its end".to_owned());
+            return Some(instances::DRAIN_WAITS.text());
         }
         let is_to_move = matches!(need, Need::Evict { .. });
         if let Some(why) = why_it_cant_leave(self.ledger, workload, index).filter(|_| is_to_move) {
@@ -181,24 +196,26 @@ impl ApiView<'_> {
         }
         let Some(order) = slot.preparation.as_ref().filter(|_| is_to_move) else {
             let lack = lack(self.ledger, &workload.spec).filter(|_| is_to_move)?;
-            return Some(format!("can't be replaced yet: {lack}"));
+            return Some(instances::NOT_REPLACEABLE_YET.with(&[&lack]));
         };
         let next = self.name(order.node);
         Some(match &order.state {
-            Readiness::Failed(why) => format!("can't move to {next}: {why}"),
-            Readiness::Waits | Readiness::Ready => format!("moves once {next} is ready for it"),
+            Readiness::Failed(why) => instances::CANNOT_MOVE.with(&[&next, &why]),
+            Readiness::Waits | Readiness::Ready => instances::TARGET_PREPARING.with(&[&next]),
         })
     }
 
     fn placed(&self, workload: &Workload, index: u32, slot: &Slot, placement: &Placement) -> v1::Instance {
         let unhealthy = checks::why_unhealthy(placement);
-        let reported = placement.evicted.clone().or_else(|| unless_empty(&placement.detail));
-        let before = || self.last_reason(slot).map(|reason| format!("restarted after: {reason}"));
+        let reported = placement
+            .evicted
+            .clone()
+            .or_else(|| (!placement.detail.is_empty()).then(|| placement.detail.clone()));
+        let before = || self.last_reason(slot).map(|reason| instances::RESTARTED_AFTER.with(&[&reason]));
         // It would be away by now if its host didn't renew the long lease.
         let is_declared =
             self.ledger.nodes.get(&placement.node).is_some_and(|node| node.state == NodeState::Dead);
-        let renews =
-            is_declared.then(|| "its agent can't be reached, but its host renews the lease".to_owned());
+        let renews = is_declared.then(|| instances::HOST_RENEWS.text());
         let lost = self.state(placement.node) == EffectiveState::Dead && !is_declared;
         let state = match (lost, &placement.evicted) {
             (true, _) => v1::InstanceState::Lost,
@@ -208,9 +225,17 @@ impl ApiView<'_> {
         };
         let started = placement.state == InstanceState::Running || placement.pid != 0;
         let waits = matches!(state, v1::InstanceState::Pending | v1::InstanceState::Stopping);
-        let unconfirmed = self.unreachable(placement.node).filter(|_| waits).map(|why| {
-            format!("{} hasn't confirmed this and can't receive commands: {why}", self.name(placement.node))
-        });
+        let unconfirmed = self
+            .unreachable(placement.node)
+            .filter(|_| waits)
+            .map(|why| instances::ORDER_UNCONFIRMED.with(&[&self.name(placement.node), &why]));
+        let detail = renews
+            .or(unconfirmed)
+            .or(unhealthy)
+            .or(reported)
+            .or_else(|| checks::why_not_ready(placement))
+            .or_else(|| self.why_it_stays(workload, index, slot))
+            .or_else(before);
         v1::Instance {
             id: (placement.instance.0 != 0).then(|| placement.instance.to_string()),
             index,
@@ -222,13 +247,8 @@ impl ApiView<'_> {
             restarts: placement.restarts,
             lease: lease_kind(placement.epoch).into(),
             stop_timeout_ms: placement.stop_timeout_ms,
-            detail: renews
-                .or(unconfirmed)
-                .or(unhealthy)
-                .or(reported)
-                .or_else(|| checks::why_not_ready(placement))
-                .or_else(|| self.why_it_stays(workload, index, slot))
-                .or_else(before),
+            detail_fact: detail.as_ref().and_then(facts::of),
+            detail: detail.map(String::from),
             confined: started && !placement.unconfined,
             version: Some(workload.version_of(placement)),
             ports: workload
@@ -269,9 +289,9 @@ impl ApiView<'_> {
         workload: &Workload,
         index: u32,
         slot: Option<&Slot>,
-    ) -> (v1::InstanceState, Option<String>) {
+    ) -> (v1::InstanceState, Option<Text>) {
         if workload.stopped || workload.deleted {
-            let killed = slot.filter(|slot| slot.was_killed).map(|_| ledger::KILLED_AT_STOP.to_owned());
+            let killed = slot.filter(|slot| slot.was_killed).map(|_| records::KILLED_AT_STOP.text());
             return (v1::InstanceState::Stopped, killed);
         }
         let Some(slot) = slot else {
@@ -283,31 +303,29 @@ impl ApiView<'_> {
                 _ if slot.run.has_failed => {
                     (v1::InstanceState::Failed, Some(self.why_run_failed(workload, slot)))
                 }
-                _ => (v1::InstanceState::Pending, Some("waits for its next run".to_owned())),
+                _ => (v1::InstanceState::Pending, Some(instances::WAITS_FOR_RUN.text())),
             };
         }
         let pinned = slot.pinned.and_then(|id| self.ledger.nodes.get(&id)).filter(|node| !is_candidate(node));
         if let Some(node) = pinned {
-            return (v1::InstanceState::Stopped, Some(format!("waits for {}", node.profile.name)));
+            return (v1::InstanceState::Stopped, Some(instances::WAITS_FOR_NODE.with(&[&node.profile.name])));
         }
         let waits = slot.waits_for.and_then(|epoch| {
             let revocation = self.ledger.revocations.get(&epoch)?;
             revocation.safe_at.is_none().then(|| {
                 if !revocation.unconfirmed.is_empty() {
-                    let names = self.unconfirmed().join(", ");
-                    return format!(
-                        "it may run on {names}: confirm with `holdfast node confirm-off NODE` once they are off"
-                    );
+                    let names = Text::names(&self.unconfirmed());
+                    return instances::WAITS_FOR_CONFIRMATION.with(&[&names]);
                 }
                 if revocation.needs_fence {
                     let name = self.name(revocation.node);
-                    return format!("waiting until the host of {name} is off, so that it never runs twice");
+                    return instances::WAITS_FOR_FENCE.with(&[&name]);
                 }
                 let whose = match revocation.node {
-                    NodeId(0) => "all nodes from before the recovery".to_owned(),
-                    node => self.name(node),
+                    NodeId(0) => instances::NODES_BEFORE_RECOVERY.text(),
+                    node => self.name(node).to_text(),
                 };
-                format!("waiting until the lease of {whose} has expired, so that it never runs twice")
+                instances::WAITS_FOR_LEASE.with(&[&whose])
             })
         });
         let waits = waits.or_else(|| why_it_waits(self.ledger, workload, slot));
@@ -328,39 +346,38 @@ impl ApiView<'_> {
         self.ledger.nodes.values().any(is_candidate)
     }
 
-    fn why_unplaced(&self) -> String {
+    fn why_unplaced(&self) -> Text {
         if self.may_be_placed() {
-            return "waiting for a node".to_owned();
+            return instances::WAITS_FOR_PLACEMENT.text();
         }
         let why = |node: &ledger::Node| match (node.state, node.profile.role, node.scheduling) {
-            (NodeState::Dead, ..) => Some("dead"),
+            (NodeState::Dead, ..) => Some(instances::NODE_DEAD),
             (NodeState::Left, ..) => None,
-            (_, Role::Witness, _) => Some("a witness"),
-            (_, _, Scheduling::Quarantined) => Some("quarantined"),
-            (_, _, Scheduling::Draining | Scheduling::Drained) => Some("drained"),
+            (_, Role::Witness, _) => Some(instances::NODE_IS_WITNESS),
+            (_, _, Scheduling::Quarantined) => Some(instances::NODE_QUARANTINED),
+            (_, _, Scheduling::Draining | Scheduling::Drained) => Some(instances::NODE_DRAINED),
             (_, _, Scheduling::Eligible) => None,
         };
         let nodes = self.ledger.nodes.values();
-        let mut whys: Vec<String> =
-            nodes.filter_map(|node| Some(format!("{} is {}", node.profile.name, why(node)?))).collect();
+        let mut whys: Vec<Text> =
+            nodes.filter_map(|node| Some(why(node)?.with(&[&node.profile.name]))).collect();
         let more = whys.len().saturating_sub(NODES_NAMED);
         whys.truncate(NODES_NAMED);
-        let more = if more > 0 { format!(", and {more} more") } else { String::new() };
-        format!("no node can run it: {}{more}", whys.join(", "))
+        let named = general::CLAUSES.join(&whys);
+        let whys = if more > 0 { general::AND_MORE.with(&[&named, &more]) } else { named };
+        placement::NO_SUITABLE_NODE.with(&[&whys])
     }
 
     /// What an instance waits for if it doesn't wait for a lease, and why it last failed.
-    fn next_try(&self, workload: &Workload, slot: &Slot) -> String {
+    fn next_try(&self, workload: &Workload, slot: &Slot) -> Text {
         let next = match slot.failure.and_then(|id| self.retry_at(id)) {
-            Some(at) if at > self.now => format!(
-                "will be retried in {} s, or now with `holdfast workload start {}`",
-                at.since_ms(self.now).div_ceil(1_000),
-                workload.spec.name
-            ),
+            Some(at) if at > self.now => {
+                instances::RETRY_IN.with(&[&at.since_ms(self.now).div_ceil(1_000), &workload.spec.name])
+            }
             _ => self.why_unplaced(),
         };
         match self.last_reason(slot) {
-            Some(reason) => format!("{reason}; {next}"),
+            Some(reason) => general::ADVISED.with(&[&reason, &next]),
             None => next,
         }
     }

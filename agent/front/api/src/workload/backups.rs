@@ -13,6 +13,7 @@ use cluster_core::{
     database::Database,
     ids::Generation,
     ledger::{Ledger, LeftData, Snapshot},
+    text::Text,
 };
 use holdfast_backup::Settings;
 use holdfast_proto::v1::{self, workload_service_client::WorkloadServiceClient};
@@ -74,12 +75,12 @@ pub async fn list(
 }
 
 /// The snapshots in the workload's store. If it has none, those in the store that has the newest one.
-async fn read_store(exe: &Path, settings: Settings, variables: &[String]) -> Result<Vec<Snapshot>, String> {
+async fn read_store(exe: &Path, settings: Settings, variables: &[String]) -> Result<Vec<Snapshot>, Text> {
     let all = backups::list(exe, &settings, variables).await?;
     let newest = settings.known.as_ref().and_then(|known| known.newest.clone());
     match newest.filter(|newest| all.is_empty() && !newest.store.is_empty()) {
         None => Ok(all),
-        Some(newest) if newest.store == settings.repository => Err(backups::lacks(&settings, &newest)),
+        Some(newest) if newest.store == settings.repository => Err(backups::lacks(&settings, &newest).into()),
         Some(newest) => {
             backups::list(exe, &Settings { repository: newest.store, ..settings }, variables).await
         }

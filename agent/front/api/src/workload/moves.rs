@@ -6,7 +6,12 @@ use cluster_core::{
     ids::NodeId,
     ledger::Ledger,
     recovery::{self, RecoveryView, placement::explain},
+    text::{
+        Text,
+        catalogue::{general, requests},
+    },
 };
+use holdfast_language::facts;
 use holdfast_node::snapshot::ClusterSnapshot;
 use holdfast_proto::v1;
 use tonic::{Code, Status};
@@ -22,7 +27,12 @@ pub fn unplaced(ledger: &Ledger, live: &ClusterSnapshot, name: &str) -> Vec<v1::
     let reasons = |index: u32| {
         let view = RecoveryView { ledger, live: &heard };
         let explained = explain(&view, name, index).into_iter();
-        explained.map(move |(node, reason)| v1::Unplaced { index, node: ledger.node_name(node), reason })
+        explained.map(move |(node, reason)| v1::Unplaced {
+            index,
+            node: ledger.node_name(node),
+            reason_fact: facts::of(&reason),
+            reason: reason.into(),
+        })
     };
     waiting.flat_map(|found| reasons(found.index).collect::<Vec<_>>()).collect()
 }
@@ -49,15 +59,16 @@ pub fn check(
         let unfit = explain(&view, name, *at);
         let why = |node: NodeId| unfit.iter().find(|(id, _)| *id == node).map(|(_, why)| why.as_str());
         let refused = match to {
-            Some(to) => why(to).map(|why| format!("{name} can't run on {}: {why}", ledger.node_name(to))),
+            Some(to) => why(to).map(|why| requests::TARGET_UNFIT.with(&[&name, &ledger.node_name(to), &why])),
             None => {
                 let mut others = ledger.nodes.keys().filter(|id| **id != from);
                 let none = !others.any(|id| why(*id).is_none());
                 none.then(|| {
                     let reasons = unfit.iter().filter(|(id, _)| *id != from);
-                    let reasons = reasons.map(|(id, why)| format!("{}: {why}", ledger.node_name(*id)));
-                    let reasons: Vec<String> = reasons.take(REASONS_SHOWN).collect();
-                    format!("no other node can run {name}: {}", reasons.join("; "))
+                    let reasons =
+                        reasons.map(|(id, why)| general::DETAIL.with(&[&ledger.node_name(*id), &why]));
+                    let reasons: Vec<Text> = reasons.take(REASONS_SHOWN).collect();
+                    requests::NO_TARGET.with(&[&name, &general::STATEMENTS.join(&reasons)])
                 })
             }
         };

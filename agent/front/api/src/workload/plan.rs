@@ -10,6 +10,7 @@ use cluster_core::{
         places::fulfils,
         slot_needs::may_keep,
     },
+    text::ToText,
 };
 use holdfast_common::clock;
 use holdfast_node::snapshot::{ClusterSnapshot, LiveState};
@@ -155,7 +156,7 @@ fn add_nodes(view: &RecoveryView<'_>, places: &mut Places, change: &mut v1::Plan
             }
             Some(Err(why)) => {
                 change.nodes.push(String::new());
-                change.notes.push(format!("index {index} would wait: {why}"));
+                change.notes.push(format!("index {index} would wait: {}", why.to_text()));
                 let reasons = explain(view, &change.workload, index);
                 let reasons = reasons.iter().take(NODES_EXPLAINED);
                 change

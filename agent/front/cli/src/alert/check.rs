@@ -98,7 +98,12 @@ mod tests {
     use crate::args::ClientArgs;
 
     fn finding() -> Finding {
-        Finding { place: "a.toml:3".into(), what: "it is odd".into(), fix: "mend it".into() }
+        Finding {
+            place: "a.toml:3".into(),
+            what: "it is odd".into(),
+            fix: "mend it".into(),
+            is_missing_file: false,
+        }
     }
 
     #[test]

@@ -111,6 +111,7 @@ mod tests {
     fn left() -> LeftData {
         let at = |seconds| Some(Timestamp { seconds, nanos: 0 });
         LeftData {
+            error_fact: None,
             id: "left-7".into(),
             node: "n1".into(),
             path: "/srv/shop".into(),

@@ -8,6 +8,7 @@ use cluster_core::{
     limits::{STEPS_MAX, is_evidence_full},
     text::repeats::{Repeated, fold_lines, fold_output, fold_steps},
 };
+use holdfast_language::facts;
 use holdfast_proto::v1::{Diagnosis, Failure, FailureState, Step, StepAction};
 use prost_types::Timestamp;
 use std::collections::BTreeSet;
@@ -122,7 +123,7 @@ fn bullets(lines: &[String]) -> String {
     if lines.is_empty() {
         return "  none was recorded\n".into();
     }
-    let (different, or_more) = (fold_lines(lines), or_more(is_evidence_full(lines)));
+    let (different, or_more) = (fold_lines(lines), or_more(is_evidence_full(&facts::texts(lines, &[]))));
     let bullet = |line: &Repeated<'_, String>| match line.count {
         1 => format!("  - {}\n", or_dash(line.last)),
         count => format!("  - {} ({count} times{or_more})\n", or_dash(line.last)),

@@ -25,6 +25,7 @@ fn moved() -> Failure {
         recovered_at: at(2_010),
         time_to_recover_ms: Some(2_010),
         detection: Some(Detection {
+            evidence_facts: vec![],
             method: DetectionMethod::HealthCheck.into(),
             evidence: vec!["n1 heard nothing for 870 ms".into()],
         }),
@@ -34,7 +35,11 @@ fn moved() -> Failure {
             summary: "counter was lost with n4, which ran out of memory".into(),
             recommended: "Give n4 more of it.".into(),
             normal: "memory 40 %".into(),
-            story: vec![Moment { at: at(-2_500), text: "99 % of the memory was in use".into() }],
+            story: vec![Moment {
+                at: at(-2_500),
+                text: "99 % of the memory was in use".into(),
+                text_fact: None,
+            }],
             others: vec![PossibleCause { cause: "host_lost".into(), confidence: 0.75 }],
             ..Diagnosis::default()
         }),

@@ -2,13 +2,13 @@
 //! they should go.
 
 use crate::text::or_dash;
+use cluster_core::text::catalogue::instances;
+use holdfast_language::facts;
 use holdfast_proto::v1::{Instance, InstanceState, Workload};
 use std::time::{Duration, Instant};
 
 /// The leader acts within this time. What is still in the way then needs a person.
 const SETTLES_WITHIN: Duration = Duration::from_secs(6);
-/// How the agents begin their description of a move whose next node isn't able to run the instance.
-const CANT_MOVE: &str = "can't move to ";
 
 /// Why an instance stays on its node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -81,8 +81,8 @@ pub fn unsaved(instance: &Instance) -> Option<Obstacle> {
 
 /// Why the next node can't run the instance.
 fn refusal(instance: &Instance) -> Option<String> {
-    let detail = instance.detail.as_ref().filter(|detail| detail.starts_with(CANT_MOVE));
-    detail.map(|detail| or_dash(detail))
+    let detail = facts::detail(instance);
+    detail.has(instances::CANNOT_MOVE).then(|| or_dash(&detail))
 }
 
 #[cfg(test)]

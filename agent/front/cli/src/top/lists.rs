@@ -9,8 +9,7 @@ use crate::{
     workload::show::{self, workload_row},
 };
 use holdfast_proto::v1::{
-    AgentState, Alert, Failure, FailureState, GetStatusResponse, Node, NodeState, Scheduling, Severity,
-    Workload,
+    Alert, Condition, Failure, FailureState, GetStatusResponse, Node, NodeState, Severity, Workload,
 };
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -95,12 +94,12 @@ fn nodes(nodes: &[Node], view: RenderContext) -> List {
 
 /// Lower is worse.
 fn node_rank(node: &Node) -> u8 {
-    match node.state() {
-        NodeState::Dead => 0,
-        NodeState::Suspect => 1,
-        NodeState::Left => 5,
-        _ if matches!(node.agent(), AgentState::Stalled | AgentState::Gone) => 2,
-        _ if !matches!(node.scheduling(), Scheduling::Eligible | Scheduling::Unspecified) => 3,
+    match node.assess() {
+        Condition::Dead => 0,
+        Condition::Suspect => 1,
+        Condition::AgentGone | Condition::AgentStalled | Condition::Sick => 2,
+        Condition::Quarantined | Condition::Draining | Condition::Drained => 3,
+        Condition::Left => 5,
         _ => 4,
     }
 }

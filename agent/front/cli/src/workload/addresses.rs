@@ -69,8 +69,18 @@ mod tests {
 
     #[test]
     fn an_address_is_shown_with_its_host_and_its_problems() {
-        let held = WorkloadAddress { ip: "10.0.0.100".into(), nodes: vec!["n2".into()], problems: vec![] };
-        let lost = WorkloadAddress { ip: "fd00::9".into(), nodes: vec![], problems: vec!["No link.".into()] };
+        let held = WorkloadAddress {
+            ip: "10.0.0.100".into(),
+            nodes: vec!["n2".into()],
+            problems: vec![],
+            problems_facts: vec![],
+        };
+        let lost = WorkloadAddress {
+            ip: "fd00::9".into(),
+            nodes: vec![],
+            problems: vec!["No link.".into()],
+            problems_facts: vec![],
+        };
         let web = Workload { addresses: vec![held, lost], ..Workload::default() };
         let shown = show(&web, VIEW);
         for part in ["10.0.0.100 on n2\n", "fd00::9 on no host\n", "No link.\n"] {

@@ -8,8 +8,8 @@ use crate::{
     text::{NOTHING, RenderContext, Tone, absolute, ago, count, or_dash, span, word},
 };
 use holdfast_proto::v1::{
-    AwayInstance, CheckKind, CheckState, Instance, InstanceState, LeftData, VersionState, Workload,
-    WorkloadKind, WorkloadVersion,
+    AwayInstance, CheckKind, CheckState, Condition, Instance, InstanceState, LeftData, VersionState,
+    Workload, WorkloadKind, WorkloadVersion,
 };
 
 /// The number of instances named in one cell. The others are only counted.
@@ -20,8 +20,8 @@ pub fn table() -> Table {
 }
 
 pub fn workload_row(table: &mut Table, workload: &Workload, view: RenderContext) {
-    let running = format!("{}/{}", steadily_running(workload), workload.desired);
-    let tone = match steadily_running(workload) {
+    let running = format!("{}/{}", workload.steadily_running(), workload.desired);
+    let tone = match workload.steadily_running() {
         _ if workload.stopped || workload.desired == 0 => Tone::Plain,
         n if n >= workload.desired => Tone::Good,
         0 => Tone::Bad,
@@ -65,7 +65,7 @@ fn instance(instance: &Instance, single: bool, view: RenderContext) -> String {
         Some(node) => out.push_str(&format!("on {}", or_dash(node))),
         None => out.push_str("nowhere"),
     }
-    if instance.state() != InstanceState::Running || instance.keeps_failing {
+    if instance.assess() != Condition::Running {
         out.push_str(&format!(" ({})", state(instance)));
         if let Some(detail) = instance.detail.as_deref().filter(|d| !d.is_empty()) {
             out.push_str(&format!(": {detail}"));
@@ -80,19 +80,8 @@ fn instance(instance: &Instance, single: bool, view: RenderContext) -> String {
     out
 }
 
-/// Whether the instance runs only for the moment, between its restarts.
-fn is_between_restarts(instance: &Instance) -> bool {
-    instance.keeps_failing && instance.state() == InstanceState::Running
-}
-
-/// The number of running instances, as `status` counts them.
-fn steadily_running(workload: &Workload) -> u32 {
-    let failing = workload.instances.iter().filter(|instance| is_between_restarts(instance)).count();
-    workload.running.saturating_sub(u32::try_from(failing).unwrap_or(u32::MAX))
-}
-
 fn state(instance: &Instance) -> String {
-    if is_between_restarts(instance) {
+    if instance.assess() == Condition::KeepsFailing {
         return "keeps failing".to_owned();
     }
     word(instance.state().as_str_name(), "INSTANCE_STATE")
@@ -109,7 +98,7 @@ fn stopped(workload: &Workload) -> &'static str {
 
 pub fn show(workload: &Workload, view: RenderContext) -> String {
     let running =
-        format!("{} of {}, {} healthy", steadily_running(workload), workload.desired, workload.healthy);
+        format!("{} of {}, {} healthy", workload.steadily_running(), workload.desired, workload.healthy);
     let mut lines = vec![
         ("Name", or_dash(&workload.name)),
         ("Kind", word(workload.kind().as_str_name(), "WORKLOAD_KIND")),

@@ -5,8 +5,10 @@
 //! away, and count those that fail their checks, or that no agent watches.
 
 use crate::{client::CliClient, node, text::or_dash};
+use cluster_core::text::{Part, catalogue::instances};
+use holdfast_language::facts;
 use holdfast_proto::v1::{
-    AgentState, Instance, InstanceState, Node, NodeState, Scheduling, Workload, WorkloadKind,
+    AgentState, Condition, Instance, InstanceState, Node, NodeState, Scheduling, Workload, WorkloadKind,
 };
 
 /// The most instances that are named.
@@ -109,22 +111,22 @@ fn trouble(workload: &Workload, instance: &Instance, nodes: &[Node]) -> Option<S
     let named = |name: &str| nodes.iter().find(|node| node.name == name);
     let on = instance.node.as_ref().map_or_else(String::new, |node| format!(" on {}", or_dash(node)));
     let detail = instance.detail.as_deref().unwrap_or_default();
-    let state = match instance.state() {
-        InstanceState::Running if instance.keeps_failing => "keeps failing".to_owned(),
-        InstanceState::Running => {
+    let state = match instance.assess() {
+        Condition::KeepsFailing => "keeps failing".to_owned(),
+        Condition::Running => {
             let agent = instance.node.as_deref().and_then(named)?.agent();
             let is_down = matches!(agent, AgentState::Gone | AgentState::Stalled);
             return is_down.then(|| format!("may not run{on}: the agent there is down, and reports nothing"));
         }
-        InstanceState::Failed => "has failed".to_owned(),
-        state => format!("is {}", state.as_str_name().trim_start_matches("INSTANCE_STATE_").to_lowercase()),
+        Condition::Failed => "has failed".to_owned(),
+        condition => format!("is {}", condition.word_and_tone().0),
     };
     let waits = instance.newest_data.as_ref().and_then(|newest| newest.waits.as_deref());
     let unplaced = workload.placement.iter().filter(|unplaced| unplaced.index == instance.index);
     let unplaced: Vec<String> =
         unplaced.take(NAMED_MAX).map(|unplaced| format!("{}: {}", unplaced.node, unplaced.reason)).collect();
     // The instance of a daemon belongs to one node.
-    let own = detail.strip_prefix("waits for ").and_then(named).and_then(why_away);
+    let own = awaited_node(instance).and_then(|name| named(&name)).and_then(why_away);
     let why = match (waits, own) {
         (Some(waits), _) => waits.to_owned(),
         (None, Some(away)) => format!("{detail}, which {away}"),
@@ -132,6 +134,18 @@ fn trouble(workload: &Workload, instance: &Instance, nodes: &[Node]) -> Option<S
         _ => detail.to_owned(),
     };
     Some(if why.is_empty() { format!("{state}{on}") } else { format!("{state}{on}: {}", or_dash(&why)) })
+}
+
+fn awaited_node(instance: &Instance) -> Option<String> {
+    match facts::detail(instance).parts()? {
+        Part::Template(id, values)
+            if id == instances::WAITS_FOR_NODE.id
+                && let [Part::Literal(node)] = values[..] =>
+        {
+            Some(node.to_owned())
+        }
+        _ => None,
+    }
 }
 
 fn why_away(node: &Node) -> Option<&'static str> {

@@ -7,7 +7,9 @@ use crate::{
     text::{or_dash, span},
 };
 use clap::Args;
-use cluster_core::ledger::KILLED_AT_STOP;
+use cluster_core::text::catalogue::records;
+use holdfast_language::facts;
+
 use holdfast_config::workload::message;
 use holdfast_proto::v1::{GetNodeRequest, StopWorkloadRequest, Workload};
 use std::{
@@ -61,8 +63,9 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
         (false, _) => format!("{} will stop, and stays stopped.\n", or_dash(&w.name)),
     };
     session.changed(&workload, action, text)?;
-    for instance in workload.instances.iter().filter(|i| i.detail.as_deref() == Some(KILLED_AT_STOP)) {
-        eprintln!("holdfast: instance {} was {KILLED_AT_STOP}; see recovery.stop_timeout", instance.index);
+    let killed = records::KILLED_AT_STOP.text();
+    for instance in workload.instances.iter().filter(|i| facts::detail(i).has(records::KILLED_AT_STOP)) {
+        eprintln!("holdfast: instance {} was {killed}; see recovery.stop_timeout", instance.index);
     }
     if !unreachable.is_empty() {
         let what = format!(

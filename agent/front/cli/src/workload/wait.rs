@@ -309,8 +309,12 @@ mod tests {
 
     #[test]
     fn a_wait_for_a_node_is_explained() {
-        let unplaced =
-            |index, node: &str| Unplaced { index, node: node.into(), reason: "its port is taken".into() };
+        let unplaced = |index, node: &str| Unplaced {
+            index,
+            node: node.into(),
+            reason: "its port is taken".into(),
+            reason_fact: None,
+        };
         let placement = vec![unplaced(0, "n1"), unplaced(0, "n2"), unplaced(1, "n1")];
         let workload = Workload { name: "web".into(), placement, ..Workload::default() };
         assert_eq!(no_node(&workload), "no node can run web (n1: its port is taken; n2: its port is taken)");

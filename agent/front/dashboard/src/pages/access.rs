@@ -1,6 +1,7 @@
 //! Logging in, and pages with one message.
 
-use crate::{Frame, Language};
+use crate::{Frame, Language, sentence};
+use cluster_core::text::Text;
 use minijinja::{Value, context, filters::urlencode};
 use std::collections::BTreeMap;
 
@@ -12,11 +13,11 @@ pub fn login(frame: &Frame<'_>, name: &str, role: &str) -> String {
 
 /// `lines` are sentences from the agent. `back`: the page with the form that was refused.
 #[must_use]
-pub fn message(frame: &Frame<'_>, title: Message, lines: &[String], back: Option<&str>) -> String {
+pub fn message(frame: &Frame<'_>, title: Message, lines: &[Text], back: Option<&str>) -> String {
     let content = context! {
         title => title.text(frame.language),
         needs_login => matches!(title, Message::LoginNeeded | Message::SessionEnded | Message::LinkInvalid),
-        lines => lines.iter().collect::<Value>(),
+        lines => lines.iter().map(sentence::value).collect::<Value>(),
         back,
     };
     frame.render("message.html", content)

@@ -1,7 +1,8 @@
 //! Alerts with their notifications, and silences.
 
 use super::{FEW_ROWS, Page, Search, value};
-use crate::Frame;
+use crate::{Frame, sentence};
+use cluster_core::text::Text;
 use holdfast_proto::v1::{Alert, AlertStatus, MatchOp, Severity, Silence, SilenceState};
 use minijinja::{Value, context};
 use std::collections::BTreeMap;
@@ -108,7 +109,7 @@ pub struct SilenceForm<'a> {
     pub lasts: &'a str,
     pub comment: &'a str,
     /// Why it was refused.
-    pub error: Option<&'a str>,
+    pub error: Option<&'a Text>,
 }
 
 /// `silences` has the newest first. `search` finds parts of conditions, states, authors and comments.
@@ -141,7 +142,7 @@ pub fn silences(frame: &Frame<'_>, silences: &[Silence], search: &str, form: &Si
         matchers => form.matchers,
         lasts => form.lasts,
         comment => form.comment,
-        error => form.error,
+        error => form.error.map(sentence::value),
     };
     frame.render("silences.html", content)
 }

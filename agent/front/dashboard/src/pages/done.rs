@@ -65,7 +65,7 @@ pub fn done(language: Language, done: &Done, subject: &str) -> Notice {
 
 /// Says that these workloads of a node stop if it is drained.
 pub(super) fn drain_warning(language: Language, stopping: &[String]) -> String {
-    let first = stopping[..stopping.len().min(NAMED)].join(", ");
+    let first = language.names(&stopping[..stopping.len().min(NAMED)]);
     let more = match stopping.len().saturating_sub(NAMED) {
         0 => String::new(),
         more => language.say(" and {0} more", &[more.to_string()]),

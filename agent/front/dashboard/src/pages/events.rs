@@ -2,7 +2,12 @@
 
 use super::{Search, value};
 use crate::{Frame, Language};
-use cluster_core::text::repeats::{Repeated, fold_events, likeness};
+use cluster_core::text::{
+    Text,
+    catalogue::requests,
+    repeats::{Repeated, fold_events, likeness},
+};
+use holdfast_language::facts;
 use holdfast_proto::{
     milliseconds,
     v1::{Event, EventType},
@@ -45,7 +50,7 @@ pub fn repeat_key(event: &Event) -> String {
 /// The labels of an alert, or the subject of a call whose record says only that it was done or rejected.
 fn about(event: &Event) -> Option<&str> {
     let is_bare = event.r#type() == EventType::Audit
-        && [": done", ": rejected"].iter().any(|end| event.summary.contains(end));
+        && (summary(event).has(requests::AUDIT_DONE) || summary(event).has(requests::AUDIT_REJECTED));
     let subject = Some(&event.subject).filter(|subject| is_bare && !event.summary.contains(*subject));
     event.fields.get(ALERT_SUBJECT).or(subject).map(String::as_str)
 }
@@ -65,7 +70,7 @@ fn kind(event: &Event) -> String {
 pub fn finds_event(search: &Search, language: Language, event: &Event) -> bool {
     let kind = kind(event);
     let shown_kind = language.word(&kind);
-    let shown = language.sentence_of("events", &event.summary).unwrap_or_default();
+    let shown = language.text(&summary(event));
     let labels = event.fields.get(ALERT_LABELS).map_or("", String::as_str);
     search.finds(&[&kind, &event.subject, &event.summary, labels, &shown_kind, &shown])
 }
@@ -73,4 +78,8 @@ pub fn finds_event(search: &Search, language: Language, event: &Event) -> bool {
 /// A time as the JSON of the API has it.
 pub(super) fn time(at: &Timestamp) -> Option<String> {
     holdfast_json::time(at.seconds, at.nanos)
+}
+
+fn summary(event: &Event) -> Text {
+    facts::text(&event.summary, event.summary_fact.as_ref())
 }

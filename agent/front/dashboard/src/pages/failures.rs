@@ -1,11 +1,15 @@
 //! The list of failures, and the story of one.
 
 use super::{AttendedAlert, Page, events::time, failure_row, has_ended, value};
-use crate::{Frame, Language, condition::Condition, format::duration, unusual};
+use crate::{Frame, Language, condition::Condition, sentence, unusual};
 use cluster_core::{
     limits::{STEPS_MAX, is_evidence_full},
-    text::repeats::{fold_lines, fold_output, fold_steps},
+    text::{
+        Text,
+        repeats::{fold_lines, fold_output, fold_steps},
+    },
 };
+use holdfast_language::facts;
 use holdfast_proto::{
     milliseconds,
     v1::{Failure, GetNodeRecordingResponse, Step, StepAction},
@@ -43,7 +47,8 @@ pub fn failure(
 ) -> String {
     let language = frame.language;
     let diagnosis = failure.diagnosis.clone().unwrap_or_default();
-    let evidence = failure.detection.as_ref().map(|d| d.evidence.as_slice()).unwrap_or_default();
+    let evidence =
+        failure.detection.as_ref().map(|d| facts::texts(&d.evidence, &d.evidence_facts)).unwrap_or_default();
     let recorded = recording.zip(begin(failure)).filter(|(recording, begin)| {
         let first = recording.samples.first().and_then(|sample| sample.at.as_ref());
         first.is_some_and(|at| milliseconds(at) < *begin)
@@ -55,7 +60,7 @@ pub fn failure(
         confidence => (diagnosis.confidence.clamp(0.0, 1.0) * 100.0).round() as u64,
         phases => phases(language, failure, frame.now_ms),
         story => story(language, failure),
-        evidence => different(evidence),
+        evidence => different(&evidence),
         output => fold_output(&failure.last_lines),
         is_recorded => charts.is_some(),
         charts => charts.unwrap_or_default(),
@@ -73,11 +78,11 @@ fn begin(failure: &Failure) -> Option<u64> {
 }
 
 /// Different lines with the number of their repetitions.
-fn different(lines: &[String]) -> Vec<Value> {
+fn different(lines: &[Text]) -> Vec<Value> {
     let or_more = is_evidence_full(lines);
     fold_lines(lines)
         .iter()
-        .map(|line| context! { text => line.last, count => line.count, or_more })
+        .map(|line| context! { text => sentence::value(line.last), count => line.count, or_more })
         .collect()
 }
 
@@ -119,8 +124,10 @@ fn phases(language: Language, failure: &Failure, now_ms: u64) -> Vec<Value> {
 fn story(language: Language, failure: &Failure) -> Vec<Value> {
     let Some(begin) = begin(failure) else { return Vec::new() };
     let diagnosis = failure.diagnosis.clone().unwrap_or_default();
-    let translate = |text: String| language.sentence(&text).unwrap_or(text);
-    let before = diagnosis.story.into_iter().filter_map(|moment| Some((moment.at?, translate(moment.text))));
+
+    let before = diagnosis.story.into_iter().filter_map(|moment| {
+        Some((moment.at?, language.text(&facts::text(&moment.text, moment.text_fact.as_ref()))))
+    });
     let is_node = failure.subject.as_ref().is_some_and(|subject| subject.kind == "node");
     let back = if is_node { language.say("It is back", &[]) } else { language.say("It serves again", &[]) };
     let by = [failure.acknowledged_by().to_owned()];
@@ -142,7 +149,7 @@ fn story(language: Language, failure: &Failure) -> Vec<Value> {
     let moment = |(at, text): (Timestamp, String)| {
         let ms = milliseconds(&at);
         let sign = if ms < begin { "−" } else { "+" };
-        context! { at => time(&at), offset => format!("{sign}{}", duration(language, ms.abs_diff(begin))), text }
+        context! { at => time(&at), offset => format!("{sign}{}", language.duration(ms.abs_diff(begin))), text }
     };
     moments.into_iter().map(moment).collect()
 }
@@ -152,8 +159,9 @@ fn steps(language: Language, steps: &[Step]) -> Vec<(Timestamp, String)> {
         let began = part[0].started_at?;
         let [_, .., last] = part else { return Some((began, describe(language, &part[0]))) };
         let nodes: Vec<&str> = part.iter().filter_map(|step| step.to.as_deref()).collect();
-        let within = duration(language, milliseconds(&last.started_at?).abs_diff(milliseconds(&began)));
-        let values = [nodes.len().to_string(), Vec::from_iter(BTreeSet::from_iter(nodes)).join(", "), within];
+        let within = language.duration(milliseconds(&last.started_at?).abs_diff(milliseconds(&began)));
+        let values =
+            [nodes.len().to_string(), language.names(&Vec::from_iter(BTreeSet::from_iter(nodes))), within];
         let text = match steps.len() {
             // The ledger has dropped earlier ones.
             STEPS_MAX.. => language.say("Further tries on {1} failed: {0} or more within {2}", &values),
@@ -181,7 +189,7 @@ fn describe(language: Language, step: &Step) -> String {
     match step.detail() {
         "" => what,
         detail => {
-            language.say("{0} ({1})", &[what, language.sentence(detail).unwrap_or_else(|| detail.to_owned())])
+            language.say("{0} ({1})", &[what, language.text(&facts::text(detail, step.detail_fact.as_ref()))])
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The page behind an acknowledgement link in a message. It loads nothing, as a proxy may forward only its address.
 
 use super::{AttendedAlert, value};
-use crate::Frame;
+use crate::{Frame, sentence};
+use cluster_core::text::Text;
 use holdfast_proto::v1::Failure;
 use minijinja::{Value, context};
 
@@ -33,7 +34,7 @@ pub enum LinkPage<'a> {
     /// `why` is `None` if the agent knows neither the failure nor a leader.
     Unavailable {
         failure: u64,
-        why: Option<&'a str>,
+        why: Option<&'a Text>,
     },
 }
 
@@ -53,7 +54,9 @@ pub fn link(frame: &Frame<'_>, page: LinkPage<'_>) -> String {
         LinkPage::Invalid => context! { case => "invalid" },
         LinkPage::TurnedOff => context! { case => "turned off" },
         LinkPage::Deleted(id) => context! { case => "deleted", id },
-        LinkPage::Unavailable { failure, why } => context! { case => "unavailable", id => failure, why },
+        LinkPage::Unavailable { failure, why } => {
+            context! { case => "unavailable", id => failure, why => why.map(sentence::value) }
+        }
     };
     frame.render("link.html", context! { style => Value::from_safe_string(LINK_STYLE.to_owned()), ..content })
 }

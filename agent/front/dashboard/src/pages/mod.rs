@@ -25,8 +25,9 @@ pub use nodes::{NodePage, node, nodes};
 pub use overview::overview;
 pub use workloads::{WorkloadPage, workload, workloads};
 
-use crate::{Language, condition::Condition};
+use crate::{Language, condition::Condition, sentence};
 use holdfast_json::Public;
+use holdfast_language::facts;
 use holdfast_proto::v1::Failure;
 use minijinja::{Value, context};
 use serde_json::Value as Json;
@@ -35,10 +36,11 @@ use serde_json::Value as Json;
 fn value<M: Public>(message: &M) -> Value {
     let json: Json =
         serde_json::from_str(&holdfast_json::line(message)).expect("the JSON of a message is valid");
-    of_json(&json)
+    of_json(&json, &Json::Null)
 }
 
-fn of_json(json: &Json) -> Value {
+/// `fact` is the field beside it that has the code of a text, or those of a list of texts.
+fn of_json(json: &Json, fact: &Json) -> Value {
     match json {
         Json::Null => Value::from(()),
         Json::Bool(value) => Value::from(*value),
@@ -46,9 +48,14 @@ fn of_json(json: &Json) -> Value {
             Some(number) => Value::from(number),
             None => Value::from(number.as_f64().unwrap_or_default()),
         },
-        Json::String(text) => Value::from(text),
-        Json::Array(items) => items.iter().map(of_json).collect(),
-        Json::Object(fields) => Value::from_pairs(fields.iter().map(|(name, value)| (name, of_json(value)))),
+        Json::String(text) => sentence::value(&facts::text(text, sentence::fact(fact).as_ref())),
+        Json::Array(items) => {
+            items.iter().enumerate().map(|(position, item)| of_json(item, &fact[position])).collect()
+        }
+        Json::Object(fields) => Value::from_pairs(fields.iter().map(|(name, value)| {
+            let suffix = if value.is_array() { "facts" } else { "fact" };
+            (name, of_json(value, &json[format!("{name}_{suffix}")]))
+        })),
     }
 }
 

@@ -1,13 +1,15 @@
 //! What an operator should do first. Acknowledged and silenced problems don't count.
 
 use super::alerts::AttendedAlert;
-use crate::condition::{Condition, Tone};
+use crate::{
+    condition::{Condition, Tone},
+    sentence,
+};
+use cluster_core::text::{Text, catalogue::status};
+use holdfast_language::facts;
 use holdfast_proto::v1::{Failure, FailureState, GetStatusResponse, Health, Node, Severity, Workload};
 use minijinja::{Value, context};
 use std::cmp::Reverse;
-
-/// The reason that only lists the open failures.
-const LIST_OF_FAILURES: &str = "Open failures, ";
 
 /// The text of the most urgent matter, and what it is about. `None` if there is nothing to do.
 pub(super) fn next_step(
@@ -17,9 +19,10 @@ pub(super) fn next_step(
     nodes: &[(&Node, Condition)],
     workloads: &[(&Workload, Condition)],
 ) -> Option<Value> {
-    let of_reason = |text: &String| context! { text };
+    let reasons = facts::texts(&status.reasons, &status.reasons_facts);
+    let of_reason = |text: &Text| context! { text => sentence::value(text) };
     if status.leader.is_none() {
-        return status.reasons.first().map(of_reason);
+        return reasons.first().map(of_reason);
     }
     // What is well at this moment is less urgent, such as a workload that runs again for now.
     let tone = |failure: &Failure| {
@@ -43,17 +46,17 @@ pub(super) fn next_step(
         let (is_given_up, Reverse(tone), _) = urgency(failure);
         is_given_up || tone == Tone::Bad
     };
-    let is_handled = |reason: &str| {
+    let is_handled = |reason: &Text| {
         let subjects = || handled.iter().filter_map(|failure| failure.subject.as_ref());
-        reason.starts_with(LIST_OF_FAILURES) || subjects().any(|subject| names(reason, &subject.name))
+        reason.has(status::OPEN_FAILURES) || subjects().any(|subject| names(reason, &subject.name))
     };
     let mut reasons =
-        status.reasons.iter().filter(|reason| status.health() != Health::Healthy && !is_handled(reason));
+        reasons.iter().filter(|reason| status.health() != Health::Healthy && !is_handled(reason));
     // Those about failures come with their failures.
     let mut alerts =
         alerts.iter().filter(|alert| alert.needs_attention() && alert.alert.failure_id.is_none());
     let is_critical = |alert: &&AttendedAlert| alert.alert.severity() == Severity::Critical;
-    let is_down = |reason: &str| {
+    let is_down = |reason: &Text| {
         let mut down = workloads.iter().filter(|(_, condition)| condition.tone == Tone::Bad);
         down.any(|(workload, _)| names(reason, &workload.name))
     };
@@ -61,17 +64,11 @@ pub(super) fn next_step(
         .filter(is_outage)
         .map(of_failure)
         .or_else(|| reasons.clone().find(|reason| is_down(reason)).map(of_reason))
-        .or_else(|| reasons.clone().find(|reason| is_last_majority(status, reason)).map(of_reason))
+        .or_else(|| reasons.clone().find(|reason| reason.has(status::NO_SPARE_VOTER)).map(of_reason))
         .or_else(|| alerts.clone().find(is_critical).map(of_alert))
         .or_else(|| failure.map(of_failure))
         .or_else(|| reasons.next().map(of_reason))
         .or_else(|| alerts.next().map(of_alert))
-}
-
-/// Whether this reason says that the loss of one more voter stops everything.
-fn is_last_majority(status: &GetStatusResponse, reason: &str) -> bool {
-    let (online, all) = (status.voters_online, status.voters);
-    online <= all / 2 + 1 && reason.starts_with(&format!("Only {online} of {all} voters are online"))
 }
 
 /// Whether the text has this name as a word.
@@ -85,10 +82,16 @@ fn of_failure(failure: &Failure) -> Value {
     // The summary begins with the name of what has failed.
     let subject = failure.subject.as_ref().filter(|_| !diagnosis.recommended.is_empty());
     let subject = subject.map(|subject| context! { kind => &subject.kind, name => &subject.name });
-    let text = [diagnosis.recommended, diagnosis.summary].into_iter().find(|text| !text.is_empty());
-    context! { text, subject, index => failure.index, failure => failure.id }
+    let text = [
+        facts::text(&diagnosis.recommended, diagnosis.recommended_fact.as_ref()),
+        facts::text(&diagnosis.summary, diagnosis.summary_fact.as_ref()),
+    ]
+    .into_iter()
+    .find(|text| !text.is_empty());
+    context! { text => text.as_ref().map(sentence::value), subject, index => failure.index, failure => failure.id }
 }
 
 fn of_alert(shown: &AttendedAlert) -> Value {
-    context! { text => &shown.alert.summary, alert => shown.row() }
+    let summary = facts::text(&shown.alert.summary, shown.alert.summary_fact.as_ref());
+    context! { text => sentence::value(&summary), alert => shown.row() }
 }

@@ -1,7 +1,8 @@
 //! The list of nodes, and the page of one.
 
 use super::{Page, ROWS, Search, done::drain_warning, events::time, failure_row, value};
-use crate::{Frame, condition::Condition, unusual};
+use crate::{Frame, condition::Condition, sentence, unusual};
+use holdfast_language::facts;
 use holdfast_proto::v1::{Failure, GetNodeRecordingResponse, Node, Role};
 use minijinja::{Value, context};
 
@@ -34,7 +35,7 @@ pub fn nodes(frame: &Frame<'_>, nodes: &[Node], search: &str, zone: Option<&str>
             && wanted.finds(&[&texts[..], &[condition.word, role]].concat())
     };
     let mut found: Vec<(&Node, Condition)> =
-        nodes.iter().map(|node| (node, Condition::of_node(node))).filter(is_wanted).collect();
+        nodes.iter().map(|node| (node, Condition::of(node.assess()))).filter(is_wanted).collect();
     found.sort_by_key(|(_, condition)| condition.tone);
     let row =
         |(node, condition): &(&Node, Condition)| context! { condition => condition.value(), ..value(*node) };
@@ -55,10 +56,13 @@ pub struct NodePage<'a> {
 
 #[must_use]
 pub fn node(frame: &Frame<'_>, shown: &NodePage<'_>) -> String {
-    let condition = Condition::of_node(shown.node);
+    let condition = Condition::of(shown.node.assess());
     let signs = shown.recording.signs.iter().rev();
     let signs: Vec<Value> = signs
-        .map(|sign| context! { at => sign.at.as_ref().map(time), text => &sign.text, lasts => sign.until.is_none() })
+        .map(|sign| {
+            let text = sentence::value(&facts::text(&sign.text, sign.text_fact.as_ref()));
+            context! { at => sign.at.as_ref().map(time), text, lasts => sign.until.is_none() }
+        })
         .collect();
     let warning = (!shown.stopping.is_empty()).then(|| drain_warning(frame.language, shown.stopping));
     let content = context! {
@@ -68,7 +72,7 @@ pub fn node(frame: &Frame<'_>, shown: &NodePage<'_>) -> String {
         failures => shown.failures.iter().map(failure_row).collect::<Value>(),
         failure_count => shown.failure_count,
         charts => unusual::overview(frame.language, &shown.recording.samples, &METRICS),
-        kept_by => shown.recording.kept_by.join(", "),
+        kept_by => frame.language.names(&shown.recording.kept_by),
         signs,
         it => value(shown.node),
     };

@@ -3,8 +3,10 @@
 use super::{alerts::AttendedAlert, failure_row, next_step::next_step, paragraph, workloads::kind};
 use crate::{
     Frame, Language,
-    condition::{Condition, Tone, steadily_running},
+    condition::{Condition, Tone},
+    sentence,
 };
+use holdfast_language::facts;
 use holdfast_proto::v1::{Failure, GetStatusResponse, Health, Node, Workload};
 use minijinja::{Value, context};
 use std::collections::BTreeMap;
@@ -26,11 +28,12 @@ pub fn overview(
     alerts: &[AttendedAlert],
     left_out: &BTreeMap<String, usize>,
 ) -> String {
-    let nodes: Vec<(&Node, Condition)> = status.nodes.iter().map(|n| (n, Condition::of_node(n))).collect();
+    let nodes: Vec<(&Node, Condition)> =
+        status.nodes.iter().map(|n| (n, Condition::of(n.assess()))).collect();
     let mut workloads: Vec<(&Workload, Condition)> = status
         .workloads
         .iter()
-        .map(|w| (w, Condition::of_workload(w).if_led(status.leader.is_some())))
+        .map(|w| (w, Condition::of(w.assess()).if_led(status.leader.is_some())))
         .collect();
     workloads.sort_by_key(|(_, condition)| condition.tone);
     let rows: Vec<Value> =
@@ -45,7 +48,7 @@ pub fn overview(
         health => health(status.health(), warnings),
         headline => headline(frame.language, status, &nodes, &workloads, warnings),
         next => next_step(status, failures, alerts, &nodes, &workloads),
-        reasons => status.reasons.iter().collect::<Value>(),
+        reasons => facts::texts(&status.reasons, &status.reasons_facts).iter().map(sentence::value).collect::<Value>(),
         leader => status.leader.as_deref(),
         voters => status.voters,
         voters_online => status.voters_online,
@@ -151,7 +154,7 @@ fn zones(nodes: &[(&Node, Condition)]) -> Vec<Value> {
 
 /// The number of running instances, as far as it is known.
 pub(super) fn running(workload: &Workload, condition: Condition) -> Value {
-    if condition.is_unknown() { Value::from("?") } else { Value::from(steadily_running(workload)) }
+    if condition.is_unknown() { Value::from("?") } else { Value::from(workload.steadily_running()) }
 }
 
 pub(super) fn workload_row(workload: &Workload, condition: Condition) -> Value {

@@ -23,7 +23,6 @@ pub(super) fn frame(language: Language, path: &str) -> Frame<'_> {
         notice: Some(&NOTICE),
         has_leader: true,
         is_live: true,
-        texts: &[],
     }
 }
 
@@ -34,7 +33,7 @@ pub(super) fn failure_of(id: u64, kind: &str, name: &str) -> v1::Failure {
         summary: MARKUP.into(),
         recommended: "give it more memory".into(),
         normal: MARKUP.into(),
-        story: vec![v1::Moment { at: Some(timestamp(NOW - 9_000)), text: MARKUP.into() }],
+        story: vec![v1::Moment { at: Some(timestamp(NOW - 9_000)), text: MARKUP.into(), text_fact: None }],
         ..v1::Diagnosis::default()
     };
     v1::Failure {
@@ -126,6 +125,7 @@ pub(super) fn workload_of(name: &str, running: u32) -> v1::Workload {
             ip: "fd00::9".into(),
             nodes: vec![],
             problems: vec![MARKUP.into()],
+            problems_facts: vec![],
         }],
         checks: vec![v1::Check {
             output: Some(MARKUP.into()),
@@ -199,7 +199,7 @@ fn every_page(language: Language) -> Vec<(&'static str, String)> {
         comment: MARKUP.into(),
         ..v1::Silence::default()
     };
-    let form = SilenceForm { matchers: MARKUP, lasts: MARKUP, comment: MARKUP, error: Some(MARKUP) };
+    let form = SilenceForm { matchers: MARKUP, lasts: MARKUP, comment: MARKUP, error: Some(&MARKUP.into()) };
     let whole = v1::Availability {
         subject: Some(v1::Subject { kind: "zone".into(), name: MARKUP.into() }),
         observed_ms: 100,
@@ -245,7 +245,7 @@ fn every_page(language: Language) -> Vec<(&'static str, String)> {
         ),
         ("events", events(&f("/events"), &[event], true, MARKUP, true)),
         ("login", login(&f("/login/x"), MARKUP, "admin")),
-        ("message", message(&f("/x"), Message::Failed, &lines, Some(MARKUP))),
+        ("message", message(&f("/x"), Message::Failed, &lines.map(Into::into), Some(MARKUP))),
     ]
 }
 
@@ -269,6 +269,7 @@ fn a_workload_shows_where_its_name_and_its_addresses_lead() {
         ip: "10.0.0.100".into(),
         nodes: vec!["n2".into()],
         problems: vec![problem.into()],
+        problems_facts: vec![],
     };
     db.addresses.push(held);
     let shown = WorkloadPage {
@@ -412,13 +413,17 @@ fn stored_texts_are_translated_by_their_ids_and_those_of_users_stay() {
     };
     let lines = [templates::TEST_DETAILS.text(), templates::TEST.with(&[&"<b>"])];
     let texts = [Text::literal("n2 is back"), general::LINES.join(&lines)];
-    let alert =
-        v1::Alert { summary: texts[0].to_string(), description: texts[1].to_string(), ..alert_of("7") };
+    let alert = v1::Alert {
+        summary: texts[0].to_string(),
+        description: texts[1].to_string(),
+        description_fact: facts::of(&texts[1]),
+        ..alert_of("7")
+    };
     let shown = [AttendedAlert { alert, ..AttendedAlert::default() }];
-    let page = alerts_of(&Frame { texts: &texts, ..frame(Language::Chinese, "/alerts") }, &shown);
+    let page = alerts_of(&frame(Language::Chinese, "/alerts"), &shown);
     assert!(page.contains("<span lang=\"en\">n2 is back</span>"), "{page}");
     assert!(page.contains("<li>渠道 &lt;b&gt; 的测试</li>"), "{page}");
-    let page = alerts_of(&Frame { texts: &texts, ..frame(Language::English, "/alerts") }, &shown);
+    let page = alerts_of(&frame(Language::English, "/alerts"), &shown);
     assert!(page.contains("<li>Test of channel &lt;b&gt;</li>"), "{page}");
 }
 

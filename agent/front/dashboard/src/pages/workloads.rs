@@ -5,12 +5,11 @@ use super::{
     overview::{running, workload_row},
     value,
 };
-use crate::{
-    Frame,
-    condition::{Condition, KEEPS_FAILING},
-};
+use crate::{Frame, condition::Condition, sentence};
+use cluster_core::text::Text;
+use holdfast_language::facts;
 use holdfast_proto::v1::{
-    Failure, Instance, InstanceState, Unplaced, VersionState, Workload, WorkloadKind, WorkloadVersion,
+    Failure, Instance, Unplaced, VersionState, Workload, WorkloadKind, WorkloadVersion,
 };
 use minijinja::{Value, context};
 use std::collections::BTreeSet;
@@ -40,7 +39,7 @@ pub fn workloads(frame: &Frame<'_>, workloads: &[Workload], search: &str) -> Str
     };
     let mut found: Vec<(&Workload, Condition)> = workloads
         .iter()
-        .map(|workload| (workload, Condition::of_workload(workload).if_led(frame.has_leader)))
+        .map(|workload| (workload, Condition::of(workload.assess()).if_led(frame.has_leader)))
         .filter(is_wanted)
         .collect();
     found.sort_by_key(|(_, condition)| condition.tone);
@@ -62,7 +61,7 @@ pub struct WorkloadPage<'a> {
     /// The instance whose output is shown.
     pub index: u32,
     /// The end of its output, or why there is none.
-    pub output: Result<&'a str, &'a str>,
+    pub output: Result<&'a str, &'a Text>,
 }
 
 /// The instances that the search finds, the worst first.
@@ -73,8 +72,7 @@ fn find_instances<'w>(
 ) -> Vec<(&'w Instance, Condition)> {
     let wanted = Search::new(search);
     let condition = |instance: &Instance| {
-        let is_failing = instance.keeps_failing && instance.state() == InstanceState::Running;
-        let condition = if is_failing { KEEPS_FAILING } else { Condition::of_instance(instance.state()) };
+        let condition = Condition::of(instance.assess());
         condition.if_led(frame.has_leader)
     };
     let is_wanted = |(instance, condition): &(&Instance, Condition)| {
@@ -94,8 +92,9 @@ pub fn workload(frame: &Frame<'_>, shown: &WorkloadPage<'_>) -> String {
     let indexes: BTreeSet<u32> = instances.iter().map(|(instance, _)| instance.index).collect();
     let instance = |(instance, condition): &(&Instance, Condition)| {
         // Usually this is the detail, too.
-        let waits = instance.newest_data.as_ref().and_then(|newest| newest.waits.as_ref());
-        let waits = waits.filter(|waits| instance.detail.as_ref() != Some(waits));
+        let newest = instance.newest_data.as_ref().filter(|newest| newest.waits != instance.detail);
+        let waits =
+            newest.map(|newest| sentence::value(&facts::text(newest.waits(), newest.waits_fact.as_ref())));
         context! { condition => condition.value(), waits, ..value(*instance) }
     };
     let left = workload.instances.iter().flat_map(|one| one.left.iter().map(|left| (one.index, left)));
@@ -115,7 +114,7 @@ pub fn workload(frame: &Frame<'_>, shown: &WorkloadPage<'_>) -> String {
     let (failed, others): (Vec<&WorkloadVersion>, Vec<&WorkloadVersion>) =
         workload.versions.iter().rev().partition(|version| version.state() == VersionState::RolledBack);
     let versions = others.into_iter().chain(failed).map(value);
-    let condition = Condition::of_workload(workload).if_led(frame.has_leader);
+    let condition = Condition::of(workload.assess()).if_led(frame.has_leader);
     let schedule = workload.spec.as_ref().and_then(|spec| spec.schedule.as_ref());
     let next_run = workload.next_run_at.as_ref().zip(schedule);
     let content = context! {
@@ -126,7 +125,7 @@ pub fn workload(frame: &Frame<'_>, shown: &WorkloadPage<'_>) -> String {
         instances => Page::new(frame, instances, FEW_ROWS).value(instance),
         search => shown.search,
         has_search => workload.instances.len() > SEARCH_FROM || !shown.search.is_empty(),
-        unplaced => Page::named(frame, "nodes_page", unplaced, FEW_ROWS).value(|one| context! { node => &one.node, reason => &one.reason }),
+        unplaced => Page::named(frame, "nodes_page", unplaced, FEW_ROWS).value(|one| value(*one)),
         keeps_failing => workload.instances.iter().any(|instance| instance.keeps_failing),
         failure_count => shown.failure_count,
         answers => workload.dns_answers.iter().take(ANSWERS).collect::<Value>(),
@@ -138,7 +137,7 @@ pub fn workload(frame: &Frame<'_>, shown: &WorkloadPage<'_>) -> String {
         nodes => shown.nodes.iter().collect::<Value>(),
         index => shown.index,
         output => shown.output.ok(),
-        no_output => shown.output.err(),
+        no_output => shown.output.err().map(sentence::value),
         it => value(workload),
     };
     frame.render("workload.html", content)

@@ -8,6 +8,7 @@ use axum::{
     http::{StatusCode, Uri},
     response::Response,
 };
+use cluster_core::text::{Text, ToText, catalogue::requests};
 use holdfast_api::web::in_process::Client;
 use holdfast_common::limits::LINK_WRITE_TIMEOUT;
 use holdfast_config::{alerting::matchers, duration::milliseconds};
@@ -41,7 +42,7 @@ impl Order {
             return Err(visitor.refuse(StatusCode::UNAUTHORIZED, Message::SessionEnded, &[], &back));
         };
         if !is_same_site || fields.get("secret") != Some(&session.secret) {
-            let lines = ["The form is of another page or session: open the page again.".to_owned()];
+            let lines = [requests::FOREIGN_FORM.text()];
             return Err(visitor.refuse(StatusCode::FORBIDDEN, Message::Failed, &lines, &back));
         }
         let client = Client::person(&agent.backend, &session.person, visitor.address.as_deref());
@@ -56,7 +57,7 @@ impl Order {
     fn done(
         &self,
         agent: &Agent,
-        result: Result<(), String>,
+        result: Result<(), Text>,
         done: &Done,
         subject: &str,
         back: &str,
@@ -77,10 +78,10 @@ impl Order {
 }
 
 /// Ends before the request does, so that people learn what has become of their action.
-async fn in_time<T>(action: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    tokio::time::timeout(LINK_WRITE_TIMEOUT, action).await.unwrap_or_else(|_| {
-        Err("The leader hasn't confirmed this yet, and may still do it: look at the page again before you repeat it.".into())
-    })
+async fn in_time<T>(action: impl Future<Output = Result<T, Text>>) -> Result<T, Text> {
+    tokio::time::timeout(LINK_WRITE_TIMEOUT, action)
+        .await
+        .unwrap_or_else(|_| Err(requests::UNCONFIRMED.text()))
 }
 
 /// Browsers open the address of a form again, for example with another language. What the form is about is shown.
@@ -179,13 +180,13 @@ pub async fn add_silence(State(agent): State<Agent>, request: Request) -> Respon
     }
 }
 
-fn silence(conditions: &str, lasts: &str) -> Result<(Vec<cluster_core::ledger::Matcher>, u64), String> {
+fn silence(conditions: &str, lasts: &str) -> Result<(Vec<cluster_core::ledger::Matcher>, u64), Text> {
     let mut found = Vec::new();
     let lines = conditions.lines().map(str::trim).filter(|line| !line.is_empty());
     for (at, word) in lines.flat_map(matchers::split_arguments).enumerate() {
-        found.extend(matchers::parse_argument(word, at == 0).map_err(|why| why.to_string())?);
+        found.extend(matchers::parse_argument(word, at == 0).map_err(|why| why.to_text())?);
     }
-    Ok((found, milliseconds(lasts).map_err(|why| why.to_string())?))
+    Ok((found, milliseconds(lasts).map_err(|why| why.to_text())?))
 }
 
 pub async fn end_silence(State(agent): State<Agent>, Path(id): Path<String>, request: Request) -> Response {

@@ -137,7 +137,7 @@ pub fn page(backend: &Backend, frame: &Frame<'_>, filter: AlertFilter<'_>) -> Pa
                 id,
                 plain: format!("{} {}", alert.name, labels(alert)),
                 words: vec![alert.severity.name(), if alert.ends_at.is_none() { "firing" } else { "ended" }],
-                texts: vec![alert.translatable(&alert.summary), alert.translatable(&alert.description)],
+                texts: vec![alert.summary.clone(), alert.description.clone()],
             },
             false => Searchable::only(id),
         };

@@ -1,7 +1,7 @@
 //! The certificate of `[web]`. Its files are read again when they change: certificates of public authorities last for
 //! weeks. Files that can't be used keep no agent from running.
 
-use cluster_core::time::span;
+use cluster_core::text::{Text, catalogue::status};
 use holdfast_common::clock;
 use holdfast_transport::tls::{Tls, TlsError};
 use std::{
@@ -26,7 +26,7 @@ pub struct Certificate {
     /// When the files that are in use were changed. `None` if they can't be used.
     used: Option<Times>,
     /// A sentence while the files can't be used.
-    trouble: watch::Sender<Option<String>>,
+    trouble: watch::Sender<Option<Text>>,
 }
 
 impl Certificate {
@@ -54,7 +54,7 @@ impl Certificate {
     }
 
     #[must_use]
-    pub fn trouble(&self) -> watch::Receiver<Option<String>> {
+    pub fn trouble(&self) -> watch::Receiver<Option<Text>> {
         self.trouble.subscribe()
     }
 
@@ -102,25 +102,25 @@ impl Certificate {
         let Some(ends) = self.tls.as_ref().and_then(|tls| tls.validity().near(now)) else { return };
         let (cert, left_ms) = (self.cert.display(), (ends * 1_000).saturating_sub(now.0));
         let when = if left_ms == 0 {
-            "has expired, so browsers refuse it".to_owned()
+            status::WEB_CERTIFICATE_EXPIRED.text()
         } else {
             // Each new text is a line in the log.
             let unit = if left_ms > DAY_MS { DAY_MS } else { HOUR_MS };
-            format!("expires in {}", span(left_ms.div_ceil(unit) * unit))
+            status::WEB_CERTIFICATE_EXPIRES.with(&[&Text::duration(left_ms.div_ceil(unit) * unit)])
         };
-        self.tell(format!("The dashboard's certificate {when}: renew {cert}."));
+        self.tell(status::RENEW_WEB_CERTIFICATE.with(&[&when, &cert]));
     }
 
     fn report(&self, error: &TlsError) {
         let what = match (self.used, &self.tls) {
-            (Some(_), _) => "The dashboard keeps its old certificate",
-            (None, Some(_)) => "The dashboard has the agent's certificate, which browsers don't know",
-            (None, None) => "The dashboard is served on this host only, until its agent is started again",
+            (Some(_), _) => status::OLD_WEB_CERTIFICATE.text(),
+            (None, Some(_)) => status::AGENT_WEB_CERTIFICATE.text(),
+            (None, None) => status::LOCAL_DASHBOARD.text(),
         };
-        self.tell(format!("{what}: {error}."));
+        self.tell(status::WEB_CERTIFICATE_UNUSABLE.with(&[&what, &error.to_string()]));
     }
 
-    fn tell(&self, sentence: String) {
+    fn tell(&self, sentence: Text) {
         if self.trouble.borrow().as_ref() != Some(&sentence) {
             tracing::warn!("{sentence}");
             self.trouble.send_replace(Some(sentence));

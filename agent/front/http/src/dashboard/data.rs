@@ -6,7 +6,7 @@ use cluster_core::{
     ids::{FailureId, NodeId},
     ledger::{Alert, Ledger, NodeState, Scheduling, Subject},
     recovery::placement::is_candidate,
-    text::{Text, catalogue::general, repeats::EVENTS_LEAST},
+    text::repeats::EVENTS_LEAST,
     time::WallTime,
 };
 use holdfast_api::{
@@ -102,31 +102,6 @@ pub fn overview(backend: &Backend) -> Overview {
             left_out,
         }
     })
-}
-
-/// The stored form of the sentences in these failures and alerts, if the page translates them.
-pub fn texts(
-    backend: &Backend,
-    language: Language,
-    failures: &[v1::Failure],
-    alerts: &[&v1::Alert],
-) -> Vec<Text> {
-    let mut texts = Vec::new();
-    if language == Language::English {
-        return texts;
-    }
-    read(backend, |view| {
-        for id in failures.iter().map(|failure| FailureId(failure.id)) {
-            let Some(failure) = view.ledger.failures.get(&id) else { continue };
-            let found = view.cause_of(id, failure);
-            texts.extend([general::SUBJECT.with(&[&failure.name, &found.summary]), found.recommended]);
-        }
-        for id in alerts.iter().filter_map(|alert| alert.id.parse::<u64>().ok()) {
-            let Some(alert) = view.ledger.alerts.get(&id) else { continue };
-            texts.extend([alert.translatable(&alert.summary), alert.translatable(&alert.description)]);
-        }
-    });
-    texts
 }
 
 /// The first failures that are about this subject, and the number of all.
@@ -269,19 +244,6 @@ fn find_events(
     // The words may be those of the translation, which takes too long to keep the ledger locked meanwhile.
     let events: Vec<v1::Event> = backend.read(|ledger| newest(ledger, is_audit).filter(is_earlier).collect());
     whole_entries(events.into_iter().filter(|event| finds_event(&words, language, event)))
-}
-
-/// The stored form of the events that repeat the summary of an alert, if the page translates them. Without it, a user's
-/// words would be translated where they resemble a sentence of Holdfast.
-pub fn event_texts(backend: &Backend, language: Language, events: &[v1::Event]) -> Vec<Text> {
-    let text_of = |ledger: &Ledger, event: &v1::Event| {
-        let (_, alert) = alert_of(ledger, event)?;
-        let stored = [&alert.summary, &alert.resolution].map(|text| alert.translatable(text));
-        let named = stored.clone().map(|text| general::DETAIL.with(&[&alert.name, &text]));
-        stored.into_iter().chain(named).find(|text| text.as_str() == event.summary)
-    };
-    let translated = events.iter().filter(|_| language != Language::English);
-    backend.read(|ledger| translated.filter_map(|event| text_of(ledger, event)).collect())
 }
 
 /// The events or the audit trail, the newest first.

@@ -14,6 +14,7 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
+use cluster_core::text::catalogue::requests;
 use holdfast_api::web::sessions::{Person, SESSION_LASTS};
 use holdfast_common::clock;
 use holdfast_dashboard::{
@@ -48,7 +49,7 @@ pub async fn begin(State(agent): State<Agent>, Path(code): Path<String>, request
     }
     let web = &agent.backend.web;
     if !is_same_site(&parts.headers, web.settings.url.as_deref()) {
-        let lines = ["The form is of another page or session: open the page again.".to_owned()];
+        let lines = [requests::FOREIGN_FORM.text()];
         return visitor.message(StatusCode::FORBIDDEN, Message::Failed, &lines);
     }
     match invited(&agent, &code).and_then(|_| web.sessions.begin(&code)) {

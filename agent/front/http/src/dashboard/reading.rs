@@ -7,6 +7,7 @@ use axum::{
     http::{StatusCode, header::ACCEPT},
     response::Response,
 };
+use cluster_core::text::{Text, catalogue::requests};
 use holdfast_api::{backend::Backend, web::in_process::Client};
 use holdfast_dashboard::{
     Frame,
@@ -72,15 +73,7 @@ pub async fn overview(State(agent): State<Agent>, request: Request) -> Response 
     };
     show(&agent, visitor, move |backend, frame| {
         let found = overview.get(backend);
-        let alerts: Vec<_> = found.alerts.iter().map(|shown| &shown.alert).collect();
-        let texts = data::texts(backend, frame.language, &found.failures, &alerts);
-        Some(pages::overview(
-            &Frame { texts: &texts, ..*frame },
-            &found.status,
-            &found.failures,
-            &found.alerts,
-            &found.left_out,
-        ))
+        Some(pages::overview(frame, &found.status, &found.failures, &found.alerts, &found.left_out))
     })
     .await
 }
@@ -91,8 +84,7 @@ pub async fn failures(State(agent): State<Agent>, visitor: Visitor, Query(query)
             ["node", "workload"].into_iter().find_map(|kind| Some((kind, query.get(kind)?.as_str())));
         let filter = FailureFilter { search: search(&query), only_open: query.contains_key("open"), subject };
         let page = failure_list::page(backend, frame, filter);
-        let texts = data::texts(backend, frame.language, &page.rows, &[]);
-        Some(pages::failures(&Frame { texts: &texts, ..*frame }, &page, filter))
+        Some(pages::failures(frame, &page, filter))
     })
     .await
 }
@@ -103,16 +95,9 @@ pub async fn failure(State(agent): State<Agent>, visitor: Visitor, Path(id): Pat
         Some(node) => Some(recording(&agent.backend, node).await),
         None => None,
     };
-    show(&agent, visitor, move |backend, frame| {
+    show(&agent, visitor, move |_, frame| {
         let found = found?;
-        let alerts: Vec<_> = found.alerts.iter().map(|shown| &shown.alert).collect();
-        let texts = data::texts(backend, frame.language, std::slice::from_ref(&found.failure), &alerts);
-        Some(pages::failure(
-            &Frame { texts: &texts, ..*frame },
-            &found.failure,
-            &found.alerts,
-            recording.as_ref(),
-        ))
+        Some(pages::failure(frame, &found.failure, &found.alerts, recording.as_ref()))
     })
     .await
 }
@@ -138,11 +123,10 @@ pub async fn node(State(agent): State<Agent>, visitor: Visitor, Path(name): Path
         Some(found) => recording(&agent.backend, found.id).await,
         None => GetNodeRecordingResponse::default(),
     };
-    show(&agent, visitor, move |backend, frame| {
+    show(&agent, visitor, move |_, frame| {
         let found = found?;
-        let texts = data::texts(backend, frame.language, &found.failures, &[]);
         Some(pages::node(
-            &Frame { texts: &texts, ..*frame },
+            frame,
             &NodePage {
                 node: &found.node,
                 failures: &found.failures,
@@ -176,13 +160,12 @@ pub async fn workload(
         Some(_) => {
             let client = Client::viewer(&agent.backend);
             let read = tokio::time::timeout(FETCHED_WITHIN, client.output(&name, index, OUTPUT_BYTES)).await;
-            read.unwrap_or_else(|_| Err("Its node doesn't answer in time.".to_owned()))
+            read.unwrap_or_else(|_| Err(requests::NODE_TIMEOUT.text()))
         }
-        None => Err(String::new()),
+        None => Err(Text::default()),
     };
-    show(&agent, visitor, move |backend, frame| {
+    show(&agent, visitor, move |_, frame| {
         let found = found?;
-        let texts = data::texts(backend, frame.language, &found.failures, &[]);
         let page = WorkloadPage {
             workload: &found.workload,
             failures: &found.failures,
@@ -190,9 +173,9 @@ pub async fn workload(
             search: search(&query),
             nodes: &found.targets,
             index,
-            output: output.as_deref().map_err(String::as_str),
+            output: output.as_deref(),
         };
-        Some(pages::workload(&Frame { texts: &texts, ..*frame }, &page))
+        Some(pages::workload(frame, &page))
     })
     .await
 }
@@ -205,9 +188,7 @@ pub async fn alerts(State(agent): State<Agent>, visitor: Visitor, Query(query): 
             id: number(&query, "id"),
         };
         let page = alert_list::page(backend, frame, filter);
-        let alerts: Vec<_> = page.rows.iter().map(|shown| &shown.alert).collect();
-        let texts = data::texts(backend, frame.language, &[], &alerts);
-        Some(pages::alerts(&Frame { texts: &texts, ..*frame }, &page, filter))
+        Some(pages::alerts(frame, &page, filter))
     })
     .await
 }
@@ -254,8 +235,7 @@ pub async fn events(State(agent): State<Agent>, visitor: Visitor, Query(query): 
         let (is_audit, search) = (query.contains_key("audit"), search(&query));
         let before = number(&query, "before").unwrap_or(u64::MAX);
         let (events, more) = data::events(backend, is_audit, search, before, frame.language);
-        let texts = data::event_texts(backend, frame.language, &events);
-        Some(pages::events(&Frame { texts: &texts, ..*frame }, &events, is_audit, search, more))
+        Some(pages::events(frame, &events, is_audit, search, more))
     })
     .await
 }

@@ -365,7 +365,6 @@ async fn the_overview_of_a_large_cluster_is_quick() {
         notice: None,
         has_leader: true,
         is_live: true,
-        texts: &[],
     };
     let page = pages::overview(&frame, &found.status, &found.failures, &found.alerts, &found.left_out);
     let whole = cpu_time() - before;

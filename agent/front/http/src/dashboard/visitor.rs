@@ -17,7 +17,10 @@ use axum::{
     },
     response::Response,
 };
-use cluster_core::ledger::{AccessRole, Ledger};
+use cluster_core::{
+    ledger::{AccessRole, Ledger},
+    text::{Text, catalogue::requests},
+};
 use holdfast_api::web::sessions::WebSession;
 use holdfast_common::clock;
 use holdfast_dashboard::{
@@ -63,7 +66,6 @@ impl Visitor {
             notice: self.notice.as_ref(),
             has_leader: self.has_leader,
             is_live: true,
-            texts: &[],
         }
     }
 
@@ -74,13 +76,13 @@ impl Visitor {
     }
 
     #[must_use]
-    pub fn message(&self, status: StatusCode, title: Message, lines: &[String]) -> Response {
+    pub fn message(&self, status: StatusCode, title: Message, lines: &[Text]) -> Response {
         page(status, message(&self.answer_frame(), title, lines, None))
     }
 
     /// Refuses a form. `back`: the page that has it.
     #[must_use]
-    pub fn refuse(&self, status: StatusCode, title: Message, lines: &[String], back: &str) -> Response {
+    pub fn refuse(&self, status: StatusCode, title: Message, lines: &[Text], back: &str) -> Response {
         page(status, message(&self.answer_frame(), title, lines, Some(back)))
     }
 
@@ -124,11 +126,8 @@ impl Visitor {
         }
         let port = agent.backend.web.settings.address.port();
         let lines = [
-            "Beyond the agent's own host, the dashboard needs TLS.".to_owned(),
-            format!(
-                "Either set cert and key in [web] of the agent's file, or use a tunnel: ssh -L {port}:127.0.0.1:{port} {}",
-                agent.backend.identity.name
-            ),
+            requests::DASHBOARD_NEEDS_TLS.text(),
+            requests::DASHBOARD_TLS_ADVICE.with(&[&port, &agent.backend.identity.name]),
         ];
         Some(self.message(StatusCode::FORBIDDEN, Message::NotServed, &lines))
     }

@@ -7,6 +7,7 @@ use crate::{
     http::Http,
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use cluster_core::text::catalogue::delivery;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_notify::{
     network::http::shown,
@@ -119,11 +120,13 @@ fn judge(answer: &[u8], count: usize) -> Option<Result<Answer, SendError>> {
             // The record doesn't fit: it will never be taken.
             400 | 413 => {
                 judged.refused += 1;
-                judged.reason = format!("it refused a record: {status} {error}");
+                judged.reason = delivery::RECORD_REFUSED.with(&[&status, &error]);
             }
             // It is overloaded, the index can't be written or is missing, or rights are. All are sent again. Those that
             // are there already stay as they are.
-            _ => return Some(Err(SendError::unavailable(format!("it takes no records: {status} {error}")))),
+            _ => {
+                return Some(Err(SendError::unavailable(delivery::NO_RECORDS_TAKEN.with(&[&status, &error]))));
+            }
         }
     }
     Some(Ok(judged))

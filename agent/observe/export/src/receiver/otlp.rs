@@ -3,6 +3,7 @@
 //! The messages are those of opentelemetry/proto/logs/v1 and collector/logs/v1, with the fields that are used here.
 
 use crate::{Answer, ExportType, Receiver, Record, SendError, Settings, http::Http};
+use cluster_core::text::catalogue::delivery;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_logs::Level;
 use holdfast_notify::settings::{CA, Field, PROXY, SettingError, Shape, URL};
@@ -56,7 +57,7 @@ impl Receiver for Otlp {
             let response = Response::decode(&answer.body[..]).unwrap_or_default();
             let PartialSuccess { rejected, message } = response.partial_success.unwrap_or_default();
             let refused = usize::try_from(rejected).unwrap_or(0);
-            Ok(Answer { refused, reason: format!("it refused records: {message}") })
+            Ok(Answer { refused, reason: delivery::RECORDS_REFUSED.with(&[&message]) })
         }
         .boxed()
     }

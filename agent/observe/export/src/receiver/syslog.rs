@@ -6,6 +6,7 @@ use crate::{
     record::timestamp,
     stream::{Connection, Endpoint},
 };
+use cluster_core::text::catalogue::delivery;
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_logs::Level;
 use holdfast_notify::{
@@ -123,14 +124,14 @@ impl Receiver for Datagrams {
     fn send<'a>(&'a mut self, records: &'a [Record]) -> BoxFuture<'a, Result<Answer, SendError>> {
         async move {
             let failed = |cause: std::io::Error| {
-                SendError::unavailable(format!("{} can't be reached: {cause}", self.address))
+                SendError::unavailable(delivery::UNREACHABLE.with(&[&self.address, &cause]))
             };
             let socket = match &self.socket {
                 Some(socket) => socket,
                 None => {
                     let mut found = tokio::net::lookup_host(&self.address).await.map_err(failed)?;
                     let Some(to) = found.next() else {
-                        return Err(SendError::unavailable(format!("{} has no address", self.address)));
+                        return Err(SendError::unavailable(delivery::NO_ADDRESS.with(&[&self.address])));
                     };
                     let any = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
                     let socket = UdpSocket::bind(any).await.map_err(failed)?;

@@ -105,6 +105,8 @@ pub struct Match<'r> {
     pub summary: String,
     /// What the rule found in the message, by name.
     pub captures: Vec<(&'r str, String)>,
+    /// For a built-in rule, the names in its summary, in order. Translations refer to them by their position.
+    pub built_in_names: Option<Vec<&'r str>>,
 }
 
 struct Rule {
@@ -115,6 +117,7 @@ struct Rule {
     cause: Cause,
     severity: Severity,
     summary: Summary,
+    is_built_in: bool,
     pattern: String,
     /// Compiled when a message first contains one of the rule's texts.
     regex: OnceLock<Option<Regex>>,
@@ -154,6 +157,7 @@ impl Rule {
             order,
             summary,
             captures,
+            built_in_names: self.is_built_in.then(|| self.summary.names()),
         })
     }
 }
@@ -174,7 +178,9 @@ impl Rules {
         let definitions = FILES.iter().flat_map(|(name, text)| {
             file::read(text).unwrap_or_else(|error| panic!("rules/{name}.toml: {error}"))
         });
-        Rules::new(definitions.collect()).expect("the built-in rules are within the limits")
+        let mut all = Rules::new(definitions.collect()).expect("the built-in rules are within the limits");
+        all.rules.iter_mut().for_each(|rule| rule.is_built_in = true);
+        all
     }
 
     /// Reads a file of rules, and checks each with its examples.
@@ -251,6 +257,7 @@ impl Rules {
         let texts = definitions.iter().map(|definition| definition.contains.clone()).collect();
         let rules = definitions.into_iter().map(|definition| Rule {
             summary: Summary::parse(&definition.summary),
+            is_built_in: false,
             id: definition.id,
             programs: definition.programs.iter().map(|name| name.to_ascii_lowercase()).collect(),
             incident: definition.incident,

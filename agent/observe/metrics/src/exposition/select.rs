@@ -8,6 +8,7 @@ use cluster_core::{
     },
     limits::clip,
     nearest::nearest,
+    text::{Text, catalogue::status},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
@@ -72,7 +73,7 @@ impl<'a> Page<'a> {
 
     /// The series of a selector, or why there are none.
     pub fn select(&self, selector: &Selector) -> Result<Selected, Absence> {
-        let mut matchers = selector.matchers().map_err(|why| near(why.to_string()))?;
+        let mut matchers = selector.matchers().map_err(|why| near(why.to_string().into()))?;
         let (name, combine) = self.resolve(&selector.name, &mut matchers)?;
         let mut samples =
             self.samples.get(name.as_str()).ok_or_else(|| self.no_metric(&selector.name))?.clone();
@@ -101,9 +102,7 @@ impl<'a> Page<'a> {
             let is_bucket =
                 matches!(self.kind_without(name, "_bucket"), Kind::Histogram | Kind::GaugeHistogram);
             if is_bucket && !matchers.iter().any(|matcher| matcher.test.label == "le") {
-                return Err(near(format!(
-                    "{name} of {workload} has several buckets; select one, such as le='0.5'"
-                )));
+                return Err(near(status::SEVERAL_BUCKETS.with(&[&name, &workload])));
             }
             return Ok((name.to_owned(), self.combine(name)));
         }
@@ -111,9 +110,7 @@ impl<'a> Page<'a> {
             let at = matchers.iter().position(|matcher| matcher.test.label == "quantile");
             let share =
                 at.and_then(|at| matchers.remove(at).number()).filter(|share| (0.0..=1.0).contains(share));
-            let reason = format!(
-                "{name} of {workload} is a histogram; select a quantile from 0 to 1, such as quantile='0.99'"
-            );
+            let reason = status::HISTOGRAM.with(&[&name, &workload]);
             return Ok((format!("{name}_bucket"), Combine::Quantile(share.ok_or_else(|| near(reason))?)));
         }
         // OpenMetrics declares these without the endings that their samples have.
@@ -152,9 +149,9 @@ impl<'a> Page<'a> {
     fn no_metric(&self, name: &str) -> Absence {
         // A library may declare a metric before it has a series.
         if self.kinds.contains_key(name) && self.kind(name) != Kind::Summary {
-            return near(format!("{} has no series of {name} yet", self.workload));
+            return near(status::NO_SERIES.with(&[&self.workload, &name]));
         }
-        let reason = format!("{} exports no metric {name}", self.workload);
+        let reason = status::NO_METRIC.with(&[&self.workload, &name]);
         let names = || self.samples.keys().chain(self.kinds.keys()).copied();
         // The distance to each of 50,000 names would take too long.
         let (head, tail) = (name.bytes().next(), name.bytes().next_back());
@@ -168,7 +165,7 @@ impl<'a> Page<'a> {
             .or_else(|| names().filter(is_longer).min_by_key(|other| (other.len(), *other)))
             .or_else(|| similar_counter(self.samples.keys().copied(), name));
         match similar {
-            Some(similar) => near(format!("{reason}; a similar name is {similar}")),
+            Some(similar) => near(status::SIMILAR_NAME.with(&[&reason, &similar])),
             None => Absence { reason, is_near: false },
         }
     }
@@ -177,18 +174,20 @@ impl<'a> Page<'a> {
         let (workload, test) = (self.workload, &matcher.test);
         let values: BTreeSet<&str> = samples.iter().filter_map(|sample| sample.label(&test.label)).collect();
         if !values.is_empty() {
-            return near(format!(
-                "no series of {name} of {workload} has {test}; the values are {}",
-                listed(&values)
-            ));
+            return near(status::NO_MATCHING_SERIES.with(&[
+                &name,
+                &workload,
+                &test.to_string(),
+                &listed(&values),
+            ]));
         }
         let labels: BTreeSet<&str> =
             samples.iter().flat_map(|s| &s.labels).map(|(label, _)| &**label).collect();
-        let reason = format!("{name} of {workload} has no label {}", test.label);
+        let reason = status::NO_LABEL.with(&[&name, &workload, &test.label]);
         near(match nearest(&test.label, labels.iter().copied()) {
-            Some(similar) => format!("{reason}; a similar name is {similar}"),
+            Some(similar) => status::SIMILAR_NAME.with(&[&reason, &similar]),
             None if labels.is_empty() => reason,
-            None => format!("{reason}; its labels are {}", listed(&labels)),
+            None => status::KNOWN_LABELS.with(&[&reason, &listed(&labels)]),
         })
     }
 }
@@ -199,7 +198,7 @@ fn similar_counter<'n>(names: impl Iterator<Item = &'n str>, name: &str) -> Opti
     nearest(name, counters.filter(|other| other.len().abs_diff(name.len()) <= 1))
 }
 
-const fn near(reason: String) -> Absence {
+const fn near(reason: Text) -> Absence {
     Absence { reason, is_near: true }
 }
 

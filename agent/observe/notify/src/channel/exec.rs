@@ -11,7 +11,7 @@ use crate::{
     network::http::shown,
     settings::{Field, Shape},
 };
-use cluster_core::time::WallTime;
+use cluster_core::{text::catalogue::delivery, time::WallTime};
 use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_common::inherited;
 use holdfast_process::Kill;
@@ -113,7 +113,7 @@ pub async fn run(command: &[String], variables: &[(&str, &str)], input: &str) ->
     let Some(program) = command.first() else {
         return Err(SendError::permanent("the channel's command is empty"));
     };
-    let broken = |cause| SendError::temporary(format!("{program} can't be run on this host: {cause}"));
+    let broken = |cause| SendError::temporary(delivery::CANNOT_RUN.with(&[&program, &cause]));
     let ended = run_to_end(command, variables, input).await.map_err(broken)?;
     classify(ended.status, &ended.output).map_err(|refused| refused.with_source(&format!("{program}:")))
 }
@@ -137,7 +137,7 @@ pub async fn run_to_end(
 ) -> std::io::Result<Ended> {
     let [program, arguments @ ..] = command else { return Err(std::io::ErrorKind::InvalidInput.into()) };
     let explained = |error: std::io::Error| match holdfast_command_check::explain_here(command, &error) {
-        Some(why) => std::io::Error::new(error.kind(), why),
+        Some(why) => std::io::Error::new(error.kind(), why.to_string()),
         None => error,
     };
     let mut command = Command::new(program);

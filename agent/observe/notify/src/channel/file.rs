@@ -6,7 +6,7 @@ use crate::{
     message::Message,
     settings::{FILE_PATH, Field, Shape, written},
 };
-use cluster_core::time::WallTime;
+use cluster_core::{text::catalogue::delivery, time::WallTime};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::{
     fs::OpenOptions,
@@ -55,9 +55,7 @@ pub async fn append(path: String, body: String) -> Result<String, SendError> {
     };
     match blocking(write).await {
         Ok(()) => Ok(format!("appended to {path}")),
-        Err(cause) => Err(SendError::temporary(format!(
-            "can't append to {path}: {cause}; the agent's user must be able to write it"
-        ))),
+        Err(cause) => Err(SendError::temporary(delivery::CANNOT_APPEND.with(&[&path, &cause]))),
     }
 }
 

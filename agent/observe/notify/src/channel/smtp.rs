@@ -17,7 +17,11 @@ use crate::{
     secret::SecretValue,
     settings::{CA, Field, SettingError, Settings, Shape, written},
 };
-use cluster_core::{ledger::Setting, time::WallTime};
+use cluster_core::{
+    ledger::Setting,
+    text::{Text, ToText, catalogue::delivery},
+    time::WallTime,
+};
 use futures::{FutureExt as _, future::BoxFuture};
 use lettre::{
     Address,
@@ -220,7 +224,7 @@ pub async fn deliver(
 async fn connect(config: &Config) -> Result<AsyncSmtpConnection, SendError> {
     let me = config.client_id().await?;
     let server = (config.host.as_str(), config.port());
-    let step_error = |what| move |error: Error| step_error(config, what, &error);
+    let step_error = |what| move |error: Error| step_error(config, &what, &error);
     let tls = match config.tls {
         Tls::None => None,
         Tls::StartTls | Tls::Implicit => Some(tls(config).await?),
@@ -228,23 +232,20 @@ async fn connect(config: &Config) -> Result<AsyncSmtpConnection, SendError> {
     let implicit = if config.tls == Tls::Implicit { tls.clone() } else { None };
     let mut connection = AsyncSmtpConnection::connect_tokio1(server, None, &me, implicit, None)
         .await
-        .map_err(step_error("the connection"))?;
+        .map_err(step_error(delivery::SMTP_CONNECTION.text()))?;
     if let (Tls::StartTls, Some(tls)) = (config.tls, tls) {
         if !connection.can_starttls() {
-            let text = format!(
-                "{} offers no STARTTLS; nothing is sent unencrypted unless tls = \"none\"",
-                at(config)
-            );
+            let text = delivery::NO_STARTTLS.with(&[&at(config)]);
             return Err(SendError::temporary(text));
         }
-        connection.starttls(tls, &me).await.map_err(step_error("STARTTLS"))?;
+        connection.starttls(tls, &me).await.map_err(step_error("STARTTLS".into()))?;
     }
     if let (Some(user), Some(password)) = (&config.username, &config.password) {
         let credentials = Credentials::new(user.clone(), password.expose().to_owned());
         connection
             .auth(&[Mechanism::Plain, Mechanism::Login], &credentials)
             .await
-            .map_err(step_error("the login"))?;
+            .map_err(step_error(delivery::SMTP_LOGIN.text()))?;
     }
     Ok(connection)
 }
@@ -260,12 +261,15 @@ async fn transact(
     to: &[String],
     mail: &[u8],
 ) -> Result<(Option<String>, Outcomes), SendError> {
-    let step_error = |what| move |error: Error| step_error(config, what, &error);
+    let step_error = |what| move |error: Error| step_error(config, &what, &error);
     let from = mail::address(&config.from).map_err(SendError::permanent)?;
     let eight_bit = connection.server_info().supports_feature(Extension::EightBitMime);
     let parameters =
         if eight_bit { vec![MailParameter::Body(MailBodyParameter::EightBitMime)] } else { Vec::new() };
-    connection.command(Mail::new(Some(from), parameters)).await.map_err(step_error("the sender"))?;
+    connection
+        .command(Mail::new(Some(from), parameters))
+        .await
+        .map_err(step_error(delivery::SMTP_SENDER.text()))?;
     let mut outcomes = Vec::new();
     for to in to {
         let address: Address = mail::address(to).map_err(SendError::permanent)?;
@@ -276,7 +280,7 @@ async fn transact(
                     let reason = format!("{code} {}", shown(&root_cause(&error)));
                     Err(SendError { retry: !error.is_permanent(), ..SendError::temporary(reason) })
                 }
-                None => return Err(self::step_error(config, to, &error)),
+                None => return Err(self::step_error(config, &to.to_text(), &error)),
             },
         };
         outcomes.push((to.clone(), outcome));
@@ -285,8 +289,8 @@ async fn transact(
         return Ok((None, outcomes));
     }
     let sent = async {
-        connection.command(Data).await.map_err(step_error("the mail"))?;
-        connection.message(mail).await.map_err(step_error("the mail"))
+        connection.command(Data).await.map_err(step_error(delivery::SMTP_MAIL.text()))?;
+        connection.message(mail).await.map_err(step_error(delivery::SMTP_MAIL.text()))
     };
     match sent.await {
         Ok(response) => {
@@ -316,13 +320,13 @@ async fn tls(config: &Config) -> Result<TlsParameters, SendError> {
 
 /// Describes the failure of one step. A 5xx is a permanent error, and so is a login method that the server doesn't
 /// support.
-fn step_error(config: &Config, what: &str, error: &Error) -> SendError {
+fn step_error(config: &Config, what: &Text, error: &Error) -> SendError {
     let retry = !error.is_permanent() && !error.is_client();
-    let (at, why) = (at(config), shown(&root_cause(error)));
+    let (at, why) = (at(config), root_cause(error).filtered(shown));
     let reason = match error.status() {
-        Some(code) => format!("{at} refused {what}: {code} {why}"),
+        Some(code) => delivery::SMTP_REFUSED.with(&[&at, &what, &code.to_string(), &why]),
         // Without a status, the server can't be reached or its certificate isn't trusted.
-        None => format!("{at}: {what} failed: {why}"),
+        None => delivery::SMTP_FAILED.with(&[&at, &what, &why]),
     };
     SendError { retry, ..SendError::temporary(reason) }
 }

@@ -79,7 +79,7 @@ async fn status_decides_whether_to_retry() {
         let (address, received) = receiver(status).await;
         let sent = post_to(&format!("http://{address}/hook"), None).await;
         assert_eq!(sent.as_ref().err().map(|refused| refused.retry), retry, "{status}: {sent:?}");
-        let words = sent.unwrap_or_else(|refused| refused.reason);
+        let words = sent.unwrap_or_else(|refused| refused.reason.to_string());
         assert!(words.len() < 400, "{} bytes of a 100 kB answer", words.len());
         assert!(!received.lock().await[0].0.contains_key(HEADER_WEBHOOK_SIGNATURE), "there is no secret");
     }

@@ -10,7 +10,7 @@ use crate::{
     settings::{Field, Shape},
     text,
 };
-use cluster_core::time::WallTime;
+use cluster_core::{text::catalogue::delivery, time::WallTime};
 use futures::{FutureExt as _, future::BoxFuture};
 use serde_json::{Value, json};
 use tokio::{
@@ -120,9 +120,9 @@ pub async fn deliver(config: &Config, message: &Message, now: WallTime) -> Resul
         while unframe(&answer).is_none() && stream.read_buf(&mut answer).await? > 0 {}
         Ok::<_, std::io::Error>(answer)
     };
-    let answer = exchange.await.map_err(|cause| {
-        SendError::temporary(format!("the Zabbix server {server} can't be reached: {cause}"))
-    })?;
+    let answer = exchange
+        .await
+        .map_err(|cause| SendError::temporary(delivery::ZABBIX_UNREACHABLE.with(&[&server, &cause])))?;
     classify(config, &answer).map_err(|refused| refused.with_source(&format!("the Zabbix server {server}")))
 }
 

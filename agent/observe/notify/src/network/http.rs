@@ -4,6 +4,7 @@
 
 use super::proxy;
 use crate::{SendError, secret::SecretValue};
+use cluster_core::text::{Text, ToText, catalogue::delivery};
 use jiff::fmt::rfc2822;
 use reqwest::{
     Certificate, Client, Method, Proxy, StatusCode, Url,
@@ -101,7 +102,7 @@ impl Request {
     /// Adds the host to an error, and hides secrets in it.
     #[must_use]
     pub fn refused(&self, refused: SendError) -> SendError {
-        let reason = self.redact(&refused.reason);
+        let reason = refused.reason.filtered(|reason| self.redact(reason));
         SendError { reason, ..refused }.with_source(&host(&self.url))
     }
 
@@ -128,9 +129,9 @@ impl Answer {
     /// # Errors
     /// The body isn't JSON, such as a proxy's page or an incomplete answer.
     pub fn json(&self) -> Result<serde_json::Value, SendError> {
-        let problem = if self.is_page() { "which is an HTML page and not JSON" } else { "which isn't JSON" };
+        let problem = if self.is_page() { delivery::HTML_NOT_JSON.text() } else { delivery::NOT_JSON.text() };
         serde_json::from_slice(&self.body)
-            .map_err(|_| SendError::temporary(format!("answered {}, {problem}", self.words())))
+            .map_err(|_| SendError::temporary(delivery::UNEXPECTED_ANSWER.with(&[&self.words(), &problem])))
     }
 
     /// Whether the body is HTML or XML. This ignores the headers, since Slack sends its "ok" as HTML.
@@ -195,14 +196,12 @@ pub fn says_too_fast(words: &str) -> bool {
 /// # Errors
 /// The status isn't 2xx.
 pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let text = format!("answered {}", answer.words());
+    let text = delivery::ANSWERED.with(&[&answer.words()]);
     match answer.status {
         200..300 => Ok(answer.words()),
-        407 => Err(SendError::permanent(format!("{text}; correct the proxy's user and password"))),
+        407 => Err(SendError::permanent(delivery::CHECK_PROXY_LOGIN.with(&[&text]))),
         408 | 429 | 500.. => Err(SendError { after: answer.retry_after(), ..SendError::temporary(text) }),
-        300..400 => {
-            Err(SendError::permanent(format!("{text}; redirects aren't followed, give the final url")))
-        }
+        300..400 => Err(SendError::permanent(delivery::REDIRECTED.with(&[&text]))),
         _ => Err(SendError::permanent(text)),
     }
 }
@@ -215,8 +214,7 @@ pub fn classify(answer: &Answer) -> Result<String, SendError> {
 pub fn classify_api(answer: &Answer, expected: &str) -> Result<String, SendError> {
     let words = classify(answer)?;
     if answer.is_page() {
-        let text =
-            format!("answered {words}: an HTML page came instead of {expected}; check the url and the proxy");
+        let text = delivery::HTML_PAGE.with(&[&words, &expected]);
         return Err(SendError::temporary(text));
     }
     Ok(words)
@@ -240,9 +238,9 @@ pub async fn exchange(
 /// The request can't be sent, or there is no answer.
 pub async fn send(request: &Request, ca: Option<&str>) -> Result<Answer, SendError> {
     let url = Url::parse(&request.url)
-        .map_err(|cause| SendError::permanent(format!("the channel's url can't be used: {cause}")))?;
+        .map_err(|cause| SendError::permanent(delivery::INVALID_URL.with(&[&cause.to_string()])))?;
     let proxy = proxy::choose(request.proxy.as_ref(), &url, |name| std::env::var(name).ok())?;
-    let via = proxy.as_ref().map_or_else(String::new, |proxy| format!(" through the proxy {}", at(proxy)));
+    let via = proxy.as_ref().map_or_else(Text::default, |proxy| delivery::THROUGH_PROXY.with(&[&at(proxy)]));
     let client = client(&url, ca, proxy).await?;
     let mut prepared = client.request(request.method.clone(), url).body(request.body.clone());
     for (name, value) in &request.headers {
@@ -252,7 +250,7 @@ pub async fn send(request: &Request, ca: Option<&str>) -> Result<Answer, SendErr
         let retry = !cause.is_builder();
         let heard = retry && !cause.is_connect();
         let cause = root_cause(&cause.without_url());
-        let text = format!("{} can't be reached{via}: {cause}", host(&request.url));
+        let text = delivery::HTTP_UNREACHABLE.with(&[&host(&request.url), &via, &cause]);
         SendError { retry, heard, ..SendError::temporary(text) }
     })?;
     let mut body = Vec::new();
@@ -278,7 +276,7 @@ pub async fn client(url: &Url, ca: Option<&str>, proxy: Option<Url>) -> Result<C
     if let Some(proxy) = proxy {
         let at = at(&proxy);
         let proxy = Proxy::all(proxy).map_err(|cause| {
-            SendError::temporary(format!("the proxy {at} can't be used: {}", root_cause(&cause)))
+            SendError::temporary(delivery::INVALID_PROXY.with(&[&at, &root_cause(&cause)]))
         })?;
         builder = builder.proxy(proxy);
     }
@@ -300,14 +298,12 @@ pub async fn client(url: &Url, ca: Option<&str>, proxy: Option<Url>) -> Result<C
 ///
 /// # Errors
 /// The file can't be used. The error is temporary: the file may be added, and another leader has its own.
-pub async fn authority_of<T, E: std::error::Error>(
+pub async fn authority_of<T, E: std::error::Error + 'static>(
     path: &str,
     parse: impl FnOnce(&[u8]) -> Result<T, E>,
 ) -> Result<T, SendError> {
-    let unusable = |cause: String| {
-        SendError::temporary(format!("the file {path} in ca can't be used on this host: {cause}"))
-    };
-    let pem = tokio::fs::read(path).await.map_err(|e| unusable(e.to_string()))?;
+    let unusable = |cause: Text| SendError::temporary(delivery::INVALID_CA.with(&[&path, &cause]));
+    let pem = tokio::fs::read(path).await.map_err(|e| unusable(e.to_text()))?;
     parse(&pem).map_err(|e| unusable(root_cause(&e)))
 }
 
@@ -321,8 +317,8 @@ where
     E: std::error::Error + Send + 'static,
 {
     let built = tokio::task::spawn_blocking(build).await;
-    let built = built.map_err(|e| SendError::temporary(format!("the sending task failed: {e}")))?;
-    built.map_err(|e| SendError::temporary(format!("TLS can't be set up on this host: {}", root_cause(&e))))
+    let built = built.map_err(|e| SendError::temporary(delivery::TASK_FAILED.with(&[&e.to_string()])))?;
+    built.map_err(|e| SendError::temporary(delivery::TLS_SETUP.with(&[&root_cause(&e)])))
 }
 
 /// The URL's host and port. The rest of it may be secret.
@@ -367,12 +363,12 @@ pub fn shown(text: &str) -> String {
 }
 
 /// The root cause of an error, such as "connection refused" instead of "error sending request".
-pub fn root_cause(error: &dyn std::error::Error) -> String {
+pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> Text {
     let mut cause = error;
     while let Some(source) = cause.source() {
         cause = source;
     }
-    cause.to_string()
+    cause.downcast_ref::<std::io::Error>().map_or_else(|| cause.to_string().to_text(), ToText::to_text)
 }
 
 #[cfg(test)]

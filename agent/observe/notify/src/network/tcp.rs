@@ -4,6 +4,7 @@
 
 use super::http::{authority_of, set_up_tls};
 use crate::SendError;
+use cluster_core::text::catalogue::delivery;
 use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{
@@ -38,11 +39,10 @@ pub async fn encrypt(
 ) -> Result<TlsStream<TcpStream>, SendError> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
-        .map_err(|_| SendError::permanent(format!("{host} isn't a host's name; correct `server`")))?;
+        .map_err(|_| SendError::permanent(delivery::INVALID_HOST.with(&[&host])))?;
     let connector = TlsConnector::from(Arc::new(client_config(ca).await?));
     connector.connect(name, stream).await.map_err(|cause| {
-        let text =
-            format!("{address}: TLS failed: {cause}; set tls = \"none\" if the server doesn't use TLS");
+        let text = delivery::TLS_FAILED.with(&[&address, &cause]);
         SendError::temporary(text)
     })
 }

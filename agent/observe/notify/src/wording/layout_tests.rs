@@ -120,7 +120,7 @@ fn a_description_keeps_its_order_and_its_links_are_whole() {
 fn length_limit_is_never_exceeded() {
     let odd = Notice { description: "<&'\"> @all ".repeat(300), ..posted("Odd", Severity::Critical, "") };
     let group = vec![odd, notice(2), resolved(3), posted("Late", Severity::Info, "节点已失联\n节点")];
-    let phrases = phrases::of(Language::Zh);
+    let phrases = phrases::of(Language::Chinese);
     for room in (0..4_000).step_by(53) {
         for markup in
             [Markup::Text, Markup::Chat, Markup::Tagless, Markup::Markdown(Dialect::Feishu), Markup::Html]

@@ -10,6 +10,7 @@ use cluster_core::{
     time::span,
 };
 use minijinja::{Value, context};
+use std::sync::LazyLock;
 
 pub struct Phrases {
     /// The language tag for HTML.
@@ -28,77 +29,42 @@ pub struct Phrases {
     pub(super) more: &'static str,
     pub(super) repeated: &'static str,
     pub(super) escalated: &'static str,
-    /// Translated names of built-in alerts.
-    names: &'static [(&'static str, &'static str)],
+    language: Language,
 }
-
-const EN: Phrases = Phrases {
-    tag: "en",
-    firing: "FIRING",
-    resolved: "RESOLVED",
-    info: "Info",
-    warning: "Warning",
-    critical: "Critical",
-    since: "since",
-    until: "until",
-    failure: "failure",
-    runbook: "What to do",
-    acknowledge: "Acknowledge",
-    and: "and",
-    more: "more",
-    repeated: "You may have been told this before.",
-    escalated: "This is an escalation: the first message got no acknowledgement in time.",
-    names: &[],
-};
-
-const ZH: Phrases = Phrases {
-    tag: "zh-CN",
-    firing: "告警",
-    resolved: "恢复",
-    info: "提示",
-    warning: "警告",
-    critical: "严重",
-    since: "开始于",
-    until: "结束于",
-    failure: "故障编号",
-    runbook: "处理方法",
-    acknowledge: "确认告警",
-    and: "另有",
-    more: "条",
-    repeated: "本通知可能重复发送。",
-    escalated: "这是升级通知：首次通知未被及时确认。",
-    names: &[
-        ("NodeDead", "主机失联"),
-        ("WorkloadDown", "服务中断"),
-        ("LeaseLost", "租约丢失"),
-        ("AgentDown", "代理停止"),
-        ("QuorumAtRisk", "多数派有风险"),
-        ("QuorumLost", "多数派丢失"),
-        ("BrakeEngaged", "自动恢复已暂停"),
-        ("Unplaceable", "无处可调度"),
-        ("CrashLoop", "反复崩溃"),
-        ("JobFailed", "任务失败"),
-        ("SlowStop", "停止缓慢"),
-        ("JobOverdue", "任务逾期"),
-        ("AddressTrouble", "地址故障"),
-        ("DatabaseDown", "数据库不可写"),
-        ("NoStandby", "数据库没有备库"),
-        ("StandbyBehind", "备库落后"),
-        ("DatabaseLogKept", "数据库日志积压"),
-        ("DatabaseTrouble", "数据库服务器故障"),
-        ("Test", "测试"),
-    ],
-};
 
 #[must_use]
 pub fn of(language: Language) -> &'static Phrases {
+    static ENGLISH: LazyLock<Phrases> = LazyLock::new(|| Phrases::new(Language::English));
+    static CHINESE: LazyLock<Phrases> = LazyLock::new(|| Phrases::new(Language::Chinese));
     match language {
-        Language::En => &EN,
-        Language::Zh => &ZH,
+        Language::English => &ENGLISH,
+        Language::Chinese => &CHINESE,
     }
 }
 
 impl Phrases {
+    fn new(language: Language) -> Self {
+        let say = |english| language.notification_phrase(english);
+        Self {
+            tag: language.tag(),
+            firing: say("FIRING"),
+            resolved: say("RESOLVED"),
+            info: say("Info"),
+            warning: say("Warning"),
+            critical: say("Critical"),
+            since: say("since"),
+            until: say("until"),
+            failure: say("failure"),
+            runbook: say("What to do"),
+            acknowledge: say("Acknowledge"),
+            and: say("and"),
+            more: say("more"),
+            repeated: say("You may have been told this before."),
+            escalated: say("This is an escalation: the first message got no acknowledgement in time."),
+            language,
+        }
+    }
+
     /// The phrases for templates, which see them as `say`.
     pub(crate) fn value(&self, status: Phase) -> Value {
         context! {
@@ -137,14 +103,14 @@ impl Phrases {
 
     /// The translated name, followed by the alert's own name, which people search for.
     pub(crate) fn name(&self, alert: &str) -> String {
-        let known = self.names.iter().find(|(name, _)| *name == alert);
-        known.map_or_else(|| alert.to_owned(), |(_, translation)| format!("{translation} {alert}"))
+        self.language
+            .alert_name(alert)
+            .map_or_else(|| alert.to_owned(), |translation| format!("{translation} {alert}"))
     }
 
     /// The translated name alone, or the alert's own name if there is none.
     pub(super) fn short_name(&self, alert: &str) -> String {
-        let known = self.names.iter().find(|(name, _)| *name == alert);
-        known.map_or(alert, |(_, translation)| *translation).to_owned()
+        self.language.alert_name(alert).unwrap_or(alert).to_owned()
     }
 
     /// One line with the start, the end and the failure's number.

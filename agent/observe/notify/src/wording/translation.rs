@@ -9,12 +9,12 @@ use cluster_core::{
 
 /// The translations have the same limits as the stored texts.
 pub fn translate(notices: &mut [Notice], language: Language) {
-    if language == Language::En {
+    if language == Language::English {
         return;
     }
     for notice in notices {
         let Some(texts) = &notice.texts else { continue };
-        notice.summary = clip(&holdfast_language::translate(&texts.summary), SENTENCE_BYTES);
-        notice.description = clip(&holdfast_language::translate(&texts.description), DESCRIPTION_BYTES);
+        notice.summary = clip(&language.text(&texts.summary), SENTENCE_BYTES);
+        notice.description = clip(&language.text(&texts.description), DESCRIPTION_BYTES);
     }
 }

@@ -139,7 +139,7 @@ pub fn check(template: &str) -> Result<(), String> {
     }
     let environment = environment();
     for status in [Phase::Firing, Phase::Resolved] {
-        let (sample, phrases) = (message::sample(status), phrases::of(Language::En));
+        let (sample, phrases) = (message::sample(status), phrases::of(Language::English));
         fill(&environment, template, &sample, phrases, "", Brevity::Whole)
             .map_err(|why| format!("{why}; {}", variables::known()))?;
     }

@@ -37,7 +37,7 @@ fn english() {
 
 #[test]
 fn chinese() {
-    let style = Style { language: Language::Zh, ..Style::default() };
+    let style = Style { language: Language::Chinese, ..Style::default() };
     let firing = words(vec![notice(1)], &style, 5_000);
     assert_eq!(firing.title, "[告警] 主机失联 NodeDead: n1 is dead: checkout moved to n2 (shop)");
     assert!(firing.text.contains("开始于 2023-11-14 22:13:20 UTC"), "{}", firing.text);
@@ -155,11 +155,12 @@ fn a_variable_is_one_line() {
     let text = variable(
         "{{ alerts[0].labels.node }}\n\t{{ alerts[0].severity }}",
         &message(vec![notice(1)]),
-        Language::En,
+        Language::English,
         VARIABLE_CHARS,
     );
     assert_eq!(text.unwrap().text, "n1 critical");
-    let bad = variable("{{ oops }}", &message(vec![notice(1)]), Language::En, VARIABLE_CHARS).unwrap_err();
+    let bad =
+        variable("{{ oops }}", &message(vec![notice(1)]), Language::English, VARIABLE_CHARS).unwrap_err();
     assert!(!bad.retry && bad.reason.starts_with("line 1"), "{bad}");
 }
 
@@ -183,7 +184,7 @@ fn acknowledge_link_comes_first_and_is_never_cut() {
     let words = |notices, language, room| {
         super::render(&message(notices), &Style { language, ..Style::default() }, room)
     };
-    let firing = words(vec![linked(1)], Language::En, 5_000);
+    let firing = words(vec![linked(1)], Language::English, 5_000);
     let expected = concat!(
         "[FIRING] NodeDead: n1 is dead: checkout moved to n2 (shop)\n",
         "Acknowledge: https://holdfast.example.com/ack/AQ_-\n",
@@ -194,7 +195,7 @@ fn acknowledge_link_comes_first_and_is_never_cut() {
     let anchor = "<a href=\"https:&#x2f;&#x2f;holdfast.example.com&#x2f;ack&#x2f;AQ_-\">Acknowledge</a>";
     assert!(firing.html.contains(anchor), "{}", firing.html);
 
-    let zh = words(vec![linked(1)], Language::Zh, 5_000);
+    let zh = words(vec![linked(1)], Language::Chinese, 5_000);
     assert!(zh.text.contains(&format!("\n确认告警: {url}\n")), "{}", zh.text);
     assert!(zh.markdown.contains(&format!("[确认告警]({url})")), "{}", zh.markdown);
 
@@ -205,14 +206,14 @@ fn acknowledge_link_comes_first_and_is_never_cut() {
         description: "d".repeat(8_000),
         ..notice(1)
     };
-    let cut = words(vec![long.clone()], Language::En, 3_000);
+    let cut = words(vec![long.clone()], Language::English, 3_000);
     let url = long.ack_url.unwrap();
     assert!(
         cut.text.contains(&url) && cut.markdown.contains(&url) && cut.text.contains("d…\nsince "),
         "{}",
         cut.text
     );
-    let group = words((1..=200).map(linked).collect(), Language::En, 3_000);
+    let group = words((1..=200).map(linked).collect(), Language::English, 3_000);
     let whole = |text: &str| text.lines().all(|line| !line.contains("/ack/") || line.contains("/ack/AQ_-"));
     assert!(whole(&group.text) && whole(&group.markdown) && group.text.ends_with(" more"), "{}", group.text);
 }
@@ -320,7 +321,7 @@ fn summary_too_long_for_the_title_is_below_it() {
 #[test]
 fn a_title_in_a_short_variable_names_the_subject() {
     let message = message(vec![posted("web-1:9100", Phase::Firing)]);
-    let filled = |template, chars| variable(template, &message, Language::En, chars).unwrap().text;
+    let filled = |template, chars| variable(template, &message, Language::English, chars).unwrap().text;
     assert_eq!(filled("{{ title }}", VARIABLE_CHARS), "[FIRING] DiskFull: web-1:9100");
     assert_eq!(filled("{{ alerts[0].subject }}", 19), "instance=web-1:9100");
     assert!(filled("{{ title }}", 200).contains("nearly full"));
@@ -336,10 +337,10 @@ fn a_variable_names_the_host_without_a_link() {
         ("db1.example.com:9100", 12, "FIRING db1"),
     ] {
         let message = message(vec![posted(instance, Phase::Firing)]);
-        assert_eq!(variable("{{ title }}", &message, Language::En, chars).unwrap().text, title);
+        assert_eq!(variable("{{ title }}", &message, Language::English, chars).unwrap().text, title);
     }
     let message = message(vec![posted("192.168.10.25:9100", Phase::Firing)]);
-    assert_eq!(variable("{{ alerts[0].subject }}", &message, Language::En, 6).unwrap().text, "10-25");
+    assert_eq!(variable("{{ alerts[0].subject }}", &message, Language::English, 6).unwrap().text, "10-25");
 }
 
 #[test]
@@ -366,13 +367,13 @@ fn six_characters_are_enough_for_a_word() {
         ("{{ alerts[0].subject }}", "web-1", "web-1"),
         ("{{ severity }}", "warn", "warn"),
     ] {
-        assert_eq!(of(template, Phase::Firing, Language::En).text, firing);
-        assert_eq!(of(template, Phase::Resolved, Language::En).text, over);
+        assert_eq!(of(template, Phase::Firing, Language::English).text, firing);
+        assert_eq!(of(template, Phase::Resolved, Language::English).text, over);
     }
-    assert_eq!(of("{{ title }}", Phase::Firing, Language::Zh).text, "告警");
-    let dead = variable("{{ names }}", &message(vec![notice(1)]), Language::Zh, 6).unwrap();
+    assert_eq!(of("{{ title }}", Phase::Firing, Language::Chinese).text, "告警");
+    let dead = variable("{{ names }}", &message(vec![notice(1)]), Language::Chinese, 6).unwrap();
     assert_eq!((dead.text.as_str(), dead.cut_from), ("主机失联", None));
-    let cut = of("{{ names }}", Phase::Firing, Language::En);
+    let cut = of("{{ names }}", Phase::Firing, Language::English);
     assert_eq!((cut.text.as_str(), cut.cut_from.as_deref()), ("DiskFu", Some("DiskFull")));
 }
 
@@ -380,14 +381,14 @@ fn six_characters_are_enough_for_a_word() {
 fn default_text_replaces_a_blank_result() {
     let only_firing = "{% if status == 'firing' %}{{ title }}{% endif %}";
     let second = "{% if status == 'resolved' and cluster == 'shop' and alerts[0].labels.node == 'n1' %}{{ alerts[1].summary }}{% endif %}";
-    let text = variable(second, &message(vec![resolved(1)]), Language::En, VARIABLE_CHARS);
+    let text = variable(second, &message(vec![resolved(1)]), Language::English, VARIABLE_CHARS);
     assert_eq!(text.unwrap().text, "[RESOLVED] NodeDead: n1", "it fails on this message alone");
     for template in [only_firing, " \n\t{{ alerts[0].labels.nothing }}\u{200b}"] {
         let own = words(vec![resolved(1)], &of(template), 5_000);
         for text in [&own.text, &own.chat, &own.markdown] {
             assert!(text.contains("[RESOLVED] NodeDead: n1 is back"), "{text}");
         }
-        let text = variable(template, &message(vec![resolved(1)]), Language::En, VARIABLE_CHARS);
+        let text = variable(template, &message(vec![resolved(1)]), Language::English, VARIABLE_CHARS);
         assert_eq!(text.unwrap().text, "[RESOLVED] NodeDead: n1");
     }
 }

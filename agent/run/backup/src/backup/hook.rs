@@ -1,7 +1,10 @@
 //! Commands that run before and after a snapshot, as the workload's user.
 
 use crate::{DataError, Settings, directory::Directory, output};
-use cluster_core::{ledger::Hook, time::span};
+use cluster_core::{
+    ledger::Hook,
+    text::{Text, ToText, catalogue::backups},
+};
 use holdfast_common::{files::sync_parent, user};
 use std::{
     fs, io,
@@ -91,29 +94,31 @@ pub(crate) fn command(
 /// Its output is that of this process.
 fn run(name: &'static str, hook: Option<&Hook>, settings: &Settings) -> Result<(), DataError> {
     let Some(hook) = hook else { return Ok(()) };
-    let failed = |cause: String| DataError::Hook { name, cause };
+    let failed = |cause: Text| DataError::Hook { name, cause };
     let [program, arguments @ ..] = hook.command.as_slice() else {
-        return Err(failed("has an empty command".to_owned()));
+        return Err(failed(backups::HOOK_EMPTY.text()));
     };
     let mut command = command(program, arguments, settings)?;
     let mut child = command.spawn().map_err(|error| {
         let dir = command.get_current_dir().unwrap_or(Path::new("/"));
         let path = settings.env.get("PATH").map_or(user::DEFAULT_PATH, String::as_str);
         let why = holdfast_command_check::explain(&hook.command, dir, path, &error);
-        failed(format!("can't run {program:?}: {}", why.unwrap_or_else(|| error.to_string())))
+        failed(
+            backups::HOOK_NOT_RUN.with(&[&format!("{program:?}"), &why.unwrap_or_else(|| error.to_text())]),
+        )
     })?;
     let _watch = Watch::of(&child);
     let until = Instant::now() + Duration::from_millis(hook.timeout_ms);
     loop {
-        match child.try_wait().map_err(|error: io::Error| failed(error.to_string()))? {
+        match child.try_wait().map_err(|error: io::Error| failed(error.to_text()))? {
             Some(status) if status.success() => return Ok(()),
-            Some(status) => return Err(failed(format!("failed with {status}"))),
+            Some(status) => return Err(failed(backups::HOOK_FAILED.with(&[&status.to_string()]))),
             None if Instant::now() < until => thread::sleep(POLL),
             None => {
                 // SAFETY: a system call on numbers. The child isn't reaped yet, so the id is still that of its group.
                 unsafe { libc::kill(-child.id().cast_signed(), libc::SIGKILL) };
                 let _status = child.wait();
-                return Err(failed(format!("didn't end within {} and was killed", span(hook.timeout_ms))));
+                return Err(failed(backups::HOOK_TIMEOUT.with(&[&Text::duration(hook.timeout_ms)])));
             }
         }
     }

@@ -5,6 +5,7 @@ use crate::{
     DataError, Settings, Snapshot, output,
     restic::{Restic, process::Job},
 };
+use cluster_core::text::ToText;
 use std::{cmp::Reverse, collections::BTreeSet};
 
 /// Data of removed snapshots that may stay, and the most that is written again at a time to remove more.
@@ -45,7 +46,7 @@ pub(crate) fn remove_old(restic: &Restic<'_>, all: &[Snapshot]) -> Result<(), Da
 
 /// Removes the data that no snapshot needs from a full store, as far as that needs no space.
 pub(crate) fn make_room(restic: &Restic<'_>) -> Result<(), DataError> {
-    output::print(&format!("{} is full: removing what no snapshot needs", restic.repository));
+    output::print(&format!("{} is full: removing what no snapshot needs", restic.repository.to_text()));
     prune(restic, "0")
 }
 

@@ -18,6 +18,7 @@ use crate::{
     restore::archive,
     snapshot::FORMAT,
 };
+use cluster_core::text::ToText;
 use std::{
     io::{BufRead as _, BufReader},
     net::Shutdown,
@@ -133,8 +134,7 @@ fn try_write(
         input: Some(producer),
         ..Job::default()
     });
-    let failed =
-        |cause| DataError::Failed { action: ACTION, repository: restic.repository.to_string(), cause };
+    let failed = |cause| DataError::Failed { action: ACTION, repository: restic.repository.to_text(), cause };
     match result {
         // Another attempt would get only the rest of the stream.
         Err(DataError::Locked { cause, .. }) if has_begun => Err(failed(cause)),

@@ -12,6 +12,7 @@ use crate::{
     restore::{owners::Names, sparse},
     snapshot::{ACCESS, SPARSE, VERIFIED},
 };
+use cluster_core::text::ToText;
 use jiff::Timestamp;
 use serde::Deserialize;
 use std::{path::Path, time::Duration};
@@ -189,7 +190,7 @@ fn try_write(
         verify(restic)?;
     }
     if let Some(cause) = error.cause().filter(|cause| cause.contains(DAMAGED)) {
-        return Err(DataError::Damaged { repository: restic.repository.to_string(), cause });
+        return Err(DataError::Damaged { repository: restic.repository.to_text(), cause });
     }
     // A restore must not take it for complete.
     forget(restic, &[&summary.snapshot_id])?;
@@ -236,7 +237,7 @@ pub(crate) fn finish(
     let all = restic.listing()?.snapshots;
     let written = all.iter().find(|found| found.was_written_as(&summary.snapshot_id)).cloned();
     let mut snapshot = written.ok_or_else(|| DataError::NoSnapshot {
-        repository: restic.repository.to_string(),
+        repository: restic.repository.to_text(),
         wanted: summary.snapshot_id.clone(),
     })?;
     // Both are true also if the tags couldn't be written.

@@ -2,6 +2,7 @@
 
 use super::repository::Repository;
 use crate::DataError;
+use cluster_core::text::ToText;
 use serde::Deserialize;
 use serde_json::Value;
 use std::process::ExitStatus;
@@ -127,20 +128,20 @@ pub(crate) fn classify(
     let has = |words: &[&str]| words.iter().any(|word| all.contains(word));
     let hidden: Vec<String> = errors.iter().map(|line| hide(line)).collect();
     let cause = cause(&hidden).unwrap_or_else(|| status.map(|status| status.to_string()).unwrap_or_default());
-    let name = repository.to_string();
+    let name = repository.to_text();
     let code = status.and_then(|status| status.code());
     if code == Some(WRONG_PASSWORD) || all.contains("wrong password or no key found") {
         DataError::WrongPassword { repository: name }
     } else if code == Some(LOCKED) || all.contains("already locked") {
         DataError::Locked { repository: name, cause }
     } else if has(FULL) {
-        DataError::DiskFull { action, place: name, cause }
+        DataError::DiskFull { action, place: name.into(), cause }
     } else if all.contains(READ_ONLY) {
         DataError::ReadOnly { repository: name }
     } else if code == Some(NO_REPOSITORY) || says_no_config(&all) {
         DataError::NoRepository { repository: name }
     } else if has(UNREACHABLE) {
-        DataError::Unreachable { repository: name, cause }
+        DataError::Unreachable { repository: name, cause: cause.into() }
     } else if has(REFUSED) || is_denied(repository, errors) {
         DataError::Refused { repository: name, cause }
     } else if has(DAMAGED) {

@@ -5,6 +5,7 @@ use crate::{
     DataError,
     snapshot::{self, Snapshot},
 };
+use cluster_core::text::ToText;
 use std::{fs, io, path::Path};
 
 const ACTION: &str = "listing the snapshots of";
@@ -68,7 +69,7 @@ impl Restic<'_> {
         }
         let all = snapshot::parse(&json, self.settings.cluster).map_err(|error| DataError::Failed {
             action: ACTION,
-            repository: self.repository.to_string(),
+            repository: self.repository.to_text(),
             cause: format!("its list of snapshots isn't readable: {error}"),
         })?;
         // restic leaves out a snapshot that it can't load, prints a warning, and exits with 0.
@@ -94,7 +95,7 @@ impl Restic<'_> {
     fn check_directory(&self) -> Result<(), DataError> {
         self.repository.check_mounted(self.opens_within)?;
         let Repository::Directory { path, .. } = &self.repository else { return Ok(()) };
-        let repository = || self.repository.to_string();
+        let repository = || self.repository.to_text();
         let refused =
             |error: io::Error| DataError::Refused { repository: repository(), cause: error.to_string() };
         let exists = |name: &str| fs::exists(path.join(name)).map_err(refused);
@@ -106,7 +107,7 @@ impl Restic<'_> {
             return Ok(());
         }
         if path.is_symlink() && !path.exists() {
-            let cause = "it is a symbolic link whose target is missing".to_owned();
+            let cause = "it is a symbolic link whose target is missing".into();
             return Err(DataError::Unreachable { repository: repository(), cause });
         }
         for part in PARTS {
@@ -119,7 +120,7 @@ impl Restic<'_> {
     }
 
     fn damaged(&self, cause: String) -> DataError {
-        DataError::Damaged { repository: self.repository.to_string(), cause }
+        DataError::Damaged { repository: self.repository.to_text(), cause }
     }
 
     fn without_foreign(&self, all: Vec<Snapshot>) -> Result<Vec<Snapshot>, DataError> {
@@ -127,7 +128,7 @@ impl Restic<'_> {
             all.into_iter().partition(|snapshot| self.settings.owns(snapshot.cluster));
         match foreign.first() {
             Some(foreign) if ours.is_empty() => {
-                Err(DataError::Foreign { repository: self.repository.to_string(), cluster: foreign.cluster })
+                Err(DataError::Foreign { repository: self.repository.to_text(), cluster: foreign.cluster })
             }
             _ => Ok(ours),
         }

@@ -13,6 +13,7 @@ use crate::{
     directory::{Directory, Work},
     snapshot,
 };
+use cluster_core::text::{Text, ToText, catalogue::backups};
 use holdfast_common::children;
 use locks::holder_name;
 use process::Job;
@@ -34,19 +35,29 @@ pub(crate) const OPENS_WITHIN: Duration = Duration::from_secs(60);
 
 type Version = (u32, u32);
 
-const INSTALL_ADVICE: &str = "install version 0.14 or later, such as Debian's package restic";
-
 /// Why this host's restic can't be used.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum ResticUnavailable {
-    #[error("backups need the program restic, which isn't installed on this host: {INSTALL_ADVICE}")]
     NotInstalled,
-    #[error("can't run restic ({0}): {INSTALL_ADVICE}")]
     NotStarted(io::Error),
-    #[error("restic {version} on this host is too old: {INSTALL_ADVICE}")]
     TooOld { version: String },
-    #[error("the program restic on this host doesn't tell its version: {INSTALL_ADVICE}")]
     NoVersion,
+}
+
+impl ToText for ResticUnavailable {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::NotInstalled => backups::RESTIC_MISSING.with(&[&backups::INSTALL_RESTIC.text()]),
+            Self::NotStarted(error) => {
+                backups::RESTIC_NOT_STARTED.with(&[error, &backups::INSTALL_RESTIC.text()])
+            }
+            Self::TooOld { version } => {
+                backups::RESTIC_TOO_OLD.with(&[version, &backups::INSTALL_RESTIC.text()])
+            }
+            Self::NoVersion => backups::RESTIC_NO_VERSION.with(&[&backups::INSTALL_RESTIC.text()]),
+        }
+    }
 }
 
 /// The version of restic, if it is installed and new enough.
@@ -139,7 +150,7 @@ impl<'a> Restic<'a> {
         };
         let Some(newest) = self.settings.missing_snapshot(times.into_iter()) else { return found.map(drop) };
         Err(DataError::Incomplete {
-            repository: self.repository.to_string(),
+            repository: self.repository.to_text(),
             snapshot: format!("{} of {}", newest.short_id(), snapshot::for_people(newest.taken_at)),
             command: self.settings.how_to_start_over(),
         })

@@ -2,7 +2,10 @@
 
 use super::{Restic, available, classify::is_futile, locks, repository::Repository, variables::OVERRIDES};
 use crate::{DataError, backup::stream::Producer};
-use cluster_core::time::span_of;
+use cluster_core::text::{
+    Text, ToText,
+    catalogue::{backups, checks, general},
+};
 use std::{
     env,
     ffi::OsString,
@@ -135,11 +138,11 @@ impl Restic<'_> {
                 return Err(self.failure(job.action, None, &errors[errors.len() - 1..]));
             }
             if job.time_limit.is_some_and(|limit| started.elapsed() > limit) {
-                let cause = format!("no answer within {}", span_of(started.elapsed()));
+                let cause = checks::NO_ANSWER.with(&[&started.elapsed()]);
                 return Err(self.stop(child, cause, &errors));
             }
             if activity.idle_for(transferred_by(pid), received_bytes) > job.stalled_after {
-                let cause = format!("no progress for {}", span_of(job.stalled_after));
+                let cause = backups::NO_PROGRESS.with(&[&job.stalled_after]);
                 return Err(self.stop(child, cause, &errors));
             }
         }
@@ -147,12 +150,12 @@ impl Restic<'_> {
         Ok((status, output, errors))
     }
 
-    fn stop(&self, child: Child, mut cause: String, errors: &[String]) -> DataError {
+    fn stop(&self, child: Child, mut cause: Text, errors: &[String]) -> DataError {
         kill(child);
         if let Some(last) = errors.last() {
-            cause.push_str(&format!(" ({})", self.hide_secrets(last)));
+            cause = general::REMARK.with(&[&cause, &self.hide_secrets(last)]);
         }
-        DataError::Unreachable { repository: self.repository.to_string(), cause }
+        DataError::Unreachable { repository: self.repository.to_text(), cause }
     }
 
     fn spawn(&self, job: &Job<'_>) -> Result<Child, DataError> {

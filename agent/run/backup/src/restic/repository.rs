@@ -2,10 +2,13 @@
 
 use super::{locks::POLL, process::kill};
 use crate::{DataError, directory::mounts};
-use cluster_core::time::span_of;
+use cluster_core::text::{
+    Text, ToText,
+    catalogue::{backups, general},
+};
 use holdfast_common::store::OF_RESTIC;
 use std::{
-    env, fmt, fs,
+    env, fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     thread,
@@ -73,16 +76,14 @@ impl Repository {
     /// Finds a directory that isn't there, isn't mounted, or doesn't answer. It would look like one without snapshots.
     pub fn check_mounted(&self, limit: Duration) -> Result<(), DataError> {
         let Self::Directory { root, path } = self else { return Ok(()) };
-        let unreachable = |cause| DataError::Unreachable { repository: self.to_string(), cause };
+        let unreachable = |cause| DataError::Unreachable { repository: self.to_text(), cause };
         if !answers(root, limit) {
-            let cause = format!("{} doesn't answer within {}", root.display(), span_of(limit));
+            let cause = backups::DISK_SILENT.with(&[&root.display(), &limit]);
             return Err(unreachable(cause));
         }
-        fs::read_dir(root).map_err(|error| unreachable(format!("{}: {error}", root.display())))?;
+        fs::read_dir(root).map_err(|error| unreachable(general::DETAIL.with(&[&root.display(), &error])))?;
         match mounts::missing(path) {
-            Some(point) => {
-                Err(unreachable(format!("{} is in /etc/fstab and isn't mounted", point.display())))
-            }
+            Some(point) => Err(unreachable(backups::FSTAB_NOT_MOUNTED.with(&[&point.display()]))),
             None => Ok(()),
         }
     }
@@ -105,10 +106,9 @@ fn answers(dir: &Path, limit: Duration) -> bool {
     true
 }
 
-impl fmt::Display for Repository {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the backup repository ")?;
-        f.write_str(&without_credentials(&self.location()))
+impl ToText for Repository {
+    fn to_text(&self) -> Text {
+        backups::REPOSITORY.with(&[&without_credentials(&self.location())])
     }
 }
 

@@ -12,6 +12,7 @@ use crate::{
     },
     snapshot::Format,
 };
+use cluster_core::text::ToText;
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
@@ -167,7 +168,7 @@ impl<'a> Download<'a> {
         let candidates = roots(&self.snapshot.content.path).into_iter().map(|root| below(&target, &root));
         let new = candidates.into_iter().find(|path| path.is_dir()).ok_or_else(|| DataError::Failed {
             action: "restoring a snapshot of",
-            repository: restic.repository.to_string(),
+            repository: restic.repository.to_text(),
             cause: format!(
                 "the snapshot {} has no directory {}",
                 self.snapshot.short_id(),
@@ -250,7 +251,7 @@ fn size_of(restic: &Restic<'_>, snapshot: &Snapshot) -> Result<u64, DataError> {
     let stats: Result<Stats, _> = serde_json::from_slice(&json);
     stats.map(|stats| stats.total_size).map_err(|error| DataError::Failed {
         action,
-        repository: restic.repository.to_string(),
+        repository: restic.repository.to_text(),
         cause: error.to_string(),
     })
 }

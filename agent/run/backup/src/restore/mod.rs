@@ -15,7 +15,10 @@ use crate::{
     restore_if_needed,
     snapshot::{self, for_people},
 };
-use cluster_core::ids::Generation;
+use cluster_core::{
+    ids::Generation,
+    text::{Text, ToText},
+};
 use download::Download;
 use std::{fs, path::PathBuf};
 
@@ -73,7 +76,7 @@ pub(crate) fn restore_by_records(settings: &Settings) -> Result<Restored, DataEr
         Err(error) => return Err(error),
     }
     if !has_data {
-        output::print(&format!("{} has no snapshot yet", restic.repository));
+        output::print(&format!("{} has no snapshot yet", restic.repository.to_text()));
         return begin_empty(settings, &directory, None);
     }
     directory.claim(Record::of(settings))?;
@@ -114,7 +117,7 @@ pub fn restore(settings: &Settings, snapshot: Option<&str>) -> Result<Restored, 
         return Err(DataError::NotMounted { workload, path, mount_point });
     }
     let mut listing = restic.listing()?;
-    let repository = restic.repository.to_string();
+    let repository = restic.repository.to_text();
     if let Some(id) = snapshot {
         let found = snapshot::find(listing.snapshots, id, &repository);
         let snapshot = found.map_err(|missing| listing.damage.unwrap_or(missing))?;
@@ -134,8 +137,9 @@ pub fn restore(settings: &Settings, snapshot: Option<&str>) -> Result<Restored, 
 
 /// The store that has this snapshot, if that is one from before a change of `to`.
 fn former_store_with<'a>(settings: &'a Settings, id: &str) -> Option<Restic<'a>> {
-    let has_it =
-        |restic: &Restic<'_>| restic.listing().is_ok_and(|all| snapshot::find(all.snapshots, id, "").is_ok());
+    let has_it = |restic: &Restic<'_>| {
+        restic.listing().is_ok_and(|all| snapshot::find(all.snapshots, id, &Text::default()).is_ok())
+    };
     if settings.former_stores.is_empty() || Restic::new(settings).is_ok_and(|present| has_it(&present)) {
         return None;
     }

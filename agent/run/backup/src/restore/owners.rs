@@ -13,6 +13,7 @@ use crate::{
     output,
     restic::{Restic, process::Job},
 };
+use cluster_core::text::ToText;
 use holdfast_common::user::{User, find_group, group_name};
 use rustix::fs::{XattrFlags, lsetxattr};
 use serde::Deserialize;
@@ -147,7 +148,7 @@ impl Names {
         let json = restic.run(Job { action, args, ..Job::default() })?;
         let tree: Tree = serde_json::from_slice(&json).map_err(|error| DataError::Failed {
             action,
-            repository: restic.repository.to_string(),
+            repository: restic.repository.to_text(),
             cause: error.to_string(),
         })?;
         let owners = tree

@@ -1,5 +1,6 @@
 //! Finds cgroups and their controllers, and changes them.
 
+use cluster_core::text::{Text, ToText, catalogue::starts};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -10,18 +11,25 @@ pub const PASSED_ON: &str = "cgroup.subtree_control";
 
 /// Why a cgroup can't be set up.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum HierarchyError {
-    #[error("cannot create {}: {}", .dir.display(), advice(.error))]
     Create { dir: PathBuf, error: io::Error },
-    #[error("cannot write \"{value}\" to {}: {}", .path.display(), advice(.error))]
     Write { path: PathBuf, value: String, error: io::Error },
-    #[error(
-        "there is no cgroup controller \"{0}\"; enable it in the kernel, or run the agent on the host and not in a \
-         container"
-    )]
     NoController(&'static str),
-    #[error("its cgroup has no {0}")]
     NoFile(&'static str),
+}
+
+impl ToText for HierarchyError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Create { dir, error } => starts::CANNOT_CREATE.with(&[&dir.display(), &advice(error)]),
+            Self::Write { path, value, error } => {
+                starts::CANNOT_WRITE.with(&[value, &path.display(), &advice(error)])
+            }
+            Self::NoController(value) => starts::NO_CONTROLLER.with(&[value]),
+            Self::NoFile(value) => starts::NO_CGROUP_FILE.with(&[value]),
+        }
+    }
 }
 
 pub fn pass_on(dir: &Path, controllers: &[&str], sign: char) -> Result<(), HierarchyError> {
@@ -42,16 +50,14 @@ pub fn write(path: &Path, value: &str) -> Result<(), HierarchyError> {
     written.map_err(|error| HierarchyError::Write { path: path.to_owned(), value: value.to_owned(), error })
 }
 
-fn advice(error: &io::Error) -> String {
+fn advice(error: &io::Error) -> Text {
     match error.kind() {
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-            format!("{error}; run the agent as root with a writable cgroup file system, or remove the limit")
+            starts::CGROUP_DENIED.with(&[&error])
         }
         // Only the root of the host's hierarchy may have processes and pass controllers on.
-        io::ErrorKind::ResourceBusy => {
-            format!("{error}; run the agent on the host and not in a container, or remove the limit")
-        }
-        _ => error.to_string(),
+        io::ErrorKind::ResourceBusy => starts::CGROUP_BUSY.with(&[&error]),
+        _ => error.to_text(),
     }
 }
 

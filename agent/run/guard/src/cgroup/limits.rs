@@ -10,7 +10,11 @@ use super::{
     contents::count,
     hierarchy::{HierarchyError, PASSED_ON, caller_cgroup_v1, create_dir, pass_on, top, words, write},
 };
-use cluster_core::{ids::InstanceId, ledger::Resources};
+use cluster_core::{
+    ids::InstanceId,
+    ledger::Resources,
+    text::{Text, ToText, catalogue::starts},
+};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -29,20 +33,35 @@ const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 
 /// Why a limit can't be set.
 #[derive(Debug, thiserror::Error)]
-#[error("resources.{key} can't be limited on this node: {why}")]
+#[error("{}", self.to_text())]
 pub struct LimitError {
     /// The key in `resources` of the workload's file.
     pub key: &'static str,
     pub why: HierarchyError,
 }
 
+impl ToText for LimitError {
+    fn to_text(&self) -> Text {
+        starts::CANNOT_LIMIT.with(&[&self.key, &self.why])
+    }
+}
+
 /// Why instances with limits can't start on this host.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum LimitsUnavailable {
-    #[error(transparent)]
+    #[error("{0}")]
     Limit(#[from] LimitError),
-    #[error("cannot remove a cgroup: {0}")]
     Remove(io::Error),
+}
+
+impl ToText for LimitsUnavailable {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Limit(error) => error.to_text(),
+            Self::Remove(error) => starts::CANNOT_REMOVE_CGROUP.with(&[error]),
+        }
+    }
 }
 
 /// A value for a file of the cgroup.

@@ -3,6 +3,10 @@
 //! It only makes system calls. A failure is sent to the guard through a pipe, as two numbers.
 
 use super::{harden, plan::Plan};
+use cluster_core::text::{
+    Text,
+    catalogue::{general, starts},
+};
 use holdfast_common::inherited;
 use std::{
     ffi::{CStr, CString},
@@ -230,44 +234,38 @@ impl Failure {
     }
 
     /// The message for the operator. It names the key in the workload's file and says what to do.
-    pub fn sentence(self, plan: &Plan) -> String {
+    pub fn sentence(self, plan: &Plan) -> Text {
         let Plan { workload, .. } = plan;
         match self.reason(plan) {
-            (Some(key), why) => format!("workload.{workload}.{key}: {why}"),
-            (None, why) => format!("workload {workload}: {why}"),
+            (Some(key), why) => starts::OF_KEY.with(&[&workload, &key, &why]),
+            (None, why) => general::OF_WORKLOAD.with(&[&workload, &why]),
         }
     }
 
     /// The key of the workload that causes it, if there is one, and what to do.
-    pub fn reason(self, plan: &Plan) -> (Option<&'static str>, String) {
+    pub fn reason(self, plan: &Plan) -> (Option<&'static str>, Text) {
         let Plan { user, .. } = plan;
         let why = std::io::Error::from_raw_os_error(self.errno);
         let dir = plan.working_dir.to_string_lossy();
         match self.step {
             Step::Exec => (Some("exec.command"), self.exec_reason(plan)),
             Step::WorkingDir if self.errno == libc::ENOENT => {
-                (Some("exec.working_dir"), format!("{dir} isn't on this node: create it or correct the path"))
+                (Some("exec.working_dir"), starts::PATH_MISSING.with(&[&dir.to_string()]))
             }
             Step::WorkingDir => {
-                (Some("exec.working_dir"), format!("user \"{user}\" cannot enter {dir}: {why}"))
+                (Some("exec.working_dir"), starts::CANNOT_ENTER.with(&[&user, &dir.to_string(), &why]))
             }
-            Step::Groups | Step::Group | Step::User => (
-                Some("exec.user"),
-                format!("cannot become \"{user}\": {why}; run the agent as root or remove the key"),
-            ),
-            Step::OpenFiles => (
-                Some("resources.open_files"),
-                format!(
-                    "this limit can't be set on this node: {why}; choose a lower one, or run the agent as root"
-                ),
-            ),
-            Step::Cgroup => (None, format!("cannot enter its cgroup: {why}")),
-            Step::Proc => (None, format!("cannot mount its own /proc: {why}")),
-            Step::Setup => (None, format!("cannot set up its process: {why}")),
+            Step::Groups | Step::Group | Step::User => {
+                (Some("exec.user"), starts::CANNOT_BECOME.with(&[&user, &why]))
+            }
+            Step::OpenFiles => (Some("resources.open_files"), starts::LIMIT_REFUSED.with(&[&why])),
+            Step::Cgroup => (None, starts::CANNOT_ENTER_CGROUP.with(&[&why])),
+            Step::Proc => (None, starts::CANNOT_MOUNT_PROC.with(&[&why])),
+            Step::Setup => (None, starts::CANNOT_SET_UP.with(&[&why])),
         }
     }
 
-    fn exec_reason(self, plan: &Plan) -> String {
+    fn exec_reason(self, plan: &Plan) -> Text {
         let Plan { program, user, path, .. } = plan;
         let command: Vec<String> =
             plan.arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
@@ -277,20 +275,12 @@ impl Failure {
             return why;
         }
         match self.errno {
-            libc::ENOENT if Path::new(program).exists() => {
-                format!("the interpreter that \"{program}\" names isn't on this node: install it")
-            }
-            libc::ENOENT if !program.contains('/') => format!(
-                "\"{program}\" isn't on this node, or not in the workload's PATH: write its full path, or install it"
-            ),
-            libc::ENOENT => format!("\"{program}\" isn't on this node: install it or correct the path"),
-            libc::EACCES => {
-                format!("user \"{user}\" may not execute \"{program}\": check its mode and its directories'")
-            }
-            libc::ENOEXEC => {
-                format!("\"{program}\" isn't a program: a script must start with a line like #!/bin/sh")
-            }
-            _ => format!("cannot execute \"{program}\": {error}"),
+            libc::ENOENT if Path::new(program).exists() => starts::INTERPRETER_MISSING.with(&[&program]),
+            libc::ENOENT if !program.contains('/') => starts::NOT_IN_PATH.with(&[&program]),
+            libc::ENOENT => starts::PROGRAM_MISSING.with(&[&program]),
+            libc::EACCES => starts::EXECUTE_DENIED.with(&[&user, &program]),
+            libc::ENOEXEC => starts::NOT_A_PROGRAM.with(&[&program]),
+            _ => starts::CANNOT_EXECUTE.with(&[&program, &error]),
         }
     }
 }

@@ -43,6 +43,7 @@ use super::{
 use cluster_core::{
     ids::InstanceId,
     instance::{Cause, Exit, Outcome},
+    text::{Text, catalogue::starts},
     time::Instant,
 };
 use memory_kills::MemoryKills;
@@ -56,10 +57,6 @@ use watch::{Signals, Watch};
 
 pub use secrets::read_one as read_secret;
 
-/// Why an instance ended that the kernel killed at its limit of memory. The limit follows.
-pub const EXCEEDED_MEMORY: &str = "it used more than its limit of";
-/// Begins the last line of an instance whose program ended well and left processes behind. Advice follows.
-pub const WENT_TO_BACKGROUND: &str = "it put itself into the background, but must stay in the foreground";
 /// How often the deadline page is read.
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 /// How often the guard checks whether a killed process tree is gone.
@@ -124,8 +121,7 @@ fn run(state_file: &Path) -> Result<(), GuardError> {
     let (mut recorder, sink) = Recorder::start(dir, &state, lock).map_err(GuardError::Recorder)?;
     let (outcome, last_lines) = run_workload(dir, &mut state, &mut recorder, sink)
         .unwrap_or_else(|e| (Outcome::StartFailed(e.0), Vec::new()));
-    state.phase =
-        Phase::Ended { outcome, ended_at: holdfast_common::clock::wall(), last_line: None, last_lines };
+    state.phase = Phase::ended(outcome, holdfast_common::clock::wall(), last_lines);
     // This record confirms that the process tree is gone. Nothing is left that must end in time, so this may wait for
     // the disk.
     match recorder.order(&state).and_then(|()| recorder.await_answers(|| true)) {
@@ -137,11 +133,11 @@ fn run(state_file: &Path) -> Result<(), GuardError> {
 }
 
 /// Why the workload never ran, as a sentence. None of its processes is left.
-struct StartFailed(String);
+struct StartFailed(Text);
 
 impl<E: std::error::Error> From<E> for StartFailed {
     fn from(e: E) -> Self {
-        Self(e.to_string())
+        Self(e.to_string().into())
     }
 }
 
@@ -152,15 +148,12 @@ fn run_workload(
     state: &mut State,
     recorder: &mut Recorder,
     sink: OwnedFd,
-) -> Result<(Outcome, Vec<String>), StartFailed> {
+) -> Result<(Outcome, Vec<Text>), StartFailed> {
     let spec = state.spec.clone();
     spec.check()?;
     let boot = holdfast_common::clock::boot_id().map_err(std::io::Error::other)?;
     if boot != spec.boot {
-        return Err(StartFailed(format!(
-            "the host has restarted since: this is boot {boot}, not {}",
-            spec.boot
-        )));
+        return Err(StartFailed(starts::OTHER_BOOT.with(&[&boot, &spec.boot])));
     }
     let mut signals = Signals::block_all(&spec)?;
     let mut missing = harden::harden("guard");
@@ -235,15 +228,12 @@ fn await_lease(dir: &Path, spec: &GuardSpec, watch: &mut Watch) -> Result<(), St
         match watch.evaluate(dir)? {
             lease::Verdict::Holds { .. } => return Ok(()),
             lease::Verdict::Over => {
-                return Err(StartFailed(format!("lease epoch {} of this node was revoked", spec.epoch)));
+                return Err(StartFailed(starts::LEASE_REVOKED.with(&[&spec.epoch])));
             }
             lease::Verdict::Never if holdfast_common::clock::now().boot >= give_up => {
-                return Err(StartFailed(format!(
-                    "this node holds no lease of epoch {}: {} has no valid deadline; the workload starts once \
-                     the lease is renewed",
-                    spec.epoch,
-                    page::path(dir, spec.epoch).display()
-                )));
+                return Err(StartFailed(
+                    starts::NO_LEASE.with(&[&spec.epoch, &page::path(dir, spec.epoch).display()]),
+                ));
             }
             lease::Verdict::Never => thread::sleep(START_CHECK_EVERY),
         }
@@ -271,7 +261,7 @@ struct Run<'a> {
     /// Why the workload's own process ended. Processes that it left behind may still be ending by themselves.
     ended: Option<Cause>,
     /// What to tell people if the workload has put itself into the background.
-    background: Option<String>,
+    background: Option<Text>,
     /// When to check next whether any process is left.
     next_check: Option<Instant>,
     /// Set while the process tree is being killed: the reason.
@@ -281,7 +271,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn wait_for_end(mut self) -> (Outcome, Vec<String>) {
+    fn wait_for_end(mut self) -> (Outcome, Vec<Text>) {
         loop {
             self.signals.wait(&self.output, self.max_wait());
             self.pause_if_due();
@@ -315,9 +305,8 @@ impl Run<'_> {
                 self.tree.clean_up();
                 self.output.finish();
                 let room = LAST_LINES - usize::from(self.background.is_some());
-                let mut lines = self.output.workload_output().lines(room, LAST_LINE_BYTES);
-                lines.extend(self.background.take());
-                return (outcome, lines);
+                let lines = self.output.workload_output().lines(room, LAST_LINE_BYTES);
+                return (outcome, lines.into_iter().map(Text::from).chain(self.background.take()).collect());
             }
             self.tree.kill();
         }
@@ -334,7 +323,7 @@ impl Run<'_> {
             Cause::Exited if is_killed || follows_kill => self
                 .tree
                 .exceeded_memory()
-                .map(|limit| format!("{EXCEEDED_MEMORY} {}", crate::cgroup::limits::memory(limit))),
+                .map(|limit| starts::EXCEEDED_MEMORY.with(&[&crate::cgroup::limits::memory(limit)])),
             _ => None,
         };
         why.map_or(Outcome::Ran { exit, cause }, |why| Outcome::Unhealthy { exit, why })

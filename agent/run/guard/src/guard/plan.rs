@@ -3,6 +3,7 @@
 
 use super::{StartFailed, secrets};
 use crate::spec::{GuardSpec, Step};
+use cluster_core::text::{Text, catalogue::starts};
 use holdfast_common::user::{DEFAULT_PATH, User, find_group};
 use std::{collections::BTreeMap, ffi::CString};
 
@@ -87,24 +88,21 @@ impl Plan {
 /// The user of the workload, with the workload's group. `None` if that is the caller's user, and the host has no entry
 /// for it.
 pub fn find_user(spec: &GuardSpec) -> Result<Option<User>, StartFailed> {
-    let failed =
-        |key: &str, why: String| StartFailed(format!("workload.{}.exec.{key}: {why}", spec.workload));
+    let failed = |key: &str, why: Text| {
+        StartFailed(starts::OF_KEY.with(&[&spec.workload, &format!("exec.{key}"), &why]))
+    };
     let missing = |key: &str, name: &str| {
-        failed(key, format!("this node has no {key} \"{name}\": create it or name another"))
+        let why = if key == "user" { starts::NO_USER } else { starts::NO_GROUP };
+        failed(key, why.with(&[&name]))
     };
-    let not_root = |key: &str, what: String| {
-        failed(
-            key,
-            format!("this agent isn't root and can't {what}: remove the key, or run the agent as root"),
-        )
-    };
+    let not_root = |key: &str, what: Text| failed(key, starts::NOT_ROOT.with(&[&what]));
     let (own_uid, own_gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
     let user = match &spec.user {
         Some(name) => Some(User::find(name).ok_or_else(|| missing("user", name))?),
         None => User::of(own_uid),
     };
     if let Some(user) = user.as_ref().filter(|user| own_uid != 0 && user.uid != own_uid) {
-        return Err(not_root("user", format!("become \"{}\"", user.name)));
+        return Err(not_root("user", starts::BECOME_USER.with(&[&user.name])));
     }
     let Some(name) = &spec.group else {
         // A workload with the agent's user also has the agent's group.
@@ -112,7 +110,7 @@ pub fn find_user(spec: &GuardSpec) -> Result<Option<User>, StartFailed> {
     };
     let gid = find_group(name).ok_or_else(|| missing("group", name))?;
     if own_uid != 0 && gid != own_gid {
-        return Err(not_root("group", format!("change to the group \"{name}\"")));
+        return Err(not_root("group", starts::CHANGE_GROUP.with(&[&name])));
     }
     let unlisted =
         || User { name: own_uid.to_string(), home: "/".into(), uid: own_uid, gid, groups: Vec::new() };

@@ -22,7 +22,10 @@ use crate::{
     spec::GuardSpec,
     sys::ProcessId,
 };
-use cluster_core::ids::LeaseEpoch;
+use cluster_core::{
+    ids::LeaseEpoch,
+    text::{Text, catalogue::starts},
+};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
@@ -105,7 +108,7 @@ fn await_reaper(link: &OwnedFd, watch: &mut Watch) -> Result<ProcessId, StartFai
         match recv(link, &mut message, RecvFlags::DONTWAIT) {
             Err(Errno::WOULDBLOCK | Errno::INTR) => {}
             Ok((length @ 1.., _)) => {
-                let answer: Result<ProcessId, String> = serde_json::from_slice(&message[..length])?;
+                let answer: Result<ProcessId, Text> = serde_json::from_slice(&message[..length])?;
                 return answer.map_err(StartFailed);
             }
             Ok(_) | Err(_) => {
@@ -113,7 +116,7 @@ fn await_reaper(link: &OwnedFd, watch: &mut Watch) -> Result<ProcessId, StartFai
             }
         }
     }
-    Err(StartFailed("the lease ended before the program ran".into()))
+    Err(StartFailed(starts::LEASE_EXPIRED_BEFORE_START.text()))
 }
 
 /// Waits until the socket is readable, but no longer than `max_wait`, which is less than a second.

@@ -18,7 +18,10 @@ use crate::{
     state::{Killed, Lock, Phase, State},
     sys::ProcessId,
 };
-use cluster_core::ids::LeaseEpoch;
+use cluster_core::{
+    ids::LeaseEpoch,
+    text::{Text, ToText, catalogue::starts},
+};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
@@ -58,14 +61,24 @@ struct Order {
 }
 
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum RecordError {
     /// The message of the recorder.
     #[error("{0}")]
     Refused(String),
     #[error("the process that writes its files (holdfast-disk) has ended")]
     Gone,
-    #[error("the lease ended before the program ran")]
     LeaseOver,
+}
+
+impl ToText for RecordError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Refused(value) => value.to_text(),
+            Self::LeaseOver => starts::LEASE_EXPIRED_BEFORE_START.text(),
+            Self::Gone => self.to_string().into(),
+        }
+    }
 }
 
 /// The guard's connection to its recorder.

@@ -2,7 +2,13 @@
 
 use super::StartFailed;
 use crate::spec::GuardSpec;
-use cluster_core::ledger::Secret;
+use cluster_core::{
+    ledger::Secret,
+    text::{
+        Text,
+        catalogue::{general, starts},
+    },
+};
 use std::{
     collections::BTreeMap,
     fs,
@@ -20,15 +26,15 @@ pub fn read(spec: &GuardSpec) -> Result<BTreeMap<String, String>, StartFailed> {
     let mut values = BTreeMap::new();
     for (name, secret) in &spec.secrets {
         let value = read_one(secret)
-            .map_err(|why| StartFailed(format!("workload.{}.exec.env.{name}: {why}", spec.workload)))?;
+            .map_err(|why| StartFailed(starts::OF_VARIABLE.with(&[&spec.workload, &name, &why])))?;
         values.insert(name.clone(), value);
     }
     Ok(values)
 }
 
-pub fn read_one(secret: &Secret) -> Result<String, String> {
+pub fn read_one(secret: &Secret) -> Result<String, Text> {
     match secret {
-        Secret::File(path) => read_file(path).map_err(|why| format!("{path} {why}")),
+        Secret::File(path) => read_file(path).map_err(|why| general::SUBJECT.with(&[&path, &why])),
         Secret::Env(variable) => read_variable(variable),
     }
 }
@@ -42,39 +48,37 @@ pub fn to_hide<'v>(values: impl IntoIterator<Item = &'v String>) -> Vec<String> 
     texts
 }
 
-fn read_file(path: &str) -> Result<String, String> {
+fn read_file(path: &str) -> Result<String, Text> {
     // Opening a named pipe would block otherwise.
     let file = fs::OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path);
     let file = file.map_err(|e| match e.kind() {
-        io::ErrorKind::NotFound => "isn't on this node: create it or correct the path".to_owned(),
-        _ => format!("can't be read: {e}; allow the agent's user to read it"),
+        io::ErrorKind::NotFound => starts::SECRET_MISSING.text(),
+        _ => starts::SECRET_DENIED.with(&[&e]),
     })?;
     if !file.metadata().is_ok_and(|meta| meta.is_file()) {
-        return Err("isn't a regular file: name a file that contains only the value".into());
+        return Err(starts::SECRET_NOT_A_FILE.text());
     }
     let mut bytes = Vec::new();
     file.take(MAX_FILE_BYTES + 1)
         .read_to_end(&mut bytes)
-        .map_err(|e| format!("can't be read: {e}; check the disk"))?;
+        .map_err(|e| starts::SECRET_UNREADABLE.with(&[&e]))?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
         let limit = MAX_FILE_BYTES >> 10;
-        return Err(format!("is larger than {limit} KiB: name a file that contains only the value"));
+        return Err(starts::SECRET_TOO_LARGE.with(&[&limit]));
     }
-    let text = String::from_utf8(bytes).map_err(|_| "isn't UTF-8 text: save it as UTF-8")?;
+    let text = String::from_utf8(bytes).map_err(|_| starts::SECRET_NOT_UTF_8.text())?;
     if text.contains('\0') {
-        return Err("contains a zero byte, which a variable can't hold: save it as text".into());
+        return Err(starts::SECRET_ZERO_BYTE.text());
     }
     // Some editors begin a file with a byte-order mark and end its lines with CRLF.
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     Ok(text.trim_end().replace("\r\n", "\n"))
 }
 
-fn read_variable(name: &str) -> Result<String, String> {
+fn read_variable(name: &str) -> Result<String, Text> {
     let value = if name.is_empty() || name.contains(['=', '\0']) { None } else { std::env::var_os(name) };
-    let value = value.ok_or_else(|| {
-        format!("the agent's environment has no variable \"{name}\": set it in the agent's service and restart the agent")
-    })?;
-    value.into_string().map_err(|_| format!("the agent's variable \"{name}\" isn't UTF-8 text: correct it"))
+    let value = value.ok_or_else(|| starts::VARIABLE_MISSING.with(&[&name]))?;
+    value.into_string().map_err(|_| starts::VARIABLE_NOT_UTF_8.with(&[&name]))
 }
 
 #[cfg(test)]
@@ -85,7 +89,7 @@ mod tests {
     fn value(secret: Secret) -> Result<String, String> {
         let mut spec = example();
         spec.secrets.insert("TOKEN".into(), secret);
-        read(&spec).map(|mut values| values.remove("TOKEN").unwrap()).map_err(|e| e.0)
+        read(&spec).map(|mut values| values.remove("TOKEN").unwrap()).map_err(|e| e.0.into())
     }
 
     #[test]

@@ -10,7 +10,8 @@ use super::{
 use crate::spec::{self, Step};
 use cluster_core::{
     instance::{Cause, Exit},
-    time::{Instant, span_of},
+    text::{Text, ToText, catalogue::starts},
+    time::Instant,
 };
 use std::{collections::VecDeque, os::fd::AsRawFd as _, os::fd::OwnedFd, time::Duration};
 
@@ -29,7 +30,7 @@ pub struct Steps {
     /// Set once the workload's processes have ended and `after_stop` may run.
     tree_ended: bool,
     /// Why `after_start` failed.
-    pub failed: Option<String>,
+    pub failed: Option<Text>,
 }
 
 impl Steps {
@@ -89,7 +90,7 @@ pub enum Progress {
     Running,
     Done,
     /// Why a step failed, as a sentence. If `advance` is called again, the next step runs.
-    Failed(String),
+    Failed(Text),
 }
 
 impl Sequence {
@@ -127,7 +128,7 @@ impl Sequence {
                     }
                     None if is_late => {
                         tree.signal_step(libc::SIGKILL);
-                        let why = format!("it didn't end within {}", span_of(running.step.timeout));
+                        let why = starts::STEP_TIMEOUT.with(&[&running.step.timeout]);
                         return Progress::Failed(running.step.sentence(&why, tail));
                     }
                     _ => {
@@ -142,7 +143,7 @@ impl Sequence {
                     let kill_at = holdfast_common::clock::now().boot + step.timeout;
                     self.running = Some(Running { step, kill_at, failure });
                 }
-                Err(e) => return Progress::Failed(step.sentence(&e.to_string(), &Tail::default())),
+                Err(e) => return Progress::Failed(step.sentence(&e.to_text(), &Tail::default())),
             }
         }
     }
@@ -169,22 +170,21 @@ impl Sequence {
 }
 
 impl Planned {
-    fn sentence(&self, why: &str, output: &Tail) -> String {
+    fn sentence(&self, why: &Text, output: &Tail) -> Text {
         let quoted = output.quote(QUOTED_LINES, QUOTED_BYTES);
-        let quoted = quoted.map(|lines| format!(": {lines}")).unwrap_or_default();
-        let what = if self.is_own { "" } else { " hook" };
-        format!("its {}{what} failed: {why}{quoted}", self.name)
+        let failed = if self.is_own { starts::STEP_FAILED } else { starts::HOOK_FAILED };
+        failed.with(&[&self.name, why]).with_detail(&quoted.unwrap_or_default())
     }
 }
 
 impl Running {
     /// Why the step that ended this way has failed, if it has.
-    fn failure(&self, exit: Exit) -> Option<String> {
+    fn failure(&self, exit: Exit) -> Option<Text> {
         // The process has ended, so this doesn't wait.
         if let Some(failure) = super::child::Failure::receive(self.failure.as_raw_fd()) {
             return Some(failure.reason(&self.step.plan).1);
         }
-        (exit != Exit::Code(0)).then(|| exit.to_string())
+        (exit != Exit::Code(0)).then(|| exit.to_text())
     }
 }
 
@@ -199,7 +199,7 @@ pub fn run_before_start(
     let mut stop: Option<Instant> = None;
     while !steps.is_done() {
         if watch.is_over() {
-            return Err(StartFailed("the lease ended before the program ran".into()));
+            return Err(StartFailed(starts::LEASE_EXPIRED_BEFORE_START.text()));
         }
         let now = holdfast_common::clock::now().boot;
         if let Some(timeout) = signals.stop_asked() {
@@ -213,7 +213,7 @@ pub fn run_before_start(
         tree.reap();
         if let Some(kill_at) = stop {
             if now >= kill_at || steps.running.is_none() || tree.step_exit().is_some() {
-                return Err(StartFailed("it was stopped before its program ran".into()));
+                return Err(StartFailed(starts::STOPPED_BEFORE_START.text()));
             }
         } else if let Progress::Failed(why) = steps.advance(tree, output) {
             return Err(StartFailed(why));

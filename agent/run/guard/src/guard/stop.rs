@@ -4,9 +4,12 @@
 //! are left get SIGTERM. All that remain at the end of the time-out get SIGKILL. No process is asked twice, because many
 //! programs exit without saving after a second signal.
 
-use super::{Run, SURVIVORS_CHECK_EVERY, WENT_TO_BACKGROUND, members::Member, tree::signal_group};
+use super::{Run, SURVIVORS_CHECK_EVERY, members::Member, tree::signal_group};
 use crate::spec::StopMethod;
-use cluster_core::instance::{Cause, Exit};
+use cluster_core::{
+    instance::{Cause, Exit},
+    text::catalogue::starts,
+};
 use holdfast_common::clock;
 use std::time::Duration;
 
@@ -97,7 +100,7 @@ impl Run<'_> {
                 "the main process has ended, so the processes that it left in the background are ended, too; if one of \
                  them is the service, {advice}"
             ));
-            self.background = Some(format!("{WENT_TO_BACKGROUND}: {advice}"));
+            self.background = Some(starts::WENT_TO_BACKGROUND.with(&[&advice]));
         }
     }
 

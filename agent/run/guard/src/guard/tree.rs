@@ -25,7 +25,7 @@ use crate::{
     cgroup::{Cgroup, limits::Limits},
     spec::{Confinement, GuardSpec, Namespace},
 };
-use cluster_core::{ids::InstanceId, instance::Exit};
+use cluster_core::{ids::InstanceId, instance::Exit, text::catalogue::starts};
 use std::{
     ffi::CString,
     fs, io,
@@ -99,7 +99,7 @@ impl Tree {
             tree.set_up_namespace(instance, missing)?;
         }
         tree.limits = Limits::create(instance, &spec.resources)
-            .map_err(|e| StartFailed(format!("workload.{}.{e}", spec.workload)))?;
+            .map_err(|e| StartFailed(starts::OF_SETTING.with(&[&spec.workload, &e])))?;
         match tree.limits.tree.take().map_or_else(|| Cgroup::create(instance), Ok) {
             Ok(cgroup) => tree.cgroup = Some(cgroup),
             Err(why) => missing.push(why.to_string()),
@@ -404,7 +404,7 @@ fn await_exec(failure: &OwnedFd, watch: &mut Watch) -> Result<Option<child::Fail
             return Ok(child::Failure::receive(fd));
         }
         if watch.is_over() {
-            return Err(StartFailed("the lease ended before the program ran".into()));
+            return Err(StartFailed(starts::LEASE_EXPIRED_BEFORE_START.text()));
         }
     }
 }

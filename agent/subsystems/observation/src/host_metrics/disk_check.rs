@@ -5,7 +5,10 @@
 //! `cluster_core::recovery` decides what follows.
 
 use super::{HostMetrics, Sensor};
-use cluster_core::membership::Sickness;
+use cluster_core::{
+    membership::Sickness,
+    text::{Text, catalogue::status},
+};
 use holdfast_common::reserve;
 use holdfast_node::data_dir::DISK_TRIAL;
 use std::{
@@ -48,7 +51,7 @@ impl DiskCheck {
         full().or_else(|| self.write_failure().map(|why| Sickness { why, stuck: true }))
     }
 
-    fn write_failure(&mut self) -> Option<String> {
+    fn write_failure(&mut self) -> Option<Text> {
         if self.succeeded_at.is_some_and(|at| at.elapsed() < TRY_EVERY) {
             return None;
         }
@@ -62,10 +65,8 @@ impl DiskCheck {
             reserve::keep(&self.data_dir);
         }
         match tried {
-            Err(error) => Some(format!("data_dir can't be written to ({error}); check its disk")),
-            Ok(()) if took >= SLOW => {
-                Some(format!("the disk of data_dir took {} s to write a line", took.as_secs()))
-            }
+            Err(error) => Some(status::DATA_DIR_UNWRITABLE.with(&[&error])),
+            Ok(()) if took >= SLOW => Some(status::DATA_DIR_SLOW.with(&[&took.as_secs()])),
             Ok(()) => None,
         }
     }
@@ -84,10 +85,10 @@ fn write(trial: &Path) -> io::Result<()> {
     file.sync_data()
 }
 
-fn full(data_dir: &Path) -> Option<String> {
+fn full(data_dir: &Path) -> Option<Text> {
     let disk = rustix::fs::statvfs(data_dir).ok()?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    (free < FREE_MIN).then(|| format!("the disk of data_dir has {} MB left; make room", free >> 20))
+    (free < FREE_MIN).then(|| status::DATA_DIR_FULL.with(&[&(free >> 20)]))
 }
 
 #[cfg(test)]

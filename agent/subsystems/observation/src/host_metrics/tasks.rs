@@ -1,7 +1,7 @@
 //! The tasks that measure the host for gossip.
 
 use super::{DISKS_EVERY, Disks, Fullness, HostMetrics, HostMonitor, SENSE_EVERY};
-use cluster_core::membership::Sickness;
+use cluster_core::{membership::Sickness, text::catalogue::status};
 use holdfast_node::LocalNode;
 use holdfast_transport::tls::Tls;
 use std::time::Duration;
@@ -33,7 +33,7 @@ async fn measure(mut senses: HostMonitor, results: mpsc::Sender<HostMetrics>) {
             match tokio::time::timeout(HANGS_AFTER, &mut looking).await {
                 Ok(looked) => break looked,
                 Err(_) => {
-                    let why = "the disk of data_dir doesn't answer".to_owned();
+                    let why = status::DATA_DIR_HANGS.text();
                     let sick = Some(Sickness { why, stuck: true });
                     let hangs = HostMetrics { pressure: None, sick, ..last.clone() };
                     if results.send(hangs).await.is_err() {

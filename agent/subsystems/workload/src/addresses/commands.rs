@@ -3,7 +3,7 @@
 //! The last call wins there. So only a host that is certain to be the owner calls. It calls once more when a call of the
 //! owner before it can't be under way any longer.
 
-use cluster_core::{ledger::Hook, limits::clip};
+use cluster_core::{ledger::Hook, limits::clip, text::ToText};
 use holdfast_guard::address::protocol::{Held, Order};
 use holdfast_process::Kill;
 use std::{collections::BTreeMap, net::IpAddr, process::Command, time::Duration};
@@ -114,7 +114,7 @@ async fn call(command: Command, limit: Duration) -> Result<(), String> {
         Ok(Err(error)) => {
             let path = std::env::var("PATH").unwrap_or_default();
             let why = holdfast_command_check::explain(&words, std::path::Path::new("/"), &path, &error);
-            return Err(clip(&why.unwrap_or_else(|| error.to_string()), ERROR_BYTES));
+            return Err(clip(&why.unwrap_or_else(|| error.to_text()), ERROR_BYTES));
         }
         Err(_) => return Err(format!("it didn't end within {limit:?}")),
     };

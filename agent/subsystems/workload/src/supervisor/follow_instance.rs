@@ -12,6 +12,7 @@ use super::{
 use cluster_core::{
     ids::InstanceId,
     instance::{Cause, Outcome},
+    text::{Text, catalogue::starts},
 };
 use holdfast_common::{clock, priority};
 use holdfast_guard::{
@@ -88,7 +89,11 @@ impl Follower {
     async fn report_end(&self, outcome: Outcome, confirmed: bool) {
         let (ended_at, last_lines) = match self.read().await {
             Ok(State { phase: Phase::Ended { ended_at, last_line, last_lines, .. }, .. }) => {
-                let lines = if last_lines.is_empty() { last_line.into_iter().collect() } else { last_lines };
+                let lines = if last_lines.is_empty() {
+                    last_line.into_iter().map(Text::from).collect()
+                } else {
+                    last_lines
+                };
                 (Some(clock::from_host(ended_at)), lines)
             }
             Ok(state) => (state.killed.map(|killed| clock::from_host(killed.at)), Vec::new()),
@@ -282,7 +287,7 @@ impl Follower {
                 }
                 Err(e) => {
                     error!(%instance, "cannot prove that the instance has ended: {e}");
-                    (Outcome::StartFailed(e.to_string()), DISK_RETRY)
+                    (Outcome::StartFailed(e.to_string().into()), DISK_RETRY)
                 }
             };
             if !reported && began.elapsed() >= UNPROVEN_AFTER {
@@ -319,7 +324,7 @@ fn reap(process: ProcessId) {
 
 /// Writes the state file and starts the guard. Returns `None` if the guard's identity must be read from the state file.
 /// The error is a sentence, and nothing runs after it.
-fn launch(shared: &Shared, spec: GuardSpec) -> Result<Option<ProcessId>, String> {
+fn launch(shared: &Shared, spec: GuardSpec) -> Result<Option<ProcessId>, Text> {
     let instance = spec.instance;
     let variable = |name: &String| Some((name.clone(), std::env::var_os(name)?));
     let inherited: Vec<(String, OsString)> = spec.inherited_variables().filter_map(variable).collect();
@@ -329,7 +334,7 @@ fn launch(shared: &Shared, spec: GuardSpec) -> Result<Option<ProcessId>, String>
         // Without a guard, the state file has no meaning.
         let removed =
             state::remove(&shared.dir, instance).err().map(|e| format!("; {e}")).unwrap_or_default();
-        format!("cannot start the guard {}: {e}{removed}", shared.exe.display())
+        starts::CANNOT_START_GUARD.with(&[&shared.exe.display(), &e, &removed])
     })
 }
 
@@ -363,9 +368,9 @@ fn end_unguarded(shared: &Shared, mut state: State) -> Result<bool, state::State
     // Read again under the lock, because a guard may have started and ended in between.
     let now = State::read(&shared.dir, state.spec.instance)?;
     if now.guard.is_none() && now.phase == Phase::Starting {
-        let outcome = Outcome::StartFailed("the agent ended before it had started the guard".into());
+        let outcome = Outcome::StartFailed(starts::AGENT_EXITED_EARLY.text());
         let ended_at = clock::host_wall();
-        state.phase = Phase::Ended { outcome, ended_at, last_line: None, last_lines: Vec::new() };
+        state.phase = Phase::ended(outcome, ended_at, Vec::new());
         state.write(&shared.dir)?;
     }
     Ok(true)

@@ -14,6 +14,7 @@ mod search;
 
 use cluster_core::{
     ids::{BootId, InstanceId},
+    text::{Text, ToText, catalogue::starts},
     time::WallTime,
 };
 use holdfast_common::clock;
@@ -40,21 +41,45 @@ use tokio_util::task::AbortOnDropHandle;
 pub const MAX_INSTANCES: usize = 1_024;
 
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
 pub enum SupervisorError {
-    #[error("cannot use the guards' directory {path}: {source}; check data_dir and its owner", path = .path.display())]
-    Directory { path: PathBuf, source: io::Error },
-    #[error("this node has {MAX_INSTANCES} instances already: place this one on another node")]
+    Directory {
+        path: PathBuf,
+        source: io::Error,
+    },
     TooMany,
-    #[error("instance {instance} still holds {workload}.{index} here: it must end first")]
-    SlotTaken { instance: InstanceId, workload: String, index: u32 },
+    SlotTaken {
+        instance: InstanceId,
+        workload: String,
+        index: u32,
+    },
     #[error("instance {0} isn't known here")]
     Unknown(InstanceId),
     #[error("instance {0} hasn't ended: stop it first")]
     NotEnded(InstanceId),
-    #[error("cannot read the output of {workload}.{index}: {source}")]
-    Logs { workload: String, index: u32, source: io::Error },
+    Logs {
+        workload: String,
+        index: u32,
+        source: io::Error,
+    },
     #[error(transparent)]
     State(#[from] StateError),
+}
+
+impl ToText for SupervisorError {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::Directory { path, source } => starts::GUARD_DIRECTORY.with(&[&path.display(), source]),
+            Self::TooMany => starts::TOO_MANY_INSTANCES.with(&[&MAX_INSTANCES]),
+            Self::SlotTaken { instance, workload, index } => {
+                starts::SLOT_TAKEN.with(&[instance, workload, index])
+            }
+            Self::Logs { workload, index, source } => {
+                starts::OUTPUT_UNREADABLE.with(&[workload, index, source])
+            }
+            Self::Unknown(_) | Self::NotEnded(_) | Self::State(_) => self.to_string().into(),
+        }
+    }
 }
 
 /// An instance that an earlier agent left.

@@ -9,6 +9,7 @@ use super::{Shared, remains, search::search};
 use cluster_core::{
     ids::InstanceId,
     instance::{Cause, Exit, Outcome},
+    text::catalogue::starts,
 };
 use holdfast_guard::{
     cgroup::{Cgroup, limits},
@@ -66,8 +67,7 @@ pub(super) fn prove_tree_empty(shared: &Shared, instance: InstanceId) -> Result<
         _ => return Ok(EndProof::NotYet(outcome)),
     }
     let ended_at = state.killed.map_or_else(holdfast_common::clock::host_wall, |killed| killed.at);
-    state.phase =
-        Phase::Ended { outcome: outcome.clone(), ended_at, last_line: None, last_lines: Vec::new() };
+    state.phase = Phase::ended(outcome.clone(), ended_at, Vec::new());
     state.write(&shared.dir)?;
     Ok(EndProof::Proven(outcome))
 }
@@ -168,7 +168,7 @@ fn outcome(shared: &Shared, state: &State) -> Outcome {
     if state.confinement.is_none() {
         let stderr = fs::read(state::stderr_path(&shared.dir, state.spec.instance)).unwrap_or_default();
         let stderr = String::from_utf8_lossy(&stderr[..stderr.len().min(MAX_STDERR_BYTES)]).trim().to_owned();
-        return Outcome::StartFailed(format!("its guard ended before it started the workload ({stderr})"));
+        return Outcome::StartFailed(starts::GUARD_EXITED_EARLY.with(&[&stderr]));
     }
     // Meanwhile the lease may have been renewed.
     let lease_over = state

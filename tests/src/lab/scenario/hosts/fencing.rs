@@ -8,7 +8,8 @@ use crate::lab::{
     state::Status,
     wait::{stays_true, wait_until},
 };
-use cluster_core::fencing::WRONG_DEVICE;
+use cluster_core::text::catalogue::evidence;
+
 use std::{
     fs::{self, OpenOptions, Permissions},
     io::Write as _,
@@ -156,7 +157,10 @@ fn without_power(lab: &mut Lab, device: &Device) -> Result<Run, LabError> {
         s.running(&workload).is_some_and(|i| i.node.as_ref() != Some(&name))
     })?;
     run.took("away", gap(lab, &[&workload])?);
-    let expected = format!("the host of {living} couldn't be switched off if it died: {WRONG_DEVICE}");
+    let expected = format!(
+        "the host of {living} couldn't be switched off if it died: {}",
+        evidence::WRONG_FENCE_DEVICE.text()
+    );
     wait_for_event(lab, asked, &expected)?;
     // It was off already, so it isn't switched on.
     device.set(&format!("{name}.on"), true)?;

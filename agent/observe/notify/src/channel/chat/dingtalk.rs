@@ -12,7 +12,7 @@ use crate::{
     settings::{Field, PROXY, SECRET_URL, Shape},
     sign, text,
 };
-use cluster_core::{ledger::Rate, time::WallTime};
+use cluster_core::{ledger::Rate, text::catalogue::delivery, time::WallTime};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -105,7 +105,7 @@ pub fn request(config: &Config, message: &Message, now: WallTime) -> Request {
 /// # Errors
 /// DingTalk refused the message. It answers with HTTP 200 and an `errcode` then.
 pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let text = format!("answered {}", answer.words());
+    let text = delivery::ANSWERED.with(&[&answer.words()]);
     let body = answer.json();
     let code = body.as_ref().ok().and_then(|body| body["errcode"].as_i64());
     let says_too_fast = body.as_ref().is_ok_and(|body| http::says_too_fast(&body["errmsg"].to_string()));
@@ -120,9 +120,7 @@ pub fn classify(answer: &Answer) -> Result<String, SendError> {
     match code {
         Some(0) => Ok(answer.words()),
         Some(BUSY) => Err(SendError::temporary(text)),
-        Some(FORBIDDEN) => Err(SendError::permanent(format!(
-            "{text}; check the robot's keywords, its secret, this host's clock and the addresses it allows"
-        ))),
+        Some(FORBIDDEN) => Err(SendError::permanent(delivery::CHECK_ROBOT.with(&[&text]))),
         // The gateway reports too many messages in this form.
         _ if body["punish"] != Value::Null => Err(SendError::wait(text, PUNISHED)),
         _ => Err(SendError::permanent(text)),

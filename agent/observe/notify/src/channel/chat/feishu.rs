@@ -14,6 +14,7 @@ use crate::{
 };
 use cluster_core::{
     ledger::{Phase, Rate, Severity},
+    text::catalogue::delivery,
     time::WallTime,
 };
 use serde_json::json;
@@ -103,7 +104,7 @@ pub fn request(config: &Config, message: &Message, now: WallTime) -> Request {
 /// # Errors
 /// Feishu refused the message. It answers with a `code` then, mostly with HTTP 200.
 pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let text = format!("answered {}", answer.words());
+    let text = delivery::ANSWERED.with(&[&answer.words()]);
     let body = answer.json().unwrap_or_default();
     let code = body["code"].as_i64();
     match code {
@@ -113,9 +114,7 @@ pub fn classify(answer: &Answer) -> Result<String, SendError> {
         Some(_) if http::says_too_fast(&body["msg"].to_string()) => {
             Err(SendError::wait(text, throttled_for(answer)))
         }
-        Some(BAD_SIGNATURE) => {
-            Err(SendError::permanent(format!("{text}; check the bot's secret and this host's clock")))
-        }
+        Some(BAD_SIGNATURE) => Err(SendError::permanent(delivery::CHECK_BOT.with(&[&text]))),
         Some(_) if answer.status < 300 => Err(SendError::permanent(text)),
         _ => {
             http::classify_api(answer, "Feishu's JSON")?;

@@ -109,7 +109,8 @@ pub fn classify(answer: &Answer) -> Result<String, SendError> {
             _ => "",
         };
         let after = body["retry_after_ms"].as_f64().and_then(|ms| http::wait_of(ms / 1_000.0));
-        SendError { reason: format!("{}{hint}", refused.reason), after: refused.after.or(after), ..refused }
+        let reason = refused.reason.filtered(|reason| format!("{reason}{hint}"));
+        SendError { reason, after: refused.after.or(after), ..refused }
     })?;
     if body["event_id"].is_string() {
         Ok(words)

@@ -13,6 +13,7 @@ use crate::{
 };
 use cluster_core::{
     ledger::{Rate, Setting},
+    text::catalogue::delivery,
     time::WallTime,
 };
 use serde_json::json;
@@ -87,7 +88,7 @@ impl HttpSender for Config {
 /// # Errors
 /// Telegram refused the message. `parameters` of its answer say how long to wait, or which id the group has now.
 pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let text = format!("answered {}", answer.words());
+    let text = delivery::ANSWERED.with(&[&answer.words()]);
     let body = answer.json().unwrap_or_default();
     if let Some(after) = body["parameters"]["retry_after"].as_f64().and_then(http::wait_of) {
         return Err(SendError::wait(text, after));

@@ -12,7 +12,7 @@ use crate::{
     text,
     wording::markdown::Dialect,
 };
-use cluster_core::{ledger::Rate, time::WallTime};
+use cluster_core::{ledger::Rate, text::catalogue::delivery, time::WallTime};
 use serde_json::json;
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ pub fn request(config: &Config, message: &Message) -> Request {
 /// # Errors
 /// WeCom refused the message. It answers with HTTP 200 and an `errcode` then.
 pub fn classify(answer: &Answer) -> Result<String, SendError> {
-    let text = format!("answered {}", answer.words());
+    let text = delivery::ANSWERED.with(&[&answer.words()]);
     let body = answer.json();
     let words = body.as_ref().map(|body| body["errmsg"].to_string()).unwrap_or_default();
     match body.as_ref().ok().and_then(|body| body["errcode"].as_i64()) {

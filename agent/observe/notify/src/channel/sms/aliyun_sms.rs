@@ -15,7 +15,7 @@ use crate::{
     sign,
     wording::words,
 };
-use cluster_core::time::WallTime;
+use cluster_core::{text::catalogue::delivery, time::WallTime};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -174,7 +174,7 @@ pub fn classify(answer: &Answer) -> Result<String, SendError> {
         http::classify(answer)?;
         return Err(SendError::temporary(format!("answered {}, without a Code", answer.words())));
     };
-    let text = format!("answered {}", answer.words());
+    let text = delivery::ANSWERED.with(&[&answer.words()]);
     match code.as_str() {
         "OK" if answer.status < 300 => Ok(answer.words()),
         "isv.BUSINESS_LIMIT_CONTROL" => {

@@ -23,7 +23,7 @@ fn config(url: Option<String>) -> Config {
         param_chars: 35,
         to: vec!["13800000000".into(), "+8613800000001".into()],
         url,
-        language: Language::Zh,
+        language: Language::Chinese,
     }
 }
 

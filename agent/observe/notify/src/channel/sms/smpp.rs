@@ -20,7 +20,7 @@ use crate::{
     text,
     wording::words,
 };
-use cluster_core::time::WallTime;
+use cluster_core::{text::catalogue::delivery, time::WallTime};
 use futures::{FutureExt as _, future::BoxFuture};
 use rusmpp::{
     Command, CommandId,
@@ -219,7 +219,7 @@ async fn open(config: &Config) -> Result<Session, SendError> {
     let address = config.address();
     let stream = TcpStream::connect(&address)
         .await
-        .map_err(|cause| SendError::temporary(format!("can't be reached: {cause}")))?;
+        .map_err(|cause| SendError::temporary(delivery::NOT_REACHED.with(&[&cause])))?;
     let stream: Box<dyn Stream> = match config.tls {
         Tls::None => Box::new(stream),
         Tls::Implicit => Box::new(tcp::encrypt(stream, &address, config.ca.as_deref()).await?),

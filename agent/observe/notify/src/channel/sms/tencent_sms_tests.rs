@@ -24,7 +24,7 @@ fn config(url: Option<String>) -> Config {
         region: None,
         to: vec!["13800000000".into(), "+85212345678".into()],
         url,
-        language: Language::Zh,
+        language: Language::Chinese,
     }
 }
 

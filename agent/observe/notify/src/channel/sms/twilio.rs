@@ -12,7 +12,7 @@ use crate::{
     settings::{Field, NUMBERS, OTHER_URL, PROXY, SECRET_LIKE, Shape},
     sign, text,
 };
-use cluster_core::time::WallTime;
+use cluster_core::{text::catalogue::delivery, time::WallTime};
 use futures::{FutureExt as _, future::BoxFuture};
 use std::time::Duration;
 
@@ -118,7 +118,7 @@ pub fn request(config: &Config, message: &Message, to: &str) -> Request {
 pub fn classify(answer: &Answer) -> Result<String, SendError> {
     let code = answer.json().ok().and_then(|body| body["code"].as_i64());
     if code.is_some_and(|code| TOO_FAST.contains(&code)) || answer.status == 429 {
-        let text = format!("answered {}", answer.words());
+        let text = delivery::ANSWERED.with(&[&answer.words()]);
         return Err(SendError::wait(text, answer.retry_after().unwrap_or(THROTTLED_FOR)));
     }
     http::classify_api(answer, "Twilio's JSON")

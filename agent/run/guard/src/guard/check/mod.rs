@@ -22,7 +22,13 @@ use super::{
     secrets,
 };
 use crate::{cgroup::Cgroup, state::State, sys::ProcessId};
-use cluster_core::{instance::Exit, time::span_of};
+use cluster_core::{
+    instance::Exit,
+    text::{
+        Text, ToText, WithIds,
+        catalogue::{checks, general, records},
+    },
+};
 use serde::{Deserialize, Serialize};
 use site::Site;
 use std::{
@@ -63,29 +69,54 @@ pub struct Reply {
     /// The main process beside which the command ran, and the user id if that isn't the agent's. Both may change while a
     /// unit starts.
     pub beside: Option<(ProcessId, Option<u32>)>,
+    /// The text of `answer` with its ids. An agent from before an upgrade may read the reply, and ignores this.
+    #[serde(default)]
+    text: Option<WithIds>,
+}
+
+impl Reply {
+    fn new(mut answer: Answer, beside: Option<(ProcessId, Option<u32>)>) -> Self {
+        Self { text: answer.text_mut().cloned().map(WithIds), answer, beside }
+    }
+
+    /// Reads what the runner has printed.
+    pub fn parse(line: &[u8]) -> serde_json::Result<Self> {
+        let mut reply: Self = serde_json::from_slice(line)?;
+        if let Some((with_ids, text)) = reply.text.as_ref().zip(reply.answer.text_mut()) {
+            with_ids.restore(text);
+        }
+        Ok(reply)
+    }
 }
 
 impl From<Answer> for Reply {
     fn from(answer: Answer) -> Self {
-        Self { answer, beside: None }
+        Self::new(answer, None)
     }
 }
 
 /// The result of one run of a check's command, with the text for people.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    Passed(String),
-    Failed(String),
+    Passed(Text),
+    Failed(Text),
     /// The command can't be started there.
-    NotRun(String),
+    NotRun(Text),
     /// The attempt says nothing about the service: it has ended, or its engine doesn't answer.
     Unknown,
 }
 
 impl Answer {
+    const fn text_mut(&mut self) -> Option<&mut Text> {
+        match self {
+            Self::Passed(text) | Self::Failed(text) | Self::NotRun(text) => Some(text),
+            Self::Unknown => None,
+        }
+    }
+
     #[must_use]
     pub fn late(limit: Duration) -> Self {
-        Self::Failed(format!("no answer within {}", span_of(limit)))
+        Self::Failed(checks::NO_ANSWER.with(&[&limit]))
     }
 }
 
@@ -119,12 +150,12 @@ impl Output {
     pub fn answer(&self, exit: Exit) -> Answer {
         let said = self.stdout.quote(1, LINE_BYTES).or_else(|| self.stderr.quote(1, LINE_BYTES));
         let how = match exit {
-            Exit::Code(code) => format!("exit code {code}"),
-            Exit::Signal(signal) => format!("killed by signal {signal}"),
+            Exit::Code(code) => checks::EXIT_CODE.with(&[&code]),
+            Exit::Signal(signal) => records::KILLED.with(&[&signal]),
         };
         match (exit, said) {
-            (Exit::Code(0), said) => Answer::Passed(said.unwrap_or(how)),
-            (_, Some(said)) => Answer::Failed(format!("{how}: {said}")),
+            (Exit::Code(0), said) => Answer::Passed(said.map_or(how, |said| said.to_text())),
+            (_, Some(said)) => Answer::Failed(general::DETAIL.with(&[&how, &said])),
             (_, None) => Answer::Failed(how),
         }
     }
@@ -176,10 +207,10 @@ pub fn main() -> ExitCode {
         match libc::fork() {
             0 => {
                 set_alarm(&request);
-                print(&Reply { answer: runner::run(&request, site), beside })
+                print(&Reply::new(runner::run(&request, site), beside))
             }
             -1 if site.has_ended() => print(&Answer::Unknown.into()),
-            -1 => print(&Answer::NotRun(format!("cannot fork: {}", io::Error::last_os_error())).into()),
+            -1 => print(&Answer::NotRun(checks::CANNOT_FORK.with(&[&io::Error::last_os_error()])).into()),
             _ => {
                 libc::alarm(0);
                 // Returns once no child is left.

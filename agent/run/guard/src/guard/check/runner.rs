@@ -5,6 +5,7 @@ use super::{
     Answer, Output, Request,
     site::{Site, WorkingDir},
 };
+use cluster_core::text::{Text, catalogue::checks};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
@@ -41,7 +42,7 @@ pub fn run(request: &Request, site: Site) -> Answer {
     prepare();
     let limit = Duration::from_millis(request.timeout_ms);
     let [program, arguments @ ..] = request.command.as_slice() else {
-        return Answer::NotRun("its command is empty".to_owned());
+        return Answer::NotRun(checks::EMPTY_COMMAND.text());
     };
     let site = Arc::new(site);
     let mut command = Command::new(program);
@@ -64,13 +65,13 @@ pub fn run(request: &Request, site: Site) -> Answer {
         Ok((status, End::Exited)) => output.answer(exit(status.into_raw())),
         Ok((_, End::Late)) => Answer::late(limit),
         Err(error) => Answer::NotRun(
-            explain(request, &site, &error).unwrap_or_else(|| format!("can't start {program}: {error}")),
+            explain(request, &site, &error).unwrap_or_else(|| checks::CANNOT_START.with(&[&program, &error])),
         ),
     }
 }
 
 /// The mistake in a command that couldn't be started.
-fn explain(request: &Request, site: &Site, error: &io::Error) -> Option<String> {
+fn explain(request: &Request, site: &Site, error: &io::Error) -> Option<Text> {
     let path = site.env.get(OsStr::new("PATH")).and_then(|path| path.to_str()).unwrap_or_default();
     match &site.working_dir {
         WorkingDir::Path(dir) => holdfast_command_check::explain(&request.command, dir, path, error),

@@ -135,7 +135,7 @@ pub fn open_main(main: ProcessId) -> Result<(ProcessId, OwnedFd), Answer> {
     match main.open() {
         Ok(Some(pidfd)) => Ok((main, pidfd)),
         Ok(None) => Err(Answer::Unknown),
-        Err(error) => Err(Answer::NotRun(format!("cannot open the service's process: {error}"))),
+        Err(error) => Err(Answer::NotRun(format!("cannot open the service's process: {error}").into())),
     }
 }
 

@@ -18,7 +18,7 @@ const OF_MAIN_PROCESS: [&str; 4] = ["NOTIFY_SOCKET", "LISTEN_", "WATCHDOG_", "SY
 const SECRET_WORDS: [&str; 4] = ["PASS", "SECRET", "TOKEN", "KEY"];
 
 pub fn site(cgroup: &str, added: &BTreeMap<String, String>) -> Result<Site, Answer> {
-    let not_run = |why: &str| Answer::NotRun(format!("it can't run inside the unit: {why}"));
+    let not_run = |why: &str| Answer::NotRun(format!("it can't run inside the unit: {why}").into());
     let main = main_process(cgroup).ok_or_else(|| not_run("the unit has no process"))?.id;
     let (pid, own) = (main.pid, std::process::id());
     let (theirs, ours) = (status(pid), status(own));

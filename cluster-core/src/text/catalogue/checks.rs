@@ -1,0 +1,27 @@
+//! The results of health checks.
+
+templates! {
+    3300 HTTP_STATUS "{0} {1}"
+    3301 NO_ANSWER "no answer within {0}"
+    3302 EXIT_CODE "exit code {0}"
+    3303 CANNOT_FORK "cannot fork: {0}"
+    3304 EMPTY_COMMAND "its command is empty"
+    3305 CANNOT_START "can't start {0}: {1}"
+    3306 NO_HTTP_CLIENT "no HTTP client: {0}"
+    3307 CONNECTED "connected"
+    3308 CONTAINER_UNKNOWN "its container isn't known"
+    3309 CANNOT_START_RUNNER "can't start holdfast {0}: {1}"
+    3310 NO_USER "this node has no user \"{0}\""
+    3311 WAITS_FOR_CONTAINER "waits until the container runs and passes the HEALTHCHECK of its image, if it has one"
+    3312 CONTAINER_RUNS "the container runs"
+    3313 HEALTHCHECK_NOT_RUN "the container runs, but the engine doesn't run its HEALTHCHECK"
+    3314 HEALTHCHECK_PASSES "the HEALTHCHECK passes"
+    3315 WAITS_FOR_UNIT "waits until systemd says that {0} is active"
+    3316 UNIT_ACTIVE "{0} is active"
+    3317 HEALTHCHECK_EXITED "the HEALTHCHECK of the image ended with exit code {0}"
+    3318 HEALTHCHECK_FAILED "the HEALTHCHECK of the image ended"
+    3319 OUTDATED "{0}; nothing is known since then, as the agent of {1} is down"
+    3320 SIGNAL "signal {0}"
+    3321 WAITS_FOR_ROLE "the server doesn't lead or follow yet"
+    3322 SERVER_HAS_ROLE "the server has its role"
+}
