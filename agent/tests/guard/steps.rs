@@ -99,7 +99,7 @@ async fn a_failed_step_before_the_start_is_a_failed_start() {
             missing,
             "its pre_start hook failed: \"/no/such/hook\" isn't on this node: install it or correct the path",
         ),
-        (late, "its pre_start hook failed: it didn't end within 3 s: waiting"),
+        (late, "its pre_start hook failed: it didn't finish within 3 s: waiting"),
     ];
     for (failing, expected) in cases {
         let steps = Steps { before_start: vec![failing, step("pre_start", "echo next")], ..Steps::default() };

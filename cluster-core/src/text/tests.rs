@@ -66,3 +66,26 @@ proptest! {
         prop_assert_eq!(text.parts(), Some(Part::Template(general::DETAIL.id, values)));
     }
 }
+
+/// Builds of different versions must compute the same ledger, and they compare the other two texts that are named here.
+#[test]
+fn what_the_ledger_writes_keeps_its_wording() {
+    use catalogue::{events, evidence, records, rejections, requests};
+    let fixed = [
+        general::LINES.id..=general::OF_WORKLOAD.id,
+        alerts::ADDRESS_NO_SUBNET.id..=alerts::ADDRESS_PORT_FAILED.id,
+        events::CERTIFICATES_REVOKED.id..=events::WORKLOAD_ROLLED_BACK.id,
+        records::CHANNEL_KEEPS_FAILING.id..=records::SCALED_DOWN.id,
+        rejections::TOO_MANY_CERTIFICATES.id..=rejections::SAME_VERSION.id,
+        evidence::DRILL.id..=evidence::DRILL.id,
+        requests::NO_LEADER.id..=requests::NO_LEADER.id,
+    ];
+    let templates =
+        catalogue::all().filter(|(_, declared)| fixed.iter().any(|ids| ids.contains(&declared.id)));
+    let bytes = templates.flat_map(|(_, declared)| declared.english.bytes());
+    let checksum = bytes.fold(0_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(byte)));
+    assert_eq!(
+        checksum, 3_097_898_483,
+        "for another wording, declare a new text and use it from a new feature level on"
+    );
+}

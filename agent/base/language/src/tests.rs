@@ -1,4 +1,3 @@
-
 use super::*;
 use cluster_core::{
     metrics::{Metric, Scope},

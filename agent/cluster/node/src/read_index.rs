@@ -149,8 +149,7 @@ impl ReadIndex {
             Ok(Ok(_)) => Ok(ConfirmedRead { report, drill: answer.drill }),
             Ok(Err(_)) => stopping(),
             Err(_) => {
-                let within = span_of(APPLIED_WITHIN);
-                let why = requests::ENTRY_LATE.with(&[&answer.index, &within]);
+                let why = requests::ENTRY_LATE.with(&[&answer.index, &APPLIED_WITHIN]);
                 Err(unreachable(why))
             }
         }

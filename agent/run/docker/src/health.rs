@@ -171,7 +171,7 @@ mod tests {
         assert_eq!(step(&mut judge, &probed("starting", 1, 1)), Starting);
         assert_eq!(step(&mut judge, &probed("healthy", 0, 2)), Ready);
         assert_eq!(step(&mut judge, &probed("unhealthy", 1, 3)), Unhealthy);
-        assert_eq!(judge.status.output, "the HEALTHCHECK of the image ended with exit code 1: no db");
+        assert_eq!(judge.status.output, "the HEALTHCHECK of the image exited with code 1: no db");
     }
 
     #[test]

@@ -316,7 +316,7 @@ fn rules_that_cannot_fire_are_named() {
         (Over::Workloads, "metric('a') > 1", "Rule R can't fire now: it is absent."),
         (Over::Workloads, "running > 0 && metric('b') / metric('a') > 1", "can't fire now: it is absent."),
         (Over::Workloads, "metric('a') > 1 || stopped", "A part of rule R has no value: it is absent."),
-        (Over::Workloads, "metric('b') > 1 && name == 'mail'", "needs metric('b'), but no workload"),
+        (Over::Workloads, "metric('b') > 1 && name == 'mail'", "needs metric('b'), but no matching workload"),
         (Over::Workloads, "restarts > 3 && name == 'shpo'", "its condition; a similar name is shop."),
         (Over::Nodes, "cpu_percent > 90 && labels.disk == 'ssd'", "no node matches its condition."),
         (Over::Nodes, "zone == 'xy'", "no node matches its condition."),

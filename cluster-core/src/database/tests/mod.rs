@@ -212,7 +212,7 @@ fn a_standby_that_does_not_confirm_needs_a_person() {
     story.holds("n3", old, 900);
     story.decide_within(Duration::MAX);
     assert_eq!((story.primary(), story.refuses("n3").as_str()), (None, "DATA_ELSEWHERE"));
-    assert!(story.trouble(Kind::Down).contains("on n1, n2. To go on without the last commits"));
+    assert!(story.trouble(Kind::Down).contains("on n1, n2. To continue without the last commits"));
     story.0.ok(change(RoleChange::LossAccepted { to: None }));
     story.decide();
     assert_eq!(story.primary().as_deref(), Some("n3"));

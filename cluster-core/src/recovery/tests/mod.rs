@@ -92,7 +92,7 @@ fn the_steps_of_a_recovery_are_in_this_order() {
              alert NodeDead: {host} is dead: {moved}
              send hook firing #1
              {host} is back
-             ended: {host} is back, 4.10 s after it was last well
+             ended: {host} is back, 4.10 s after it was last healthy
              send hook resolved #1"
         ),
     );

@@ -10,11 +10,11 @@ templates! {
     505 REPLACE_DISK "Save what is on the disk of {0}, and replace it."
     506 CHECK_DISK "Find what keeps the disk of {0} busy (`iostat -x 1`), or check the disk."
     507 CHECK_HARDWARE "Check the memory and the cooling of {0}, and move its work away."
-    508 CHECK_PROCESSORS "Find what uses the processors of {0} (`top`), or give it less work."
+    508 CHECK_PROCESSORS "Find what uses the CPUs of {0} (`top`), or give it less work."
     509 RAISE_HOST_LIMIT "Raise the limit that was reached, or find out what on {0} uses so much."
     510 CHECK_CABLE "Check the cable, the switch port and the network card of {0} (`ip -s link`)."
     511 CHECK_CLOCK "Check the time service of {0} (`timedatectl`, `chronyc tracking`)."
-    512 NOTHING "Nothing: it was asked to end."
+    512 NOTHING "Nothing: it was asked to stop."
     513 SEE_RECORDING "`holdfast node recording {0}` shows its last minutes."
     514 CHECK_VOTER "Find out why the agent of {0} ended (`journalctl -u holdfast`). Leases last only while the agents of \
         a majority of the voters run: `holdfast raft status` lists them."
@@ -25,7 +25,7 @@ templates! {
         or connections."
     518 READ_OUTPUT "Read its output: `holdfast workload logs {0}`."
     519 FIND_WAIT "Find out what it waits for before it is restarted (a stack trace, `holdfast workload logs {0}`)."
-    520 ROLL_BACK "Correct the settings and apply them again. If the change wasn't taken back by itself, `holdfast \
+    520 ROLL_BACK "Correct the settings and apply them again. If the change wasn't rolled back automatically, `holdfast \
         workload rollback {0}` does it."
     521 CORRECT_SETTINGS "Correct the settings, and apply them again."
     522 RAISE_START_PERIOD "If it only needs longer to start, raise `start_period`."

@@ -31,7 +31,7 @@ templates! {
     127 CRASH_LOOP_ADVICE "Holdfast tries it on other nodes, and then again after growing delays. To try it now, run \
         \"holdfast workload start {0}\". \"holdfast failure show {1}\" shows its current state."
     128 UNPLACEABLE "{0} has no suitable node for {1} of {2} instances"
-    129 ROLLED_BACK "the change of {0} to version {1} was taken back"
+    129 ROLLED_BACK "the change of {0} to version {1} was rolled back"
     130 ROLLED_BACK_DETAILS "{0}. The last good version runs again. \"holdfast workload history {1}\" lists all versions."
     131 SNAPSHOT_OLD "the newest snapshot of {0} is more than {1} old"
     132 NO_SNAPSHOT "{0} has run for {1} without a snapshot of its data"
@@ -40,19 +40,19 @@ templates! {
     135 LEDGER_BACKUP_OLD "the cluster's ledger has had no new backup for {0}"
     136 LEDGER_BACKUP_ADVICE "`holdfast status` shows when another attempt has failed."
     137 BRAKE_ENGAGED "nothing is moved: {0} losses within a minute, and the limit for automatic moves is {1}"
-    138 BRAKE_ADVICE "Dead: {0}. Bring nodes back, or remove those that are gone for good (`holdfast node remove`). Work \
-        is moved again once {1} or fewer are dead."
+    138 BRAKE_ADVICE "Dead: {0}. Bring nodes back, or remove those that are permanently gone (`holdfast node remove`). \
+        Work is moved again once {1} or fewer are dead."
     139 CHANNEL_FAILS "the channel {0} ({1}) doesn't deliver: {2}"
-    140 CHANNEL_ADVICE "Queued messages: {0}. Try the channel with `holdfast alert test {1}`. This alert ends when the \
-        channel delivers a message again."
+    140 CHANNEL_ADVICE "Queued messages: {0}. Try the channel with `holdfast alert test {1}`. This alert is resolved when \
+        the channel delivers a message again."
     141 RECIPIENT_REFUSED "the channel {0} ({1}) doesn't reach all its recipients: {2}"
     142 RECIPIENT_ADVICE "Correct or remove the refused recipients in the alerting file, and apply it. Try the channel \
-        with `holdfast alert test {0}`. This alert ends when all recipients accept a message, or when the channel's \
-        settings change."
+        with `holdfast alert test {0}`. This alert is resolved when all recipients accept a message, or when the \
+        channel's settings change."
     143 DATA_LEFT "{0} went on with older data: {1}"
     144 RESTORE_LEFT_DATA "To bring them back, in the place of what was written since: `holdfast backup restore {0} \
         --snapshot {1}`."
-    145 DISCARD_LEFT_DATA "To give them up: `holdfast backup discard {0} {1}`."
+    145 DISCARD_LEFT_DATA "To discard them: `holdfast backup discard {0} {1}`."
     146 KEEP_DISKS "Keep {0} and its disks until `holdfast backup left {1}` shows a snapshot that has them."
     147 DATA_WAITS "{0} doesn't run: it {1}"
     148 STARTS_WITH_NODE "It starts by itself when {0} is back."
@@ -71,15 +71,15 @@ templates! {
     159 FENCE_FAILED "the host of {0} can't be switched off ({1}): {2}"
     160 NO_FENCING "the leader has no [fencing] for it"
     161 WAIT_FOR_FENCE "not started elsewhere until it is off: {0}"
-    162 LEASE_ENDED "its lease has ended all the same"
+    162 LEASE_ENDED "its lease has expired anyway"
     163 NODE_WORKS "the node works"
     164 SWITCH_OFF "Switch the host off by hand, and then run `holdfast node confirm-off {0}`."
     165 REPAIR_FENCING "Work of {0} doesn't wait for that. Repair the fencing before it is needed."
     166 REPAIR_FENCING_EARLY "Repair the fencing before {0} dies."
-    167 NODE_TROUBLE "{0} is in trouble: {1}"
+    167 NODE_TROUBLE "{0} has a problem: {1}"
     168 UNUSUAL "a value of {0} is unusual: {1}"
     169 UNUSUAL_ADVICE "Nothing has failed. `holdfast node recording {0}` shows its last minutes. `false_alarms_per_week` \
-        in the alerting file says how often this may be raised without a reason; 0 ends it."
+        in the alerting file says how often this may be raised without a reason; 0 disables it."
     170 NODE_SUSPECT "{0} is suspected: the leader doesn't hear it, but it isn't declared dead"
     171 SUSPECT_DETAILS "The leader doesn't hear it, but too few other nodes report the same to declare it dead. Most \
         likely some hosts reach it and others don't."
@@ -105,7 +105,8 @@ templates! {
     188 RUN_NOT_STARTED "a run of {0} was skipped: no node could start it in time"
     189 RUN_SKIPPED "a run of {0} was skipped: the one before it isn't over"
     190 RUN_DELAYED "a run of {0} is overdue: the one before it isn't over"
-    191 RUN_OVERDUE_ADVICE "`holdfast workload show {0}` says what it does now. A `deadline` in its file ends a run that hangs."
+    191 RUN_OVERDUE_ADVICE "`holdfast workload show {0}` says what it does now. A `deadline` in its file stops a run that \
+        hangs."
     192 ADDRESS_NO_SUBNET "{2} has no subnet that contains the address {0} of {1}: choose another address, or name its \
         interface"
     193 ADDRESS_NO_INTERFACE "{2} has no interface {3} for the address {0} of {1}"
@@ -120,19 +121,19 @@ templates! {
     200 ADDRESS_PORT_FAILED "{2} can't open the port for the address {0} of {1}: {3}"
     201 ADDRESS_ADVICE "Clients may not reach {0}. `holdfast doctor` asks for its address from each host."
     202 PROMOTING "the database {0} accepts no writes until {1} is its primary"
-    203 AWAITS_OLD_PRIMARY "the database {0} accepts no writes: {1} takes over once the last primary has certainly ended"
+    203 AWAITS_OLD_PRIMARY "the database {0} accepts no writes: {1} takes over once the last primary has certainly stopped"
     204 AWAITS_DATA "the database {0} accepts no writes: it waits for a server with every commit, on {1}"
     205 AWAITS_DATA_OR_CONSENT "the database {0} accepts no writes: it waits for a server with every commit, on {1}. To \
-        go on without the last commits, run `holdfast workload promote {0} --accept-loss`"
+        continue without the last commits, run `holdfast workload promote {0} --accept-loss`"
     206 SERVERS_START "the database {0} accepts no writes until its servers have started"
-    207 NEWEST_UNKNOWN "the database {0} accepts no writes: a copy that isn't there may be the newest one. To go on with \
-        the best that is there, run `holdfast workload promote {0} --accept-loss`"
+    207 NEWEST_UNKNOWN "the database {0} accepts no writes: a copy that isn't there may be the newest one. To continue \
+        with the best that is there, run `holdfast workload promote {0} --accept-loss`"
     208 NOTHING_TO_TAKE_OVER "the database {0} can't begin: {1} has no database in {2}; correct `from` or `path`"
     209 FOREIGN_DATA "the database {0} can't begin: {1} has a database in {2} already; name the host to take it from in \
         `from`, or choose another `path`"
     210 COMMITS_WAIT "no standby of the database {0} confirms commits, so they wait on {1}"
     211 PRIMARY_ALONE "the database {0} has no standby that follows: its newest commits are only on {1}"
-    212 LOG_KEPT "the primary of the database {0} on {1} keeps {2} GiB of its log for the standby on {3}"
+    212 LOG_KEPT "the primary of the database {0} on {1} keeps {2} GiB of WAL for the standby on {3}"
     213 SERVER_FAILS "the server of the database {0} on {1} has a problem: {2}"
     214 STANDBY_BEHIND "the standby of the database {0} on {1} is {2} behind"
     215 STANDBY_SILENT "the standby of the database {0} on {1} doesn't follow its primary"

@@ -34,17 +34,17 @@ templates! {
     3722 GONE "the data of {0} was in {1} on this node and is gone, and {2} has no snapshot of it: bring the data back, \
         or begin without it with `holdfast workload start {0} --accept-loss`"
     3723 INCOMPLETE "{0} doesn't have the newest snapshot {1}: check that the store is mounted, or if its snapshots are \
-        gone for good, begin anew with `{2}`"
+        permanently gone, start from scratch with `{2}`"
     3724 HOOK "the {0} hook of the backup {1}"
     3725 STREAM "reading the database has failed: {0}"
     3726 UNKNOWN_FORMAT "the snapshot {0} has the format {1} of a later release: upgrade Holdfast on this host"
-    3727 BUSY "another backup or restore of {0} is running: wait for its end"
+    3727 BUSY "another backup or restore of {0} is running: wait until it finishes"
     3728 FILE_ERROR "can't {0} {1}: {2}"
     3729 RESTIC_FAILED "restic failed while {0} {1}: {2}"
     3730 RESTIC_MISSING "backups need the program restic, which isn't installed on this host: {0}"
     3731 RESTIC_NOT_STARTED "can't run restic ({0}): {1}"
     3732 RESTIC_TOO_OLD "restic {0} on this host is too old: {1}"
-    3733 RESTIC_NO_VERSION "the program restic on this host doesn't tell its version: {0}"
+    3733 RESTIC_NO_VERSION "the program restic on this host doesn't report its version: {0}"
     3734 INSTALL_RESTIC "install version 0.14 or later, such as Debian's package restic"
     3735 NO_PROGRESS "no progress for {0}"
     3736 DISK_SILENT "{0} doesn't answer within {1}"
@@ -53,6 +53,6 @@ templates! {
     3739 HOOK_EMPTY "has an empty command"
     3740 HOOK_NOT_RUN "can't run {0}: {1}"
     3741 HOOK_FAILED "failed with {0}"
-    3742 HOOK_TIMEOUT "didn't end within {0} and was killed"
+    3742 HOOK_TIMEOUT "didn't finish within {0} and was killed"
     3743 DIRECTORY_EMPTY "its data directory is empty"
 }

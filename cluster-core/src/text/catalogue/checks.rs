@@ -18,7 +18,7 @@ templates! {
     3314 HEALTHCHECK_PASSES "the HEALTHCHECK passes"
     3315 WAITS_FOR_UNIT "waits until systemd says that {0} is active"
     3316 UNIT_ACTIVE "{0} is active"
-    3317 HEALTHCHECK_EXITED "the HEALTHCHECK of the image ended with exit code {0}"
+    3317 HEALTHCHECK_EXITED "the HEALTHCHECK of the image exited with code {0}"
     3318 HEALTHCHECK_FAILED "the HEALTHCHECK of the image ended"
     3319 OUTDATED "{0}; nothing is known since then, as the agent of {1} is down"
     3320 SIGNAL "signal {0}"

@@ -43,7 +43,7 @@ templates! {
     3931 OWN_NOT_FOR_CLIENTS "isn't for clients; its extended key usage needs clientAuth as well as serverAuth"
     3932 OWN_REVOKED "is revoked; make a new one"
     3933 OWN_INVALID "isn't valid; make a new one with the cluster's CA"
-    3934 HANDSHAKE_ABORTED "it ended the handshake ({0})"
+    3934 HANDSHAKE_ABORTED "it aborted the handshake ({0})"
     3935 PEER_EXPIRED "has expired, by the clock of this side; compare the clocks of both hosts, and renew it there if \
         they are right"
     3936 PEER_NOT_YET_VALID "isn't valid yet; compare the clocks of both hosts"

@@ -5,7 +5,7 @@ templates! {
     1801 PROVIDER_PAUSE "its provider asked for a pause"
     1802 INTENT_TOO_LATE "its intent was committed too late to be sent"
     1803 SENDER_SILENT "the sender didn't report in time"
-    1804 SENDER_LOST "its sender was cut off, and no attempt is left"
+    1804 SENDER_LOST "its sender became unreachable, and no attempt is left"
     1805 SILENCED "silence {0} by {1}: {2}"
     1806 MAINTENANCE "maintenance \"{0}\""
     1807 INHIBITED "inhibited by {0}"

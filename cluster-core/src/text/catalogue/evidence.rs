@@ -1,7 +1,7 @@
 //! Why the leader has declared a node dead, revoked a lease, quarantined a node or changed the voters.
 
 templates! {
-    2300 AGENT_UNREPORTED "no observer reports trouble with its agent any more"
+    2300 AGENT_UNREPORTED "no observer reports a problem with its agent any more"
     2301 PACKETS_LOST "{0} reached it at times: most of its packets are lost"
     2302 OBSERVERS_GONE "{0} watch it too, and are gone themselves"
     2303 OBSERVERS_ASKED "of {0} other observers that the leader asked, {1} heard it and {2} didn't"
@@ -21,9 +21,9 @@ templates! {
     2317 INSTANCES_ABANDONED "an operator gave its instances up"
     2318 LEASE_NOT_HELD "its node doesn't hold it any more"
     2319 HOST_LOST "its host is lost"
-    2320 START_IGNORED "{0} hasn't begun to start {1} within {2} s: it doesn't receive news of the ledger"
+    2320 START_IGNORED "{0} hasn't begun to start {1} within {2} s: it doesn't receive updates of the ledger"
     2321 STOP_UNCONFIRMED "{0} hasn't confirmed within {1} s that {2} has stopped: it doesn't receive its orders, or \
-        can't prove the end"
+        can't prove the exit"
     2322 LAST_NODE_FOR "no other node can run {0}"
     2323 HAS_NEWEST_DATA "it has the newest data of {0}"
     2324 SICK "it reports itself sick, and drain_when_sick is set"

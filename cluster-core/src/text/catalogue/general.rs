@@ -20,9 +20,8 @@ templates! {
     17 SPACED_NAMES " "
     18 REMARK "{0} ({1})"
     19 ADVISED "{0}; {1}"
-    20 MINUTES "{0} min"
-    21 OF_WORKLOAD "workload {0}: {1}"
-    22 REPEATED_WITHIN "{0} ({1} times within {2})"
-    23 AND " and "
-    24 WORD "{0}"
+    20 OF_WORKLOAD "workload {0}: {1}"
+    21 REPEATED_WITHIN "{0} ({1} times within {2})"
+    22 AND " and "
+    23 WORD "{0}"
 }

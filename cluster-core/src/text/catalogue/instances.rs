@@ -1,7 +1,7 @@
 //! Why an instance is in its state: what it waits for, and why it is stopped, moved or given up.
 
 templates! {
-    2500 SLOT_HELD "an earlier instance of it on this node isn't proven to have ended"
+    2500 SLOT_HELD "an earlier instance of it on this node isn't proven to have exited"
     2501 NODE_IS_WITNESS "{0} is a witness"
     2502 NODE_DRAINED "{0} is drained"
     2503 MOVED_BY_OPERATOR "moved by an operator"
@@ -31,7 +31,7 @@ templates! {
         {3} starts it without them"
     2527 LOSS_NOT_ACCEPTED "{0}: elsewhere the writes from {1} would be missing; {2} starts it without them"
     2528 NO_SNAPSHOT "{0}, and there is no snapshot of it; {1} starts it without any data"
-    2529 TOO_MUCH_LEFT_DATA "{0}; data that it went on without before isn't discarded yet: see `holdfast backup left \
+    2529 TOO_MUCH_LEFT_DATA "{0}; data left behind by an earlier move isn't discarded yet: see `holdfast backup left \
         {1}`, or {2}"
     2530 DATA_NOT_SAVED "it stays where its data is, since that can't be saved: {0}"
     2531 MOVE_FAILED "can't move to another node: it didn't start there, as `holdfast failure list` shows; `holdfast \
@@ -40,7 +40,7 @@ templates! {
     2533 WAITS_FOR_LEASE "waiting until the lease of {0} has expired, so that it never runs twice"
     2534 MAY_RUN_ELSEWHERE "{0} may still run on {1}, which can't be reached: once its host is off, run `holdfast node \
         confirm-off {1}`"
-    2535 DRAIN_WAITS "the drain of its node waits for its end"
+    2535 DRAIN_WAITS "the drain of its node waits for the job to finish"
     2536 NOT_REPLACEABLE_YET "can't be replaced yet: {0}"
     2537 CANNOT_MOVE "can't move to {0}: {1}"
     2538 TARGET_PREPARING "moves once {0} is ready for it"

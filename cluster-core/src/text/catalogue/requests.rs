@@ -63,7 +63,7 @@ templates! {
     4155 LOG_UNREACHABLE "{0} at {1} stores this log, but can't be reached: {2}; try again"
     4156 NO_ANSWER "no answer"
     4157 NO_INSTANCE "workload {0} has no instance {1}; `holdfast workload show {0}` lists them"
-    4158 LEADER_TRANSFERRED "the lead was passed to {0}"
+    4158 LEADER_TRANSFERRED "the leadership was transferred to {0}"
     4159 SNAPSHOT_TAKEN "{0} has written a snapshot of its log"
     4160 TOO_MANY_HOPS "the request was forwarded too often, as the leader is changing"
     4161 INVALID_ADDRESS "a member's address is invalid: {0}"

@@ -1,7 +1,7 @@
 //! What an agent notices on its host before a failure.
 
 templates! {
-    2900 CPU_WAIT "programs waited for a processor for {0} % of the time"
+    2900 CPU_WAIT "programs waited for a CPU for {0} % of the time"
     2901 MEMORY_FULL "{0} % of the memory was in use"
     2902 MEMORY_WAIT "everything waited for memory for {0} % of the time"
     2903 MEMORY_KILL "the kernel killed a process for lack of memory"
@@ -10,13 +10,13 @@ templates! {
     2906 READ_ONLY "{0} became read-only"
     2907 DISK_ERRORS "{0} failed to carry out {1} operations within 5 minutes"
     2908 DISK_LATENCY "an operation on {0} took {1} ms"
-    2909 CPU_STEAL "the hypervisor gave {0} % of its processor time to others"
+    2909 CPU_STEAL "the hypervisor gave {0} % of its CPU time to others"
     2910 RETRANSMITS "{0} % of what it sent had to be sent again"
     2911 NETWORK_ERRORS "{0} damaged {1} packets a second"
     2912 LINK_CHANGED "the link of {0} was lost, or came back"
     2913 CONNTRACK_FULL "the kernel's table of connections is full, so new ones fail"
-    2914 OPEN_FILES "{0} % of the files that may be open are"
-    2915 THREADS "{0} % of the threads that there may be are running"
+    2914 OPEN_FILES "{0} % of the limit of open files is used"
+    2915 THREADS "{0} % of the limit of threads is used"
     2916 MEMORY_ERROR "a memory error couldn't be corrected"
     2917 TEMPERATURE "{0} reached {1} % of the temperature at which it shuts down"
     2918 INSTANCE_MEMORY_KILL "the kernel killed a process of {0} for lack of memory"

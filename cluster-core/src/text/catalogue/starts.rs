@@ -28,7 +28,7 @@ templates! {
     3421 NOT_SEARCHED "\"{0}\" isn't searched in the working directory: write \"./{0}\""
     3422 CONTAINER_MEMORY_KILL "the kernel killed a process of container {0}: {1}"
     3423 CONTAINER_NOT_RUN "the engine failed to run container {0}: {1}"
-    3424 CONTAINER_EXIT_UNKNOWN "container {0} has ended, and its exit code is unknown: {1}"
+    3424 CONTAINER_EXIT_UNKNOWN "container {0} has exited, and its exit code is unknown: {1}"
     3425 HOST_OUT_OF_MEMORY "the host has run out of memory"
     3426 CONTAINER_MEMORY_LIMIT "it needs more than its memory limit of {0} MiB; raise the limit"
     3427 CONTAINER_NOT_STOPPED "the engine didn't stop it in time"
@@ -40,10 +40,10 @@ templates! {
     3433 ENGINE_FAILS "the container engine at {0} fails: {1}"
     3434 SOCKET_NOT_UTF_8 "the socket's path {0} isn't valid UTF-8: rename it"
     3435 ENGINE_UNFIT "{0} {1} at {2} {3}"
-    3436 ENGINE_ROOTLESS "runs without root, so Holdfast can't end its containers in time: use the engine of the system"
-    3437 ENGINE_CGROUP_V1 "uses cgroup v1, with which containers can't be ended in time: start the host with the kernel \
+    3436 ENGINE_ROOTLESS "runs without root, so Holdfast can't kill its containers in time: use the engine of the system"
+    3437 ENGINE_CGROUP_V1 "uses cgroup v1, with which containers can't be killed in time: start the host with the kernel \
         parameter systemd.unified_cgroup_hierarchy=1"
-    3438 ENGINE_WITHOUT_CGROUPS "has no cgroup driver, so its containers can't be ended in time: set the driver to \
+    3438 ENGINE_WITHOUT_CGROUPS "has no cgroup driver, so its containers can't be killed in time: set the driver to \
         systemd or cgroupfs in its configuration"
     3439 CANNOT_START "cannot start: {0}"
     3440 IMAGE_MISSING "image {0} isn't on this node, and pull = \"never\" forbids to download it: load it on this node, \
@@ -91,7 +91,7 @@ templates! {
     3479 LEASE_REVOKED "lease epoch {0} of this node was revoked"
     3480 NO_LEASE "this node holds no lease of epoch {0}: {1} has no valid deadline; the workload starts once the lease \
         is renewed"
-    3481 LEASE_EXPIRED_BEFORE_START "the lease ended before the program ran"
+    3481 LEASE_EXPIRED_BEFORE_START "the lease expired before the program ran"
     3482 OF_VARIABLE "workload.{0}.exec.env.{1}: {2}"
     3483 SECRET_MISSING "isn't on this node: create it or correct the path"
     3484 SECRET_DENIED "can't be read: {0}; allow the agent's user to read it"
@@ -102,12 +102,12 @@ templates! {
     3489 SECRET_ZERO_BYTE "contains a zero byte, which a variable can't hold: save it as text"
     3490 VARIABLE_MISSING "the agent's environment has no variable \"{0}\": set it in the agent's service and restart the agent"
     3491 VARIABLE_NOT_UTF_8 "the agent's variable \"{0}\" isn't UTF-8 text: correct it"
-    3492 STEP_TIMEOUT "it didn't end within {0}"
+    3492 STEP_TIMEOUT "it didn't finish within {0}"
     3493 HOOK_FAILED "its {0} hook failed: {1}"
     3494 STEP_FAILED "its {0} failed: {1}"
     3495 STOPPED_BEFORE_START "it was stopped before its program ran"
     3496 UNIT_NEEDS_ROOT "units of systemd are controlled by root only: run the agent as root"
-    3497 NO_CGROUP_V2 "no cgroup2 hierarchy is mounted, so a unit can't be killed at the end of a lease: boot the host \
+    3497 NO_CGROUP_V2 "no cgroup2 hierarchy is mounted, so a unit can't be killed when its lease expires: boot the host \
         with systemd.unified_cgroup_hierarchy=1"
     3498 SYSTEMD_UNREACHABLE "systemd doesn't answer over D-Bus: {0}; install and start dbus, or place the workload on \
         hosts that run systemd"
@@ -131,18 +131,18 @@ templates! {
     3515 UNIT_UNKILLABLE "{0} still has processes after SIGKILL: they may wait for a disk; run \"systemctl status {0}\""
     3516 UNIT_STILL_STOPPING "{0} was started without Holdfast, and is still stopping; run \"systemctl status {0}\""
     3517 SCRIPT_LINE_ENDS "its script has Windows line ends: convert them with `sed -i 's/\\r$//' SCRIPT`"
-    3518 EXIT_UNPROVEN "it isn't proven to have ended: {0}"
+    3518 EXIT_UNPROVEN "it isn't proven to have exited: {0}"
     3519 LEASE_EXPIRED "the node's lease ran out"
     3520 GUARD_KILLED "its guard was killed"
     3521 ENGINE_NOT_FOUND_YET "no container engine was found on this node yet"
     3522 UNIT_NOT_FOUND_YET "the unit {0} wasn't found on this node yet"
     3523 CANNOT_START_GUARD "cannot start the guard {0}: {1}{2}"
-    3524 AGENT_EXITED_EARLY "the agent ended before it had started the guard"
+    3524 AGENT_EXITED_EARLY "the agent exited before it had started the guard"
     3525 GUARD_DIRECTORY "cannot use the guards' directory {0}: {1}; check data_dir and its owner"
     3526 TOO_MANY_INSTANCES "this node has {0} instances already: place this one on another node"
-    3527 SLOT_TAKEN "instance {0} still holds {1}.{2} here: it must end first"
+    3527 SLOT_TAKEN "instance {0} still holds {1}.{2} here: it must stop first"
     3528 OUTPUT_UNREADABLE "cannot read the output of {0}.{1}: {2}"
-    3529 GUARD_EXITED_EARLY "its guard ended before it started the workload ({0})"
+    3529 GUARD_EXITED_EARLY "its guard exited before it started the workload ({0})"
     3530 FROM_HOLDFAST "holdfast: {0}"
     3531 OF_SETTING "workload.{0}.{1}"
     3532 NO_USER "this node has no user \"{0}\": create it or name another"

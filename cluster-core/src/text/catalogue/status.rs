@@ -6,7 +6,7 @@ templates! {
     2002 RULE_MATCHES_NO_NODE "no node matches its condition"
     2003 SIMILAR_NAME "{0}; a similar name is {1}"
     2004 RULE_MATCHES_NO_WORKLOAD "no workload matches its condition"
-    2005 RULE_NEEDS_METRICS "it needs {0}, but no workload that it is for has `metrics` in its file"
+    2005 RULE_NEEDS_METRICS "it needs {0}, but no matching workload has `metrics` in its file"
     2006 HELD_HALF_CONNECTED "it was half connected when it died: it counts as alive after it was heard for {0} s without \
         a break, in {1} s at the earliest"
     2007 HELD_DISCONNECTED "it was disconnected, and counts as alive in {0} s"
@@ -40,8 +40,8 @@ templates! {
     2029 JOIN_NEEDED "{0} isn't in the cluster that its join.seeds name, at {1}: run `holdfast join {1}` on {0}."
     2030 OWN_CLUSTER "{0} is a cluster of its own, and {1}, which its join.seeds name, doesn't answer ({2}): to join \
         another cluster, run `holdfast join HOST --token TOKEN` on {0}; if it is the first host, set join.expect = 1."
-    2031 LEDGER_NOT_RECEIVED "no news of the ledger reaches it, so it can't be told what to start or stop"
-    2032 NOT_A_MEMBER "This node isn't a living member: {0}"
+    2031 LEDGER_NOT_RECEIVED "it receives no updates of the ledger, so it gets no orders to start or stop"
+    2032 NOT_A_MEMBER "This node isn't an active member: {0}"
     2033 MORE_RULES "Further rules that can't fire: {0}; see `holdfast doctor`."
     2034 TOO_FEW_VOTERS "The cluster should have {0} voters, and has {1}, as the leader can't give a vote to {2}: run \
         `holdfast doctor` there."
@@ -51,12 +51,12 @@ templates! {
         lead to one of them."
     2038 NODE_UNREACHABLE "{0} can't reach {1} at {2}: {3}."
     2039 SEED_UNREACHABLE "{0} can't reach {1}, which its join.seeds name: {2}."
-    2040 INSTANCES_ISOLATED "On this host these are paused, or have ended with their lease: {0}."
+    2040 INSTANCES_ISOLATED "On this host these are paused, or were stopped when their lease expired: {0}."
     2041 GUARD_RUNS "its guard runs"
-    2042 GUARD_EXITED "its guard has ended"
+    2042 GUARD_EXITED "its guard has exited"
     2043 INSTANCE_UNREADABLE "instance {0}: {1}; {2}"
-    2044 EXIT_UNPROVEN "{0} can't start here: its last instance isn't proven to have ended: {1}. End these processes, or \
-        restart the host."
+    2044 EXIT_UNPROVEN "{0} can't start here: its last instance isn't proven to have exited: {1}. Kill these processes, \
+        or restart the host."
     2045 ROLES_NOT_ENFORCED "Each certificate of the authority in [tls] may do everything: grant roles with `holdfast \
         access grant`, and then run `holdfast access enforce`."
     2046 LOCAL_USERS_ARE_ADMINS "Each user of {0} may run commands as the agent's user, as before the upgrade: set local \
@@ -91,12 +91,12 @@ templates! {
     2069 NOT_JOINED "There is no leader: {0} hasn't founded or joined a cluster yet; check its join.seeds and \
         join.expect, and that the other agents run."
     2070 ELECTION_RUNNING "an election should end within seconds."
-    2071 RESTART_VOTERS "start or reconnect the agents of {0}, or, if their disks are lost for good, run `holdfast raft \
-        recover` on {1}."
+    2071 RESTART_VOTERS "start or reconnect the agents of {0}, or, if their disks are permanently lost, run `holdfast \
+        raft recover` on {1}."
     2072 NO_LEADER "There is no leader: {0} hears {1} of {2} voters and {3} are needed; nothing is moved or changed \
         meanwhile; {4}"
-    2073 LEASES_NOT_RENEWED "Without enough voters no lease is renewed: replicas and daemons run on, databases and jobs \
-        end after a minute, and other singletons are paused or ended."
+    2073 LEASES_NOT_RENEWED "Without enough voters no lease is renewed: replicas and daemons keep running, databases and \
+        jobs stop after a minute, and other singletons are paused or killed."
     2074 NEW_ADDRESSES "If all hosts have new addresses, start the agent of {0} once with `holdfast agent --join HOST`."
     2075 SINGLE_VOTER "If {0} is lost, all singletons stop"
     2076 VOTING_PAIR "If either of the two hosts is lost, the other one keeps its own work, but takes nothing over \
@@ -127,14 +127,14 @@ templates! {
     2096 FAILURE_OF_INSTANCE "{0} (workload {1}, index {2})"
     2097 OPEN_FAILURES "Open failures, by their ids: {0}; see `holdfast failure show ID`."
     2098 CHANNEL_FAILING "Channel {0} doesn't deliver ({1}): {2}; see `holdfast alert list`, and try `holdfast alert test {0}`."
-    2099 NO_ALERT_ROUTE "No alert route is set, so nobody is told of failures; apply one with `holdfast alert apply FILE`."
+    2099 NO_ALERT_ROUTE "No alert route is set, so nobody is notified of failures; apply one with `holdfast alert apply FILE`."
     2100 ONE_RETRIED "1 notification is being retried"
     2101 MANY_RETRIED "{0} notifications are being retried"
     2102 ONE_GIVEN_UP "1 notification was given up"
     2103 MANY_GIVEN_UP "{0} notifications were given up"
     2104 AND_OTHERS "{0} and {1} others"
     2105 NAME_TAKEN "The host at {0} (node {1}) can't join, as its name {2} belongs to node {3}: give it another name, \
-        or, if node {3} is gone for good, run `holdfast node remove {2}`."
+        or, if node {3} is permanently gone, run `holdfast node remove {2}`."
     2106 VERSION_ON_NODES "{0} on {1}"
     2107 CLOCK_AHEAD "The clock of {0} is {1} ahead: correct it, and keep it synchronized with chrony or systemd-timesyncd."
     2108 CLOCK_BEHIND "The clock of {0} is {1} behind: correct it, and keep it synchronized with chrony or systemd-timesyncd."
@@ -167,7 +167,7 @@ templates! {
     2128 NODE_HELD_BACK "Node {0} gets no new instances: {1}; it becomes eligible again after 10 healthy minutes, or with \
         `holdfast node undrain {0}`."
     2129 QUARANTINE_SKIPPED "Node {0} isn't quarantined although {1}, because {2}; check its host and its network."
-    2130 AWAY_UNWANTED "{0} should end, but may still run on {1}, which can't be reached."
+    2130 AWAY_UNWANTED "{0} should stop, but may still run on {1}, which can't be reached."
     2131 AWAY "{0} may still run on {1}, which can't be reached."
     2132 OLD_LEASE_KIND "These workloads keep the lease that they were started with, until `holdfast workload restart \
         NAME`: {0}."
@@ -177,7 +177,7 @@ templates! {
     2135 LEFT_DATA_NOT_SAVED " {0} can't save them: {1}."
     2136 LEFT_DATA_UNSAVED_YET " {0} saves them as soon as its agent runs."
     2137 DATA_LEFT "{0} went on with older data: {1}.{2} `holdfast backup restore {0}{3} --snapshot {4}` brings them \
-        back, in the place of what was written since; `holdfast backup discard {0} {4}` gives them up."
+        back, in the place of what was written since; `holdfast backup discard {0} {4}` discards them."
     2138 WORKLOADS_NOT_SHOWN "{0} workloads aren't shown here, as there are too many; see `holdfast workload list`."
     2139 NODES_NOT_SHOWN "{0} nodes aren't shown here, as there are too many; see `holdfast node list`."
     2140 WEB_CERTIFICATE_EXPIRED "has expired, so browsers refuse it"

@@ -125,7 +125,9 @@ fn judge(answer: &[u8], count: usize) -> Option<Result<Answer, SendError>> {
             // It is overloaded, the index can't be written or is missing, or rights are. All are sent again. Those that
             // are there already stay as they are.
             _ => {
-                return Some(Err(SendError::unavailable(delivery::NO_RECORDS_TAKEN.with(&[&status, &error]))));
+                return Some(Err(SendError::unavailable(
+                    delivery::NO_RECORDS_TAKEN.with(&[&status, &error]),
+                )));
             }
         }
     }

@@ -167,7 +167,7 @@ pub fn hooks_surround_the_snapshot() {
 
     settings.before = hook("sleep 30 & sleep 30").map(|hook| Hook { timeout_ms: 1_000, ..hook });
     let error = backup(&settings).unwrap_err().to_string();
-    assert!(error.contains("before hook") && error.contains("didn't end within 1 s"), "{error}");
+    assert!(error.contains("before hook") && error.contains("didn't finish within 1 s"), "{error}");
     assert_eq!(fs::read_to_string(&log).unwrap(), "before\nafter\nafter\n");
     assert_eq!(list(&settings).unwrap().len(), 1);
 
