@@ -15,14 +15,14 @@ mod story;
 mod timeline;
 
 use cluster::{Placement, until};
-use cluster_core::timing::LOCAL;
+use cluster_core::{time::span, timing::LOCAL};
 use error::DemoError;
 use holdfast_cli::{DemoArgs, client::CliClient};
 use hosts::Hosts;
 use sources::ServiceClient;
 use std::{process::ExitCode, time::Duration};
 use story::{Observation, Story};
-use timeline::{Timeline, now_ms, say, seconds};
+use timeline::{Timeline, now_ms, say};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::mpsc,
@@ -290,7 +290,7 @@ impl Demo {
         say(&format!(
             "        one copy of counter at any time: generation {} ended {} before generation {} began; one alert fired and was resolved",
             before.generation,
-            seconds(gap),
+            span(gap),
             after.generation,
         ));
         Ok(())

@@ -5,8 +5,9 @@
 
 use super::{
     receiver::{Delivered, Delivery},
-    timeline::{Timeline, seconds},
+    timeline::Timeline,
 };
+use cluster_core::time::span;
 use holdfast_proto::v1::{Event, EventType};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -164,7 +165,7 @@ impl Story {
             EventType::NodeBack if about_victim => {
                 self.back = true;
                 let incarnation = event.fields.get("incarnation").map_or("unknown", String::as_str);
-                let away = seconds(at_ms - self.lost_at_ms);
+                let away = span(at_ms - self.lost_at_ms);
                 let details = format!("{}, incarnation {incarnation}, away for {away}", self.victim);
                 self.timeline.event(at_ms, "node_back", &details);
             }
@@ -232,9 +233,9 @@ impl Story {
             let details = format!(
                 "counter on {}, {} after {} was lost; no answer for {}",
                 served.answer.node,
-                seconds(served.at_ms.saturating_sub(self.lost_at_ms)),
+                span(served.at_ms.saturating_sub(self.lost_at_ms)),
                 self.victim,
-                seconds(served.at_ms.saturating_sub(self.last_answer_ms)),
+                span(served.at_ms.saturating_sub(self.last_answer_ms)),
             );
             self.timeline.event(served.at_ms, "serving", &details);
         }

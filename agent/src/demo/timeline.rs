@@ -73,12 +73,6 @@ pub fn say(line: &str) {
     let _gone = writeln!(std::io::stdout().lock(), "{line}");
 }
 
-/// 1234 as `1.23 s`.
-#[must_use]
-pub fn seconds(ms: u64) -> String {
-    format!("{}.{:02} s", ms / 1_000, ms % 1_000 / 10)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -97,6 +91,5 @@ mod tests {
         timeline.finish();
         let printed = PRINTED.take();
         assert_eq!(printed, ["+1500   alert_resolved a", "+2000   late", "+4000   started       b"]);
-        assert_eq!(seconds(2_009), "2.00 s");
     }
 }

@@ -101,7 +101,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     };
     let observer = holdfast_observation::start(tasks, local, config, observed).map_err(AgentError::Thread)?;
     base.relay(tasks, observer.own, move |observation| Input::Observed(me, observation));
-    let measured = host_metrics::start(tasks, local, tls.cloned());
+    let measured = host_metrics::start(tasks, local, observer.sampled, tls.cloned());
     base.relay(tasks, measured, Input::HostMetrics);
     let (instances, abilities) =
         instances::start(tasks, &base, config.dev, rules, observer.instances, adopted)?;

@@ -62,6 +62,7 @@ pub struct InstanceLinks {
 pub struct Observer {
     /// Measures until it is dropped.
     pub sampler: Sampler,
+    pub sampled: watch::Receiver<host_metrics::Worst>,
     pub instances: InstanceLinks,
     /// What this node tells itself while it leads.
     pub own: mpsc::Receiver<Box<Observation>>,
@@ -80,6 +81,7 @@ pub fn start(
     let (exported, latencies, notes) = (Exported::default(), Latencies::default(), SignQueue::default());
     let (told, observed) = watch::channel(Arc::default());
     let (follows, followed) = watch::channel(Vec::new());
+    let (samples, sampled) = watch::channel(host_metrics::Worst::new());
     let sampler = Sampler::start(sampler::Parts {
         data_dir: local.identity.data_dir.clone(),
         guards: parts.guards,
@@ -88,6 +90,7 @@ pub fn start(
         rules: parts.rules,
         followed,
         told,
+        sampled: samples,
         exported: exported.clone(),
         latencies: latencies.clone(),
         files: config.logs.files.clone(),
@@ -98,5 +101,5 @@ pub fn start(
     let (to_itself, own) = mpsc::channel(1);
     tasks.spawn(Teller { local: local.clone(), observed: observed.clone(), own: to_itself }.run());
     let instances = InstanceLinks { observed, followed: follows, suspects: suspected, exported, latencies };
-    Ok(Observer { sampler, instances, own })
+    Ok(Observer { sampler, sampled, instances, own })
 }

@@ -5,7 +5,7 @@ use crate::{
     clock_jumps::{self, ClockJumps},
     devices::DeviceThread,
     files::LogFiles,
-    host_metrics::SchedulingDelay,
+    host_metrics::{SchedulingDelay, Worst},
     kernel::Kernel,
     memory_kills::MemoryKills,
     predictions::Predictions,
@@ -59,6 +59,8 @@ pub struct Parts {
     /// The instances that run here.
     pub followed: watch::Receiver<Vec<Followed>>,
     pub told: watch::Sender<Arc<Observation>>,
+    /// The latest values, for gossip.
+    pub sampled: watch::Sender<Worst>,
     /// What the instances export themselves.
     pub exported: Exported,
     /// Of the health checks of this node's instances.
@@ -169,6 +171,7 @@ impl State {
         signs.extend(output.signs);
         signs.extend(self.parts.notes.take());
         let worst = self.worst(&readings);
+        self.parts.sampled.send_replace(worst.clone());
         let budget = self.parts.ledger.read().map(|ledger| false_alarms(&ledger)).unwrap_or_default();
         signs.extend(self.unusual.observe(at, &worst, budget));
         // Values change all the time, and each change costs a message.
@@ -192,7 +195,7 @@ impl State {
     }
 
     /// The worst value of each metric of the host.
-    fn worst(&self, readings: &Readings) -> BTreeMap<Metric, (String, f64)> {
+    fn worst(&self, readings: &Readings) -> Worst {
         let mut worst = BTreeMap::new();
         for metric in Metric::ALL.iter().filter(|metric| metric.scope() == Scope::Host) {
             if let Some(reading) = readings.worst(*metric).or_else(|| self.device_readings.worst(*metric)) {
@@ -214,7 +217,7 @@ impl State {
         }
     }
 
-    fn find_facts(&mut self, at: WallTime, worst: &BTreeMap<Metric, (String, f64)>) -> Facts {
+    fn find_facts(&mut self, at: WallTime, worst: &Worst) -> Facts {
         self.predictions.keep(at, worst, &self.wanted[0]);
         let value = |wanted: &Wanted| match wanted {
             Wanted::Now(metric) => worst.get(metric).map(|(_, value)| *value),

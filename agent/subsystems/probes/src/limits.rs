@@ -2,6 +2,7 @@
 
 use crate::{Finding, NodeProbe, ProbeContext, thread};
 use futures::{FutureExt as _, future::BoxFuture};
+use procfs::{Current as _, LoadAverage};
 use rustix::process::{Resource, getrlimit};
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
@@ -60,8 +61,6 @@ fn tasks() -> (u64, Option<u64>) {
             return (tasks, Some(most));
         }
     }
-    // "0.20 0.18 0.12 1/80 11206": of 80 tasks one runs.
-    let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let all = load.split(' ').nth(3).and_then(|tasks| tasks.split_once('/')?.1.parse().ok());
-    (all.unwrap_or(0), number(Path::new("/proc/sys/kernel/threads-max")))
+    let all = LoadAverage::current().map_or(0, |load| load.max);
+    (all.into(), number(Path::new("/proc/sys/kernel/threads-max")))
 }

@@ -99,7 +99,7 @@ fn draw_health(canvas: &mut Canvas<'_>, screen: &Screen) {
 }
 
 fn age(seconds: u64) -> String {
-    span(seconds * 1_000).replace(".00", "")
+    span(seconds * 1_000)
 }
 
 /// What to say about a cluster that needs nothing.

@@ -1,12 +1,12 @@
 //! Resource usage of this process, from `/proc`. The names are those of Prometheus's own client libraries.
 
 use super::gauge;
-use holdfast_common::proc_stat;
+use procfs::{ProcResult, process::Process};
 use prometheus_client::{
     metrics::{counter::Counter, gauge::Gauge},
     registry::{Registry, Unit},
 };
-use std::{io, sync::atomic::AtomicU64};
+use std::sync::atomic::AtomicU64;
 
 /// Memory and processor time of this process.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -35,53 +35,21 @@ pub fn register(registry: &mut Registry) {
 }
 
 /// Reads `/proc/self`, which never waits for a disk.
-pub fn usage() -> io::Result<Usage> {
-    let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let Stat { ticks, pages, start } =
-        parse(&stat).ok_or_else(|| io::Error::other("/proc/self/stat has an unknown format"))?;
-    let system = std::fs::read_to_string("/proc/stat")?;
-    let booted_at = system.lines().find_map(|line| line.strip_prefix("btime ")?.parse::<f64>().ok());
-    let booted_at = booted_at.ok_or_else(|| io::Error::other("/proc/stat has no btime"))?;
-    let per_second = sysconf(libc::_SC_CLK_TCK)? as f64;
+pub fn usage() -> ProcResult<Usage> {
+    let process = Process::myself()?;
+    let stat = process.stat()?;
+    let seconds = |ticks: u64| ticks as f64 / procfs::ticks_per_second() as f64;
     Ok(Usage {
-        resident_bytes: pages * sysconf(libc::_SC_PAGESIZE)?,
-        cpu_seconds: ticks as f64 / per_second,
-        open_files: std::fs::read_dir("/proc/self/fd")?.count() as u64,
-        started_at: booted_at + start as f64 / per_second,
+        resident_bytes: stat.rss * procfs::page_size(),
+        cpu_seconds: seconds(stat.utime + stat.stime),
+        open_files: process.fd_count()? as u64,
+        started_at: procfs::boot_time_secs()? as f64 + seconds(stat.starttime),
     })
-}
-
-fn sysconf(name: libc::c_int) -> io::Result<u64> {
-    // SAFETY: sysconf takes a number and touches no memory of ours.
-    let value = unsafe { libc::sysconf(name) };
-    u64::try_from(value).map_err(|_| io::Error::last_os_error())
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct Stat {
-    /// User plus system time.
-    ticks: u64,
-    /// Resident memory.
-    pages: u64,
-    /// The start, in ticks after the boot.
-    start: u64,
-}
-
-fn parse(stat: &str) -> Option<Stat> {
-    let field = |number| proc_stat::field::<u64>(stat, number);
-    Some(Stat { ticks: field(14)? + field(15)?, pages: field(24)?, start: field(22)? })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn fields_are_parsed_after_an_unusual_name() {
-        let stat = "7 (a) b) S 1 7 7 0 -1 0 0 0 0 0 12 30 0 0 20 0 3 0 5 9000 250 18446744073709551615";
-        assert_eq!(parse(stat), Some(Stat { ticks: 42, pages: 250, start: 5 }));
-        assert_eq!(parse("7 (a"), None);
-    }
 
     #[test]
     fn usage_of_this_process_is_plausible() {

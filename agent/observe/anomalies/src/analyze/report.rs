@@ -214,15 +214,9 @@ fn summary(anomaly: &Anomaly, unit: &str) -> String {
     format!("{what}: {value}{unit} instead of {expected}{unit}")
 }
 
-/// A duration in its largest fitting unit. Empty for a single row.
+/// In whole minutes. Empty for a single row.
 fn duration(ms: i64) -> String {
-    let minutes = ms / 60_000;
-    match minutes {
-        0 => String::new(),
-        1..120 => format!("{minutes} min"),
-        120..2880 => format!("{} h", minutes / 60),
-        _ => format!("{} days", minutes / 1440),
-    }
+    if ms < 60_000 { String::new() } else { cluster_core::time::span(ms.unsigned_abs() / 60_000 * 60_000) }
 }
 
 /// A number with three or four digits.
@@ -271,12 +265,12 @@ impl Display for Report {
         } else if self.counter {
             writeln!(f, "The values are a counter, so their growth is judged.")?;
         }
-        writeln!(f, "{:<16}  {:<8}  SCORE  ANOMALY", "FROM (UTC)", "LASTS")?;
+        writeln!(f, "{:<16}  {:<11}  SCORE  ANOMALY", "FROM (UTC)", "LASTS")?;
         for anomaly in &self.anomalies {
             let from = anomaly.from.minute();
             let series = anomaly.series.as_ref().map(|name| format!("{name:?} ")).unwrap_or_default();
             let duration = duration(anomaly.to.0 - anomaly.from.0);
-            writeln!(f, "{from}  {duration:<8}  {:>5.2}  {series}{}", anomaly.score, anomaly.summary)?;
+            writeln!(f, "{from}  {duration:<11}  {:>5.2}  {series}{}", anomaly.score, anomaly.summary)?;
         }
         Ok(())
     }

@@ -17,8 +17,8 @@ mod tasks;
 mod tcp;
 mod temperature;
 
-pub use mounts::{Mount, local_mounts};
 pub(crate) use pressure::PressureFile;
+pub use pressure::pressure_of_last_minute;
 
 use crate::{Readings, Roots};
 use std::{

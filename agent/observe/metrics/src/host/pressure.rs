@@ -24,17 +24,22 @@ impl PressureFile {
         let Some(text) = self.file.read(now) else { return };
         let lines = [("some ", Some(&mut self.some)), ("full ", self.full.as_mut())];
         for (kind, metric) in lines {
-            if let (Some((metric, counter)), Some(total)) = (metric, total(text, kind)) {
+            if let (Some((metric, counter)), Some(total)) = (metric, field(text, kind, "total=")) {
                 out.add(*metric, counter.read(now, total).map(|waited| waited.percent_of_time(1e6)));
             }
         }
     }
 }
 
-/// The microseconds in which tasks waited.
-fn total(text: &str, kind: &str) -> Option<u64> {
+/// The share of the last minute in which some tasks waited for `cpu`, `memory` or `io`, in percent.
+#[must_use]
+pub fn pressure_of_last_minute(roots: &Roots, resource: &str) -> Option<f64> {
+    field(&std::fs::read_to_string(roots.proc.join("pressure").join(resource)).ok()?, "some ", "avg60=")
+}
+
+fn field<T: std::str::FromStr>(text: &str, kind: &str, name: &str) -> Option<T> {
     let line = text.lines().find_map(|line| line.strip_prefix(kind))?;
-    line.split_ascii_whitespace().find_map(|field| field.strip_prefix("total="))?.parse().ok()
+    line.split_ascii_whitespace().find_map(|field| field.strip_prefix(name))?.parse().ok()
 }
 
 pub struct Pressure([PressureFile; 3]);

@@ -6,22 +6,20 @@
 
 mod certificate;
 mod disk_check;
-mod disks;
-mod load;
-mod memory;
-mod per_mille;
-mod pressure;
+
 mod scheduling;
 mod tasks;
+mod vitals;
 
 pub use tasks::start;
 
-pub use disks::{DISKS_EVERY, Disks, Fullness};
 pub use scheduling::SchedulingDelay;
+pub use vitals::Worst;
 
 use cluster_core::membership::{Sickness, Vitals};
 use holdfast_transport::tls::Tls;
 use std::{path::PathBuf, time::Duration};
+use tokio::sync::watch;
 
 /// Interval of measurements.
 pub const SENSE_EVERY: Duration = Duration::from_secs(2);
@@ -49,16 +47,13 @@ pub struct HostMonitor {
 }
 
 impl HostMonitor {
-    /// `disks` is what `Disks` measures. `tls` has the certificate that this agent presents.
+    /// `sampled` has the measurements of the sampler. `tls` has the certificate that this agent presents.
     #[must_use]
-    pub fn new(data_dir: PathBuf, disks: Fullness, tls: Option<Tls>) -> Self {
+    pub fn new(data_dir: PathBuf, sampled: watch::Receiver<Worst>, tls: Option<Tls>) -> Self {
         Self {
             sensors: vec![
-                Box::new(load::Load::new()),
-                Box::new(memory::Memory),
-                Box::new(pressure::Pressure),
+                Box::new(vitals::Sampled::new(sampled)),
                 Box::new(scheduling::SchedulingDelay::default()),
-                Box::new(disks),
                 Box::new(disk_check::DiskCheck::new(data_dir)),
                 Box::new(tls),
             ],
@@ -82,11 +77,12 @@ mod tests {
     #[test]
     fn the_pressure_is_known_from_the_second_measurement_on() {
         let directory = tempfile::tempdir().unwrap();
-        let mut monitor = HostMonitor::new(directory.path().to_owned(), Fullness::default(), None);
+        let sampled = Worst::from([(cluster_core::metrics::Metric::Memory, (String::new(), 41.27))]);
+        let mut monitor = HostMonitor::new(directory.path().to_owned(), watch::channel(sampled).1, None);
         assert_eq!(monitor.measure().pressure, None);
         std::thread::sleep(Duration::from_millis(5));
         let again = monitor.measure();
         assert!(again.pressure.is_none_or(|p| p <= 1_000));
-        assert!(again.vitals.memory > 0 && again.vitals.memory <= 1_000, "{again:?}");
+        assert_eq!((again.vitals.memory, again.vitals.disk), (412, 0));
     }
 }

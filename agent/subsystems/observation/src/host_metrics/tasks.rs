@@ -1,21 +1,28 @@
-//! The tasks that measure the host for gossip.
+//! The task that measures the host for gossip.
 
-use super::{DISKS_EVERY, Disks, Fullness, HostMetrics, HostMonitor, SENSE_EVERY};
+use super::{HostMetrics, HostMonitor, SENSE_EVERY, Worst};
 use cluster_core::{membership::Sickness, text::catalogue::status};
 use holdfast_node::LocalNode;
 use holdfast_transport::tls::Tls;
 use std::time::Duration;
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
 
 /// A disk that takes longer for a few bytes counts as hanging.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
 
 /// Starts the measurements, and returns their results.
-pub fn start(tasks: &mut JoinSet<()>, local: &LocalNode, tls: Option<Tls>) -> mpsc::Receiver<HostMetrics> {
-    let (data_dir, fullness) = (&local.identity.data_dir, Fullness::default());
+pub fn start(
+    tasks: &mut JoinSet<()>,
+    local: &LocalNode,
+    sampled: watch::Receiver<Worst>,
+    tls: Option<Tls>,
+) -> mpsc::Receiver<HostMetrics> {
     let (results, received) = mpsc::channel(1);
-    tasks.spawn(watch_disks(Disks::new(data_dir.clone(), fullness.clone())));
-    tasks.spawn(measure(HostMonitor::new(data_dir.clone(), fullness, tls), results));
+
+    tasks.spawn(measure(HostMonitor::new(local.identity.data_dir.clone(), sampled, tls), results));
     received
 }
 
@@ -47,18 +54,5 @@ async fn measure(mut senses: HostMonitor, results: mpsc::Sender<HostMetrics>) {
         if results.send(sensed).await.is_err() {
             return;
         }
-    }
-}
-
-/// Measures how full the disks are, at intervals. A disk that never answers blocks only this task.
-async fn watch_disks(mut disks: Disks) {
-    loop {
-        let looked = tokio::task::spawn_blocking(move || {
-            disks.measure();
-            disks
-        });
-        let Ok(kept) = looked.await else { return };
-        disks = kept;
-        tokio::time::sleep(DISKS_EVERY).await;
     }
 }

@@ -1,0 +1,112 @@
+//! Asks the kernel about TCP sockets; see sock_diag(7).
+
+use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use netlink_packet_sock_diag::{
+    SockDiagMessage,
+    constants::{AF_INET, AF_INET6, IPPROTO_TCP},
+    inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags, nlas::Nla},
+};
+use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{IpAddr, SocketAddr},
+};
+
+const BUFFER_BYTES: usize = 32 * 1024;
+/// Offsets in `struct tcp_info`. Its length differs between kernels, so it isn't decoded as a whole.
+const TOTAL_RETRANSMITS: usize = 100;
+const DATA_SEGMENTS_OUT: usize = 156;
+const NO_COOKIE: [u8; 8] = [0xff; 8];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Connection {
+    pub to: IpAddr,
+    /// Segments with data, and how many of them were sent again.
+    pub sent: u32,
+    pub again: u32,
+}
+
+/// The established connections, by the kernel's number for each.
+pub fn established() -> io::Result<BTreeMap<u64, Connection>> {
+    let mut found = BTreeMap::new();
+    for any in [SocketId::new_v4(), SocketId::new_v6()] {
+        let request =
+            InetRequest { extensions: ExtensionFlags::INFO, states: StateFlags::ESTABLISHED, ..request(any) };
+        ask(request, NLM_F_DUMP, |socket| found.extend(connection(socket)))?;
+    }
+    Ok(found)
+}
+
+/// The user who has made the client's socket of this connection.
+pub fn user_of(client: SocketAddr, server: SocketAddr) -> io::Result<u32> {
+    let socket_id = SocketId {
+        source_port: client.port(),
+        destination_port: server.port(),
+        // Addresses of IPv4 may come in the form of IPv6.
+        source_address: client.ip().to_canonical(),
+        destination_address: server.ip().to_canonical(),
+        interface_id: 0,
+        cookie: NO_COOKIE,
+    };
+    let mut user = None;
+    ask(request(socket_id), 0, |socket| user = Some(socket.header.uid))?;
+    user.ok_or_else(|| io::ErrorKind::NotFound.into())
+}
+
+fn request(socket_id: SocketId) -> InetRequest {
+    let family = if socket_id.source_address.is_ipv4() { AF_INET } else { AF_INET6 };
+    InetRequest {
+        family,
+        protocol: IPPROTO_TCP,
+        extensions: ExtensionFlags::empty(),
+        states: StateFlags::all(),
+        socket_id,
+    }
+}
+
+fn connection(socket: &InetResponse) -> Option<(u64, Connection)> {
+    let info = socket.nlas.iter().find_map(|attribute| match attribute {
+        Nla::TcpInfo(info) => Some(info),
+        _ => None,
+    })?;
+    let field = |at: usize| Some(u32::from_ne_bytes(*info.get(at..)?.first_chunk()?));
+    let id = &socket.header.socket_id;
+    let to = id.destination_address.to_canonical();
+    Some((
+        u64::from_ne_bytes(id.cookie),
+        Connection { to, sent: field(DATA_SEGMENTS_OUT)?, again: field(TOTAL_RETRANSMITS)? },
+    ))
+}
+
+/// The kernel has each part of its answer ready before it is read, so this never waits.
+fn ask(request: InetRequest, flags: u16, mut found: impl FnMut(&InetResponse)) -> io::Result<()> {
+    let socket = net::socket_with(
+        AddressFamily::NETLINK,
+        SocketType::RAW,
+        SocketFlags::CLOEXEC,
+        Some(netlink::SOCK_DIAG),
+    )?;
+    let mut message = NetlinkMessage::from(SockDiagMessage::InetRequest(request));
+    message.header.flags = NLM_F_REQUEST | flags;
+    message.finalize();
+    let mut buffer = vec![0; BUFFER_BYTES];
+    message.serialize(&mut buffer[..message.buffer_len()]);
+    net::send(&socket, &buffer[..message.buffer_len()], SendFlags::empty())?;
+    loop {
+        let (length, _) = net::recv(&socket, &mut buffer[..], RecvFlags::DONTWAIT)?;
+        let mut part = &buffer[..length];
+        while !part.is_empty() {
+            let answer = NetlinkMessage::deserialize(part).map_err(io::Error::other)?;
+            part = part.get((answer.header.length as usize).next_multiple_of(4)..).unwrap_or_default();
+            match answer.payload {
+                NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket)) => found(&socket),
+                NetlinkPayload::Error(error) => return Err(error.to_io()),
+                _ => return Ok(()),
+            }
+        }
+        if flags != NLM_F_DUMP {
+            return Ok(());
+        }
+    }
+}
