@@ -78,7 +78,10 @@ impl Enrolment {
             if ledger.access.tokens.get(&token.id).is_some_and(|known| known.hash != token.hash()) {
                 return Err(Refused::No(format!("token {} has another secret", token.id).into()));
             }
-            ledger.check_join_token(&token.id, node, clock::wall()).map_err(|why| Refused::No(why.message))
+            ledger
+                .access
+                .check_join_token(&token.id, node, clock::wall())
+                .map_err(|why| Refused::No(why.message))
         })?;
         let used = AccessChange::TokenUsed { id: token.id.clone(), node, name: name.clone() };
         // A node has the rights of an admin.

@@ -22,14 +22,34 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How long an expired token is listed.
 const EXPIRED_TOKEN_LISTED_MS: u64 = 24 * 3_600_000;
 
+/// The summary of the change's event, if it has one.
+type Changed = Result<Option<Text>, Rejection>;
+type Nodes = BTreeMap<NodeId, Node>;
+
 impl Ledger {
     pub(in crate::ledger) fn access_changed(&mut self, entry: &Entry<'_>, change: &AccessChange) -> Outcome {
+        let subject = match change {
+            AccessChange::TokenUsed { name, .. }
+            | AccessChange::CertificateIssued { name, .. }
+            | AccessChange::CertificatesRevoked { name }
+            | AccessChange::RightGranted { name, .. } => name,
+            _ => "access",
+        };
+        if let Some(summary) = self.access.change(entry, &self.nodes, change)? {
+            self.operator_event(entry, subject, summary);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl Access {
+    fn change(&mut self, entry: &Entry<'_>, nodes: &Nodes, change: &AccessChange) -> Changed {
         match change {
             AccessChange::AuthorityAdded { id, certificate, cross_signed, overlap_ms } => {
                 self.authority_added(entry, id, certificate, cross_signed.as_ref(), *overlap_ms)
             }
             AccessChange::SignerChanged { node, authority, has_key } => {
-                self.signer_changed(*node, authority, *has_key)
+                self.signer_changed(nodes, *node, authority, *has_key)
             }
             AccessChange::TokenCreated { id, name, right, hash, lasts_ms, uses } => {
                 check_name(name)?;
@@ -46,8 +66,8 @@ impl Ledger {
                 };
                 self.token_created(entry, id, token)
             }
-            AccessChange::TokenDeleted { id } => self.token_deleted(entry, id),
-            AccessChange::TokenUsed { id, node, name } => self.token_used(entry, id, *node, name),
+            AccessChange::TokenDeleted { id } => self.token_deleted(id),
+            AccessChange::TokenUsed { id, node, name } => self.token_used(entry, nodes, id, *node, name),
             AccessChange::CertificateIssued { name, role, lasts_ms, renews } => {
                 let ends_at = (!renews).then_some(WallTime(entry.now.0.saturating_add(*lasts_ms)));
                 check_lifetime(*lasts_ms)?;
@@ -56,26 +76,21 @@ impl Ledger {
             AccessChange::CertificatesRevoked { name } => {
                 check_name(name)?;
                 self.forget_old_revocations(entry.now);
-                self.access.revoked_names.insert(name.clone(), entry.now);
-                self.access.issued.remove(name);
-                self.operator_event(entry, name, events::CERTIFICATES_REVOKED.with(&[&name]));
-                Ok(Reply::Done)
+                self.revoked_names.insert(name.clone(), entry.now);
+                self.issued.remove(name);
+                Ok(Some(events::CERTIFICATES_REVOKED.with(&[&name])))
             }
-            AccessChange::RightGranted { name, right } => self.right_granted(entry, name, *right),
+            AccessChange::RightGranted { name, right } => self.right_granted(name, *right),
             AccessChange::Enforced => {
-                if !self.access.enforced {
-                    self.access.enforced = true;
-                    let summary = events::ROLES_ENFORCED.text();
-                    self.operator_event(entry, "access", summary);
-                }
-                Ok(Reply::Done)
+                let was_enforced = core::mem::replace(&mut self.enforced, true);
+                Ok((!was_enforced).then(|| events::ROLES_ENFORCED.text()))
             }
         }
     }
 
-    fn certificate_issued(&mut self, entry: &Entry<'_>, name: &str, issued: Issued) -> Outcome {
+    fn certificate_issued(&mut self, entry: &Entry<'_>, name: &str, issued: Issued) -> Changed {
         check_name(name)?;
-        let known = &mut self.access.issued;
+        let known = &mut self.issued;
         let counts = |issued: &Issued| issued.ends_at.is_none_or(|ends_at| ends_at > entry.now);
         let others = known.iter().filter(|(other, issued)| *other != name && counts(issued)).count();
         if others >= GRANTS_MAX {
@@ -89,8 +104,7 @@ impl Ledger {
             None => events::VALID_UNTIL_REVOKED.text(),
         };
         let summary = events::CERTIFICATE_ISSUED.with(&[&name, &Text::word(issued.role.name()), &until]);
-        self.operator_event(entry, name, summary);
-        Ok(Reply::Done)
+        Ok(Some(summary))
     }
 
     fn authority_added(
@@ -100,65 +114,65 @@ impl Ledger {
         certificate: &str,
         cross_signed: Option<&String>,
         overlap_ms: u64,
-    ) -> Outcome {
+    ) -> Changed {
         let bytes = certificate.len() + cross_signed.map_or(0, String::len);
         if bytes > CERTIFICATE_BYTES {
             return Err(reject(RejectionReason::TooLarge, rejections::AUTHORITY_TOO_LARGE.text()));
         }
-        let access = &mut *self.access;
-        if access.authorities.iter().any(|known| known.id == id) {
-            return Ok(Reply::Done);
+        if self.authorities.iter().any(|known| known.id == id) {
+            return Ok(None);
         }
-        access.authorities.retain(|old| old.ends_at.is_none_or(|ends_at| ends_at > entry.now));
-        if access.authorities.len() >= AUTHORITIES_MAX {
+        self.authorities.retain(|old| old.ends_at.is_none_or(|ends_at| ends_at > entry.now));
+        if self.authorities.len() >= AUTHORITIES_MAX {
             // A stolen key must be replaceable at any time.
-            access.authorities.remove(0);
+            self.authorities.remove(0);
         }
         let ends_at = WallTime(entry.now.0 + overlap_ms);
-        for old in &mut access.authorities {
+        for old in &mut self.authorities {
             old.ends_at = Some(old.ends_at.map_or(ends_at, |earlier| earlier.min(ends_at)));
         }
         // Tokens name the authority that signed when they were made.
-        for token in access.tokens.values_mut().filter(|_| !access.authorities.is_empty()) {
+        for token in self.tokens.values_mut().filter(|_| !self.authorities.is_empty()) {
             token.expires_at = token.expires_at.min(ends_at);
         }
-        let is_first = access.authorities.is_empty();
-        access.authorities.push(Authority {
+        let is_first = self.authorities.is_empty();
+        self.authorities.push(Authority {
             id: id.to_owned(),
             certificate: certificate.to_owned(),
             cross_signed: cross_signed.cloned(),
             added_at: entry.now,
             ends_at: None,
         });
-        access.signers.clear();
+        self.signers.clear();
         let summary = if is_first {
             events::AUTHORITY_ADDED.text()
         } else {
             events::AUTHORITY_REPLACED.with(&[&Text::duration(overlap_ms)])
         };
-        self.operator_event(entry, "access", summary);
-        Ok(Reply::Done)
+        Ok(Some(summary))
     }
 
-    fn signer_changed(&mut self, node: NodeId, authority: &str, has_key: bool) -> Outcome {
-        if self.access.authorities.last().is_none_or(|newest| newest.id != authority) {
+    fn signer_changed(&mut self, nodes: &Nodes, node: NodeId, authority: &str, has_key: bool) -> Changed {
+        if self.authorities.last().is_none_or(|newest| newest.id != authority) {
             return Err(reject(RejectionReason::Stale, "another authority signs now"));
         }
-        self.listed(node)?;
-        if has_key {
-            self.access.signers.insert(node);
-        } else {
-            self.access.signers.remove(&node);
+        if !nodes.contains_key(&node) {
+            return Err(reject(RejectionReason::NotFound, rejections::NO_NODE.with(&[&node])));
         }
-        Ok(Reply::Done)
+        if has_key {
+            self.signers.insert(node);
+        } else {
+            self.signers.remove(&node);
+        }
+        Ok(None)
     }
 
-    fn token_created(&mut self, entry: &Entry<'_>, id: &str, token: Token) -> Outcome {
+    fn token_created(&mut self, entry: &Entry<'_>, id: &str, token: Token) -> Changed {
         if token.right == AccessRight::Join && !(1..=TOKEN_USES_MAX).contains(&token.uses) {
             return Err(reject(RejectionReason::Invalid, rejections::TOKEN_USES.with(&[&TOKEN_USES_MAX])));
         }
-        let counts_only_usable = self.has(Feature::UsableTokenLimit);
-        let tokens = &mut self.access.tokens;
+        let counts_only_usable = Feature::UsableTokenLimit.is_in(entry.level);
+        let tokens = &mut self.tokens;
         // Expired ones stay listed for a day, so that their use is refused with the reason.
         let is_listed = |old: &Token| entry.now.since_ms(old.expires_at) < EXPIRED_TOKEN_LISTED_MS;
         let counts = |old: &Token| if counts_only_usable { old.is_usable(entry.now) } else { is_listed(old) };
@@ -178,34 +192,40 @@ impl Ledger {
         let lasts = Text::duration(token.expires_at.since_ms(entry.now));
         let summary = events::TOKEN_CREATED.with(&[&id, &token.name, &right, &lasts]);
         tokens.insert(id.to_owned(), token);
-        self.operator_event(entry, "access", summary);
-        Ok(Reply::Done)
+        Ok(Some(summary))
     }
 
-    fn token_deleted(&mut self, entry: &Entry<'_>, id: &str) -> Outcome {
-        let Some(token) = self.access.tokens.remove(id) else {
+    fn token_deleted(&mut self, id: &str) -> Changed {
+        let Some(token) = self.tokens.remove(id) else {
             return Err(reject(RejectionReason::NotFound, rejections::NO_TOKEN.with(&[&id])));
         };
-        self.operator_event(entry, "access", events::TOKEN_DELETED.with(&[&id, &token.name]));
-        Ok(Reply::Done)
+        Ok(Some(events::TOKEN_DELETED.with(&[&id, &token.name])))
     }
 
-    fn token_used(&mut self, entry: &Entry<'_>, id: &str, node: NodeId, name: &str) -> Outcome {
+    fn token_used(
+        &mut self,
+        entry: &Entry<'_>,
+        nodes: &Nodes,
+        id: &str,
+        node: NodeId,
+        name: &str,
+    ) -> Changed {
         self.check_join_token(id, node, entry.now)?;
-        let is_taken = |other: NodeId, listed: &Node| other != node && listed.state != NodeState::Left;
-        if let Some((other, _)) = self.node_by_name(name).filter(|(other, listed)| is_taken(*other, listed)) {
+        let named = nodes.iter().find(|(_, listed)| listed.profile.name == name);
+        if let Some((other, _)) =
+            named.filter(|(other, listed)| **other != node && listed.state != NodeState::Left)
+        {
             let message = rejections::HOST_NAME_TAKEN.with(&[&name, &other]);
             return Err(reject(RejectionReason::NameTaken, message));
         }
-        if let Some(token) = self.access.tokens.get_mut(id) {
+        if let Some(token) = self.tokens.get_mut(id) {
             token.used_by.insert(node);
         }
-        if let Some(until) = self.access.revoked_nodes.get_mut(&node) {
+        if let Some(until) = self.revoked_nodes.get_mut(&node) {
             // It was removed, and is let in again. Only its earlier certificates stay refused.
             *until = entry.now;
         }
-        self.operator_event(entry, name, events::TOKEN_USED.with(&[&name, &id]));
-        Ok(Reply::Done)
+        Ok(Some(events::TOKEN_USED.with(&[&name, &id])))
     }
 
     /// Checks that the node may join with this token.
@@ -214,7 +234,7 @@ impl Ledger {
     /// The token doesn't exist, isn't for nodes, has expired, or is used up.
     pub fn check_join_token(&self, id: &str, node: NodeId, now: WallTime) -> Result<(), Rejection> {
         let advice = rejections::CREATE_TOKEN.text();
-        let Some(token) = self.access.tokens.get(id) else {
+        let Some(token) = self.tokens.get(id) else {
             let message = rejections::UNKNOWN_TOKEN.with(&[&id, &advice]);
             return Err(reject(RejectionReason::UnknownToken, message));
         };
@@ -237,9 +257,9 @@ impl Ledger {
         Ok(())
     }
 
-    fn right_granted(&mut self, entry: &Entry<'_>, name: &str, right: Option<AccessRight>) -> Outcome {
+    fn right_granted(&mut self, name: &str, right: Option<AccessRight>) -> Changed {
         check_name(name)?;
-        let grants = &mut self.access.grants;
+        let grants = &mut self.grants;
         if right.is_some() && grants.len() >= GRANTS_MAX && !grants.contains_key(name) {
             return Err(reject(
                 RejectionReason::TooManyGrants,
@@ -256,30 +276,27 @@ impl Ledger {
             }
             None => events::ROLE_REMOVED.with(&[&name]),
         };
-        self.operator_event(entry, name, summary);
-        Ok(Reply::Done)
+        Ok(Some(summary))
     }
 
     /// A removed node must not come back without a new token.
     pub(in crate::ledger) fn revoke_node_certificates(&mut self, entry: &Entry<'_>, node: NodeId) {
-        let has_key = self.access.signers.remove(&node);
-        if !self.access.authorities.is_empty() {
+        let has_key = self.signers.remove(&node);
+        if !self.authorities.is_empty() {
             self.forget_old_revocations(entry.now);
             // With the authority's key, it could make itself later ones.
             let until = if has_key { WallTime(NUMBER_MAX) } else { entry.now };
-            self.access.revoked_nodes.insert(node, until);
+            self.revoked_nodes.insert(node, until);
         }
     }
 
     /// Certificates from before these revocations have expired.
     fn forget_old_revocations(&mut self, now: WallTime) {
         let counts = |at: WallTime| now.since_ms(at) < CERTIFICATE_LASTS_MAX_MS;
-        self.access.revoked_nodes.retain(|_, at| counts(*at));
-        self.access.revoked_names.retain(|_, at| counts(*at));
+        self.revoked_nodes.retain(|_, at| counts(*at));
+        self.revoked_names.retain(|_, at| counts(*at));
     }
-}
 
-impl Access {
     /// What this cluster refused to certificates. `None` if nothing.
     pub(in crate::ledger) fn into_saved(self) -> Option<SavedAccess> {
         let saved = SavedAccess {

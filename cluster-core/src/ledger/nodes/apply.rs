@@ -349,7 +349,7 @@ impl Ledger {
         }
         if let Some(node) = self.nodes.remove(&id) {
             self.removed.push_back((id, node.session));
-            self.revoke_node_certificates(entry, id);
+            self.access.revoke_node_certificates(entry, id);
             if self.removed.len() > REMOVED_MAX {
                 self.removed.pop_front();
             }
