@@ -181,7 +181,7 @@ impl Registration {
             }
             Ok(Reply::Rejected(why)) => {
                 tracing::warn!(%why, "the cluster doesn't accept this node for now");
-                self.refused = Some(why.message.into());
+                self.refused = Some(why.message);
                 if why.reason == RejectionReason::Removed {
                     self.removed = true;
                     tokio::spawn(units::disable_all());

@@ -42,7 +42,7 @@ impl Instances {
             let suspect = Suspect { workload: key.0.clone(), index: key.1 };
             let _full = self.suspects.try_send(suspect);
             self.serving.note_unhealthy(instance);
-            self.step(now, key, Event::Unhealthy { instance, why: why.into() });
+            self.step(now, key, Event::Unhealthy { instance, why });
             self.update_care();
         } else if passing && !self.serving.is_healthy(instance) {
             self.update_serving();

@@ -313,7 +313,7 @@ impl Instances {
                 let state = if guarded { status::GUARD_RUNS.text() } else { status::GUARD_EXITED.text() };
                 self.unreadable.insert(
                     instance,
-                    status::INSTANCE_UNREADABLE.with(&[&instance, &error.to_string(), &state]).into(),
+                    status::INSTANCE_UNREADABLE.with(&[&instance, &error.to_string(), &state]),
                 );
                 self.unidentified.insert(instance);
                 tracing::error!(%instance, guarded, %error, "the state of an instance can't be read");

@@ -96,7 +96,7 @@ impl Instances {
                 reason = reason.as_str(),
                 "can't start an instance"
             );
-            let outcome = Outcome::StartFailed(reason.into());
+            let outcome = Outcome::StartFailed(reason);
             self.step(now, key.clone(), Event::GuardEnded { instance, outcome, confirmed: true });
             self.order_addresses();
         }

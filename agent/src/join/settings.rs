@@ -1,7 +1,6 @@
 //! The arguments of `holdfast join`, and the agent's settings before and after it.
 
 use super::{agent::HostAgent, failed};
-use cluster_core::text::ToText;
 use holdfast_certificates::token::Token;
 use holdfast_cli::CliError;
 use holdfast_common::files;

@@ -59,7 +59,7 @@ async fn back_up(context: Arc<LoopContext>, spec: BackupSpec) {
         Ok(None) => return,
         Err(reason) => {
             tracing::warn!(reason = reason.as_str(), "the ledger can't be backed up");
-            Body::LedgerBackupFailed { reason: reason.into() }
+            Body::LedgerBackupFailed { reason }
         }
     };
     let command = context.command(WallTime::default(), RequestId(0), body);

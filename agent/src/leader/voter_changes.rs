@@ -73,9 +73,7 @@ async fn take(context: Arc<LoopContext>, config: VoterConfig, step: Step, addres
         Step::TransferLeader(node) => transfer(consensus, node).await,
     };
     match (taken, step) {
-        (Ok(()), Step::SetVoters { voters, reason }) => {
-            record(&context, &config, &voters, reason.into()).await
-        }
+        (Ok(()), Step::SetVoters { voters, reason }) => record(&context, &config, &voters, reason).await,
         (Ok(()), _) | (Err(ConsensusError::VotersChanged | ConsensusError::NotLeader { .. }), _) => {}
         (Err(error), step) => tracing::warn!(%error, ?step, "the voters couldn't be changed"),
     }
@@ -87,7 +85,7 @@ async fn record(context: &LoopContext, before: &VoterConfig, voters: &BTreeSet<N
     let joined: Vec<NodeId> = voters.difference(&old).copied().collect();
     let left: Vec<NodeId> = old.difference(voters).copied().collect();
     tracing::info!(?joined, ?left, reason = reason.as_str(), "the voters have changed");
-    let body = Body::VotersChanged { joined, left, reason: reason.into() };
+    let body = Body::VotersChanged { joined, left, reason };
     let command = context.command(WallTime::default(), RequestId(rand::random()), body);
     if let Err(error) = context.consensus.propose(command).await {
         tracing::warn!(%error, "the change of the voters isn't among the events");

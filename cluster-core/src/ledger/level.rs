@@ -62,7 +62,7 @@ impl Ledger {
             self.nodes.values().filter(outdated).map(|node| node.profile.name.as_str()).collect();
         let message = match names.as_slice() {
             [] => rejections::FOUNDERS_MISSING.text(),
-            names => rejections::UPGRADE_UNFINISHED.with(&[&general::SPACED_NAMES.join(&names)]),
+            names => rejections::UPGRADE_UNFINISHED.with(&[&general::SPACED_NAMES.join(names)]),
         };
         Err(reject(RejectionReason::UpgradeUnfinished, message))
     }

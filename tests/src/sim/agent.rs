@@ -91,6 +91,10 @@ pub enum Input {
 
 /// Effects for the world to carry out.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "most effects are messages, so a box would only add allocations"
+)]
 pub enum Out {
     Send {
         to: NodeId,

@@ -13,7 +13,6 @@ use crate::{
 use cluster_core::{
     ids::NodeId,
     text::{Text, catalogue::requests},
-    time::span_of,
 };
 use holdfast_consensus::Consensus;
 use holdfast_peer::{

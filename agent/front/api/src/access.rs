@@ -19,7 +19,7 @@ use cluster_core::{
         NodeState, Token,
     },
     limits::{CERTIFICATE_LASTS_MAX_MS, NUMBER_MAX},
-    text::{ToText, catalogue::requests},
+    text::catalogue::requests,
     time::{WallTime, span},
 };
 use holdfast_access::{credential::Credential, signer};

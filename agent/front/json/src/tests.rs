@@ -79,8 +79,22 @@ fn check_names(json: &Json) {
 }
 
 #[test]
+fn the_value_of_a_fact_has_only_the_field_that_is_set() {
+    let values = vec![v1::FactValue { value: Some(v1::fact_value::Value::Number(0)) }];
+    let reasons_facts = vec![v1::Fact { code: "status.records".into(), values }];
+    let text = object(&v1::GetStatusResponse { reasons_facts, ..v1::GetStatusResponse::default() });
+    assert_eq!(
+        serde_json::from_str::<Json>(&text).unwrap()["reasons_facts"],
+        json!([{"code": "status.records", "values": [{"number": 0}]}])
+    );
+}
+
+#[test]
 fn no_message_has_a_field_that_is_absent_or_in_camel_case() {
     for descriptor in public_messages() {
+        if descriptor.name() == "FactValue" {
+            continue;
+        }
         for message in [DynamicMessage::new(descriptor.clone()), filled(&descriptor, 4)] {
             let json = printed(&message);
             let object = json.as_object().unwrap();
@@ -126,7 +140,8 @@ fn an_empty_status_has_every_field() {
         json!({
             "cluster": "", "cluster_id": null, "health": null, "reasons": [], "leader": null, "term": 0,
             "view_epoch": 0, "voters": 0, "voters_online": 0, "observed_by": "", "consistent": false,
-            "nodes": [], "workloads": [], "open_failures": 0, "alerts_firing": 0, "notifications_failed": 0
+            "nodes": [], "workloads": [], "open_failures": 0, "alerts_firing": 0, "notifications_failed": 0,
+            "reasons_facts": []
         })
     );
 }
@@ -151,7 +166,7 @@ fn a_node_reads_as_documented_and_in_order() {
          \"lease_remaining_ms\": null, \"safe_to_start_in_ms\": 0, \"version\": \"\", \
          \"labels\": {\"a\": \"\\\"1\\\"\\n\", \"b\": \"2\"}, \"changed_at\": \"2026-11-24T23:38:05.042Z\", \
          \"workloads\": [], \"unreachable\": null, \"confirmed_off\": null, \"fence_failure\": null, \"stale\": false, \
-         \"shuts_down\": false}"
+         \"shuts_down\": false, \"unreachable_fact\": null, \"condition\": null}"
     );
 }
 

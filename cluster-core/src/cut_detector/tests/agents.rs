@@ -90,7 +90,7 @@ fn after_agent_timeout_the_node_is_dead_and_the_evidence_says_why() {
         bench.deaths[0][0].evidence,
         [
             "n1 n2 n3: its host answers, but its agent doesn't; last heard 5.05 s ago",
-            "that is longer than agent_timeout, 5.00 s",
+            "that is longer than agent_timeout, 5 s",
         ]
     );
 }

@@ -116,7 +116,7 @@ async fn invalid_silences_are_refused() {
                 matcher("severity", v1::MatchOp::NotEqual, "info"),
             ]),
             "MATCHES_EVERYTHING",
-            "node=~\".*\",severity!=\"info\" also fit a label",
+            "node=~\".*\",severity!=\"info\" would also match a label",
         ),
         (long, "INVALID_LENGTH", "30d"),
         (endless, "INVALID_LENGTH", "how long"),

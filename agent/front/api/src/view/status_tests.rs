@@ -30,7 +30,10 @@ fn with_channels(stage: &mut TestCluster, names: &[&str]) {
     });
 }
 
+/// Also checks that every reason has a code.
 fn has_reason(status: &v1::GetStatusResponse, words: &str) -> bool {
+    assert_eq!(status.reasons_facts.len(), status.reasons.len());
+    assert!(status.reasons_facts.iter().all(|fact| !fact.code.is_empty()), "{:?}", status.reasons);
     status.reasons.iter().any(|reason| reason.contains(words))
 }
 
@@ -72,6 +75,9 @@ fn suspect_node_is_degraded() {
     assert_eq!((status.health(), status.voters_online), (Health::Degraded, 2));
     assert_eq!(status.nodes[2].state(), NodeState::Suspect);
     assert!(has_reason(&status, "n3 is suspect"), "{:?}", status.reasons);
+    assert_eq!(status.nodes[2].condition(), v1::Condition::Suspect);
+    assert_eq!(status.workloads[0].condition(), v1::Condition::Running);
+    assert_eq!(status.workloads[0].instances[0].condition(), v1::Condition::Running);
 }
 
 #[test]

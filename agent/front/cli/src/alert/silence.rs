@@ -304,7 +304,11 @@ mod tests {
             (&some, Some("soon"), "--for: \"soon\" isn't a duration"),
             (&["{}".to_owned()], Some("2h"), "at least one matcher"),
             (&["x".to_owned(), "y".to_owned()], Some("2h"), "isn't a matcher"),
-            (&["node=".to_owned()], Some("2h"), "node=\"\" also fits a label that is empty or missing"),
+            (
+                &["node=".to_owned()],
+                Some("2h"),
+                "node=\"\" would also match a label that is empty or missing",
+            ),
             (
                 &["v=~.*".to_owned(), "x!=y".to_owned()],
                 Some("2h"),

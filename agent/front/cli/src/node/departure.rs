@@ -88,7 +88,14 @@ fn refusal(instance: &Instance) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cluster_core::text::Text;
     use prost_types::Timestamp;
+
+    fn with_detail(detail: &Text) -> Workload {
+        let instance =
+            Instance { detail: Some(detail.to_string()), detail_fact: facts::of(detail), ..running(None) };
+        Workload { instances: vec![instance], ..Workload::default() }
+    }
 
     fn running(backup_error: Option<&str>) -> Instance {
         let state = InstanceState::Running.into();
@@ -120,9 +127,7 @@ mod tests {
 
     #[test]
     fn an_instance_stays_if_the_next_node_cant_read_the_store() {
-        let detail = Some("can't move to n2: the store doesn't answer".to_owned());
-        let workload =
-            Workload { instances: vec![Instance { detail, ..running(None) }], ..Workload::default() };
+        let workload = with_detail(&instances::CANNOT_MOVE.with(&[&"n2", &"the store doesn't answer"]));
         let (mut departure, began) = (Departure::default(), Instant::now());
         assert_eq!(departure.why_it_stays(&workload, |_| true, began), None);
         let later = began + SETTLES_WITHIN;
@@ -133,20 +138,18 @@ mod tests {
 
     #[test]
     fn nodes_that_are_tried_in_turn_are_noticed() {
-        let workload = |detail: &str| {
-            let detail = Some(detail.to_owned());
-            Workload { instances: vec![Instance { detail, ..running(None) }], ..Workload::default() }
-        };
+        let refuses = |node: &str| instances::CANNOT_MOVE.with(&[&node, &"no store"]);
+        let prepares = |node: &str| instances::TARGET_PREPARING.with(&[&node]);
         let (mut departure, began) = (Departure::default(), Instant::now());
-        let mut at = |detail: &str, seconds| {
+        let mut at = |detail: Text, seconds| {
             departure
-                .why_it_stays(&workload(detail), |_| true, began + Duration::from_secs(seconds))
+                .why_it_stays(&with_detail(&detail), |_| true, began + Duration::from_secs(seconds))
                 .map(|why| why.to_string())
         };
-        assert_eq!(at("can't move to n1: no store", 0), None);
-        assert_eq!(at("moves once n2 is ready for it", 1), None);
-        assert_eq!(at("moves once n2 is ready for it", 30), None, "n2 may get ready");
-        assert_eq!(at("can't move to n2: no store", 31).as_deref(), Some("can't move to n2: no store"));
-        assert_eq!(at("moves once n1 is ready for it", 32).as_deref(), Some("can't move to n2: no store"));
+        assert_eq!(at(refuses("n1"), 0), None);
+        assert_eq!(at(prepares("n2"), 1), None);
+        assert_eq!(at(prepares("n2"), 30), None, "n2 may get ready");
+        assert_eq!(at(refuses("n2"), 31).as_deref(), Some("can't move to n2: no store"));
+        assert_eq!(at(prepares("n1"), 32).as_deref(), Some("can't move to n2: no store"));
     }
 }

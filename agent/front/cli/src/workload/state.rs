@@ -180,8 +180,14 @@ mod tests {
 
     #[test]
     fn a_daemon_that_is_down_on_one_host_does_not_just_run() {
-        let detail = Some("waits for n2".to_owned());
-        let down = Instance { index: 1, state: InstanceState::Stopped.into(), detail, ..Instance::default() };
+        let waits = instances::WAITS_FOR_NODE.with(&[&"n2"]);
+        let down = Instance {
+            index: 1,
+            state: InstanceState::Stopped.into(),
+            detail: Some(waits.to_string()),
+            detail_fact: facts::of(&waits),
+            ..Instance::default()
+        };
         let dead = Node { name: "n2".into(), state: NodeState::Dead.into(), ..Node::default() };
         assert_eq!(
             started(&web(WorkloadKind::Daemon, vec![running(0), down]), &[dead]),

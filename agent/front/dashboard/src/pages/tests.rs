@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::{Frame, Language, Visitor};
+use cluster_core::text::catalogue;
+use holdfast_language::facts;
 use holdfast_proto::{timestamp, v1};
 use std::sync::LazyLock;
 
@@ -264,12 +266,12 @@ fn every_page_escapes_the_texts_of_users() {
 fn a_workload_shows_where_its_name_and_its_addresses_lead() {
     let mut db = workload_of("db", 1);
     db.dns_answers = vec!["10.0.0.100".into(), "fd00::9".into()];
-    let problem = "n3 has no interface eth9 for the address 10.0.0.100 of db.";
+    let problem = catalogue::alerts::ADDRESS_NO_INTERFACE.with(&[&"10.0.0.100", &"db", &"n3", &"eth9"]);
     let held = v1::WorkloadAddress {
         ip: "10.0.0.100".into(),
         nodes: vec!["n2".into()],
-        problems: vec![problem.into()],
-        problems_facts: vec![],
+        problems: vec![problem.to_string()],
+        problems_facts: facts::of_each(&[problem]),
     };
     db.addresses.push(held);
     let shown = WorkloadPage {
@@ -286,7 +288,7 @@ fn a_workload_shows_where_its_name_and_its_addresses_lead() {
         "db.shop.internal leads to: 10.0.0.100, fd00::9<",
         "<td>fd00::9</td><td>no host</td>",
         "<td>10.0.0.100</td><td><a href=\"/nodes/n2\">n2</a></td>",
-        problem,
+        "n3 has no interface eth9 for the address 10.0.0.100 of db",
     ] {
         assert!(page.contains(text), "{text}: {page}");
     }
@@ -297,11 +299,17 @@ fn a_workload_shows_where_its_name_and_its_addresses_lead() {
 #[test]
 fn a_workload_shows_what_it_waits_for_and_what_is_missing() {
     let mut db = workload_of("db", 1);
-    let waits = "waits for n1, which has its newest data, and there is no snapshot of it; `holdfast workload start db \
-                 --accept-loss` starts it without any data";
-    db.instances[1].detail = Some(waits.into());
-    db.instances[1].newest_data =
-        Some(v1::NewestData { waits: Some(waits.into()), ..v1::NewestData::default() });
+    let waits = catalogue::instances::NO_SNAPSHOT.with(&[
+        &catalogue::instances::WAITS_FOR_DATA_NODE.with(&[&"n1"]),
+        &"`holdfast workload start db --accept-loss`",
+    ]);
+    db.instances[1].detail = Some(waits.to_string());
+    db.instances[1].detail_fact = facts::of(&waits);
+    db.instances[1].newest_data = Some(v1::NewestData {
+        waits: Some(waits.to_string()),
+        waits_fact: facts::of(&waits),
+        ..v1::NewestData::default()
+    });
     db.instances[1].left = vec![v1::LeftData {
         id: "left-7".into(),
         node: "n2".into(),
@@ -348,6 +356,7 @@ fn searches_find_the_words_that_the_page_shows() {
     let event = v1::Event {
         r#type: v1::EventType::InstanceStarted.into(),
         summary: "web on n2, generation 7".into(),
+        summary_fact: facts::of(&catalogue::events::INSTANCE_STARTED.with(&[&"web", &"n2", &7_u64])),
         ..v1::Event::default()
     };
     let frame = frame(Language::Chinese, "/");
@@ -444,13 +453,16 @@ fn the_next_step_is_about_what_is_worst_now() {
 fn the_next_step_is_the_most_urgent_one_that_nobody_does() {
     let nodes = vec![node_of("n1", v1::NodeState::Alive), node_of("n2", v1::NodeState::Alive)];
     let mut status = status_of(nodes, vec![workload_of("web", 0)]);
-    let reasons = [
-        "No instance of workload web is running: it failed.",
-        "Only 2 of 3 voters are online, and if one more is lost, all singletons stop: start the agent of n2 again.",
-        "The clock of n1 is 3 s ahead.",
-        "Open failures, by their ids: 3 (workload web, index 0); see `holdfast failure show ID`.",
+    let start_agent = catalogue::status::START_AGENT.with(&[&"n2"]);
+    let no_spare = catalogue::status::NO_SPARE_VOTER.text();
+    let texts = [
+        catalogue::status::WORKLOAD_DOWN.with(&[&"web", &"it failed"]),
+        catalogue::status::VOTERS_OFFLINE.with(&[&2_u64, &3_u64, &no_spare, &start_agent]),
+        catalogue::status::CLOCK_AHEAD.with(&[&"n1", &"3 s"]),
+        catalogue::status::OPEN_FAILURES.with(&[&"3 (workload web, index 0)"]),
     ];
-    status.reasons = reasons.map(str::to_owned).into();
+    let reasons = facts::sentences(&texts);
+    (status.reasons, status.reasons_facts) = (reasons.clone(), facts::of_each(&texts));
     let mut failures = [failure_of(3, "workload", "web")];
     let alert = v1::Alert { summary: "the disk is slow".into(), ..alert_of("7") };
     let mut alerts = [AttendedAlert { alert, ..AttendedAlert::default() }];
@@ -464,11 +476,13 @@ fn the_next_step_is_the_most_urgent_one_that_nobody_does() {
     failures[0].acknowledged_at = Some(timestamp(NOW));
     assert_eq!(next(&status, &failures, &alerts), reasons[1]);
     status.reasons.remove(1);
+    status.reasons_facts.remove(1);
     let critical = next(&status, &failures, &alerts);
     assert_eq!(critical, "the disk is slow <a href=\"/alerts?id=7\">NodeDead</a>");
     alerts[0].acknowledged_by = Some("anna".into());
     assert_eq!(next(&status, &failures, &alerts), reasons[2]);
     status.reasons.remove(1);
+    status.reasons_facts.remove(1);
     assert_eq!(next(&status, &failures, &alerts), "", "all are acknowledged or silenced");
 }
 

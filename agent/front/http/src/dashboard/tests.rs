@@ -418,7 +418,8 @@ async fn events_keep_the_words_of_a_user_in_chinese() {
         summary: "web-1 is dead".into(),
         description: "".into(),
     });
-    stage.play(Body::AlertEnded { dedup_key: "mine".into(), summary: "web-1 is dead: over".into() });
+    let summary = cluster_core::text::catalogue::ends::MARKED_OVER.with(&[&"web-1 is dead"]);
+    stage.play(Body::AlertEnded { dedup_key: "mine".into(), summary });
     let (_, page) = Site::of(&stage).await.get("/events", &[("accept-language", "zh")]).await;
     assert_eq!(page.matches("Mine：web-1 is dead").count(), 2, "{page}");
     assert!(page.contains("加入集群") && !page.contains(": over"), "{page}");
