@@ -29,7 +29,6 @@ pub mod reserve;
 pub mod size;
 pub mod start_note;
 pub mod store;
-pub mod tcp_sockets;
 pub mod terminal;
 pub mod text_file;
 pub mod user;

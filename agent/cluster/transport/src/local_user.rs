@@ -3,7 +3,7 @@
 //! For a Unix socket the kernel tells user and groups, as they were when the client connected. For TCP on loopback it
 //! tells the user that made the client's socket (`sock_diag`), and no groups.
 
-use holdfast_common::tcp_sockets;
+use holdfast_common::netlink::tcp_sockets;
 use std::{io, os::fd::AsRawFd as _};
 use tokio::net::{TcpStream, UnixStream};
 

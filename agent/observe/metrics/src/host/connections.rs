@@ -2,7 +2,7 @@
 //!
 //! A host that retransmits to a single other one is well: that one may be down, or have a bad link itself.
 
-use holdfast_common::tcp_sockets::{Connection, established};
+use holdfast_common::netlink::tcp_sockets::{Connection, established};
 use std::{
     collections::BTreeMap,
     net::IpAddr,
