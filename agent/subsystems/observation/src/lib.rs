@@ -7,6 +7,7 @@
 
 mod clock_jumps;
 mod devices;
+mod file_thread;
 mod files;
 pub mod host_metrics;
 pub mod investigator;

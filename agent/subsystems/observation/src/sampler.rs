@@ -4,6 +4,7 @@ use crate::{
     SignQueue,
     clock_jumps::{self, ClockJumps},
     devices::DeviceThread,
+    file_thread::FileThread,
     files::LogFiles,
     host_metrics::{SchedulingDelay, Worst},
     kernel::Kernel,
@@ -104,7 +105,7 @@ struct State {
     unusual: Unusual,
     predictions: Predictions,
     workloads: WorkloadObserver,
-    files: LogFiles,
+    files: Option<FileThread>,
     facts: Facts,
     facts_at: WallTime,
     /// Signs that have ended, for a while.
@@ -136,7 +137,11 @@ impl State {
                 parts.exported.clone(),
                 parts.latencies.clone(),
             ),
-            files: LogFiles::new(parts.files.clone()),
+            files: (!parts.files.is_empty()).then(|| {
+                let mut files = LogFiles::new(parts.files.clone());
+                let rules = parts.rules.clone();
+                FileThread::start(move |at, output| files.observe(at, &rules, output))
+            }),
             facts: Facts::new(),
             facts_at: WallTime::default(),
             ended: Vec::new(),
@@ -167,7 +172,9 @@ impl State {
         let victims = self.kernel.as_ref().and_then(Kernel::victims);
         signs.extend(self.memory_kills.observe(at, &followed, victims));
         let mut output = self.workloads.observe(at, &followed, &self.wanted[1]);
-        self.files.observe(at, &self.parts.rules, &mut output);
+        if let Some(files) = &self.files {
+            files.observe(at, &mut output);
+        }
         signs.extend(output.signs);
         signs.extend(self.parts.notes.take());
         let worst = self.worst(&readings);
