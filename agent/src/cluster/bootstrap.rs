@@ -12,6 +12,7 @@ use cluster_core::{
     text::{
         Text,
         catalogue::{connections, general, requests, status},
+        legacy,
     },
 };
 
@@ -184,9 +185,9 @@ impl ClusterJoiner {
                     Err(PeerError::Unreachable(_)) => None,
                 };
                 let Some(trouble) = trouble else { continue };
-                if trouble.has(requests::CERTIFICATE_OF_REMOVED_NODE)
-                    && !core::mem::replace(&mut removed, true)
-                {
+                let is_removal = trouble.has(requests::CERTIFICATE_OF_REMOVED_NODE)
+                    || legacy::is_removal_of(&trouble, &self.identity.name);
+                if is_removal && !core::mem::replace(&mut removed, true) {
                     tokio::spawn(units::disable_all());
                 }
                 if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {

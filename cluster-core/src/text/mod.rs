@@ -6,6 +6,7 @@
 
 pub mod catalogue;
 mod encoding;
+pub mod legacy;
 pub mod repeats;
 mod storage;
 mod template;

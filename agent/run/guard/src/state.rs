@@ -11,7 +11,7 @@ use super::{
 use cluster_core::{
     ids::InstanceId,
     instance::Outcome,
-    text::{Text, WithIds, catalogue::starts},
+    text::{Text, WithIds, legacy},
     time::WallTime,
 };
 use holdfast_common::{files, reserve};
@@ -31,8 +31,6 @@ use std::{
 pub const VERSION: u32 = 1;
 /// The largest file that is read. Even a specification with a long environment is far smaller.
 const MAX_BYTES: u64 = 4 << 20;
-/// How guards of version 0.2 record that the memory limit was exceeded. They keep running after an upgrade.
-const EXCEEDED_MEMORY_OF_0_2: &str = "it used more than its limit of ";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -72,10 +70,12 @@ impl Phase {
         let Self::Ended { outcome, last_lines, reason, .. } = self else { return };
         if let Some(reason) = reason {
             outcome.reason_mut().into_iter().chain(last_lines).for_each(|text| reason.restore(text));
-        } else if let Outcome::Unhealthy { why, .. } = outcome
-            && let Some(limit) = why.strip_prefix(EXCEEDED_MEMORY_OF_0_2)
-        {
-            *why = starts::EXCEEDED_MEMORY.with(&[&limit]);
+        } else {
+            outcome
+                .reason_mut()
+                .into_iter()
+                .chain(last_lines.last_mut())
+                .for_each(legacy::identify_guard_text);
         }
     }
 }
