@@ -1,4 +1,4 @@
-//! Shrinks a status to fit in one message. Leaves out first what clients can request separately.
+//! Shrinks an answer to fit in one message. Leaves out first what clients can request separately.
 
 use cluster_core::text::catalogue::status;
 use holdfast_common::limits::PAGE_BYTES;
@@ -41,6 +41,16 @@ pub fn shrink_to_fit(status: &mut v1::GetStatusResponse) {
         status.reasons_facts.extend(facts::of(&reason));
         status.reasons.push(reason.into());
     }
+}
+
+/// Leaves the facts out of a workload that would otherwise be too large. Its sentences stay.
+pub fn without_excess_facts(mut workload: v1::Workload) -> v1::Workload {
+    if workload.encoded_len() > PAGE_BYTES {
+        workload.placement.iter_mut().for_each(|unplaced| unplaced.reason_fact = None);
+        workload.checks.iter_mut().for_each(|check| check.output_fact = None);
+        workload.instances.iter_mut().for_each(|instance| instance.detail_fact = None);
+    }
+    workload
 }
 
 /// Clears a detail of the largest items until `excess` bytes are gone. Returns what is left of the excess.

@@ -4,7 +4,7 @@
 
 mod addresses;
 mod alerts;
-mod answer_size;
+pub(crate) mod answer_size;
 mod availability;
 mod away;
 mod checks;

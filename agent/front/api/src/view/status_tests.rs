@@ -7,6 +7,7 @@ use cluster_core::{
         AgentState, AlertingConfig, BackupSpec, Body, Channel, Exit, KeepLonger, LedgerRestore, Phase,
         Report, Route, SavedContent, SavedOrigin, SendOutcome, Severity, Subject, Why,
     },
+    text::catalogue::status::NODE_UNREACHABLE,
     time::WallTime,
 };
 use holdfast_node::{
@@ -385,7 +386,7 @@ fn a_rejected_certificate_is_named_as_the_cause_and_not_lost_disks() {
     }
     let lost = stage.view().status(false);
     assert!(has_reason(&lost, "raft recover") && has_reason(&lost, "--join HOST"), "{:?}", lost.reasons);
-    let why = "n1 can't reach n2 at 10.0.0.2:7400: TLS: it has expired.".into();
+    let why = NODE_UNREACHABLE.with(&[&"n1", &"n2", &"10.0.0.2:7400", &"TLS: it has expired"]);
     stage.live.unreached = vec![Unreached { node: NodeId(2), why, by_tls: true }];
     let status = stage.view().status(false);
     assert!(status.reasons[0].ends_with("it has expired."), "{:?}", status.reasons);

@@ -18,6 +18,7 @@ use crate::{
         page,
         read::Reading,
     },
+    view::answer_size::without_excess_facts,
 };
 use cluster_core::ledger::{Body, Ledger, LossScope, Reply, Workload};
 use futures::stream::BoxStream;
@@ -410,7 +411,7 @@ impl WorkloadApi {
             let placement = moves::unplaced(view.ledger, &live, name);
             Some(v1::Workload { placement, ..view.workload(name, workload) })
         });
-        found.ok_or_else(|| errors::workload_not_found(name))
+        found.map(without_excess_facts).ok_or_else(|| errors::workload_not_found(name))
     }
 }
 
