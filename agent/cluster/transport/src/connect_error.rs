@@ -205,6 +205,21 @@ impl ConnectError {
         matches!(self, Self::Unresolved(_) | Self::NoDns { .. } | Self::NoZone | Self::UnknownZone(_))
     }
 
+    /// Whether a stopped agent may be the reason. It isn't if the address is wrong, or if something answers there.
+    #[must_use]
+    pub fn may_be_stopped_agent(&self) -> bool {
+        match self {
+            Self::AtResolved { cause, .. } => cause.may_be_stopped_agent(),
+            Self::Refused
+            | Self::PartlyRefused(_)
+            | Self::NoRoute(_)
+            | Self::TimedOut(_)
+            | Self::Closed
+            | Self::Other(_) => true,
+            _ => false,
+        }
+    }
+
     /// Whether TLS is the reason: an agent listens at the address, but the TLS settings don't match.
     #[must_use]
     pub const fn is_tls(&self) -> bool {

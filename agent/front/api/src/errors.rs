@@ -4,6 +4,7 @@
 use cluster_core::{
     ids::FailureId,
     ledger::{Cause, Rejection, RejectionReason},
+    limits::{SENTENCE_BYTES, clip},
     text::{
         Text, ToText,
         catalogue::{rejections, requests},
@@ -24,6 +25,14 @@ pub const LEADER_METADATA: &str = "holdfast-leader";
 #[must_use]
 pub fn invalid(reason: &str, message: impl Into<Text>) -> Status {
     status(Code::InvalidArgument, reason, message)
+}
+
+/// A problem in a line of the client's file. The fields let the client add the file's name.
+#[must_use]
+pub fn invalid_line(reason: &str, line: u32, problem: &str) -> Status {
+    let fields =
+        [("line".to_owned(), line.to_string()), ("problem".to_owned(), clip(problem, SENTENCE_BYTES))];
+    status_with_fields(Code::InvalidArgument, reason, format!("line {line}: {problem}").into(), fields.into())
 }
 
 /// The reason of an error that Holdfast has made.

@@ -125,6 +125,7 @@ mod tests {
             word: Some(word.into()),
             message: "no".into(),
             hint: String::new(),
+            fields: [].into(),
         }
     }
 
@@ -147,14 +148,14 @@ mod tests {
 
     #[test]
     fn nothing_is_printed_while_no_agent_or_leader_answers() {
-        let lost = ClientError::NoAnswer { address: "n1:7400".into(), cause: "broken pipe".into() };
+        let lost = ClientError::no_answer("n1:7400", "broken pipe");
         assert!(!is_answer(&lost.into()) && !is_answer(&refused(Code::Unavailable, "NO_LEADER").into()));
         assert!(is_answer(&refused(Code::NotFound, "WORKLOAD_NOT_FOUND").into()));
     }
 
     #[test]
     fn a_change_that_may_have_been_made_has_its_id() {
-        let lost = ClientError::NoAnswer { address: "n1:7400".into(), cause: "broken pipe".into() };
+        let lost = ClientError::no_answer("n1:7400", "broken pipe");
         for (cause, expected) in
             [(lost, "no_agent"), (refused(Code::DeadlineExceeded, "TIMEOUT"), "unavailable")]
         {

@@ -47,7 +47,7 @@ pub async fn run(session: &Session, args: EventsArgs) -> Result<u8, CliError> {
     loop {
         let seen = request.after_index;
         match print_events(session, &mut request).await {
-            Err(CliError::Client(ClientError::NoAnswer { address, cause }))
+            Err(CliError::Client(ClientError::NoAnswer { address, cause, .. }))
                 if args.follow && request.after_index > 0 && attempts < FOLLOW_ATTEMPTS =>
             {
                 attempts = if request.after_index > seen { 1 } else { attempts + 1 };

@@ -22,7 +22,7 @@ pub fn steps(faults: &[v1::Fault], ledger: &Ledger) -> Result<Vec<Step>, Status>
     for fault in faults {
         let refuse = |reason: &str, text: String| match fault.line {
             0 => Err(errors::invalid(reason, text)),
-            line => Err(errors::invalid(reason, format!("line {line}: {text}"))),
+            line => Err(errors::invalid_line(reason, line, &text)),
         };
         let kind = match fault.kind() {
             FaultKind::Lost => Fault::Lost,

@@ -161,7 +161,7 @@ fn advice(answer: &CreateTokenResponse, lasts: &str) -> String {
         AccessRole::Node => format!(
             "{} can join with it: on each, run `holdfast join HOST --token -`, which asks for it. HOST is this host.\n\
              Keep it as secret as an admin's token: a node may do all that an admin may.",
-            count(token.uses, "node").replace("1 node ", "One node ")
+            count(token.uses, "node")
         ),
         role => format!(
             "Requests with it have the role {}: set HOLDFAST_TOKEN, or for gRPC the header \"authorization: \

@@ -3,10 +3,10 @@
 use super::request_ids;
 use holdfast_proto::ErrorReason;
 use holdfast_transport::{connect_error::ConnectError, connector::BadAddress};
+use std::collections::BTreeMap;
 
-/// The beginnings of causes that this host knows of its own agent.
-pub(crate) const START_FAILED: &str = "its start has failed";
-pub(crate) const WRONG_SETTINGS: &str = "correct its settings, and start it";
+const START_HINT: &str =
+    "; start it with `systemctl start holdfast` or `holdfast agent`, or name another with --addr";
 
 /// Why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -14,8 +14,8 @@ pub enum ClientError {
     #[error(transparent)]
     BadAddress(#[from] BadAddress),
     /// Nothing listens at the address, or no answer came in time.
-    #[error("no agent answers at {address} ({cause}){}", start_hint(.cause))]
-    NoAnswer { address: String, cause: String },
+    #[error("no agent answers at {address} ({cause}){}", if *.advises_start { START_HINT } else { "" })]
+    NoAnswer { address: String, cause: String, advises_start: bool },
     /// The agent of this host runs, and opens its port only once something has changed.
     #[error("the agent runs, but {0}")]
     Waits(String),
@@ -30,6 +30,8 @@ pub enum ClientError {
         word: Option<String>,
         message: String,
         hint: String,
+        /// The metadata of the `ErrorInfo`.
+        fields: BTreeMap<String, String>,
     },
     /// The answer to a change didn't arrive, or no agent knows yet whether it was made.
     #[error(
@@ -39,6 +41,19 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// The agent may be stopped.
+    pub(crate) fn no_answer(address: &str, cause: impl Into<String>) -> Self {
+        Self::NoAnswer { address: address.to_owned(), cause: cause.into(), advises_start: true }
+    }
+
+    pub(crate) fn of_connection(address: &str, cause: ConnectError) -> Self {
+        let address = address.to_owned();
+        if cause.is_tls() {
+            return Self::Tls { address, cause };
+        }
+        Self::NoAnswer { address, cause: cause.to_string(), advises_start: cause.may_be_stopped_agent() }
+    }
+
     /// The reason of a refusal, if commands act on it.
     #[must_use]
     pub fn reason(&self) -> Option<ErrorReason> {
@@ -64,17 +79,6 @@ impl ClientError {
     }
 }
 
-/// Says how to start an agent, unless the cause has other advice: about DNS, the address, or an agent that runs.
-fn start_hint(cause: &str) -> &'static str {
-    if ["DNS", "zone", "brackets", "TCP connects", "MTU", START_FAILED, WRONG_SETTINGS]
-        .iter()
-        .any(|word| cause.contains(word))
-    {
-        return "";
-    }
-    "; start it with `systemctl start holdfast` or `holdfast agent`, or name another with --addr"
-}
-
 /// What to change on the command line.
 const fn tls_hint(cause: &ConnectError) -> &'static str {
     match cause {
@@ -97,7 +101,7 @@ mod tests {
     #[test]
     fn an_agent_is_to_be_started_only_if_it_may_be_stopped() {
         let advises = |cause: ConnectError| {
-            let error = ClientError::NoAnswer { address: "n1:7400".to_owned(), cause: cause.to_string() };
+            let error = ClientError::of_connection("n1:7400", cause);
             error.to_string().contains("systemctl start")
         };
         assert!(advises(ConnectError::Refused));
@@ -119,8 +123,9 @@ mod tests {
             word: None,
             message: "no".to_owned(),
             hint: String::new(),
+            fields: BTreeMap::new(),
         };
-        let lost = ClientError::NoAnswer { address: "n1:7400".to_owned(), cause: "broken pipe".to_owned() };
+        let lost = ClientError::no_answer("n1:7400", "broken pipe");
         for unclear in [lost, refused("TIMEOUT"), refused("STOPPING")] {
             let error = unclear.of_change().to_string();
             assert!(error.contains(&format!("--request-id {}", request_ids::first())), "{error}");

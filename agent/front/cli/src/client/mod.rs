@@ -157,11 +157,8 @@ impl CliClient {
             connected = connect().await;
         }
         let channel = connected.map_err(|error| match reachability.cause(address) {
-            Some(cause) if cause.is_tls() => ClientError::Tls { address: address.to_owned(), cause },
-            cause => ClientError::NoAnswer {
-                address: address.to_owned(),
-                cause: cause.map_or_else(|| root_cause(&error), |cause| cause.to_string()),
-            },
+            Some(cause) => ClientError::of_connection(address, cause),
+            None => ClientError::no_answer(address, root_cause(&error)),
         })?;
         let headers = Headers::new(token);
         let (address, has_noted_age) = (address.to_owned(), Arc::default());
@@ -202,7 +199,7 @@ impl CliClient {
             Ok(Err(error)) => root_cause(&error),
             Err(_) => format!("no answer within {}", span_of(CONNECT_LIMIT)),
         };
-        Err(ClientError::NoAnswer { address, cause })
+        Err(ClientError::no_answer(&address, cause))
     }
 
     /// The certificate that the agent shows. `None` without TLS.
@@ -433,20 +430,21 @@ impl CliClient {
         match tokio::time::timeout(limit, call).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(status)) => Err(self.convert_error(&status)),
-            Err(_) => {
-                let cause = self.large_packets_lost().await;
-                let cause = cause.unwrap_or_else(|| format!("no response within {} s", limit.as_secs()));
-                Err(ClientError::NoAnswer { address: self.address.clone(), cause })
-            }
+            Err(_) => Err(match self.large_packets_lost().await {
+                Some(cause) => ClientError::of_connection(&self.address, cause),
+                None => {
+                    ClientError::no_answer(&self.address, format!("no response within {} s", limit.as_secs()))
+                }
+            }),
         }
     }
 
-    /// A sentence if large packets are lost on the way. Without TLS, that shows only once a large answer is missing.
-    fn large_packets_lost(&self) -> BoxFuture<'_, Option<String>> {
+    /// Finds out whether large packets are lost on the way. Without TLS, that shows only once a large answer is missing.
+    fn large_packets_lost(&self) -> BoxFuture<'_, Option<ConnectError>> {
         Box::pin(async {
             let is_local = self.address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
             match path_mtu::measure(self.connector.as_ref().filter(|_| !is_local)?, MEASURE_LIMIT).await {
-                Measured::Limited(limit) => Some(ConnectError::from(limit).to_string()),
+                Measured::Limited(limit) => Some(ConnectError::from(limit)),
                 Measured::AllPass | Measured::Unknown => None,
             }
         })
@@ -464,7 +462,7 @@ impl CliClient {
                 && std::error::Error::source(status).is_some();
         if lost {
             let cause = std::error::Error::source(status).map_or_else(String::new, root_cause);
-            return ClientError::NoAnswer { address: self.address.clone(), cause };
+            return ClientError::no_answer(&self.address, cause);
         }
         let reason = match &info {
             Some(info) => ErrorReason::from_word(&info.reason),
@@ -493,8 +491,9 @@ impl CliClient {
             }
             _ => "",
         };
+        let fields = info.iter().flat_map(|info| info.metadata.clone()).collect();
         let word = info.map(|info| info.reason);
-        ClientError::Refused { code: status.code(), reason, word, message, hint: hint.into() }
+        ClientError::Refused { code: status.code(), reason, word, message, hint: hint.into(), fields }
     }
 }
 

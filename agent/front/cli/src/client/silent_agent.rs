@@ -1,10 +1,13 @@
 //! Says why the agent of this host doesn't answer, where starting it wouldn't help.
 
-use super::error::{ClientError, START_FAILED, WRONG_SETTINGS};
+use super::error::ClientError;
 use crate::{session::is_own, text::clean};
 use holdfast_common::start_note::{self, Note};
 use holdfast_config::Context;
 use std::{net::SocketAddr, path::Path};
+
+const START_FAILED: &str = "its start has failed";
+const WRONG_SETTINGS: &str = "correct its settings, and start it";
 
 /// `own_file`: the agent's file, if the command is for the agent of this host.
 pub fn explain(error: ClientError, own_file: Option<&Path>) -> ClientError {
@@ -20,7 +23,7 @@ pub fn explain(error: ClientError, own_file: Option<&Path>) -> ClientError {
         None => own_file.and_then(cause_in),
     };
     match cause {
-        Some(cause) => ClientError::NoAnswer { address: address.clone(), cause },
+        Some(cause) => ClientError::NoAnswer { address: address.clone(), cause, advises_start: false },
         None => error,
     }
 }
@@ -52,7 +55,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let said = |settings: &str| {
             std::fs::write(&file, settings).unwrap();
-            let silent = ClientError::NoAnswer { address: "127.0.0.1:1".into(), cause: "refused".into() };
+            let silent = ClientError::no_answer("127.0.0.1:1", "refused");
             explain(silent, Some(file.path())).to_string()
         };
         assert!(said("").contains("start it with"));

@@ -24,8 +24,8 @@ pub async fn faults(file: &Path) -> Result<Vec<Fault>, CliError> {
 
 /// The agent names the line of a fault that it refuses. This adds the file.
 pub fn with_file(file: &Path, error: ClientError) -> CliError {
-    if let ClientError::Refused { message, .. } = &error
-        && let Some((line, what)) = message.strip_prefix("line ").and_then(|rest| rest.split_once(": "))
+    if let ClientError::Refused { fields, .. } = &error
+        && let (Some(line), Some(what)) = (fields.get("line"), fields.get("problem"))
         && let Ok(line) = line.parse()
     {
         let (file, what) = (file.display().to_string(), what.to_owned());
@@ -176,17 +176,19 @@ The times are estimates:
 
     #[test]
     fn a_refused_line_is_named_with_its_file() {
-        let refused = |message: &str| {
+        let refused = |message: &str, fields: &[(&str, &str)]| {
             let error = ClientError::Refused {
                 code: tonic::Code::InvalidArgument,
                 reason: None,
                 word: None,
                 message: message.into(),
                 hint: String::new(),
+                fields: fields.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
             };
             with_file(Path::new("rack.txt"), error).to_string()
         };
-        assert_eq!(refused("line 3: there is no node \"x\""), "rack.txt:3: there is no node \"x\"");
-        assert_eq!(refused("another drill"), "another drill");
+        let fields = [("line", "3"), ("problem", "there is no node \"x\"")];
+        assert_eq!(refused("line 3: there is no node \"x\"", &fields), "rack.txt:3: there is no node \"x\"");
+        assert_eq!(refused("another drill", &[]), "another drill");
     }
 }
