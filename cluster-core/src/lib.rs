@@ -33,4 +33,5 @@ pub mod text;
 pub mod time;
 pub mod time_source;
 pub mod timing;
+pub mod volume;
 pub mod voters;

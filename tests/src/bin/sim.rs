@@ -5,6 +5,7 @@ use holdfast_tests::{
     sim::{
         Break, Options, Outcome, Stats, run,
         scale::command::{self, USAGE, command},
+        volume,
     },
 };
 use std::{
@@ -20,10 +21,15 @@ use std::{
 struct Arguments {
     seeds: Range<u64>,
     options: Options,
+    is_volume: bool,
+    /// The name after `--break`.
+    mistake: Option<String>,
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
     let (mut seeds, mut options) = (0..0, Options::default());
+    let mut is_volume = false;
+    let mut mistake = None;
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or(format!("{word} needs a value\n{USAGE}"));
         match word.as_str() {
@@ -36,17 +42,21 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
                 let (first, end) = text.split_once("..").ok_or(format!("\"{text}\" isn't FIRST..END"))?;
                 seeds = number(first)?..number(end)?;
             }
-            "--break" => options.put_back = value()?.parse::<Break>()?,
+            "--break" => mistake = Some(value()?),
+            "--volume" => is_volume = true,
             "--database" => options.database = true,
             "--trace" => options.trace = true,
             _ => return Err(format!("\"{word}\" isn't known\n{USAGE}")),
         }
     }
+    if let Some(name) = mistake.as_ref().filter(|_| !is_volume) {
+        options.put_back = name.parse::<Break>()?;
+    }
     options.database |= matches!(options.put_back, Break::NoCopyIds | Break::UnguardedPrimary);
     if seeds.is_empty() {
         return Err(format!("no seed was given\n{USAGE}"));
     }
-    Ok(Arguments { seeds, options })
+    Ok(Arguments { seeds, options, is_volume, mistake })
 }
 
 fn number(text: &str) -> Result<u64, String> {
@@ -114,6 +124,13 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+    if arguments.is_volume {
+        return exit_code(volume::command(
+            arguments.seeds,
+            arguments.mistake.as_deref(),
+            arguments.options.trace,
+        ));
+    }
     let begun = Instant::now();
     let outcomes = run_seeds(&arguments);
     let seconds = begun.elapsed().as_secs_f64();

@@ -24,6 +24,7 @@ pub(crate) mod rng;
 mod runner;
 pub mod scale;
 mod streams;
+pub mod volume;
 mod voters;
 mod world;
 

@@ -1,0 +1,125 @@
+//! The protocol that mirrors the blocks of a volume to other hosts (`docs/adr/0021-volumes.md`).
+//!
+//! Each copy of a volume has a [`Server`]. The ledger's roles reach it as [`Order`]s. It acts on its image by
+//! [`Operation`]s, and on other servers by messages. The type `D` is a buffer of whole blocks that is cheap to clone.
+
+mod disk;
+mod image;
+mod layout;
+mod message;
+mod primary;
+mod server;
+mod standby;
+#[cfg(test)]
+mod tests;
+
+pub use disk::{Content, Digest, Header, Operation, Output, Stamp};
+pub use layout::{Extent, Layout};
+pub use message::{CatchUpMode, CloseReason, ToPrimary, ToStandby};
+pub use server::Server;
+
+use crate::ids::{Generation, NodeId};
+use core::time::Duration;
+
+/// One connection between two servers. It delivers messages in order, and its id is never used again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LinkId(pub u64);
+
+/// A write or a flush of the file system.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct IoId(pub u64);
+
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    pub layout: Layout,
+    /// A region gets a stamp when it hasn't been written for this long.
+    pub quiet_after: Duration,
+    /// How many blocks may be on their way to a standby. A flush counts as one block.
+    pub backlog_max: u64,
+}
+
+/// What a flush waits for, beside the primary's own disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitFor {
+    Nobody,
+    Standby(NodeId),
+    /// The volume is strict, and the ledger names no standby.
+    FutureStandby,
+}
+
+/// What the ledger says. An order may be late or repeated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// The role of this generation is over: never accept its writes again.
+    Hold(Generation),
+    Follow(Generation),
+    /// Each choice of `wait_for` has a higher round.
+    Lead {
+        generation: Generation,
+        round: u64,
+        wait_for: WaitFor,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub enum Event<D> {
+    /// Sent several times a second.
+    Tick,
+    Ordered(Order),
+    Write {
+        io: IoId,
+        first_block: u64,
+        data: D,
+    },
+    Flush(IoId),
+    /// This server has opened a connection to the server on `node`.
+    Connected {
+        link: LinkId,
+        node: NodeId,
+    },
+    Disconnected(LinkId),
+    FromPrimary(LinkId, ToStandby<D>),
+    FromStandby(LinkId, ToPrimary),
+    /// The oldest operation that wasn't reported yet has succeeded.
+    DiskDone(Output<D>),
+    /// An operation has failed. All that weren't reported yet are abandoned, and none is running any more.
+    DiskFailed,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect<D> {
+    Disk(Operation<D>),
+    ToStandby(LinkId, ToStandby<D>),
+    ToPrimary(LinkId, ToPrimary),
+    Close(LinkId, CloseReason),
+    /// Answer a request with success. Requests get no answer once the role is over: the service is killed then, and must
+    /// not see an I/O error before.
+    Complete(IoId),
+    /// The write isn't a range of whole blocks of the volume.
+    Reject(IoId),
+}
+
+/// What a server reports to the ledger.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Status {
+    /// It has no order yet, or the last change of its header isn't durable yet.
+    Pending,
+    /// The image is final until a later generation begins.
+    Holding {
+        after: Generation,
+        header: Header,
+    },
+    Following {
+        generation: Generation,
+        header: Header,
+    },
+    /// The volume may be mounted.
+    Leading {
+        generation: Generation,
+        /// The standby of this round has synced all earlier writes, and flushes wait for it.
+        proven_round: Option<u64>,
+        caught_up: Vec<NodeId>,
+    },
+    /// The disk has failed. Only a new server uses the image again.
+    Failed,
+}

@@ -1,0 +1,179 @@
+//! Makes a standby's image equal to the primary's, one chunk at a time, while the service continues to write.
+//!
+//! Both sides hash a chunk at the same point of the stream. The primary then reads and sends the blocks that differ. A
+//! write of the service never waits for that: it makes its blocks equal, and an older read of them is discarded.
+
+use super::stream::Stream;
+use crate::volume::{
+    CloseReason, Digest, Effect, Extent, Stamp, ToStandby, image::Image, layout::block_count,
+};
+use std::collections::BTreeSet;
+
+#[derive(Debug)]
+pub(super) struct CatchUp {
+    /// The regions that may differ. The lowest one is being worked on.
+    regions: BTreeSet<usize>,
+    /// All blocks below this one are equal.
+    next_block: u64,
+    chunk: Option<Chunk>,
+    /// Whether the service has written since the last tick. The next chunk waits then.
+    is_service_busy: bool,
+}
+
+#[derive(Debug)]
+struct Chunk {
+    extent: Extent,
+    /// The blocks that aren't known to be equal.
+    unequal: BTreeSet<u64>,
+    step: Step,
+}
+
+#[derive(Debug)]
+enum Step {
+    Hashing { own: Option<Vec<Digest>>, theirs: Option<Vec<Digest>> },
+    Repairing { running_reads: usize },
+}
+
+impl CatchUp {
+    pub fn new(own: &[Option<Stamp>], theirs: &[Option<Stamp>]) -> Self {
+        let may_differ = |region: &usize| own[*region].is_none() || own[*region] != theirs[*region];
+        Self {
+            regions: (0..own.len()).filter(may_differ).collect(),
+            next_block: 0,
+            chunk: None,
+            is_service_busy: false,
+        }
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.regions.is_empty()
+    }
+
+    pub fn is_equal(&self, region: usize) -> bool {
+        !self.regions.contains(&region)
+    }
+
+    /// Permits the next chunk, however busy the service is.
+    pub fn stop_yielding(&mut self) {
+        self.is_service_busy = false;
+    }
+
+    pub fn service_wrote(&mut self, extent: &Extent) {
+        self.is_service_busy = true;
+        if let Some(chunk) = &mut self.chunk {
+            chunk.unequal.retain(|block| !extent.contains(block));
+        }
+    }
+
+    pub fn own_digests(&mut self, digests: Vec<Digest>) {
+        let Some(Chunk { extent, step: Step::Hashing { own, .. }, .. }) = &mut self.chunk else {
+            unreachable!("a chunk waits for its digests");
+        };
+        assert_eq!(digests.len() as u64, block_count(extent));
+        *own = Some(digests);
+    }
+
+    pub fn their_digests(&mut self, digests: Vec<Digest>) -> Result<(), CloseReason> {
+        match &mut self.chunk {
+            Some(Chunk { extent, step: Step::Hashing { theirs: theirs @ None, .. }, .. })
+                if digests.len() as u64 == block_count(extent) =>
+            {
+                *theirs = Some(digests);
+                Ok(())
+            }
+            _ => Err(CloseReason::InvalidMessage),
+        }
+    }
+
+    pub fn read_done<D>(
+        &mut self,
+        extent: &Extent,
+        data: D,
+        stream: &mut Stream,
+        effects: &mut Vec<Effect<D>>,
+    ) {
+        let Some(Chunk { unequal, step: Step::Repairing { running_reads }, .. }) = &mut self.chunk else {
+            unreachable!("a chunk waits for its reads");
+        };
+        *running_reads -= 1;
+        let is_outdated = extent.clone().any(|block| !unequal.contains(&block));
+        if !is_outdated {
+            unequal.retain(|block| !extent.contains(block));
+            stream.send_write(extent, data, effects);
+        }
+    }
+
+    pub fn advance<D>(&mut self, stream: &Stream, image: &mut Image, effects: &mut Vec<Effect<D>>) {
+        if let Some(chunk) = &mut self.chunk {
+            chunk.advance(stream, image, effects);
+        }
+        if let Some(chunk) = self.chunk.take_if(|chunk| chunk.is_repaired()) {
+            self.finish_chunk(&chunk.extent, stream, image, effects);
+        }
+        if self.chunk.is_none() && !self.is_service_busy {
+            self.begin_chunk(stream, image, effects);
+        }
+    }
+
+    fn begin_chunk<D>(&mut self, stream: &Stream, image: &mut Image, effects: &mut Vec<Effect<D>>) {
+        let Some(&region) = self.regions.first() else { return };
+        let first_block = self.next_block.max(image.layout().blocks_of(region).start);
+        let extent = image.layout().chunk_from(first_block).expect("the region has blocks left");
+        stream.send(ToStandby::Compare { first_block }, effects);
+        image.hash(stream.link, extent.clone(), effects);
+        let step = Step::Hashing { own: None, theirs: None };
+        self.chunk = Some(Chunk { unequal: extent.clone().collect(), extent, step });
+    }
+
+    fn finish_chunk<D>(
+        &mut self,
+        extent: &Extent,
+        stream: &Stream,
+        image: &Image,
+        effects: &mut Vec<Effect<D>>,
+    ) {
+        self.next_block = extent.end;
+        let region = image.layout().region_of(extent.start);
+        if extent.end < image.layout().blocks_of(region).end {
+            return;
+        }
+        self.regions.remove(&region);
+        if let Some(stamp) = image.stamps()[region] {
+            stream.send(ToStandby::Stamp { regions: vec![region], stamp }, effects);
+        }
+    }
+}
+
+impl Chunk {
+    fn is_repaired(&self) -> bool {
+        self.unequal.is_empty() && matches!(self.step, Step::Repairing { running_reads: 0 })
+    }
+
+    fn advance<D>(&mut self, stream: &Stream, image: &mut Image, effects: &mut Vec<Effect<D>>) {
+        match &self.step {
+            Step::Hashing { own: Some(own), theirs: Some(theirs) } => {
+                let position = |block: u64| (block - self.extent.start) as usize;
+                self.unequal.retain(|&block| own[position(block)] != theirs[position(block)]);
+            }
+            // Blocks of a discarded read are read again. There are fewer each time.
+            Step::Repairing { running_reads: 0 } => {}
+            Step::Hashing { .. } | Step::Repairing { .. } => return,
+        }
+        let extents = contiguous_extents(&self.unequal);
+        self.step = Step::Repairing { running_reads: extents.len() };
+        for extent in extents {
+            image.read(stream.link, extent, effects);
+        }
+    }
+}
+
+fn contiguous_extents(blocks: &BTreeSet<u64>) -> Vec<Extent> {
+    let mut extents: Vec<Extent> = Vec::new();
+    for &block in blocks {
+        match extents.last_mut() {
+            Some(last) if last.end == block => last.end += 1,
+            _ => extents.push(block..block + 1),
+        }
+    }
+    extents
+}

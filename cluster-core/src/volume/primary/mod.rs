@@ -1,0 +1,287 @@
+//! The primary gives the service's writes one order, streams them, and decides when a flush has succeeded.
+
+mod catch_up;
+mod peer;
+mod stream;
+
+use super::{
+    CatchUpMode, CloseReason, Content, Effect, Extent, IoId, LinkId, Output, Settings, Stamp, Status,
+    ToPrimary, ToStandby, WaitFor,
+    image::{Image, Purpose},
+};
+use crate::{
+    ids::{Generation, NodeId},
+    time::Instant,
+};
+use catch_up::CatchUp;
+use peer::{Peer, Phase};
+use std::collections::{BTreeMap, VecDeque};
+use stream::Stream;
+
+/// One choice of the confirming standby.
+#[derive(Debug)]
+struct Round {
+    number: u64,
+    wait_for: WaitFor,
+    /// The standby proves the round by confirming this flush, which follows all that didn't wait for it.
+    first_flush: u64,
+    is_proven: bool,
+}
+
+impl Round {
+    fn waits_for(&self, peer: &Peer) -> bool {
+        self.wait_for == WaitFor::Standby(peer.node)
+    }
+}
+
+#[derive(Debug)]
+struct WaitingFlush {
+    io: IoId,
+    number: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Primary {
+    pub generation: Generation,
+    settings: Settings,
+    round: Round,
+    peers: BTreeMap<LinkId, Peer>,
+    last_flush: u64,
+    /// The last flush that this host's disk has synced.
+    synced_flush: u64,
+    waiting_flushes: VecDeque<WaitingFlush>,
+    /// Writes that this host's disk has done. They wait while the confirming standby's backlog is full.
+    waiting_writes: Vec<IoId>,
+    last_stamp: u64,
+    /// For each region.
+    written_at: Vec<Instant>,
+}
+
+impl Primary {
+    pub fn new(
+        now: Instant,
+        settings: Settings,
+        generation: Generation,
+        round: u64,
+        wait_for: WaitFor,
+    ) -> Self {
+        Self {
+            generation,
+            settings,
+            round: Round { number: round, wait_for, first_flush: 0, is_proven: false },
+            peers: BTreeMap::new(),
+            last_flush: 0,
+            synced_flush: 0,
+            waiting_flushes: VecDeque::new(),
+            waiting_writes: Vec::new(),
+            last_stamp: 0,
+            written_at: vec![now; settings.layout.regions()],
+        }
+    }
+
+    pub fn links(&self) -> impl Iterator<Item = LinkId> {
+        self.peers.keys().copied()
+    }
+
+    pub fn status(&self) -> Status {
+        Status::Leading {
+            generation: self.generation,
+            proven_round: self.round.is_proven.then_some(self.round.number),
+            caught_up: self
+                .peers
+                .values()
+                .filter(|peer| peer.has_caught_up())
+                .map(|peer| peer.node)
+                .collect(),
+        }
+    }
+
+    pub fn begin_round<D>(&mut self, number: u64, wait_for: WaitFor, effects: &mut Vec<Effect<D>>) {
+        if number <= self.round.number {
+            return;
+        }
+        let relies_on_round =
+            |peer: &Peer| matches!(peer.phase, Phase::CatchingUp(_, CatchUpMode::WhileFlushesWait));
+        close_where(&mut self.peers, relies_on_round, CloseReason::NoLongerConfirming, effects);
+        let first_flush = self.stream_flush(effects);
+        self.round = Round { number, wait_for, first_flush, is_proven: false };
+    }
+
+    pub fn write<D: Clone>(
+        &mut self,
+        now: Instant,
+        io: IoId,
+        extent: Extent,
+        data: D,
+        image: &mut Image,
+        effects: &mut Vec<Effect<D>>,
+    ) {
+        self.written_at[self.settings.layout.regions_of(&extent)].fill(now);
+        for peer in self.peers.values_mut().filter(|peer| peer.gets_writes()) {
+            peer.stream.send_write(&extent, data.clone(), effects);
+            if let Some(catch_up) = peer.catch_up() {
+                catch_up.service_wrote(&extent);
+            }
+        }
+        image.write(extent, data, Purpose::ServiceWrite(io), effects);
+    }
+
+    pub fn flush<D>(&mut self, io: IoId, image: &mut Image, effects: &mut Vec<Effect<D>>) {
+        let number = self.stream_flush(effects);
+        image.sync(Purpose::ServiceFlush { number }, effects);
+        self.waiting_flushes.push_back(WaitingFlush { io, number });
+    }
+
+    pub fn tick<D>(&mut self, now: Instant, image: &mut Image, effects: &mut Vec<Effect<D>>) {
+        self.peers.values_mut().filter_map(Peer::catch_up).for_each(CatchUp::stop_yielding);
+        self.stamp_quiet_regions(now, image, effects);
+    }
+
+    pub fn connected<D>(&mut self, link: LinkId, node: NodeId, effects: &mut Vec<Effect<D>>) {
+        close_where(&mut self.peers, |peer| peer.node == node, CloseReason::Replaced, effects);
+        let stream = Stream::new(link);
+        stream.send(ToStandby::Hello { generation: self.generation, layout: self.settings.layout }, effects);
+        self.peers.insert(link, Peer { node, stream, phase: Phase::Greeted, gave_up_consistency: false });
+    }
+
+    pub fn disconnected(&mut self, link: LinkId) {
+        self.peers.remove(&link);
+    }
+
+    pub fn receive<D>(&mut self, link: LinkId, message: ToPrimary, effects: &mut Vec<Effect<D>>) {
+        let Some(peer) = self.peers.get_mut(&link) else { return };
+        if let Err(reason) = peer.receive(message, self.settings.layout) {
+            self.peers.remove(&link);
+            effects.push(Effect::Close(link, reason));
+        }
+    }
+
+    pub fn disk_done<D>(&mut self, purpose: Purpose, output: Output<D>, effects: &mut Vec<Effect<D>>) {
+        match (purpose, output) {
+            (Purpose::ServiceWrite(io), _) => self.waiting_writes.push(io),
+            (Purpose::ServiceFlush { number }, _) => self.synced_flush = number,
+            (Purpose::Comparison(link), Output::Digests(digests)) => {
+                if let Some(catch_up) = self.peers.get_mut(&link).and_then(Peer::catch_up) {
+                    catch_up.own_digests(digests);
+                }
+            }
+            (Purpose::Repair(link, extent), Output::Data(data)) => {
+                if let Some(Peer { stream, phase: Phase::CatchingUp(catch_up, _), .. }) =
+                    self.peers.get_mut(&link)
+                {
+                    catch_up.read_done(&extent, data, stream, effects);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Does what the last event has made possible.
+    pub fn advance<D>(&mut self, image: &mut Image, effects: &mut Vec<Effect<D>>) {
+        if !image.is_header_durable() {
+            // No standby may learn anything of a generation that this image could still forget.
+            return;
+        }
+        let is_too_slow =
+            |peer: &Peer| !self.round.waits_for(peer) && peer.stream.backlog() > self.settings.backlog_max;
+        close_where(&mut self.peers, is_too_slow, CloseReason::TooSlow, effects);
+        self.begin_catch_ups(image, effects);
+        self.continue_catch_ups(image, effects);
+        self.complete_requests(effects);
+    }
+
+    fn begin_catch_ups<D>(&mut self, image: &Image, effects: &mut Vec<Effect<D>>) {
+        // Consistent standbys take turns, so that the loss of the primary doesn't leave all of them unusable.
+        let mut is_turn_taken =
+            self.peers.values().any(|peer| peer.gave_up_consistency && !peer.has_caught_up());
+        for peer in self.peers.values_mut() {
+            let Phase::Waiting { content, stamps } = &peer.phase else { continue };
+            let has_all_flushes = self.round.is_proven
+                && self.round.waits_for(peer)
+                && *content == Content::Consistent(self.generation);
+            let mode = if has_all_flushes { CatchUpMode::WhileFlushesWait } else { CatchUpMode::Marked };
+            if mode == CatchUpMode::Marked && *content != Content::Inconsistent {
+                if is_turn_taken {
+                    continue;
+                }
+                is_turn_taken = true;
+                peer.gave_up_consistency = true;
+            }
+            peer.phase = Phase::CatchingUp(CatchUp::new(image.stamps(), stamps), mode);
+            peer.stream.send(ToStandby::Begin(mode), effects);
+        }
+    }
+
+    fn continue_catch_ups<D>(&mut self, image: &mut Image, effects: &mut Vec<Effect<D>>) {
+        for peer in self.peers.values_mut() {
+            let flushes_wait = self.round.waits_for(peer);
+            let Phase::CatchingUp(catch_up, _) = &mut peer.phase else { continue };
+            if flushes_wait {
+                catch_up.stop_yielding();
+            }
+            catch_up.advance(&peer.stream, image, effects);
+            if catch_up.is_finished() {
+                self.last_flush += 1;
+                peer.stream.send(ToStandby::CaughtUp, effects);
+                peer.stream.send_flush(self.last_flush, effects);
+                peer.phase = Phase::Equal { from_flush: self.last_flush };
+            }
+        }
+    }
+
+    fn complete_requests<D>(&mut self, effects: &mut Vec<Effect<D>>) {
+        let confirming = self.peers.values().find(|peer| self.round.waits_for(peer));
+        let is_confirmed = |flush| confirming.is_some_and(|peer| peer.confirms(flush));
+        self.round.is_proven |= is_confirmed(self.round.first_flush);
+
+        if confirming.is_none_or(|peer| peer.stream.backlog() <= self.settings.backlog_max) {
+            effects.extend(self.waiting_writes.drain(..).map(Effect::Complete));
+        }
+        while let Some(flush) = self.waiting_flushes.front()
+            && flush.number <= self.synced_flush
+            && (self.round.wait_for == WaitFor::Nobody || is_confirmed(flush.number))
+        {
+            effects.push(Effect::Complete(flush.io));
+            self.waiting_flushes.pop_front();
+        }
+    }
+
+    fn stamp_quiet_regions<D>(&mut self, now: Instant, image: &mut Image, effects: &mut Vec<Effect<D>>) {
+        let needs_stamp = |region: &usize| {
+            image.stamps()[*region].is_none()
+                && now.since(self.written_at[*region]) >= self.settings.quiet_after
+        };
+        let quiet: Vec<usize> = (0..self.written_at.len()).filter(needs_stamp).collect();
+        if quiet.is_empty() {
+            return;
+        }
+        self.last_stamp += 1;
+        let stamp = Stamp { generation: self.generation, number: self.last_stamp };
+        image.stamp(&quiet, stamp, effects);
+        for peer in self.peers.values() {
+            let regions: Vec<usize> = quiet.iter().copied().filter(|region| peer.is_equal(*region)).collect();
+            if !regions.is_empty() {
+                peer.stream.send(ToStandby::Stamp { regions, stamp }, effects);
+            }
+        }
+    }
+
+    /// Returns the number of the flush.
+    fn stream_flush<D>(&mut self, effects: &mut Vec<Effect<D>>) -> u64 {
+        self.last_flush += 1;
+        for peer in self.peers.values_mut().filter(|peer| peer.gets_writes()) {
+            peer.stream.send_flush(self.last_flush, effects);
+        }
+        self.last_flush
+    }
+}
+
+fn close_where<D>(
+    peers: &mut BTreeMap<LinkId, Peer>,
+    is_closed: impl Fn(&Peer) -> bool,
+    reason: CloseReason,
+    effects: &mut Vec<Effect<D>>,
+) {
+    effects
+        .extend(peers.extract_if(.., |_, peer| is_closed(peer)).map(|(link, _)| Effect::Close(link, reason)));
+}

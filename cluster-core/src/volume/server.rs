@@ -1,0 +1,166 @@
+//! Takes a server from role to role, and passes all other events to its present role.
+
+use super::{
+    CloseReason, Content, Effect, Event, Header, Order, Settings, Stamp, Status, image::Image,
+    primary::Primary, standby::Standby,
+};
+use crate::{ids::Generation, time::Instant};
+
+#[derive(Debug)]
+enum Role {
+    Unassigned,
+    Holding(Generation),
+    Standby(Standby),
+    Primary(Box<Primary>),
+    Failed,
+}
+
+/// The server of one copy, from the start of its process to its exit.
+#[derive(Debug)]
+pub struct Server {
+    settings: Settings,
+    image: Image,
+    role: Role,
+}
+
+impl Server {
+    /// `header` and `stamps` are read from the image file.
+    pub fn open<D>(
+        settings: Settings,
+        header: Header,
+        stamps: Vec<Option<Stamp>>,
+        effects: &mut Vec<Effect<D>>,
+    ) -> Self {
+        assert!(settings.backlog_max > settings.layout.chunk_blocks, "a standby could never catch up");
+        Self {
+            settings,
+            image: Image::open(settings.layout, header, stamps, effects),
+            role: Role::Unassigned,
+        }
+    }
+
+    pub fn step<D: Clone + AsRef<[u8]>>(
+        &mut self,
+        now: Instant,
+        event: Event<D>,
+        effects: &mut Vec<Effect<D>>,
+    ) {
+        let image = &mut self.image;
+        match (&mut self.role, event) {
+            (Role::Primary(primary), Event::Tick) => primary.tick(now, image, effects),
+            (Role::Primary(primary), Event::Write { io, first_block, data }) => {
+                match image.layout().extent_of(first_block, data.as_ref()) {
+                    Some(extent) => primary.write(now, io, extent, data, image, effects),
+                    None => effects.push(Effect::Reject(io)),
+                }
+            }
+            (Role::Primary(primary), Event::Flush(io)) => primary.flush(io, image, effects),
+            (Role::Primary(primary), Event::Connected { link, node }) => {
+                primary.connected(link, node, effects)
+            }
+            (Role::Primary(primary), Event::Disconnected(link)) => primary.disconnected(link),
+            (Role::Primary(primary), Event::FromStandby(link, message)) => {
+                primary.receive(link, message, effects)
+            }
+            (Role::Primary(primary), Event::DiskDone(output)) => {
+                primary.disk_done(image.finish_oldest(), output, effects)
+            }
+
+            (Role::Standby(standby), Event::FromPrimary(link, message)) => {
+                standby.receive(link, message, image, effects)
+            }
+            (Role::Standby(standby), Event::Disconnected(link)) => standby.disconnected(link),
+            (Role::Standby(standby), Event::DiskDone(output)) => {
+                standby.disk_done(image.finish_oldest(), output, effects)
+            }
+
+            (
+                _,
+                Event::Connected { link, .. } | Event::FromPrimary(link, _) | Event::FromStandby(link, _),
+            ) => {
+                effects.push(Effect::Close(link, CloseReason::OtherRole));
+            }
+            (Role::Failed, _)
+            | (_, Event::Tick | Event::Write { .. } | Event::Flush(_) | Event::Disconnected(_)) => {}
+            (_, Event::DiskDone(_)) => {
+                image.finish_oldest();
+            }
+            (_, Event::Ordered(order)) => self.obey(now, order, effects),
+            (_, Event::DiskFailed) => {
+                image.record_error(effects);
+                self.replace_role(Role::Failed, effects);
+            }
+        }
+        if let Role::Primary(primary) = &mut self.role {
+            primary.advance(&mut self.image, effects);
+        }
+    }
+
+    #[must_use]
+    pub fn status(&self) -> Status {
+        let header = self.image.header();
+        match &self.role {
+            Role::Failed => Status::Failed,
+            Role::Unassigned => Status::Pending,
+            _ if !self.image.is_header_durable() => Status::Pending,
+            Role::Holding(after) => Status::Holding { after: *after, header },
+            Role::Standby(standby) => Status::Following { generation: standby.generation, header },
+            Role::Primary(primary) => primary.status(),
+        }
+    }
+
+    fn obey<D>(&mut self, now: Instant, order: Order, effects: &mut Vec<Effect<D>>) {
+        let mut header = self.image.header();
+        let role = match (order, &mut self.role) {
+            (Order::Lead { generation, round, wait_for }, Role::Primary(primary))
+                if primary.generation == generation =>
+            {
+                primary.begin_round(round, wait_for, effects);
+                return;
+            }
+            (Order::Hold(generation), Role::Holding(held)) if *held == generation => return,
+            (Order::Follow(generation), Role::Standby(standby)) if standby.generation == generation => return,
+            (Order::Hold(generation), Role::Standby(standby)) if standby.generation > generation => return,
+            (Order::Hold(generation), _) if successor(generation) < header.oldest_accepted => return,
+            (Order::Follow(generation) | Order::Lead { generation, .. }, _)
+                if generation < header.oldest_accepted =>
+            {
+                return;
+            }
+            (Order::Lead { .. }, _) if header.content == Content::Inconsistent => return,
+
+            (Order::Hold(generation), _) => {
+                header.oldest_accepted = successor(generation);
+                Role::Holding(generation)
+            }
+            (Order::Follow(generation), _) => {
+                header.oldest_accepted = generation;
+                Role::Standby(Standby::new(generation))
+            }
+            (Order::Lead { generation, round, wait_for }, _) => {
+                // A restarted server must not lead this generation again, because it would repeat its stamps.
+                header.oldest_accepted = successor(generation);
+                header.content = Content::Consistent(generation);
+                header.had_io_error = false;
+                Role::Primary(Box::new(Primary::new(now, self.settings, generation, round, wait_for)))
+            }
+        };
+        self.replace_role(role, effects);
+        // Also if the header is unchanged: a crashed server may have left it and dirty marks only in the disk's cache.
+        self.image.set_header(header, effects);
+    }
+
+    fn replace_role<D>(&mut self, role: Role, effects: &mut Vec<Effect<D>>) {
+        let close = |link| Effect::Close(link, CloseReason::OtherRole);
+        match core::mem::replace(&mut self.role, role) {
+            Role::Primary(primary) => effects.extend(primary.links().map(close)),
+            Role::Standby(standby) => effects.extend(standby.link().map(close)),
+            Role::Unassigned | Role::Holding(_) | Role::Failed => {}
+        }
+        self.image.forget_purposes();
+    }
+}
+
+fn successor(generation: Generation) -> Generation {
+    Generation(generation.0 + 1)
+}

@@ -1,0 +1,186 @@
+//! Tests what the simulator doesn't judge: invalid input, and how much work a catch-up is.
+
+use super::*;
+use crate::time::Instant;
+
+type Data = Vec<u8>;
+
+const LAYOUT: Layout = Layout { block_bytes: 2, chunk_blocks: 4, region_blocks: 8, blocks: 24 };
+const SETTINGS: Settings = Settings { layout: LAYOUT, quiet_after: Duration::from_secs(1), backlog_max: 8 };
+const OLD: Generation = Generation(4);
+const PRESENT: Generation = Generation(7);
+const STAMP: Option<Stamp> = Some(Stamp { generation: OLD, number: 1 });
+const LINK: LinkId = LinkId(1);
+const STANDBY: NodeId = NodeId(2);
+const SAME: Digest = [0; 32];
+const OTHER: Digest = [1; 32];
+
+/// Takes a step with a disk of zeros that answers at once. Returns all effects.
+fn step(server: &mut Server, event: Event<Data>) -> Vec<Effect<Data>> {
+    let mut effects = Vec::new();
+    server.step(Instant::ZERO, event, &mut effects);
+    let mut next = 0;
+    while let Some(effect) = effects.get(next) {
+        next += 1;
+        let output = match effect {
+            Effect::Disk(Operation::Hash(extent)) => Output::Digests(extent.clone().map(|_| SAME).collect()),
+            Effect::Disk(Operation::Read(extent)) => {
+                Output::Data(extent.clone().flat_map(|_| [0, 0]).collect())
+            }
+            Effect::Disk(_) => Output::Done,
+            _ => continue,
+        };
+        server.step(Instant::ZERO, Event::DiskDone(output), &mut effects);
+    }
+    effects
+}
+
+fn sent(server: &mut Server, event: Event<Data>) -> Vec<ToStandby<Data>> {
+    let message = |effect| if let Effect::ToStandby(_, message) = effect { Some(message) } else { None };
+    step(server, event).into_iter().filter_map(message).collect()
+}
+
+fn opened(content: Content) -> Server {
+    let header = Header { content, oldest_accepted: OLD, had_io_error: false };
+    Server::open::<Data>(SETTINGS, header, vec![STAMP; 3], &mut Vec::new())
+}
+
+fn lead(round: u64, wait_for: WaitFor) -> Event<Data> {
+    Event::Ordered(Order::Lead { generation: PRESENT, round, wait_for })
+}
+
+fn connected_primary(wait_for: WaitFor) -> Server {
+    let mut server = opened(Content::Consistent(OLD));
+    step(&mut server, lead(1, wait_for));
+    step(&mut server, Event::Connected { link: LINK, node: STANDBY });
+    server
+}
+
+fn greeted_standby() -> Server {
+    let mut server = opened(Content::Consistent(OLD));
+    step(&mut server, Event::Ordered(Order::Follow(PRESENT)));
+    step(&mut server, Event::FromPrimary(LINK, ToStandby::Hello { generation: PRESENT, layout: LAYOUT }));
+    server
+}
+
+fn inventory(stamps: &[Option<Stamp>]) -> Event<Data> {
+    Event::FromStandby(
+        LINK,
+        ToPrimary::Inventory { content: Content::Consistent(OLD), stamps: stamps.to_vec() },
+    )
+}
+
+fn digests(digests: &[Digest]) -> Event<Data> {
+    Event::FromStandby(LINK, ToPrimary::Digests(digests.to_vec()))
+}
+
+#[test]
+fn only_regions_with_other_stamps_are_compared_and_only_other_blocks_are_sent() {
+    let mut primary = connected_primary(WaitFor::Nobody);
+    assert_eq!(
+        sent(&mut primary, inventory(&[STAMP, None, STAMP])),
+        [ToStandby::Begin(CatchUpMode::Marked), ToStandby::Compare { first_block: 8 }]
+    );
+    assert_eq!(
+        sent(&mut primary, digests(&[SAME, OTHER, OTHER, SAME])),
+        [ToStandby::Write { first_block: 9, data: vec![0; 4] }, ToStandby::Compare { first_block: 12 }]
+    );
+    assert_eq!(
+        sent(&mut primary, digests(&[SAME; 4])),
+        [
+            ToStandby::Stamp { regions: vec![1], stamp: STAMP.unwrap() },
+            ToStandby::CaughtUp,
+            ToStandby::Flush { number: 1 }
+        ]
+    );
+}
+
+#[test]
+fn a_catch_up_yields_to_the_service_unless_flushes_wait_for_it() {
+    for (wait_for, yields) in [(WaitFor::Nobody, true), (WaitFor::Standby(STANDBY), false)] {
+        let mut primary = connected_primary(wait_for);
+        step(&mut primary, inventory(&[None; 3]));
+        step(&mut primary, Event::Write { io: IoId(1), first_block: 20, data: vec![1; 2] });
+        let next_chunk = ToStandby::Compare { first_block: 4 };
+        assert_eq!(sent(&mut primary, digests(&[SAME; 4])).contains(&next_chunk), !yields);
+        assert_eq!(sent(&mut primary, Event::Tick).contains(&next_chunk), yields);
+    }
+}
+
+#[test]
+fn a_strict_volume_completes_no_flush_without_a_standby() {
+    let mut primary = connected_primary(WaitFor::FutureStandby);
+    assert_eq!(step(&mut primary, Event::Flush(IoId(1))), [Effect::Disk(Operation::Sync)]);
+    assert_eq!(step(&mut primary, lead(0, WaitFor::Nobody)), [], "the order is late");
+    assert_eq!(step(&mut primary, lead(2, WaitFor::Nobody)), [Effect::Complete(IoId(1))]);
+}
+
+#[test]
+fn an_inconsistent_image_is_never_mounted() {
+    let mut server = opened(Content::Inconsistent);
+    assert_eq!(step(&mut server, lead(1, WaitFor::Nobody)), []);
+    assert_eq!(server.status(), Status::Pending);
+}
+
+#[test]
+fn a_hold_is_reported_when_it_is_durable() {
+    let mut server = greeted_standby();
+    let mut effects: Vec<Effect<Data>> = Vec::new();
+    server.step(Instant::ZERO, Event::Ordered(Order::Hold(PRESENT)), &mut effects);
+    assert_eq!(effects.remove(0), Effect::Close(LINK, CloseReason::OtherRole));
+    assert_eq!(effects.last(), Some(&Effect::Disk(Operation::Sync)));
+    for _ in effects {
+        assert_eq!(server.status(), Status::Pending);
+        step(&mut server, Event::DiskDone(Output::Done));
+    }
+    assert!(matches!(server.status(), Status::Holding { after: PRESENT, .. }));
+    assert_eq!(step(&mut server, Event::Ordered(Order::Follow(PRESENT))), []);
+    assert_eq!(step(&mut server, lead(1, WaitFor::Nobody)), []);
+}
+
+#[test]
+fn a_write_must_fill_blocks_of_the_volume() {
+    for (first_block, bytes) in [(0, 0), (0, 3), (23, 4), (24, 2), (u64::MAX, 2)] {
+        let write = Event::Write { io: IoId(1), first_block, data: vec![1; bytes] };
+        assert_eq!(step(&mut connected_primary(WaitFor::Nobody), write), [Effect::Reject(IoId(1))]);
+    }
+}
+
+#[test]
+fn an_invalid_message_closes_the_stream_and_leaves_the_image_alone() {
+    let closed = [Effect::Close(LINK, CloseReason::InvalidMessage)];
+    let before_begin = ToStandby::Write { first_block: 0, data: vec![1; 2] };
+    assert_eq!(step(&mut greeted_standby(), Event::FromPrimary(LINK, before_begin)), closed);
+    for message in [
+        ToStandby::Write { first_block: 23, data: vec![1; 4] },
+        ToStandby::Compare { first_block: u64::MAX },
+        ToStandby::Stamp { regions: vec![0, 3], stamp: STAMP.unwrap() },
+        ToStandby::Begin(CatchUpMode::Marked),
+    ] {
+        let mut standby = greeted_standby();
+        step(&mut standby, Event::FromPrimary(LINK, ToStandby::Begin(CatchUpMode::Marked)));
+        assert_eq!(step(&mut standby, Event::FromPrimary(LINK, message)), closed);
+    }
+}
+
+#[test]
+fn another_layout_is_refused_and_the_present_stream_stays() {
+    let hello = ToStandby::Hello { generation: PRESENT, layout: Layout { blocks: 25, ..LAYOUT } };
+    assert_eq!(
+        step(&mut greeted_standby(), Event::FromPrimary(LinkId(2), hello)),
+        [Effect::Close(LinkId(2), CloseReason::OtherLayout)]
+    );
+}
+
+#[test]
+fn an_invalid_answer_closes_the_stream() {
+    let closed = [Effect::Close(LINK, CloseReason::InvalidMessage)];
+    assert_eq!(step(&mut connected_primary(WaitFor::Nobody), inventory(&[None; 2])), closed);
+    for answer in
+        [ToPrimary::Synced { number: 1 }, ToPrimary::Written { blocks: 1 }, ToPrimary::Digests(vec![SAME])]
+    {
+        let mut primary = connected_primary(WaitFor::Nobody);
+        step(&mut primary, inventory(&[None; 3]));
+        assert_eq!(step(&mut primary, Event::FromStandby(LINK, answer)), closed);
+    }
+}
