@@ -120,7 +120,9 @@ pub fn an_interrupted_backup_is_finished_first() {
         assert!(!command("backup", &settings).output().unwrap().status.success());
         assert_eq!(site.read("a", "dump"), "old\n");
         assert!(command(next, &settings).output().unwrap().status.success());
-        assert!(!site.data("a").join("dump").exists() && site.beside("a").is_empty(), "{next}");
+        assert!(!site.data("a").join("dump").exists(), "{next}");
+        // The cleaner of the killed backup may start only now. Its lock is a directory beside the data.
+        holdfast_wait::until("nothing is left beside the data", || site.beside("a").is_empty());
     }
     std::thread::sleep(Duration::from_secs(1));
     assert!(!site.data("a").join("late").exists(), "a process of the hook went on");

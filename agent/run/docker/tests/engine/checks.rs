@@ -7,6 +7,7 @@ use crate::{
 };
 use cluster_core::ledger::Pull;
 use holdfast_docker::{CheckedContainer, Settings};
+use holdfast_guard::guard::check::Answer;
 use libtest_mimic::Failed;
 use rustix::process::Signal;
 use std::{env, process::ExitCode, time::Duration};
@@ -24,7 +25,11 @@ pub fn main() -> ExitCode {
         secrets: vec!["TOKEN".into()],
     };
     let command: Vec<String> = env::args().skip(3).collect();
-    print!("{:?}", block_on(container.check(&command, Duration::from_secs(5))));
+    match block_on(container.check(&command, Duration::from_secs(5))) {
+        Answer::Passed(text) => print!("Passed({:?})", text.as_str()),
+        Answer::Failed(text) => print!("Failed({:?})", text.as_str()),
+        other => print!("{other:?}"),
+    }
     ExitCode::SUCCESS
 }
 

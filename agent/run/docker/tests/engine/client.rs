@@ -85,9 +85,9 @@ impl Client {
 
     /// Waits for the end. Returns the exit code, or `None` after a signal, and the whole output.
     pub fn finish(mut self) -> Result<(Option<i32>, String), String> {
-        let give_up = Instant::now() + WITHIN;
+        let began = Instant::now();
         while self.is_running()? {
-            if Instant::now() >= give_up {
+            if self.has_stalled(began) {
                 return Err(format!("the client still runs. Its output: {}", self.output()));
             }
             thread::sleep(Duration::from_millis(20));
@@ -98,6 +98,13 @@ impl Client {
 
     pub fn is_running(&mut self) -> Result<bool, String> {
         self.process.try_wait().map(|ended| ended.is_none()).map_err(|e| e.to_string())
+    }
+
+    /// A client that still prints gets more time, because a busy machine copies much output slowly.
+    fn has_stalled(&self, began: Instant) -> bool {
+        let printed_at = fs::metadata(&self.output).and_then(|file| file.modified());
+        let still_prints = printed_at.is_ok_and(|at| at.elapsed().unwrap_or_default() < WITHIN / 4);
+        began.elapsed() >= if still_prints { WITHIN * 4 } else { WITHIN }
     }
 
     fn output(&self) -> String {
