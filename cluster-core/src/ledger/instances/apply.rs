@@ -82,7 +82,7 @@ impl Ledger {
                 let how = describe_failure(*exit, detail);
                 let method = if *lease_ended { Method::Lease } else { Method::Exit };
                 let ended_at = ended_at.filter(|_| self.has(Feature::Diagnoses)).unwrap_or(entry.now);
-                let ended = (method, *exit, how.as_str(), ended_at);
+                let ended = (method, *exit, &how, ended_at);
                 self.apply_restarting(entry, reported, ended, *restart_in_ms, *restarts);
             }
             Report::GaveUp { exit, detail } => self.apply_gave_up(entry, reported, *exit, detail),
@@ -228,7 +228,7 @@ impl Ledger {
         &mut self,
         entry: &Entry<'_>,
         reported: ReportedInstance<'_>,
-        (method, exit, how, ended_at): (Method, Exit, &str, WallTime),
+        (method, exit, how, ended_at): (Method, Exit, &Text, WallTime),
         restart_in_ms: u64,
         restarts: u32,
     ) {

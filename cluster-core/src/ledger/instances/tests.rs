@@ -105,6 +105,7 @@ fn a_restart_on_the_node_is_a_failure_until_it_runs_again() {
     let failure = script.last_failure();
     assert_eq!((failure.method, failure.state), (Method::Exit, FailureState::Recovering));
     assert_eq!(failure.evidence, ["exited with code 1 on n1"]);
+    assert!(failure.evidence[0].has(crate::text::catalogue::records::EXITED), "the exit can be translated");
     assert_eq!(script.placement("db", 0).generation, generation, "a restart keeps the generation");
     let again = script.instance_report("db", 0, exited(2));
     script.ok(again.clone());

@@ -57,7 +57,7 @@ pub fn check(
             continue;
         }
         let unfit = explain(&view, name, *at);
-        let why = |node: NodeId| unfit.iter().find(|(id, _)| *id == node).map(|(_, why)| why.as_str());
+        let why = |node: NodeId| unfit.iter().find(|(id, _)| *id == node).map(|(_, why)| why);
         let refused = match to {
             Some(to) => why(to).map(|why| requests::TARGET_UNFIT.with(&[&name, &ledger.node_name(to), &why])),
             None => {
