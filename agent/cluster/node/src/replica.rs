@@ -192,6 +192,13 @@ impl Replica {
                 then(&ledger, &command.body);
                 return Ok(Vec::new());
             }
+            if Feature::TextIdsEverywhere.is_in(command.level)
+                && !Feature::TextIdsEverywhere.is_in(ledger.level)
+            {
+                // Until now, only nodes that applied an entry themselves had the ids of its texts. All continue with what a
+                // snapshot has.
+                *ledger = decode(&codec::encode_ledger(&ledger))?;
+            }
             let members = ledger.nodes.len();
             let reply = ledger.apply(at, &command).map_err(|e| e.to_string())?;
             self.next_level.store(ledger.next_level(), Ordering::Relaxed);
@@ -333,5 +340,58 @@ impl LogObserver for BookKeeper {
 
     fn snapshot_installed(&self, _at: LogId, bytes: &[u8]) {
         self.installed(bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_core::{
+        ids::{BootId, ClusterId, Incarnation, NodeId, SessionId},
+        ledger::{NodeProfile, Settings},
+    };
+
+    fn apply(replica: &Replica, index: u64, level: u16, body: Body) {
+        let command = Command {
+            level,
+            actor: "test".into(),
+            request: RequestId(index),
+            proposed_at: WallTime(index),
+            caller: None,
+            content: 0,
+            body,
+        };
+        replica.apply(LogId { term: 1, index }, &codec::encode_command(&command)).unwrap();
+    }
+
+    fn node_up(id: u64) -> Body {
+        Body::NodeUp {
+            node: NodeId(id),
+            profile: NodeProfile { name: format!("n{id}"), feature_level: 4, ..NodeProfile::default() },
+            boot: BootId(id),
+            session: SessionId(id),
+            incarnation: Incarnation(1),
+            replaces: None,
+            returning: None,
+        }
+    }
+
+    #[test]
+    fn the_log_and_a_snapshot_of_level_3_give_the_same_ledger_at_level_4() {
+        let replayed = Replica::new();
+        apply(
+            &replayed,
+            1,
+            1,
+            Body::Founded { cluster: ClusterId(7), name: "shop".into(), settings: Settings::default() },
+        );
+        apply(&replayed, 2, 3, node_up(1));
+        let restored = Replica::new();
+        restored.restore(&replayed.read(codec::encode_ledger)).unwrap();
+        for replica in [&replayed, &restored] {
+            apply(replica, 3, 4, node_up(2));
+            assert_eq!(replica.read(|ledger| (ledger.level, ledger.nodes.len())), (4, 2));
+        }
+        assert_eq!(replayed.read(codec::encode_ledger), restored.read(codec::encode_ledger));
     }
 }
