@@ -39,7 +39,10 @@ fn main() -> ExitCode {
     match word(1) {
         "docker-client" => return holdfast_docker::run(),
         "docker-prepare" => return holdfast_docker::prepare(),
-        "data" => return holdfast_backup::main(word(2)),
+        // `holdfast data verify` is for users. The steps around an instance get their settings by this variable.
+        "data" if std::env::var_os(holdfast_backup::VARIABLE).is_some() => {
+            return holdfast_backup::main(word(2));
+        }
         database::COMMAND
         | database::ADOPTION_COMMAND
         | database::STREAM_COMMAND
@@ -48,6 +51,9 @@ fn main() -> ExitCode {
             return holdfast_database::main(word(1));
         }
         holdfast_guard::guard::check::COMMAND => return holdfast_guard::guard::check::main(),
+        holdfast_volume::SERVER_COMMAND | holdfast_volume::IO_COMMAND => {
+            return holdfast_volume::main(word(1));
+        }
         freezer::COMMAND => return freezer::main(word(2)),
         holdfast_guard::address::protocol::COMMAND => {
             return holdfast_guard::address::main(arguments.get(2).map_or(Path::new(""), Path::new));

@@ -120,7 +120,10 @@ fn subjects(ledger: &Ledger, by: By, now: WallTime) -> Box<dyn Iterator<Item = O
             paused: Vec::new(),
         })),
         By::Workload => {
-            let workloads = ledger.workloads.iter().filter(|(_, workload)| !workload.deleted);
+            let workloads = ledger
+                .workloads
+                .iter()
+                .filter(|(_, workload)| !workload.deleted && !workload.spec.is_volume());
             Box::new(workloads.map(move |(name, workload)| Observed {
                 key: Key::Workload(name),
                 name,

@@ -14,7 +14,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("agent/observe", &["metrics", "logs", "anomalies", "notify", "export"]),
     ("agent", &["config"]),
     ("agent/run", &["guard", "docker", "systemd", "database", "backup", "fencing"]),
-    ("agent/cluster", &["base2histogram", "consensus", "ledger-file", "transport", "peer", "node"]),
+    ("agent/cluster", &["base2histogram", "consensus", "ledger-file", "transport", "volume", "peer", "node"]),
     (
         "agent/subsystems",
         &[

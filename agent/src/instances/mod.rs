@@ -84,6 +84,8 @@ pub struct Parts {
     pub unsaved: UnsavedData,
     /// This program.
     pub exe: PathBuf,
+    /// For the servers of volumes.
+    pub certificate: Option<holdfast_volume::Certificate>,
     pub abilities: watch::Receiver<Abilities>,
     pub rules: Arc<Rules>,
     pub observed: watch::Receiver<Arc<Observation>>,
@@ -134,6 +136,7 @@ pub struct Instances {
     preparations: Preparations,
     unsaved: UnsavedData,
     exe: PathBuf,
+    certificate: Option<holdfast_volume::Certificate>,
     abilities: watch::Receiver<Abilities>,
     stored: StoredPlacements,
     /// What an earlier agent stored, until it is used or the ledger is known.
@@ -221,6 +224,7 @@ impl Instances {
             preparations: parts.preparations,
             unsaved: parts.unsaved,
             exe: parts.exe,
+            certificate: parts.certificate,
             abilities: parts.abilities,
             earlier: Some(parts.stored.content()),
             stored: parts.stored,

@@ -144,8 +144,12 @@ impl Instances {
             group: spec.exec.group.clone().filter(|_| is_process),
             stop_method: is_process.then(|| StopMethod::of(&spec.recovery)),
             asks_for_lease: false,
+            volume: None,
+            shares_mounts: false,
         };
         let host = DriverHost {
+            node: self.identity.node,
+            certificate: self.certificate.clone(),
             exe: self.exe.clone(),
             guards: self.supervisor.dir().to_owned(),
             abilities: self.abilities.borrow().clone(),

@@ -33,6 +33,7 @@ impl Rig {
         let (reporter, reports) = mpsc::channel(16);
         let ended = EndedGenerations::open(dir.path()).unwrap();
         let parts = Parts {
+            certificate: None,
             identity: identity(2),
             boot: BootId(1),
             supervisor,

@@ -103,8 +103,15 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     base.relay(tasks, observer.own, move |observation| Input::Observed(me, observation));
     let measured = host_metrics::start(tasks, local, observer.sampled, tls.cloned());
     base.relay(tasks, measured, Input::HostMetrics);
-    let (instances, abilities) =
-        instances::start(tasks, &base, config.dev, rules, observer.instances, adopted)?;
+    let (instances, abilities) = instances::start(
+        tasks,
+        &base,
+        config.dev,
+        startup.volume_certificate(&config),
+        rules,
+        observer.instances,
+        adopted,
+    )?;
 
     // The event loop.
     let (enrolment, secret) = (access.enrolment.clone(), startup.secret.clone());

@@ -135,6 +135,13 @@ impl Startup {
         }
     }
 
+    /// The same, for the servers of volumes. They have another working directory.
+    pub fn volume_certificate(&self, config: &AgentConfig) -> Option<holdfast_volume::Certificate> {
+        let TlsFiles { ca, cert, key } = self.tls_files(config)?;
+        let [ca, cert, key] = [ca, cert, key].map(|path| std::path::absolute(&path).unwrap_or(path));
+        Some(holdfast_volume::Certificate { ca, cert, key, is_managed: self.tls.as_ref()?.is_managed() })
+    }
+
     /// Ends what this copy of a data directory runs, and returns why its agent ends.
     pub async fn give_way(&self, original: &Original, processes: &mut KeptProcesses) -> AgentError {
         processes.keeper.retire();

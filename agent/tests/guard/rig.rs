@@ -250,6 +250,8 @@ impl Rig {
             group: None,
             stop_method: Some(StopMethod::default()),
             asks_for_lease: false,
+            volume: None,
+            shares_mounts: false,
         }
     }
 

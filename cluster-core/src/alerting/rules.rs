@@ -82,7 +82,7 @@ pub const QUARANTINED_FOR: Duration = Duration::from_mins(1);
 pub const SLOW_STOP: &str = "SlowStop";
 
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
-pub const BUILT_IN: [&str; 33] = [
+pub const BUILT_IN: [&str; 37] = [
     "NodeDead",
     "LeaseLost",
     "AgentDown",
@@ -105,6 +105,10 @@ pub const BUILT_IN: [&str; 33] = [
     "StandbyBehind",
     "DatabaseLogKept",
     "DatabaseTrouble",
+    "VolumeDown",
+    "VolumeUnprotected",
+    "VolumeDegraded",
+    "VolumeFilling",
     "BrakeEngaged",
     "NodeSick",
     "NodeSuspect",

@@ -170,7 +170,7 @@ impl UserRules {
             self.queue.extend(ledger.nodes.keys().map(|id| About::Node(*id)));
         }
         if workloads {
-            self.queue.extend(ledger.workloads.keys().map(|name| About::Workload(name.clone())));
+            self.queue.extend(ledger.listed_workloads().map(|(name, _)| About::Workload(name.clone())));
         }
         self.holds.retain(|(_, about), _| label(ledger, about).is_some());
     }

@@ -1,9 +1,9 @@
 //! What each server of a database does. Its agent passes that on whenever it changes.
 
-use super::{Database, copies::Admission};
+use super::{Database, copies::Admission, volume::orders::VolumeOrders};
 use crate::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
-    ledger::{ArchiveState, DATABASE_PORT, DataMark, DatabaseSpec, Fork, Loss},
+    ledger::{ArchiveState, DATABASE_PORT, DataMark, DatabaseSpec, Fork, Loss, VOLUME_PORT},
 };
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +27,8 @@ pub struct Orders {
     /// The names of the cluster's other databases. The server must not touch their data.
     #[serde(default)]
     pub other_databases: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<VolumeOrders>,
 }
 
 impl Orders {
@@ -44,6 +46,7 @@ impl Orders {
             duty: Duty::Wait,
             writes_snapshots: false,
             other_databases: Vec::new(),
+            volume: None,
         }
     }
 }
@@ -144,8 +147,9 @@ impl Database<'_> {
             secret: self.roles.secret.clone(),
             duty: self.duty(me, instance),
             writes_snapshots: self.spec.backup.is_some() && self.backup_server() == Some(me),
+            volume: self.volume().map(|volume| volume.orders(me)),
             other_databases: Database::all(self.ledger)
-                .filter(|other| other.name() != self.name())
+                .filter(|other| other.name() != self.name() && other.volume().is_none())
                 .map(|other| other.name().to_owned())
                 .collect(),
         }
@@ -179,11 +183,12 @@ impl Database<'_> {
         let (primary, leading) = self.leading()?;
         // A copy that is rebuilt must not be the one that has every commit.
         let rebuild = self.roles.rebuilds.get(&me).filter(|_| self.roles.confirming.node() != Some(me));
+        let port_name = if self.volume().is_some() { VOLUME_PORT } else { DATABASE_PORT };
         Some(Source {
             generation: primary.generation,
             system: self.roles.system?,
             address: self.ledger.nodes.get(&primary.node)?.profile.address.clone(),
-            port: *self.server(primary.node)?.placement.ports.get(DATABASE_PORT)?,
+            port: *self.server(primary.node)?.placement.ports.get(port_name)?,
             can_rewind: leading.is_source,
             forks: self.roles.forks.clone(),
             rebuild: rebuild.copied().unwrap_or_default(),

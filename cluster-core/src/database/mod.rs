@@ -3,7 +3,8 @@
 //!
 //! Everything here is computed from the ledger. `duty` says what each server does, `succession` who may be promoted,
 //! `copies` whether a host still has the data that the ledger relies on, `standbys` which standby is best, `steps` what
-//! the leader writes next, and `troubles` what people are told.
+//! the leader writes next, and `troubles` what people are told. `volume` applies the same roles to
+//! replicated data directories.
 
 pub mod copies;
 pub mod duty;
@@ -13,6 +14,7 @@ pub mod succession;
 #[cfg(test)]
 mod tests;
 pub mod troubles;
+pub mod volume;
 
 use crate::{
     ids::{Generation, NodeId},

@@ -87,6 +87,9 @@ impl<'l> Database<'l> {
             return None;
         }
         let node = candidate.server.node;
+        if let Some(origin) = self.volume().and_then(|volume| volume.origin()) {
+            return (origin.node() == Some(node)).then_some(Loss::Nothing);
+        }
         let Some(old) = &self.roles.primary else {
             return (self.first_primary(all) == Some(node)).then_some(Loss::Nothing);
         };

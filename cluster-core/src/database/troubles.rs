@@ -25,6 +25,10 @@ pub enum Kind {
     LogKept,
     /// A server can't do a part of what it should.
     Fails,
+    /// A copy of a volume is catching up.
+    CatchesUp,
+    /// A volume is nearly full.
+    Filling,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +44,9 @@ impl Database<'_> {
     pub fn troubles(&self) -> Vec<Trouble> {
         if self.workload.desired() == 0 {
             return Vec::new();
+        }
+        if let Some(volume) = self.volume() {
+            return volume.troubles();
         }
         let Some((primary, leading)) = self.leading() else {
             let down = Trouble { kind: Kind::Down, node: None, text: self.why_down() };
@@ -94,7 +101,8 @@ impl Database<'_> {
     /// What has become of it, if it had its primary on this node when that was lost.
     #[must_use]
     pub fn after_loss_of(&self, node: NodeId, last_seen_at: WallTime) -> Option<Text> {
-        let has_lost_it = self.workload.has_copy_on(node)
+        let has_lost_it = self.volume().is_none()
+            && self.workload.has_copy_on(node)
             && self.roles.outages.spans.iter().any(|(from, _)| *from == last_seen_at);
         has_lost_it.then(|| match self.leading() {
             Some((primary, _)) => {
@@ -113,7 +121,7 @@ impl Database<'_> {
     }
 
     /// The nodes of the last primary and of its confirming standby. Empty if the roles aren't known.
-    fn nodes_with_every_commit(&self) -> Vec<NodeId> {
+    pub(super) fn nodes_with_every_commit(&self) -> Vec<NodeId> {
         let are_known = self.roles.system.is_some() && !self.roles.is_in_doubt;
         let Some(old) = self.roles.primary.as_ref().filter(|_| are_known) else { return Vec::new() };
         match self.roles.confirming {

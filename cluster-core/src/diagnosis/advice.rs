@@ -17,8 +17,10 @@ pub fn advise(spec: &WorkloadSpec, words: &LastWords, signs: &[Sign]) -> Advice 
     let clue = words.clue.as_ref().filter(|clue| clue.confidence >= Diagnosis::CONFIDENT);
     let cause = clue.map(|clue| clue.cause);
     // Moving data means to restore its last snapshot. So restarts are tried first.
-    let can_move =
-        spec.recovery.migrate && spec.kind != Kind::Daemon && spec.data.is_none() && spec.database.is_none();
+    let can_move = spec.recovery.migrate
+        && spec.kind != Kind::Daemon
+        && spec.data_directory().is_none()
+        && spec.database.is_none();
     // The program may mean another disk, or another error. So its node must have noticed it, too.
     let is_bad =
         |sign: &Sign| matches!(sign.cause, Cause::DiskFull | Cause::DiskFailing) && sign.until.is_none();

@@ -32,6 +32,7 @@ mod state;
 #[cfg(test)]
 pub(crate) mod tests;
 mod validate;
+mod volumes;
 mod voters;
 mod workloads;
 
@@ -62,6 +63,7 @@ pub use request_memory::{Answered, RequestMemory};
 pub use saved::state::*;
 pub use shared::Shared;
 pub use state::*;
+pub use volumes::state::*;
 #[cfg(test)]
 pub(crate) use workloads::index::reads_of_workloads;
 pub use workloads::index::{Mark, Sizes, Workloads};

@@ -35,6 +35,11 @@ impl Body {
             Self::LedgerBackupSet { backup: Some(backup) } if backup.keep_longer != KeepLonger::default() => {
                 3
             }
+            Self::LedgerRestorePart { content, .. }
+                if content.workloads.values().any(|workload| workload.spec.needed_level() == 4) =>
+            {
+                4
+            }
             Self::LedgerRestorePart { content, .. } if content.access.is_some() => 3,
             Self::Placed { restore: true, .. }
             | Self::AlertPosted { began_at: Some(_), .. }
@@ -150,7 +155,7 @@ impl Report {
 impl RoleChange {
     fn needed_level(&self) -> u16 {
         match self {
-            Self::PrimaryStalled { .. } => 4,
+            Self::PrimaryStalled { .. } | Self::VerificationOrdered => 4,
             Self::Promoted { .. }
             | Self::ConfirmerChosen { .. }
             | Self::SwitchOrdered { .. }
@@ -190,7 +195,9 @@ impl SendOutcome {
 
 impl WorkloadSpec {
     fn needed_level(&self) -> u16 {
-        let of_settings = if !self.is_of_level_2() {
+        let of_settings = if self.volume.is_some() || self.is_volume() {
+            4
+        } else if !self.is_of_level_2() {
             3
         } else if !self.is_of_level_1() {
             2

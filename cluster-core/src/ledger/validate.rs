@@ -104,6 +104,7 @@ pub(super) fn spec(spec: &WorkloadSpec, lease_ms: u64, level: u16, span: impl Fn
     validate_runtime::check(spec)?;
     apply::check(spec)?;
     super::databases::validate_spec::check(spec)?;
+    super::volumes::validate_spec::check(spec)?;
     check_checks(spec)?;
     let recovery = &spec.recovery;
     ensure(recovery.backoff_min_ms <= recovery.backoff_max_ms, || {

@@ -37,7 +37,8 @@ const fn identify(change: &RoleChange) -> (u8, u64) {
         RoleChange::SlotReleased { index } => (5, *index as u64),
         RoleChange::SwitchOrdered { .. }
         | RoleChange::RebuildOrdered { .. }
-        | RoleChange::LossAccepted { .. } => (6, 0),
+        | RoleChange::LossAccepted { .. }
+        | RoleChange::VerificationOrdered => (6, 0),
         RoleChange::PrimaryStalled { generation } => (7, generation.0),
     }
 }

@@ -30,6 +30,7 @@ pub mod slot_needs;
 pub(crate) mod tests;
 mod unit_nodes;
 mod updates;
+mod volumes;
 pub mod waits_for_data;
 pub mod what_if;
 
@@ -220,6 +221,7 @@ enum Key {
     Backup(String, u32),
     AcceptLoss(String, u32),
     Role(String, (u8, u64)),
+    Switch(String),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -292,6 +294,7 @@ impl Recovery {
             round.propose(Key::Run(name), body);
         }
         round.decide_databases();
+        round.decide_volumes();
         round.open_node_failures();
         round.decide_updates();
         round.decide_deadlines();
@@ -319,7 +322,9 @@ impl Recovery {
 #[must_use]
 pub fn unplaceable(view: &RecoveryView<'_>) -> Vec<Unplaceable> {
     let ledger = view.ledger;
-    let unsettled = ledger.workloads.marked(Mark::Unsettled);
+    // A volume reports its missing copies itself.
+    let unsettled =
+        ledger.workloads.marked(Mark::Unsettled).filter(|(_, workload)| !workload.spec.is_volume());
     let slots = unsettled.flat_map(|(name, w)| w.indexes().map(move |i| (name, w, i)));
     let mut to_place = slots.filter(|(_, w, i)| slot_needs::need(ledger, w, *i).is_placement()).peekable();
     // The usual case.

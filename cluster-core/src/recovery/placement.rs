@@ -11,6 +11,7 @@
 
 use super::{Heard, RecoveryView, lease_for, node_loads::NodeLoads, unit_nodes::UnitNodes};
 use crate::{
+    database::Database,
     ids::NodeId,
     lease::LeaseKind,
     ledger::{
@@ -404,6 +405,10 @@ fn why_not(
         Some(Reason::OtherNode)
     } else if slot.is_some_and(|slot| slot.pinned.is_none()) && workload.is_some_and(|w| w.has_copy_on(id)) {
         Some(Reason::PathTaken)
+    } else if slot.is_some_and(|slot| slot.pinned.is_none())
+        && is_useless_for_volume(view.ledger, workload, id)
+    {
+        Some(Reason::Unable)
     } else if !has_data && *place != DataPlace::Anywhere {
         Some(Reason::WithoutData)
     } else if node.stops {
@@ -429,6 +434,12 @@ fn why_not(
     } else {
         workload.and_then(|workload| loads.why_unfit(workload, id, node))
     }
+}
+
+/// Whether the workload runs the servers of a volume whose service couldn't fail over to this node.
+fn is_useless_for_volume(ledger: &Ledger, workload: Option<&Workload>, node: NodeId) -> bool {
+    let volume = workload.and_then(|workload| Database::of(ledger, workload)?.volume());
+    volume.is_some_and(|volume| volume.is_unfit_for_service(node))
 }
 
 /// Whether the placement counts against the limits on starts. An instance in a crash loop doesn't: it would delay the

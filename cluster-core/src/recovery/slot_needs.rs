@@ -7,6 +7,7 @@
 
 use super::{choices::Choices, jobs, placement, places};
 use crate::{
+    database::volume::{Volume, service::Demand},
     ids::{FailureId, Generation, LeaseEpoch, NodeId},
     ledger::{
         DataPlace, DataRole, DataSpec, Driver, Failure, FailureState, Feature, InstanceState, JobLimit, Kind,
@@ -58,7 +59,7 @@ pub enum Need {
     },
     /// It could start, but an instance that is away may still run under this epoch, or without a lease.
     AwaitEnd(LeaseEpoch),
-    /// It hasn't started yet, and the host of its newest data is back.
+    /// It must stop at once: the host of its newest data is back before it has started, or its volume requires that.
     CallBack {
         generation: Generation,
         reason: Text,
@@ -132,15 +133,16 @@ pub fn turn(ledger: &Ledger, workload: &Workload, index: u32) -> Turn {
     }
 }
 
-/// The workloads of which a slot may need something, by name: those that aren't settled, and those with an instance on a
-/// node that should run none.
+/// The workloads of which a slot may need something, by name: those that aren't settled, those with an instance on a
+/// node that should run none, and those with a volume.
 #[must_use]
 pub fn may_need_something(ledger: &Ledger) -> BTreeMap<&str, &Workload> {
     let clears = |node: &Node| node.profile.role == Role::Witness || node.scheduling.is_drained();
     let cleared = ledger.nodes.iter().filter(|(_, node)| clears(node));
     let there = cleared.flat_map(|(id, _)| ledger.placements_on(*id));
     let there = there.filter_map(|(name, ..)| Some((name, ledger.workloads.get(name)?)));
-    ledger.workloads.marked(Mark::Unsettled).chain(there).collect()
+    let with_volume = Volume::all(ledger).filter_map(|volume| Some((volume.service_name, volume.service()?)));
+    ledger.workloads.marked(Mark::Unsettled).chain(there).chain(with_volume).collect()
 }
 
 #[must_use]
@@ -286,7 +288,7 @@ fn host_stops(ledger: &Ledger, placement: &Placement) -> bool {
 }
 
 fn keeps_data(ledger: &Ledger, workload: &Workload) -> bool {
-    ledger.has(Feature::NewestData) && workload.spec.data.is_some()
+    ledger.has(Feature::NewestData) && workload.spec.data.is_some() && workload.spec.volume.is_none()
 }
 
 /// Whether the successor of this instance starts on the same node with the same data.
@@ -389,6 +391,11 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
     }
     if ledger.counts_attempts(workload) {
         return jobs::placed(ledger, workload, slot, placement);
+    }
+    match Volume::of_service(ledger, &workload.spec.name).map(|volume| volume.demand(workload, placement)) {
+        Some(Demand::Stop(reason)) => return Need::CallBack { generation: placement.generation, reason },
+        Some(Demand::Stay) => return runs_again(ledger, workload, slot),
+        Some(Demand::Nothing) | None => {}
     }
     if ledger.has_data_back(slot) {
         let host = slot.data.as_ref().map(|newest| ledger.node_name(newest.node)).unwrap_or_default();
@@ -515,7 +522,7 @@ fn unless_data_is_away(ledger: &Ledger, workload: &Workload, slot: &Slot, need: 
         DataPlace::AfterLoss { node, wait: Wait::For { since, pause }, .. } => {
             Need::AwaitHost { node, since, pause }
         }
-        DataPlace::AfterSave(_) | DataPlace::AfterLoss { .. } => Need::Nothing,
+        DataPlace::AfterSave(_) | DataPlace::AfterLoss { .. } | DataPlace::AwaitVolume => Need::Nothing,
     }
 }
 

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     ids::NodeId,
-    ledger::{AgentState, Driver, Kind, Ledger, Slot, Workload},
+    ledger::{AgentState, Driver, Kind, Ledger, Slot, Workload, service_of_volume},
 };
 
 /// The nodes that matter for the first start of an instance.
@@ -21,6 +21,12 @@ pub(super) struct UnitNodes {
 impl UnitNodes {
     /// Nothing matters once the workload has run.
     pub fn of(ledger: &Ledger, loads: &NodeLoads, workload: Option<&Workload>, slot: Option<&Slot>) -> Self {
+        // The first copy of a volume goes to the node on which its service's unit runs.
+        let service =
+            workload.and_then(|servers| ledger.workloads.get(service_of_volume(&servers.spec.name)?));
+        if let Some(service) = service {
+            return Self::of(ledger, loads, Some(service), service.slots.get(&0));
+        }
         let may_choose = |kind| matches!(kind, Kind::Singleton | Kind::Replicas);
         let Some(workload) = workload.filter(|workload| may_choose(workload.spec.kind)) else {
             return Self::default();
@@ -29,7 +35,9 @@ impl UnitNodes {
         if slot.is_some_and(|slot| slot.home.is_some() || slot.placement.is_some() || slot.lost.is_some()) {
             return Self::default();
         }
-        let has_data = workload.spec.data.is_some() && workload.spec.kind == Kind::Singleton;
+        let has_data = workload.spec.data.is_some()
+            && workload.spec.volume.is_none()
+            && workload.spec.kind == Kind::Singleton;
         let mut found = Self { has_data, ..Self::default() };
         let needs = needs(&workload.spec);
         for (id, node) in &ledger.nodes {

@@ -2,9 +2,13 @@
 
 use super::slot_needs::{BeforeMove, before_move};
 use crate::{
+    database::volume::Volume,
     ids::NodeId,
     ledger::{DataPlace, Ledger, Slot, Wait, Workload},
-    text::{Text, catalogue::instances},
+    text::{
+        Text,
+        catalogue::{instances, volumes},
+    },
     time::{WallTime, date_and_time, from_to},
 };
 
@@ -13,6 +17,10 @@ use crate::{
 pub fn why_it_waits(ledger: &Ledger, workload: &Workload, slot: &Slot) -> Option<Text> {
     match ledger.data_place(workload, slot) {
         DataPlace::Anywhere | DataPlace::Only(_) => None,
+        DataPlace::AwaitVolume => {
+            let why = Volume::of_service(ledger, &workload.spec.name)?.why_unavailable();
+            Some(why.unwrap_or_else(|| volumes::AWAITS_VOLUME.text()))
+        }
         DataPlace::AfterSave(node) => {
             let node = ledger.node_name(node);
             Some(instances::SAVING_DATA.with(&[&node]))

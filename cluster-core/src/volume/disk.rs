@@ -2,6 +2,7 @@
 
 use super::Extent;
 use crate::ids::Generation;
+use serde::{Deserialize, Serialize};
 
 /// The collision-resistant hash of one block.
 pub type Digest = [u8; 32];
@@ -13,7 +14,12 @@ pub struct Stamp {
     pub number: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+impl Stamp {
+    /// The stamp of a region that has never been written. No primary has its generation.
+    pub const ZEROS: Self = Self { generation: Generation(0), number: 0 };
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
     /// The image is new or is catching up, and must not be mounted.
     Inconsistent,
@@ -21,7 +27,7 @@ pub enum Content {
     Consistent(Generation),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     pub content: Content,
     /// The server neither follows nor leads a lower generation.

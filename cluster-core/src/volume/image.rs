@@ -53,6 +53,13 @@ impl Image {
         self.layout
     }
 
+    pub fn grow(&mut self, blocks: u64) {
+        let grown = Layout { blocks, ..self.layout };
+        assert!(blocks >= self.layout.blocks && self.layout.fits(&grown));
+        self.layout = grown;
+        self.stamps.resize(grown.regions(), Some(Stamp::ZEROS));
+    }
+
     pub fn header(&self) -> Header {
         self.header
     }

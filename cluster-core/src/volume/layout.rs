@@ -5,7 +5,8 @@ use core::ops::Range;
 /// A range of block numbers.
 pub type Extent = Range<u64>;
 
-/// Equal on all copies of a volume. No field is zero; the last region and the last chunk of a region may be shorter.
+/// Equal on all copies of a volume, except that they grow one after the other, by whole regions. No field is zero; the last
+/// region and the last chunk of a region may be shorter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
     pub block_bytes: u64,
@@ -24,6 +25,13 @@ impl Layout {
     pub fn blocks_of(&self, region: usize) -> Extent {
         let start = region as u64 * self.region_blocks;
         start..self.blocks.min(start + self.region_blocks)
+    }
+
+    /// Whether the regions that both images have are the same ranges of blocks.
+    pub(super) fn fits(&self, other: &Self) -> bool {
+        let have_whole_regions =
+            [self, other].iter().all(|layout| layout.blocks.is_multiple_of(self.region_blocks));
+        self == other || (have_whole_regions && *self == Self { blocks: self.blocks, ..*other })
     }
 
     pub(super) fn region_of(&self, block: u64) -> usize {

@@ -20,6 +20,7 @@ pub use server::Server;
 
 use crate::ids::{Generation, NodeId};
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// One connection between two servers. It delivers messages in order, and its id is never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +40,7 @@ pub struct Settings {
 }
 
 /// What a flush waits for, beside the primary's own disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WaitFor {
     Nobody,
     Standby(NodeId),
@@ -48,12 +49,12 @@ pub enum WaitFor {
 }
 
 /// What the ledger says. An order may be late or repeated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Order {
     /// The role of this generation is over: never accept its writes again.
     Hold(Generation),
     Follow(Generation),
-    /// Each choice of `wait_for` has a higher round.
+    /// Each choice of a standby has a higher round.
     Lead {
         generation: Generation,
         round: u64,
@@ -66,6 +67,10 @@ pub enum Event<D> {
     /// Sent several times a second.
     Tick,
     Ordered(Order),
+    /// The image durably has this many blocks. The new regions have `Stamp::ZEROS`.
+    Grown {
+        blocks: u64,
+    },
     Write {
         io: IoId,
         first_block: u64,
@@ -100,7 +105,7 @@ pub enum Effect<D> {
 }
 
 /// What a server reports to the ledger.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Status {
     /// It has no order yet, or the last change of its header isn't durable yet.
     Pending,

@@ -47,6 +47,14 @@ impl Server {
     ) {
         let image = &mut self.image;
         match (&mut self.role, event) {
+            (role, Event::Grown { blocks }) => {
+                image.grow(blocks);
+                self.settings.layout = image.layout();
+                if let Role::Primary(primary) = role {
+                    primary.grow(now, image.layout());
+                }
+            }
+
             (Role::Primary(primary), Event::Tick) => primary.tick(now, image, effects),
             (Role::Primary(primary), Event::Write { io, first_block, data }) => {
                 match image.layout().extent_of(first_block, data.as_ref()) {
@@ -60,7 +68,7 @@ impl Server {
             }
             (Role::Primary(primary), Event::Disconnected(link)) => primary.disconnected(link),
             (Role::Primary(primary), Event::FromStandby(link, message)) => {
-                primary.receive(link, message, effects)
+                primary.receive(link, message, image, effects)
             }
             (Role::Primary(primary), Event::DiskDone(output)) => {
                 primary.disk_done(image.finish_oldest(), output, effects)
@@ -107,6 +115,12 @@ impl Server {
             Role::Standby(standby) => Status::Following { generation: standby.generation, header },
             Role::Primary(primary) => primary.status(),
         }
+    }
+
+    /// Whether more frequent ticks would speed up a catch-up.
+    #[must_use]
+    pub fn is_catching_up_a_standby(&self) -> bool {
+        matches!(&self.role, Role::Primary(primary) if primary.has_catch_up())
     }
 
     fn obey<D>(&mut self, now: Instant, order: Order, effects: &mut Vec<Effect<D>>) {

@@ -82,7 +82,7 @@ impl Standby {
         if generation != self.generation {
             return Err(CloseReason::OtherRole);
         }
-        if layout != image.layout() {
+        if !image.layout().fits(&layout) {
             return Err(CloseReason::OtherLayout);
         }
         effects.extend(self.link().map(|old| Effect::Close(old, CloseReason::Replaced)));

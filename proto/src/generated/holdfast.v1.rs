@@ -383,6 +383,41 @@ pub struct Workload {
     pub database: ::core::option::Option<Database>,
     #[prost(enumeration = "Condition", tag = "21")]
     pub condition: i32,
+    /// Set if its data directory is replicated.
+    #[prost(message, optional, tag = "22")]
+    pub volume: ::core::option::Option<Volume>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Volume {
+    /// The copies have the same roles as the servers of a database.
+    #[prost(message, optional, tag = "1")]
+    pub copies: ::core::option::Option<Database>,
+    /// The size of the file system, and how full it is. Unset while it isn't mounted.
+    #[prost(uint64, optional, tag = "2")]
+    pub size_bytes: ::core::option::Option<u64>,
+    #[prost(uint32, optional, tag = "3")]
+    pub used_percent: ::core::option::Option<u32>,
+    /// The size to which the file system grows as soon as it can.
+    #[prost(uint64, optional, tag = "4")]
+    pub grows_to_bytes: ::core::option::Option<u64>,
+    /// The directory is being copied into the volume, or out of it.
+    #[prost(bool, tag = "5")]
+    pub transferring: bool,
+    /// The last comparison that the present primary was asked for.
+    #[prost(message, optional, tag = "6")]
+    pub verification: ::core::option::Option<Verification>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Verification {
+    /// 100 once it is finished.
+    #[prost(uint32, tag = "1")]
+    pub percent: u32,
+    /// For each node whose copy was compared to the end, the blocks of 4 KiB that differ from the primary's.
+    #[prost(btree_map = "string, uint64", tag = "2")]
+    pub differing_blocks: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WorkloadAddress {
@@ -697,6 +732,24 @@ pub struct DataSpec {
     /// The longest span of writes that may be lost without a person's consent. Unset: twice `backup.every_ms`.
     #[prost(uint64, optional, tag = "3")]
     pub may_lose_ms: ::core::option::Option<u64>,
+    /// The number of hosts that keep a copy of the directory, 2 to 5. With it, `backup` is optional. The fields below need it.
+    #[prost(uint32, optional, tag = "4")]
+    pub copies: ::core::option::Option<u32>,
+    /// Unset: the volume grows automatically.
+    #[prost(uint64, optional, tag = "5")]
+    pub size_bytes: ::core::option::Option<u64>,
+    /// How often the directory is synced. Zero: each write waits for the copy. Unset: every second.
+    #[prost(uint64, optional, tag = "6")]
+    pub sync_ms: ::core::option::Option<u64>,
+    /// Writes wait while no copy confirms them.
+    #[prost(bool, optional, tag = "7")]
+    pub strict: ::core::option::Option<bool>,
+    /// The node whose directory is adopted.
+    #[prost(string, optional, tag = "8")]
+    pub from: ::core::option::Option<::prost::alloc::string::String>,
+    /// The TCP port of the copies. Unset: a free one on each host.
+    #[prost(uint32, optional, tag = "9")]
+    pub port: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupSpec {
@@ -2209,6 +2262,16 @@ pub struct PromoteStandbyResponse {
     pub workload: ::core::option::Option<Workload>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyDataRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VerifyDataResponse {
+    #[prost(message, optional, tag = "1")]
+    pub workload: ::core::option::Option<Workload>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBackupsRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -2854,6 +2917,31 @@ pub mod workload_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// Begins to compare the copies of a volume. `Volume.verification` has the progress and the result.
+        pub async fn verify_data(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VerifyDataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyDataResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/VerifyData",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "VerifyData"));
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
         /// The snapshots of an instance's data, the newest first.
         pub async fn list_backups(
             &mut self,
@@ -3142,6 +3230,14 @@ pub mod workload_service_server {
             request: tonic::Request<super::PromoteStandbyRequest>,
         ) -> std::result::Result<
             tonic::Response<super::PromoteStandbyResponse>,
+            tonic::Status,
+        >;
+        /// Begins to compare the copies of a volume. `Volume.verification` has the progress and the result.
+        async fn verify_data(
+            &self,
+            request: tonic::Request<super::VerifyDataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyDataResponse>,
             tonic::Status,
         >;
         /// The snapshots of an instance's data, the newest first.
@@ -3816,6 +3912,51 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PromoteStandbySvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/VerifyData" => {
+                    #[allow(non_camel_case_types)]
+                    struct VerifyDataSvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::VerifyDataRequest>
+                    for VerifyDataSvc<T> {
+                        type Response = super::VerifyDataResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VerifyDataRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::verify_data(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = VerifyDataSvc(inner);
                         let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -41,6 +41,21 @@ pub fn point_of(path: &Path) -> PathBuf {
     above.max_by_key(|point| point.components().count()).unwrap_or_else(|| "/".into())
 }
 
+/// Follows the symbolic links in the part of the path that exists.
+#[must_use]
+pub fn resolve(path: &Path) -> PathBuf {
+    let resolved = |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
+    path.ancestors().find_map(resolved).unwrap_or_else(|| path.to_owned())
+}
+
+/// The sources of the mounts at this path. The last one covers the others.
+#[must_use]
+pub fn sources_at(path: &Path) -> Vec<PathBuf> {
+    let table = read(MOUNTED);
+    let here = table.lines().filter(|line| mount_points(line, 4).any(|point| point == path));
+    here.filter_map(|line| Some(line.split_once(" - ")?.1.split(' ').nth(1)?.into())).collect()
+}
+
 /// A comment in another encoding must not hide the table.
 fn read(file: &str) -> String {
     String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()

@@ -91,6 +91,7 @@ pub(super) fn complete(spec: &mut WorkloadSpec, workload: &Section<'_>, mistakes
         }),
         allow: mistakes.or_default(allow(&table)),
         settings: BTreeMap::new(),
+        volume: None,
         image: mistakes.or_default(image(&table)),
         backup: mistakes
             .table(&table, "backup", &["every", "keep", "to", "password"])

@@ -6,7 +6,7 @@ use crate::{
     document::{FileError, Section},
     mistakes::Mistakes,
 };
-use cluster_core::ledger::{BackupSpec, DataSpec, Hook, Hooks, KeepLonger, Secret, SecretRef};
+use cluster_core::ledger::{BackupSpec, DataSpec, Hook, Hooks, KeepLonger, Secret, SecretRef, VolumeSpec};
 use holdfast_common::store::is_store;
 
 const DEFAULT_TIMEOUT_MS: u64 = 30_000;
@@ -15,7 +15,8 @@ const LONGEST_MS: u64 = 86_400_000;
 const DEFAULT_KEPT: u32 = 12;
 const MOST_KEPT: u32 = 10_000;
 
-const DATA_KEYS: [&str; 3] = ["path", "backup", "may_lose"];
+const DATA_KEYS: [&str; 9] =
+    ["path", "backup", "may_lose", "copies", "size", "sync", "strict", "from", "port"];
 const BACKUP_KEYS: [&str; 6] = ["every", "keep", "to", "password", "before", "after"];
 
 pub(crate) fn hooks(workload: &Section<'_>, mistakes: &mut Mistakes) -> Hooks {
@@ -36,16 +37,22 @@ fn hook(section: &Section<'_>, key: &str, mistakes: &mut Mistakes) -> Option<Hoo
     Some(Hook { command, timeout_ms: timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS) })
 }
 
-pub(crate) fn data(workload: &Section<'_>, mistakes: &mut Mistakes) -> Option<DataSpec> {
-    let section = mistakes.table(workload, "data", &DATA_KEYS)?;
+/// Returns the settings of its snapshots, and those of its copies.
+pub(crate) fn data(
+    workload: &Section<'_>,
+    mistakes: &mut Mistakes,
+) -> (Option<DataSpec>, Option<VolumeSpec>) {
+    let Some(section) = mistakes.table(workload, "data", &DATA_KEYS) else { return (None, None) };
     let path = path(&section).map_err(|mistake| mistakes.required(&section, "path", &DATA_KEYS, mistake));
-    if !section.has("backup") {
-        let what = "has no backup, so its data couldn't move; add backup = { every = \"10m\", to = \"/mnt/backup\" }";
+    let volume = super::volume::volume(&section, path.as_deref().ok(), mistakes);
+    if !section.has("backup") && volume.is_none() && !section.may_be_misspelled("copies", &DATA_KEYS) {
+        let what = "has no backup, so its data couldn't move; add copies = 3, or \
+                    backup = { every = \"10m\", to = \"/mnt/backup\" }";
         mistakes.required(&section, "backup", &DATA_KEYS, section.wrong(what));
     }
     let backup = mistakes.table(&section, "backup", &BACKUP_KEYS).map(|table| backup(&table, mistakes));
     let may_lose_ms = mistakes.or_default(time(&section, "may_lose", 0..=366 * LONGEST_MS));
-    Some(DataSpec { path: path.unwrap_or_default(), may_lose_ms, backup: backup? })
+    (backup.map(|backup| DataSpec { path: path.unwrap_or_default(), may_lose_ms, backup }), volume)
 }
 
 fn path(section: &Section<'_>) -> Result<String, FileError> {

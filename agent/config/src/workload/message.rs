@@ -6,7 +6,7 @@ use crate::convert::{
 use cluster_core::ledger::{
     AddressSpec, BackupSpec, CheckSpec, CronSchedule, DataSpec, DatabaseSpec, DockerSpec, Driver, ExecSpec,
     Hook, Hooks, KeepLonger, Kind, Lose, MetricsSpec, MoveAfter, PlacementSpec, Probe, Pull, RecoverySpec,
-    Resources, Restore, Secret, Spread, StopSignal, UpdateSpec, WorkloadSpec,
+    Resources, Restore, Secret, Spread, StopSignal, SyncMode, UpdateSpec, VolumeSpec, WorkloadSpec,
 };
 use holdfast_proto::v1::{self, StepAction, secret_source::Source};
 use std::collections::BTreeMap;
@@ -46,7 +46,6 @@ convert_struct! {
         schedule,
         update = or_default(message.update.as_ref())?,
         hooks = or_default(message.hooks.as_ref())?,
-        data,
         metrics,
         deadline_ms,
         addresses,
@@ -54,10 +53,13 @@ convert_struct! {
     }
     read {
         driver = read_driver(message)?,
+        data = message.data.as_ref().filter(|data| data.backup.is_some() || data.copies.is_none()).map(read_snapshots).transpose()?,
+        volume = message.data.as_ref().map(read_volume).transpose()?.flatten().map(Box::new),
         database = message.postgresql.as_ref().map(DatabaseSpec::from_wire).transpose()?.map(Box::new),
     }
     write {
-        postgresql = spec.database.as_deref().map(ToWire::to_wire),
+        data = write_data(spec),
+        postgresql = spec.database.as_deref().filter(|_| !spec.is_volume()).map(ToWire::to_wire),
         systemd = match &spec.driver {
             Driver::Systemd { unit } => Some(v1::SystemdSpec { unit: unit.clone() }),
             Driver::Exec | Driver::Docker(_) => None,
@@ -70,7 +72,10 @@ convert_enum! { Kind <=> WorkloadKind { Singleton, Replicas, Daemon, Once, Cron 
 convert_enum! { Pull <=> PullPolicy { Missing, Always, Never } else Ok(Self::Missing) }
 convert_enum! { Spread <=> Spread { Node, Zone } else Ok(Self::Node) }
 convert_enum! { Lose <=> DatabaseLoss { Nothing, Seconds } else Ok(Self::Nothing) }
-convert_struct! { DatabaseSpec <=> PostgresqlSpec { version, lose, strict, path, from, users, databases, allow, settings, image, backup } }
+convert_struct! {
+    DatabaseSpec(database) <=> PostgresqlSpec(message) { version, lose, strict, path, from, users, databases, allow, settings, image, backup }
+    read { volume = None }
+}
 convert_oneof! { Secret <=> SecretSource.source: Source { File, Env } }
 convert_struct! { ExecSpec <=> ExecSpec { command, user, working_dir, env, secrets, group } }
 convert_struct! { Resources <=> ResourceSpec { cpu_millis, memory_bytes, tasks, open_files } }
@@ -104,12 +109,48 @@ convert_struct! {
     }
 }
 
-convert_struct! {
-    DataSpec(data) <=> DataSpec(message) {
-        path,
-        backup = BackupSpec::from_wire(message.backup.as_ref().ok_or(InvalidValue::NoBackup)?)?,
-        may_lose_ms,
+fn read_snapshots(message: &v1::DataSpec) -> Result<DataSpec, InvalidValue> {
+    let backup = BackupSpec::from_wire(message.backup.as_ref().ok_or(InvalidValue::NoBackup)?)?;
+    Ok(DataSpec { path: message.path.clone(), backup, may_lose_ms: message.may_lose_ms })
+}
+
+fn read_volume(message: &v1::DataSpec) -> Result<Option<VolumeSpec>, InvalidValue> {
+    let Some(copies) = message.copies else { return Ok(None) };
+    let port = message.port();
+    Ok(Some(VolumeSpec {
+        path: message.path.clone(),
+        copies,
+        size_bytes: message.size_bytes,
+        sync: match message.sync_ms {
+            None => SyncMode::DEFAULT,
+            Some(0) => SyncMode::Always,
+            Some(ms) => SyncMode::EveryMs(ms),
+        },
+        strict: message.strict(),
+        from: message.from.clone(),
+        port: u16::try_from(port).map_err(|_| InvalidValue::Port { name: "data.port".to_owned(), port })?,
+    }))
+}
+
+/// The message has the snapshots and the copies together, as files do.
+fn write_data(spec: &WorkloadSpec) -> Option<v1::DataSpec> {
+    let mut message = v1::DataSpec { path: spec.data_directory()?.to_owned(), ..v1::DataSpec::default() };
+    if let Some(data) = &spec.data {
+        message.backup = data.backup.to_wire();
+        message.may_lose_ms = data.may_lose_ms;
     }
+    if let Some(volume) = &spec.volume {
+        message.copies = Some(volume.copies);
+        message.size_bytes = volume.size_bytes;
+        message.sync_ms = Some(match volume.sync {
+            SyncMode::EveryMs(ms) => ms,
+            SyncMode::Always => 0,
+        });
+        message.strict = Some(volume.strict);
+        message.from.clone_from(&volume.from);
+        message.port = (volume.port != 0).then_some(volume.port.into());
+    }
+    Some(message)
 }
 
 convert_struct! {

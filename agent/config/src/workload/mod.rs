@@ -11,6 +11,7 @@ mod hooks;
 pub mod message;
 mod recovery;
 pub(super) mod scheduling;
+mod volume;
 
 use super::{
     document::{Document, FileError, Section},
@@ -189,7 +190,7 @@ fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> Workl
                     choose the node";
         mistakes.add(section.bad("resources", what));
     }
-    let data = data(section, mistakes);
+    let (data, volume) = data(section, mistakes);
     let checks = checks(section, mistakes);
     if let Some(job @ (Kind::Once | Kind::Cron)) = kind.filter(|_| !checks.is_empty()) {
         let what = format!("a {} workload runs to its end, and isn't checked; take it out", job.word());
@@ -204,7 +205,7 @@ fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> Workl
         mistakes.add(section.bad("data", "only a singleton or replicas can have data; take it out"));
     }
     let has_data = section.has("data") || section.may_be_misspelled("data", &KEYS);
-    WorkloadSpec {
+    let spec = WorkloadSpec {
         name: name.to_owned(),
         kind: kind.unwrap_or(Kind::Singleton),
         replicas: replicas(kind, section, mistakes),
@@ -225,7 +226,10 @@ fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> Workl
         addresses: addresses(section, mistakes),
         drain_wait_ms: mistakes.or_default(time(section, "drain_wait", 0..=DRAIN_WAIT_MAX_MS)),
         database: None,
-    }
+        volume: volume.map(Box::new),
+    };
+    volume::check(&spec, section, mistakes);
+    spec
 }
 
 fn deadline(kind: Option<Kind>, section: &Section<'_>) -> Result<Option<u64>, FileError> {

@@ -2,7 +2,7 @@
 
 use super::{
     access::{self, ca, cert, token, web},
-    alert, analyze, availability, backup, doctor,
+    alert, analyze, availability, backup, data, doctor,
     drill::{self, simulate},
     error::CliError,
     events, export, failure, fencing,
@@ -51,6 +51,9 @@ client_commands! {
     /// Snapshots of workloads' data
     #[command(subcommand, arg_required_else_help = true)]
     Backup(backup::BackupCommand) => backup::run,
+    /// Replicated data directories
+    #[command(subcommand, arg_required_else_help = true)]
+    Data(data::DataCommand) => data::run,
     /// Failures, their causes, and how the cluster recovered
     #[command(subcommand, arg_required_else_help = true)]
     Failure(failure::FailureCommand) => failure::run,

@@ -14,6 +14,7 @@ pub mod client;
 mod commands;
 mod completions;
 pub mod confirm;
+mod data;
 mod doctor;
 mod drill;
 mod error;

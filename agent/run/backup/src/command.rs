@@ -60,6 +60,7 @@ fn run(command: &str) -> Result<(), DataError> {
         }
         "finish" => finish_interrupted(settings)?,
         "keep" => keep(settings)?,
+        "keep-volume" => crate::restore::keep_volume(settings)?,
         "restore" => drop(restore_once(settings, request.snapshot.as_deref())?),
         "last-backup" => {
             let snapshot = last_backup(settings)?;

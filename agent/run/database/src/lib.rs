@@ -7,7 +7,7 @@
 mod background;
 mod disk;
 mod engine;
-mod link;
+pub mod link;
 mod mount;
 pub mod postgresql;
 pub mod protocol;

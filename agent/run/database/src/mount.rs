@@ -2,11 +2,7 @@
 
 use crate::protocol::Settings;
 use holdfast_common::{files, mounts};
-use std::{
-    fs,
-    os::unix::fs::symlink,
-    path::{Path, PathBuf},
-};
+use std::{fs, os::unix::fs::symlink, path::PathBuf};
 
 #[derive(Debug, thiserror::Error)]
 pub enum MissingMount {
@@ -19,7 +15,7 @@ pub enum MissingMount {
 }
 
 pub fn check(settings: &Settings) -> Result<(), MissingMount> {
-    let path = resolve(&settings.path);
+    let path = mounts::resolve(&settings.path);
     if let Some(point) = mounts::missing(&path) {
         return Err(MissingMount::Listed(point));
     }
@@ -35,7 +31,7 @@ pub fn check(settings: &Settings) -> Result<(), MissingMount> {
 /// Records the mount point as a symbolic link, for mounts that aren't in /etc/fstab.
 pub fn remember(settings: &Settings) -> std::io::Result<()> {
     let Some(record) = &settings.mount_record else { return Ok(()) };
-    let point = mounts::point_of(&resolve(&settings.path));
+    let point = mounts::point_of(&mounts::resolve(&settings.path));
     if fs::read_link(record).is_ok_and(|known| known == point) {
         return Ok(());
     }
@@ -43,12 +39,6 @@ pub fn remember(settings: &Settings) -> std::io::Result<()> {
     let _absent = fs::remove_file(record);
     symlink(point, record)?;
     files::sync_parent(record).map_err(std::io::Error::other)
-}
-
-/// Follows the symbolic links in the part of the path that exists.
-fn resolve(path: &Path) -> PathBuf {
-    let resolved = |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
-    path.ancestors().find_map(resolved).unwrap_or_else(|| path.to_owned())
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! the tree is empty. `limits` limits the resources of a tree by cgroups.
 
 mod contents;
+pub(crate) mod freezer;
 mod hierarchy;
 pub mod limits;
 

@@ -9,7 +9,10 @@
 //! Groups that belong to the engine can't be closed. They are only killed, so the engine itself must refuse a start
 //! without a lease.
 
-use crate::cgroup::{self, Cgroup};
+use crate::cgroup::{
+    self, Cgroup,
+    freezer::{self, Freezer},
+};
 use cluster_core::time::Instant;
 use std::{
     fs, io,
@@ -62,6 +65,9 @@ impl Group {
         } else if self.own {
             // A queued start could still use a group that the engine had created inside.
             remove_inner(self.cgroup.path())?;
+        }
+        if !self.own {
+            freezer::clear_after_kill(&self.cgroup);
         }
         closed.and(is_empty)
     }
@@ -136,6 +142,14 @@ impl Groups {
             cgroup.remove()?;
         }
         Ok(())
+    }
+
+    pub(crate) fn freezers(&self) -> Vec<Freezer> {
+        let of = |Group { cgroup, .. }: &Group| {
+            let is_known_to_systemd = !cgroup.path().starts_with(self.mount.join(OWN[0]));
+            Freezer::new(Cgroup::at(cgroup.path()), is_known_to_systemd)
+        };
+        self.groups.iter().map(of).collect()
     }
 
     fn all_own(&self) -> bool {

@@ -11,6 +11,7 @@ use cluster_core::{
     time::{WallTime, span, span_of},
 };
 use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// The longest name of a workload. A name must fit into a file name.
@@ -74,6 +75,21 @@ pub struct GuardSpec {
     /// The workload starts without a lease, and asks for one when it needs it. See `role_lease`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub asks_for_lease: bool,
+    /// The workload runs only while this is mounted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<VolumeMount>,
+    /// The workload mounts file systems for the host. So it stays in the host's mount namespace, with the host's /proc.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shares_mounts: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeMount {
+    /// That of the volume's server.
+    pub socket: PathBuf,
+    /// The block device that must be mounted at `path`.
+    pub device: PathBuf,
+    pub path: PathBuf,
 }
 
 /// How a workload is asked to end.
@@ -397,6 +413,8 @@ pub(crate) mod tests {
             group: None,
             stop_method: None,
             asks_for_lease: false,
+            volume: None,
+            shares_mounts: false,
         }
     }
 

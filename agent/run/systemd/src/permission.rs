@@ -37,6 +37,9 @@ pub struct Permission {
     /// The instance of a unit that needs no lease. The permission lasts as long as its guard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unleased: Option<InstanceId>,
+    /// The instance of a unit that is paused without its lease. As long as its guard lives, nobody else stops the unit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pauses: Option<InstanceId>,
 }
 
 /// The content of a permission file.
@@ -64,6 +67,8 @@ enum Denial {
     LeaseOver,
     #[error("it is being stopped")]
     Stopping,
+    #[error("it is paused until this node has its lease again")]
+    Paused,
     #[error("its file in {DIRECTORY} can't be read")]
     Unreadable,
 }
@@ -152,15 +157,15 @@ pub fn may_start(unit: &str, code: Option<&str>) -> ExitCode {
     }
 }
 
-/// Whether a client process runs or stops `unit` under a valid lease.
+/// Whether a client process runs or stops `unit` under a valid lease, or is paused with it.
 pub(crate) fn is_granted(unit: &str) -> bool {
-    matches!(check_file(Path::new(DIRECTORY), unit), Ok(()) | Err(Denial::Stopping))
+    matches!(check_file(Path::new(DIRECTORY), unit), Ok(()) | Err(Denial::Stopping | Denial::Paused))
 }
 
-/// Whether systemd may start `unit` on this host now.
+/// Whether systemd may start `unit` on this host, now or after a pause.
 #[must_use]
 pub fn is_start_permitted(unit: &str) -> bool {
-    check_file(Path::new(DIRECTORY), unit).is_ok()
+    matches!(check_file(Path::new(DIRECTORY), unit), Ok(()) | Err(Denial::Paused))
 }
 
 fn check_file(dir: &Path, unit: &str) -> Result<(), Denial> {
@@ -181,7 +186,8 @@ fn check_lease(permission: &Permission) -> Result<(), Denial> {
     }
     let page = PageReader::open(&permission.guards, permission.epoch).ok();
     let page = page.and_then(|page| page.read().ok()).ok_or(Denial::LeaseOver)?;
-    permission.check(&page, clock::now())
+    let is_paused = || permission.pauses.is_some_and(|instance| Lock::is_held(&permission.guards, instance));
+    permission.check(&page, clock::now()).map_err(|denial| if is_paused() { Denial::Paused } else { denial })
 }
 
 #[cfg(test)]
@@ -204,6 +210,7 @@ mod tests {
             boot: BootId(9),
             lease_ms: 2_000,
             unleased: None,
+            pauses: None,
         };
         let page =
             Content { epoch: LeaseEpoch(3), boot: BootId(9), deadline: at(3_000, 3_000), revoked: false };
@@ -231,6 +238,7 @@ mod tests {
             boot,
             lease_ms: 60_000,
             unleased: None,
+            pauses: None,
         };
         let write = |permission: &Permission| {
             fs::write(path(dir.path(), UNIT), serde_json::to_vec(permission).unwrap()).unwrap();

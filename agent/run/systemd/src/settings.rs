@@ -59,6 +59,7 @@ mod tests {
                 boot: BootId(9),
                 lease_ms: 2_000,
                 unleased: None,
+                pauses: None,
             },
             adopt: true,
             bus: None,

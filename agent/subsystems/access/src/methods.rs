@@ -126,6 +126,7 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("RebuildStandby", Needs::Role(Operator)),
             // Gives up confirmed commits.
             ("PromoteStandby", Needs::Role(Admin)),
+            ("VerifyData", Needs::Role(Operator)),
             ("ListBackups", Needs::Role(Viewer)),
             ("BackupWorkload", Needs::Role(Operator)),
             // Replaces the data that is there.

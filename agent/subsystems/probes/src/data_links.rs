@@ -10,7 +10,7 @@ pub const KEY: &str = "data.path";
 const SEARCH_FOR: Duration = Duration::from_millis(250);
 
 pub(crate) fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
-    let Some(data) = &spec.data else { return Vec::new() };
+    let Some(directory) = spec.data_directory() else { return Vec::new() };
     let problem = |DataLink { path, target }| Problem {
         workload: spec.name.clone(),
         text: format!(
@@ -19,5 +19,5 @@ pub(crate) fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
         ),
         certain: false,
     };
-    holdfast_backup::links_out_of(Path::new(&data.path), SEARCH_FOR).into_iter().map(problem).collect()
+    holdfast_backup::links_out_of(Path::new(directory), SEARCH_FOR).into_iter().map(problem).collect()
 }

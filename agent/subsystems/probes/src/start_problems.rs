@@ -35,10 +35,24 @@ pub async fn find(specs: Vec<WorkloadSpec>, node: String) -> Result<Vec<Problem>
     thread::run(move || {
         specs
             .iter()
-            .flat_map(|spec| [problems_of(spec), problems_of_database(spec, &node)].concat())
+            .flat_map(|spec| {
+                [problems_of(spec), problems_of_database(spec, &node), problems_of_volume(spec)].concat()
+            })
             .collect()
     })
     .await
+}
+
+fn problems_of_volume(spec: &WorkloadSpec) -> Vec<Problem> {
+    let Some(volume) = &spec.volume else { return Vec::new() };
+    let errors = [
+        ("data.copies", holdfast_volume::available().err()),
+        ("data.path", holdfast_volume::check_directory(Path::new(&volume.path)).err()),
+    ];
+    let problem = |(key, error): (&str, Option<holdfast_volume::Error>)| {
+        Some(Problem { workload: spec.name.clone(), text: format!("{key}: {}", error?), certain: true })
+    };
+    errors.into_iter().filter_map(problem).collect()
 }
 
 fn problems_of_database(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
@@ -236,10 +250,10 @@ impl Search<'_> {
     /// `paths`: the files of which one could correct the fault.
     fn add_fault(&mut self, key: &str, fault: Fault, paths: &[PathBuf], is_for_start: bool) {
         let Fault { what, certain } = fault;
-        let is_restored = self.spec.data.as_ref().is_some_and(|data| {
+        let is_restored = self.spec.data_directory().is_some_and(|directory| {
             // A link that leads nowhere may lead into the data.
             let dangles = |path: &Path| path.is_symlink() && !path.exists();
-            let dir = Path::new(&data.path);
+            let dir = Path::new(directory);
             paths
                 .iter()
                 .any(|path| path.starts_with(dir) || dir.starts_with(path) || path.ancestors().any(dangles))

@@ -2,9 +2,9 @@
 
 use crate::units::{self, ADOPTED_WITHIN, Named, Permitted, Place};
 use cluster_core::{
-    database::Database,
+    database::{Database, volume::Volume},
     ids::{NodeId, SessionId},
-    ledger::{Ledger, Resources},
+    ledger::{Ledger, Resources, VOLUME_ABILITY},
     limits::SENTENCE_BYTES,
     text::{Text, ToText},
 };
@@ -97,6 +97,12 @@ async fn examine(
         let newest = engine.borrow_and_update().clone();
         let mut abilities = measure(&units, &examined, newest).await;
         let versions = local.read(database_versions);
+        // Opening the devices loads kernel modules, so only clusters with volumes do it.
+        if local.read(|ledger| Volume::all(ledger).next().is_some())
+            && let Ok(Err(why)) = tokio::task::spawn_blocking(holdfast_volume::available).await
+        {
+            abilities.lacks.insert(VOLUME_ABILITY.to_owned(), why.to_string().into());
+        }
         abilities.lacks.extend(missing_databases().await.into_iter().map(|(what, why)| (what, why.into())));
         let has_slices = abilities.docker.as_ref().is_some_and(|e| e.cgroup_driver == CgroupDriver::Systemd);
         if !stops_first && !abilities.lacks.contains_key("systemd") {
@@ -130,7 +136,7 @@ async fn examine(
     }
 }
 
-/// The versions of PostgreSQL that workloads name. People install one shortly before that.
+/// The versions of PostgreSQL that workloads name, and 0 for volumes. People install programs shortly before that.
 fn database_versions(ledger: &Ledger) -> BTreeSet<u32> {
     Database::all(ledger).map(|database| database.spec.version).collect()
 }

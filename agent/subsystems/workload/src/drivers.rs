@@ -4,8 +4,11 @@
 
 use crate::{abilities::Abilities, units};
 use cluster_core::{
-    ids::{InstanceId, LeaseEpoch},
-    ledger::{DATABASE_PORT, Driver, Hook, Resources, Restoring, STOP_TIMEOUT_MS, WorkloadSpec},
+    ids::{InstanceId, LeaseEpoch, NodeId},
+    ledger::{
+        DATABASE_PORT, Driver, Hook, Resources, Restoring, STOP_TIMEOUT_MS, VOLUME_PORT, WorkloadSpec,
+        service_of_volume,
+    },
     text::{
         Text,
         catalogue::{checks, starts},
@@ -32,6 +35,9 @@ pub struct DriverHost {
     pub exe: PathBuf,
     pub guards: PathBuf,
     pub abilities: Abilities,
+    pub node: NodeId,
+    /// `None` in a cluster without TLS.
+    pub certificate: Option<holdfast_volume::Certificate>,
     /// The cluster's domain, and where this host asks for it. `None`: the agent answers no DNS.
     pub names: Option<(String, SocketAddr)>,
 }
@@ -55,6 +61,8 @@ pub fn waits_for(spec: &WorkloadSpec) -> Option<Text> {
     match &spec.driver {
         Driver::Docker(_) if spec.is_service() => Some(checks::WAITS_FOR_CONTAINER.text()),
         Driver::Systemd { unit } if spec.is_service() => Some(holdfast_systemd::waits_for(unit)),
+        // A copy may take hours to catch up, and the roles of the volume show that.
+        _ if spec.is_volume() => None,
         _ => spec.database.as_ref().map(|_| checks::WAITS_FOR_ROLE.text()),
     }
 }
@@ -72,8 +80,13 @@ pub fn complete(
     data: Option<&holdfast_backup::Settings>,
 ) -> Result<(), Text> {
     guard.steps = steps(spec);
+    guard.volume = spec
+        .volume
+        .as_ref()
+        .map(|volume| holdfast_volume::RunDirectory::of(host.node, &spec.name).mount_at(&volume.path));
     let mut prepare = Vec::new();
     match &spec.driver {
+        Driver::Exec if spec.is_volume() => volume_server(guard, spec, ports, host)?,
         Driver::Exec => database(guard, spec, ports, host)?,
         Driver::Docker(_) => prepare.push(docker(guard, spec, ports, host)?),
         Driver::Systemd { unit } => systemd(guard, spec, unit, host)?,
@@ -85,6 +98,7 @@ pub fn complete(
             ..data.clone()
         };
         let (command, snapshot) = match restore {
+            None if spec.volume.is_some() => ("keep-volume", None),
             None => ("restore-if-needed", None),
             Some(Restoring::Newest) => ("restore", None),
             Some(Restoring::Keep) => ("keep", None),
@@ -92,8 +106,11 @@ pub fn complete(
         };
         prepare.push(data_step("restore", command, snapshot, &data, spec, host));
         let save = data_step("backup", "last-backup", None, &data, spec, host);
-        // The workload must be stopped for a last snapshot, and after a crash it would replace a good one.
-        guard.steps.after_stop.push(Step { only_if_asked: true, ..save });
+        // A volume moves without a snapshot.
+        if spec.volume.is_none() {
+            // The workload must be stopped for a last snapshot, and after a crash it would replace a good one.
+            guard.steps.after_stop.push(Step { only_if_asked: true, ..save });
+        }
     }
     guard.steps.before_start.splice(0..0, prepare);
     Ok(())
@@ -205,6 +222,7 @@ fn systemd(guard: &mut GuardSpec, spec: &WorkloadSpec, unit: &str, host: &Driver
             boot: guard.boot,
             lease_ms: guard.lease_ms,
             unleased: (guard.epoch == LeaseEpoch::NONE).then_some(guard.instance),
+            pauses: guard.pauses_without().map(|_| guard.instance),
         },
         adopt: units::may_adopt(spec),
         bus: None,
@@ -235,6 +253,27 @@ fn database(
         serde_json::to_string(&settings).map_err(|error| error.to_string())?,
     );
     (guard.asks_for_lease, guard.freeze_for_ms) = (true, spec.freeze_for_ms());
+    Ok(())
+}
+
+fn volume_server(
+    guard: &mut GuardSpec,
+    spec: &WorkloadSpec,
+    ports: &BTreeMap<String, u16>,
+    host: &DriverHost,
+) -> Result<(), Text> {
+    let settings = holdfast_volume::Settings {
+        service: service_of_volume(&spec.name).ok_or("it belongs to no service")?.to_owned(),
+        node: host.node,
+        images: host.guards.with_file_name("volumes"),
+        port: ports.get(VOLUME_PORT).copied().ok_or("it has no port")?,
+        socket: client_files(guard.instance, spec).ok_or("/run/holdfast can't be written")?.socket(),
+        certificate: host.certificate.clone(),
+    };
+    let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
+    guard.command = vec![host.exe.display().to_string(), holdfast_volume::SERVER_COMMAND.to_owned()];
+    guard.env.insert(holdfast_volume::VARIABLE.to_owned(), text);
+    guard.shares_mounts = true;
     Ok(())
 }
 

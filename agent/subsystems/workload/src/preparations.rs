@@ -8,6 +8,7 @@ use crate::{
     drivers,
 };
 use cluster_core::{
+    database::volume::Volume,
     ids::Generation,
     ledger::{Body, Driver, Ledger, Mark, Readiness, WorkloadSpec},
     text::{Text, ToText},
@@ -22,6 +23,8 @@ use std::{
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
+const DOWNLOAD_AGAIN: std::time::Duration = std::time::Duration::from_secs(300);
+
 /// Workload, index and version, and the time of the order. The same may be ordered again.
 type Key = (String, u32, u64, WallTime);
 
@@ -29,16 +32,38 @@ pub struct Preparations {
     exe: PathBuf,
     reports: mpsc::Sender<Body>,
     running: BTreeMap<Key, AbortOnDropHandle<()>>,
+    /// By the name of the image.
+    standby_images: BTreeMap<String, AbortOnDropHandle<()>>,
 }
 
 impl Preparations {
     #[must_use]
     pub const fn new(exe: PathBuf, reports: mpsc::Sender<Body>) -> Self {
-        Self { exe, reports, running: BTreeMap::new() }
+        Self { exe, reports, running: BTreeMap::new(), standby_images: BTreeMap::new() }
+    }
+
+    /// A service must not wait for its image when it fails over to this node's copy of its volume.
+    fn download_for_standbys(&mut self, ledger: &Ledger, here: Here<'_>, abilities: &Abilities) {
+        let volumes = Volume::all(ledger).filter(|volume| volume.copies.workload.has_copy_on(here.node));
+        let wanted: Vec<_> = volumes
+            .filter_map(|volume| drivers::image_settings(&volume.service()?.spec, abilities).ok()?)
+            .collect();
+        self.standby_images.retain(|image, _| wanted.iter().any(|settings| settings.image == *image));
+        for settings in wanted {
+            let (exe, image) = (self.exe.clone(), settings.image.clone());
+            let work = async move {
+                while let Err(error) = download(&exe, &settings).await {
+                    tracing::warn!(image = settings.image, %error, "can't download an image for a failover");
+                    tokio::time::sleep(DOWNLOAD_AGAIN).await;
+                }
+            };
+            self.standby_images.entry(image).or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(work)));
+        }
     }
 
     /// Begins what the ledger orders this node to prepare, and ends what it no longer orders.
     pub fn update(&mut self, ledger: &Ledger, here: Here<'_>, abilities: &Abilities) {
+        self.download_for_standbys(ledger, here, abilities);
         let mut wanted = BTreeMap::new();
         for (name, workload) in ledger.workloads.marked(Mark::Unsettled) {
             for (index, slot) in &workload.slots {

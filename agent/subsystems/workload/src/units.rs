@@ -2,6 +2,7 @@
 //! lease. A unit that no workload names any more is given back.
 
 use cluster_core::{
+    database::volume::Volume,
     ids::NodeId,
     ledger::{Driver, Kind, Ledger, Workload, WorkloadSpec},
 };
@@ -45,6 +46,11 @@ impl Named {
         self.0.retain(|unit, _| units.contains_key(unit.as_str()));
         let place = |(unit, workload): (&str, &Workload)| {
             let seen = *self.0.entry(unit.to_owned()).or_insert(now);
+            // The last pass of an adoption needs a stopped unit, and nothing else may run it once the volume has the data.
+            let volume = Volume::of_service(ledger, &workload.spec.name);
+            if volume.is_some_and(|volume| volume.is_copied() || volume.is_adopted()) {
+                return (unit.to_owned(), Place::Decided);
+            }
             (unit.to_owned(), place(workload, unit, me, now.duration_since(seen) < PLACED_WITHIN))
         };
         units.into_iter().map(place).collect()
@@ -88,7 +94,7 @@ fn place(workload: &Workload, unit: &str, me: Option<NodeId>, is_new: bool) -> P
 /// a stopped service.
 #[must_use]
 pub const fn may_adopt(spec: &WorkloadSpec) -> bool {
-    spec.data.is_none() && spec.hooks.pre_start.is_none()
+    spec.data.is_none() && spec.volume.is_none() && spec.hooks.pre_start.is_none()
 }
 
 /// A unit that is installed here.

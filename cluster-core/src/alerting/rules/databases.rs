@@ -1,4 +1,4 @@
-//! The alerts about databases with standbys.
+//! The alerts about databases with standbys, and about volumes.
 
 use super::{BACKUPS_MISSED, Draft, Evaluation};
 use crate::{
@@ -8,9 +8,35 @@ use crate::{
         troubles::{Kind, Trouble},
     },
     ledger::{ServerState, Severity},
-    text::catalogue::alerts,
+    text::catalogue::{alerts, volumes},
 };
 use core::time::Duration;
+
+struct Rule {
+    name: &'static str,
+    severity: Severity,
+    /// A promotion, a restart and a short absence of a standby are over sooner.
+    seconds: u64,
+}
+
+/// `None` for work that is in progress.
+fn rule(database: &Database<'_>, kind: Kind) -> Option<Rule> {
+    let without_standby = if database.spec.strict { Severity::Critical } else { Severity::Warning };
+    let (name, severity, seconds) = match (kind, database.volume()) {
+        (Kind::CatchesUp, _) => return None,
+        (Kind::Down, Some(volume)) if volume.is_adopting() => return None,
+        (Kind::Down, Some(_)) => ("VolumeDown", Severity::Critical, 30),
+        (Kind::NoStandby, Some(_)) => ("VolumeUnprotected", without_standby, 30),
+        (Kind::Filling, _) => ("VolumeFilling", Severity::Warning, 30),
+        (_, Some(_)) => ("VolumeDegraded", Severity::Warning, 60),
+        (Kind::Down, None) => ("DatabaseDown", Severity::Critical, 30),
+        (Kind::NoStandby, None) => ("NoStandby", without_standby, 10),
+        (Kind::Behind, None) => ("StandbyBehind", Severity::Warning, 60),
+        (Kind::LogKept, None) => ("DatabaseLogKept", Severity::Warning, 60),
+        (Kind::Fails, None) => ("DatabaseTrouble", Severity::Warning, 60),
+    };
+    Some(Rule { name, severity, seconds })
+}
 
 impl Evaluation<'_> {
     fn snapshots_of(&mut self, database: &Database<'_>) {
@@ -30,17 +56,10 @@ impl Evaluation<'_> {
         let ledger = self.view.ledger;
         for database in Database::all(ledger) {
             self.snapshots_of(&database);
-            let workload = database.name();
+            let volume = database.volume();
+            let workload = volume.map_or(database.name(), |volume| volume.service_name);
             for Trouble { kind, node, text } in database.troubles() {
-                // A promotion, a restart and a short absence of a standby are over sooner.
-                let (name, severity, seconds) = match kind {
-                    Kind::Down => ("DatabaseDown", Severity::Critical, 30),
-                    Kind::NoStandby if database.spec.strict => ("NoStandby", Severity::Critical, 10),
-                    Kind::NoStandby => ("NoStandby", Severity::Warning, 10),
-                    Kind::Behind => ("StandbyBehind", Severity::Warning, 60),
-                    Kind::LogKept => ("DatabaseLogKept", Severity::Warning, 60),
-                    Kind::Fails => ("DatabaseTrouble", Severity::Warning, 60),
-                };
+                let Some(Rule { name, severity, seconds }) = rule(&database, kind) else { continue };
                 let node = node.map(|node| ledger.node_name(node));
                 let key = format!("{name}/{workload}/{}", node.as_deref().unwrap_or_default());
                 // The first copy of a new database takes as long as it takes.
@@ -53,7 +72,8 @@ impl Evaluation<'_> {
                     let labels = [("workload", Some(workload.to_owned())), ("node", node)].into_iter();
                     let labels =
                         labels.filter_map(|(label, value)| Some((label.to_owned(), value?))).collect();
-                    let description = vec![alerts::DATABASE_ADVICE.with(&[&workload])];
+                    let advice = if volume.is_some() { volumes::ADVICE } else { alerts::DATABASE_ADVICE };
+                    let description = vec![advice.with(&[&workload])];
                     self.drafts.push((
                         key,
                         Draft { name, severity, failure: None, labels, summary: text, description },

@@ -4,6 +4,7 @@ use super::seconds;
 use crate::{
     alerting::{common_alerts, rules::SLOW_STOP},
     ledger::{Alert, CHANNEL_FAILING, Failure, Ledger, NodeState, Subject},
+    text::catalogue::volumes,
     text::{
         Template, Text,
         catalogue::{alerts, ends},
@@ -69,6 +70,9 @@ pub(in crate::alerting) fn ended(ledger: &Ledger, alert: &Alert) -> Text {
         "DatabaseDown" => ends::DATABASE_WRITES.with(&[&label("workload")]),
         "NoStandby" | "StandbyBehind" | "DatabaseLogKept" | "DatabaseTrouble" => {
             ends::SERVERS_WELL.with(&[&label("workload")])
+        }
+        "VolumeDown" | "VolumeUnprotected" | "VolumeDegraded" | "VolumeFilling" => {
+            volumes::RESOLVED.with(&[&label("workload")])
         }
         "BackupOverdue" => ends::NEW_SNAPSHOT.with(&[&label("workload")]),
         "LedgerBackupOverdue" => ends::NEW_LEDGER_BACKUP.text(),

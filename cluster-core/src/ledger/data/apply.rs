@@ -77,9 +77,10 @@ impl Slot {
 }
 
 impl Workload {
-    /// The data directory of the placed instance.
+    /// The data directory of the placed instance, unless the roles of a volume say where the newest data is.
     pub(in crate::ledger) fn data_path(&self, placement: &Placement) -> Option<String> {
-        self.spec_of(placement).data.as_ref().map(|data| data.path.clone())
+        let spec = self.spec_of(placement);
+        spec.data.as_ref().filter(|_| spec.volume.is_none()).map(|data| data.path.clone())
     }
 }
 

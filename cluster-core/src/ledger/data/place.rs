@@ -2,6 +2,7 @@
 //! when the host of the newest data was lost for long enough, and little is missing, or when a person accepts the loss.
 
 use crate::{
+    database::volume::Volume,
     ids::{LeaseEpoch, NodeId},
     lease::LeaseKind,
     ledger::{
@@ -21,6 +22,8 @@ pub enum DataPlace {
     Only(NodeId),
     /// No node until this one has saved the newest data: the instance is to leave it.
     AfterSave(NodeId),
+    /// No node until its volume is mounted.
+    AwaitVolume,
     /// This node has the newest data and is away. Meanwhile, the instance waits for it.
     AfterLoss { node: NodeId, last_sign: WallTime, wait: Wait },
 }
@@ -100,6 +103,9 @@ impl Ledger {
     /// Where an instance may start that isn't placed.
     #[must_use]
     pub fn data_place(&self, workload: &Workload, slot: &Slot) -> DataPlace {
+        if let Some(volume) = Volume::of_service(self, &workload.spec.name) {
+            return volume.place();
+        }
         let is_accepted = slot.loss_accepted.is_some_and(|accepted| !accepted.host_is_away);
         if !self.has(Feature::NewestData) || slot.placement.is_some() || is_accepted {
             return DataPlace::Anywhere;

@@ -3,7 +3,7 @@
 
 use super::state::{Confirming, Consent, Fork, Lose, Loss, Primary, RoleChange, Roles, Switch};
 use crate::{
-    database::Database,
+    database::{Database, volume::origin::Origin},
     ids::{Generation, InstanceId, NodeId},
     ledger::{
         EventType, Feature, Ledger, Rejection, RejectionReason, Reply, Workload,
@@ -12,7 +12,7 @@ use crate::{
     limits::NUMBER_MAX,
     text::{
         Text, ToText,
-        catalogue::{events, records, rejections},
+        catalogue::{events, records, rejections, volumes},
     },
 };
 
@@ -102,6 +102,15 @@ impl Ledger {
                 roles.rebuilds.insert(node, entry.id);
                 Some(events::REBUILD_ORDERED.with(&[&name, &self.node_name(node)]))
             }
+            RoleChange::VerificationOrdered => {
+                let invalid = || reject(RejectionReason::Invalid, volumes::NO_VOLUME.with(&[&name]));
+                let volume = database.volume().ok_or_else(invalid)?;
+                if let Some(why) = volume.why_unavailable() {
+                    return Err(reject(RejectionReason::NotWanted, why));
+                }
+                roles.verification = entry.id;
+                Some(volumes::VERIFICATION_ORDERED.with(&[&volume.service_name]))
+            }
             RoleChange::LossAccepted { to } => {
                 let to = consent_target(&database, to)?;
                 roles.consent = Some(Consent { to });
@@ -153,9 +162,15 @@ fn promoted(
         ledger.nodes.get(&node).map(|node| node.epoch).filter(|epoch| ledger.is_current(node, *epoch));
     let epoch =
         epoch.ok_or_else(|| reject(RejectionReason::EpochMismatch, format!("node {on} has no lease")))?;
-    // Restored data descends from none of the copies.
-    let parent =
-        held.data.filter(|_| roles.ready_restore().is_none()).map(|data| data.generation).unwrap_or_default();
+    let origin = database.volume().and_then(|volume| volume.origin());
+    roles.adopts = origin == Some(Origin::Directory(node));
+    roles.verification = 0;
+    // Restored or adopted data descends from none of the copies.
+    let parent = held
+        .data
+        .filter(|_| roles.ready_restore().is_none() && !roles.adopts)
+        .map(|data| data.generation)
+        .unwrap_or_default();
     // Data of another ledger may have a higher generation.
     let marks = database.held().into_iter().filter_map(|held| held.data).map(|data| data.generation);
     let newest = marks.fold(ledger.generation, Generation::max).min(Generation(NUMBER_MAX));

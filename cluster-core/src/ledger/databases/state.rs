@@ -3,7 +3,10 @@
 
 use crate::{
     ids::{CopyId, Generation, InstanceId, LeaseEpoch, NodeId},
-    ledger::{BackupSpec, BackupStatus, Feature, Ledger, Secret, is_default},
+    ledger::{
+        BackupSpec, BackupStatus, Feature, Ledger, Secret, VOLUME_ABILITY, VolumeReport, VolumeSpec,
+        is_default,
+    },
     limits::{SENTENCE_BYTES, clip},
     time::WallTime,
 };
@@ -37,12 +40,18 @@ pub struct DatabaseSpec {
     pub image: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub backup: Option<BackupSpec>,
+    /// Set if the servers are those of a volume. Only `strict`, `path` and `from` apply then. From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volume: Option<VolumeSpec>,
 }
 
 impl DatabaseSpec {
     /// The keys in `NodeProfile::lacks` of a node that can't run it.
     #[must_use]
     pub fn needs(&self) -> Vec<String> {
+        if self.volume.is_some() {
+            return vec![VOLUME_ABILITY.to_owned()];
+        }
         let programs = match self.image {
             Some(_) => ["postgresql:image".to_owned(), "docker".to_owned()],
             None => [format!("postgresql:{}", self.version), "postgresql".to_owned()],
@@ -100,6 +109,12 @@ pub struct Roles {
     /// The copy with which each node last followed a primary. From level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub following_copies: BTreeMap<NodeId, CopyId>,
+    /// The primary of a volume was promoted in order to adopt its host's directory.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub adopts: bool,
+    /// The last order to this primary of a volume to compare the copies. Zero: none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub verification: u64,
     /// From level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub archive: ArchiveState,
@@ -279,6 +294,8 @@ pub struct ServerReport {
     /// As the primary it would fail its clients. `trouble` says why.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_impaired: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volume: Option<VolumeReport>,
 }
 
 impl ServerReport {
@@ -307,6 +324,7 @@ impl ServerReport {
         self.may_have_more = false;
         self.is_stalled = false;
         self.is_impaired = false;
+        self.volume = None;
         if let ServerState::Leads { leading, .. } = &mut self.state {
             leading.reached = 0;
             leading.archive = ArchiveState::default();
@@ -432,12 +450,20 @@ pub enum RoleChange {
     PrimaryStalled {
         generation: Generation,
     },
+    /// The copies of a volume are to be compared. From level 4 on.
+    VerificationOrdered,
 }
 
 impl RoleChange {
     /// Whether only the leader decides it.
     #[must_use]
     pub const fn is_of_leader(&self) -> bool {
-        !matches!(self, Self::SwitchOrdered { .. } | Self::RebuildOrdered { .. } | Self::LossAccepted { .. })
+        !matches!(
+            self,
+            Self::SwitchOrdered { .. }
+                | Self::RebuildOrdered { .. }
+                | Self::LossAccepted { .. }
+                | Self::VerificationOrdered
+        )
     }
 }

@@ -2,6 +2,7 @@
 //! node.
 
 use crate::{
+    database::volume::Volume,
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     lease::LeaseKind,
     ledger::{
@@ -13,7 +14,7 @@ use crate::{
     limits::{REVOCATIONS_MAX, SENTENCE_BYTES},
     text::{
         Text, ToText,
-        catalogue::{events, rejections},
+        catalogue::{events, rejections, volumes},
     },
     time::WallTime,
 };
@@ -114,6 +115,7 @@ impl Ledger {
             drained.scheduling = Scheduling::Draining;
         }
         self.begin_placement_step(entry, name, index);
+        self.note_start_with_volume(entry, name);
         Ok(Reply::Generation(generation))
     }
 
@@ -196,6 +198,9 @@ impl Ledger {
         };
         let has_it = match self.data_place(workload, slot) {
             DataPlace::Anywhere => return Ok(false),
+            DataPlace::AwaitVolume => {
+                return Err(reject(RejectionReason::DataElsewhere, volumes::AWAITS_VOLUME.text()));
+            }
             DataPlace::Only(only) if only == node => return Ok(true),
             DataPlace::Only(other) | DataPlace::AfterSave(other) => other,
             DataPlace::AfterLoss { node, .. } => node,
@@ -251,6 +256,12 @@ impl Ledger {
     ) -> Outcome {
         if let Some(to) = to {
             self.check_node(to, self.listed(to)?.epoch, false)?;
+        }
+        if let Some(volume) = Volume::of_service(self, name) {
+            let stays = to.is_some() && to == volume.copies.primary().map(|primary| primary.node);
+            if !stays && !volume.switch_targets().any(|node| to.is_none_or(|to| to == node)) {
+                return Err(reject(RejectionReason::NotWanted, volumes::NO_TARGET.with(&[&name])));
+            }
         }
         let cancels_moves = self.has(Feature::CancelledMoves);
         let workload = self.workload_mut(name)?;

@@ -68,6 +68,7 @@ impl Ledger {
             let slots = workload.slots.clone();
             self.workloads.remove(name);
             slots.into_iter().for_each(|(index, slot)| self.retire_data(name, index, slot));
+            self.retire_volume(entry, name);
         }
         self.remove_safe_revocations();
     }

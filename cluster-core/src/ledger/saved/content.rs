@@ -49,6 +49,11 @@ impl Ledger {
         content.failures.values_mut().for_each(|failure| failure.end_with_cluster(saved_at));
         content.alerts.values_mut().for_each(|alert| alert.end_with_cluster(saved_at));
         for (name, workload) in self.workloads.iter().filter(|(_, workload)| !workload.deleted) {
+            let service =
+                crate::ledger::service_of_volume(name).and_then(|service| self.workloads.get(service));
+            if service.is_some_and(|service| service.deleted) {
+                continue;
+            }
             let (name, mut workload) = (name.clone(), workload.clone());
             workload.leave_cluster(saved_at, now);
             let versions = core::mem::take(&mut workload.versions);

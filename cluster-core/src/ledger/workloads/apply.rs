@@ -11,7 +11,7 @@ use crate::{
     ledger::{
         FailureState, Feature, Ledger, Probe, Rejection, RejectionReason, Reply,
         apply::{Entry, Outcome, reject},
-        validate,
+        validate, volume_name,
     },
     limits::{PAUSES_MAX, SLOTS_MAX, SPECS_BYTES, WORKLOADS_MAX},
     text::catalogue::{events, records, rejections},
@@ -45,6 +45,7 @@ impl Ledger {
                 return Err(reject(RejectionReason::Invalid, rejections::WORKLOAD_TWICE.with(&[&name])));
             }
             self.check_database(spec)?;
+            self.check_volume(spec)?;
             let Some(known) = self.workloads.get(name) else { continue };
             if known.spec.kind != spec.kind {
                 let message = rejections::KIND_CHANGED.with(&[&name]);
@@ -53,7 +54,10 @@ impl Ledger {
         }
         self.check_addresses(specs)?;
         let new = names.iter().filter(|name| !self.workloads.contains_key(name)).count();
-        if self.workloads.len() + new > WORKLOADS_MAX {
+        let adds_volume = |spec: &&WorkloadSpec| {
+            spec.volume.is_some() && !self.workloads.contains_key(&volume_name(&spec.name))
+        };
+        if self.workloads.len() + new + specs.iter().filter(adds_volume).count() > WORKLOADS_MAX {
             return Err(reject(
                 RejectionReason::TooManyWorkloads,
                 rejections::TOO_MANY_WORKLOADS.with(&[&WORKLOADS_MAX]),
@@ -211,6 +215,7 @@ impl Ledger {
 
     /// Stops a workload. Its placements stay until their nodes confirm that the instances have ended.
     pub(in crate::ledger) fn workload_stopped(&mut self, entry: &Entry<'_>, name: &str) -> Outcome {
+        self.check_not_volume(name)?;
         let ends = self.has(Feature::EvictionAtStop);
         let workload = self.workload_mut(name)?;
         if workload.stopped {
@@ -276,17 +281,24 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn workload_deleted(&mut self, entry: &Entry<'_>, name: &str) -> Outcome {
+        self.check_not_volume(name)?;
+        self.workload_mut(name)?;
+        self.mark_deleted(entry, name);
+        self.retire_copies(name);
+        self.operator_event(entry, name, events::WORKLOAD_DELETED.with(&[&name]));
+        self.remove_free_slots(entry, name);
+        Ok(Reply::Done)
+    }
+
+    /// Stops the instances. `remove_free_slots` removes the workload after the last one.
+    pub(in crate::ledger) fn mark_deleted(&mut self, entry: &Entry<'_>, name: &str) {
         let ends = self.has(Feature::EvictionAtStop);
-        let workload = self.workload_mut(name)?;
+        let Some(workload) = self.workloads.get_mut(name) else { return };
         workload.deleted = true;
         workload.version = entry.id;
         workload.end_instances(ends.then_some(&records::DELETED_BY_OPERATOR.text()));
         self.evict_unwanted_away(name, &records::DELETED_BY_OPERATOR.text());
         self.close_failures(entry, name, "deleted");
-        self.retire_copies(name);
-        self.operator_event(entry, name, events::WORKLOAD_DELETED.with(&[&name]));
-        self.remove_free_slots(entry, name);
-        Ok(Reply::Done)
     }
 
     /// Closes the open failures of a workload that was stopped or deleted.
@@ -354,6 +366,7 @@ impl WorkloadSpec {
             + texts
             + checks.sum::<usize>()
             + self.addresses.len() * ADDRESS_BYTES
+            + self.volume.as_ref().map_or(0, |volume| volume.path.len())
             + self.database.as_ref().map_or(0, |database| database.bytes())
     }
 }

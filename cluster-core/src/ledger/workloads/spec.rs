@@ -6,7 +6,7 @@
 use super::recovery_spec::{MoveAfter, RecoverySpec, Restore};
 use crate::{
     lease::{LONG_LEASE, LeaseKind},
-    ledger::{AddressSpec, CheckSpec, DatabaseSpec, Probe, is_default},
+    ledger::{AddressSpec, CheckSpec, DatabaseSpec, Probe, VolumeSpec, is_default},
 };
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -83,6 +83,9 @@ pub struct WorkloadSpec {
     /// Set if its replicas are the servers of a database.
     #[serde(default, skip_serializing_if = "is_default")]
     pub database: Option<Box<DatabaseSpec>>,
+    /// Set if its data directory is replicated. `data` then only describes snapshots. From feature level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volume: Option<Box<VolumeSpec>>,
 }
 
 /// How long a host must be lost before an instance with data starts elsewhere. Servers take minutes to boot.
@@ -126,6 +129,7 @@ impl WorkloadSpec {
             addresses: Vec::new(),
             drain_wait_ms: None,
             database: None,
+            volume: None,
         }
     }
 
@@ -183,7 +187,7 @@ impl WorkloadSpec {
         match self.recovery.move_after {
             MoveAfter::ConfirmedOff => None,
             MoveAfter::Lost(ms) => Some(Duration::from_millis(ms)),
-            MoveAfter::Usual if self.data.is_some() => Some(MOVE_AFTER),
+            MoveAfter::Usual if self.data.is_some() && self.volume.is_none() => Some(MOVE_AFTER),
             MoveAfter::Usual if self.is_service() => Some(Duration::ZERO),
             MoveAfter::Usual => Some(LONG_LEASE),
         }
@@ -207,7 +211,7 @@ impl WorkloadSpec {
     #[must_use]
     pub fn freeze_for_ms(&self) -> u64 {
         let recovery = &self.recovery;
-        let may_freeze = self.driver == Driver::Exec && recovery.isolation_grace_ms == 0;
+        let may_freeze = recovery.isolation_grace_ms == 0;
         let stops_when_isolated = !self.runs_once() && !recovery.keep_on_isolation;
         if may_freeze && !stops_when_isolated { recovery.freeze_for_ms.unwrap_or(FREEZE_FOR_MS) } else { 0 }
     }
@@ -258,6 +262,7 @@ impl WorkloadSpec {
         // The resources of a unit only choose its node.
         let has_limits = !matches!(self.driver, Driver::Systemd { .. });
         self.changes_program(new)
+            || self.volume.is_some() != new.volume.is_some()
             || self.server() != new.server()
             || self.ports != new.ports
             || (has_limits && self.resources != new.resources)
@@ -275,6 +280,7 @@ impl WorkloadSpec {
     #[must_use]
     pub fn needs_new_place(&self, new: &Self) -> bool {
         self.driver != new.driver
+            || self.volume.is_some() != new.volume.is_some()
             || self.ports != new.ports
             || self.resources != new.resources
             || self.placement.require != new.placement.require

@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl Ledger {
-    pub(super) fn apply_spec(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec) -> u64 {
+    pub(in crate::ledger) fn apply_spec(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec) -> u64 {
         let name = &spec.name;
         match self.workloads.get_mut(name) {
             Some(known) if known.spec == *spec && !known.deleted => {
@@ -63,6 +63,7 @@ impl Ledger {
         let summary = events::WORKLOAD_APPLIED.with(&[&name, &version]);
         let fields = [("version", version.to_string()), ("actor", entry.actor.to_owned())];
         self.event(entry, EventType::WorkloadApplied, name, summary, &fields);
+        self.fit_volume(entry, name);
     }
 
     /// Forgets the oldest specifications while there are too many, or while all earlier ones together are too large.
@@ -90,6 +91,7 @@ impl Ledger {
         to: Option<u64>,
         failed: Option<&FailedUpdate>,
     ) -> Outcome {
+        self.check_not_volume(name)?;
         let workload = self.workload_mut(name)?;
         let current = workload.version;
         if let Some(failed) = failed
@@ -114,6 +116,7 @@ impl Ledger {
         let (version, spec) = (found.version, found.spec.as_deref().expect("it differs").clone());
         // The leader's rollback isn't refused. The hosts find out if two workloads have one address then.
         self.check_database(&spec)?;
+        self.check_volume(&spec)?;
         if failed.is_none() {
             self.check_addresses(core::slice::from_ref(&spec))?;
         }
@@ -270,7 +273,11 @@ impl Workload {
         // The data is saved before it goes to another directory.
         let path = |spec: &WorkloadSpec| spec.data.as_ref().map(|data| data.path.clone());
         let keeps_path = !Feature::NewestData.is_in(entry.level) || path(old) == path(&self.spec);
-        let stays = keeps_path && !old.needs_new_place(&self.spec);
+        // An earlier change may still wait for the adoption or the give-back of a volume.
+        let mut placements = self.slots.values().filter_map(|slot| slot.placement.as_ref());
+        let keeps_volume =
+            placements.all(|placed| self.spec_of(placed).volume.is_some() == self.spec.volume.is_some());
+        let stays = keeps_path && keeps_volume && !old.needs_new_place(&self.spec);
         for slot in self.slots.values_mut() {
             if core::mem::take(&mut slot.idle) {
                 slot.last = InstanceState::Pending;

@@ -3,7 +3,9 @@
 use crate::{
     database::{Database, Server, duty::Duty},
     ids::NodeId,
-    ledger::{Body, DataMark, Leading, Ledger, Report, ServerReport, ServerState, Standby},
+    ledger::{
+        Body, DataMark, Leading, Ledger, MountState, Report, ServerReport, ServerState, Standby, VolumeReport,
+    },
 };
 
 /// The reports that the ledger doesn't have yet.
@@ -69,5 +71,8 @@ fn next(
             (ServerState::Leads { generation: lead.generation, leading }, present)
         }
     };
-    Some(ServerReport { state, data, ..known })
+    let mount =
+        if matches!(state, ServerState::Leads { .. }) { MountState::Mounted } else { MountState::Unmounted };
+    let volume = known.volume.clone().map(|volume| VolumeReport { mount, ..volume });
+    Some(ServerReport { state, data, volume, ..known })
 }

@@ -10,7 +10,7 @@ use crate::{
     ids::{Generation, Incarnation, InstanceId, LeaseEpoch, LogId, NodeId, RequestId},
     leadership::{self, Effect, Inputs, Leadership},
     lease::VoterConfig,
-    ledger::{AgentState, Body, Command, Death, Ledger, NodeState, Reply, Report},
+    ledger::{AgentState, Body, Command, Death, Ledger, NodeState, Reply, Report, service_of_volume},
     recovery::{
         Heard, LiveView, RecoveryView,
         circuit_breaker::{self, CircuitBreaker},
@@ -203,7 +203,11 @@ impl VirtualCluster {
             voters_left: self.voters_left,
             circuit_breaker: self.circuit_breaker,
             starts: names.into_iter().map(|name| (name.clone(), self.starts.get(name))).collect(),
-            interruptions: self.interruptions,
+            interruptions: self
+                .interruptions
+                .into_iter()
+                .filter(|one| service_of_volume(&one.workload).is_none())
+                .collect(),
             detection: self.detection,
             lease_ms: self.lease_ms,
             complete,

@@ -36,7 +36,8 @@ enum Step {
 
 impl CatchUp {
     pub fn new(own: &[Option<Stamp>], theirs: &[Option<Stamp>]) -> Self {
-        let may_differ = |region: &usize| own[*region].is_none() || own[*region] != theirs[*region];
+        let their_stamp = |region: usize| theirs.get(region).copied().unwrap_or(Some(Stamp::ZEROS));
+        let may_differ = |region: &usize| own[*region].is_none() || own[*region] != their_stamp(*region);
         Self {
             regions: (0..own.len()).filter(may_differ).collect(),
             next_block: 0,

@@ -5,7 +5,7 @@ mod peer;
 mod stream;
 
 use super::{
-    CatchUpMode, CloseReason, Content, Effect, Extent, IoId, LinkId, Output, Settings, Stamp, Status,
+    CatchUpMode, CloseReason, Content, Effect, Extent, IoId, Layout, LinkId, Output, Settings, Stamp, Status,
     ToPrimary, ToStandby, WaitFor,
     image::{Image, Purpose},
 };
@@ -79,8 +79,17 @@ impl Primary {
         }
     }
 
+    pub fn grow(&mut self, now: Instant, layout: Layout) {
+        self.settings.layout = layout;
+        self.written_at.resize(layout.regions(), now);
+    }
+
     pub fn links(&self) -> impl Iterator<Item = LinkId> {
         self.peers.keys().copied()
+    }
+
+    pub fn has_catch_up(&self) -> bool {
+        self.peers.values().any(|peer| matches!(peer.phase, Phase::CatchingUp(..)))
     }
 
     pub fn status(&self) -> Status {
@@ -97,6 +106,12 @@ impl Primary {
     }
 
     pub fn begin_round<D>(&mut self, number: u64, wait_for: WaitFor, effects: &mut Vec<Effect<D>>) {
+        let names_no_standby = |choice| !matches!(choice, WaitFor::Standby(_));
+        if number == self.round.number && names_no_standby(wait_for) && names_no_standby(self.round.wait_for)
+        {
+            // The volume has become strict, or isn't any more. The ledger relies on no standby in either case.
+            self.round.wait_for = wait_for;
+        }
         if number <= self.round.number {
             return;
         }
@@ -148,9 +163,15 @@ impl Primary {
         self.peers.remove(&link);
     }
 
-    pub fn receive<D>(&mut self, link: LinkId, message: ToPrimary, effects: &mut Vec<Effect<D>>) {
+    pub fn receive<D>(
+        &mut self,
+        link: LinkId,
+        message: ToPrimary,
+        image: &Image,
+        effects: &mut Vec<Effect<D>>,
+    ) {
         let Some(peer) = self.peers.get_mut(&link) else { return };
-        if let Err(reason) = peer.receive(message, self.settings.layout) {
+        if let Err(reason) = peer.receive(message, image.stamps()) {
             self.peers.remove(&link);
             effects.push(Effect::Close(link, reason));
         }

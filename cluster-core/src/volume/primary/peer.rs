@@ -3,7 +3,7 @@
 use super::{catch_up::CatchUp, stream::Stream};
 use crate::{
     ids::NodeId,
-    volume::{CatchUpMode, CloseReason, Content, Layout, Stamp, ToPrimary},
+    volume::{CatchUpMode, CloseReason, Content, Stamp, ToPrimary},
 };
 
 #[derive(Debug)]
@@ -59,11 +59,18 @@ impl Peer {
         }
     }
 
-    pub fn receive(&mut self, message: ToPrimary, layout: Layout) -> Result<(), CloseReason> {
+    pub fn receive(&mut self, message: ToPrimary, own_stamps: &[Option<Stamp>]) -> Result<(), CloseReason> {
         match (message, &mut self.phase) {
-            (ToPrimary::Inventory { content, stamps }, Phase::Greeted)
-                if stamps.len() == layout.regions() =>
-            {
+            (ToPrimary::Inventory { content, stamps }, Phase::Greeted) => {
+                // Images of different sizes can be equal only if the larger one has never used its additional regions.
+                let common = stamps.len().min(own_stamps.len());
+                if stamps[common..]
+                    .iter()
+                    .chain(&own_stamps[common..])
+                    .any(|stamp| *stamp != Some(Stamp::ZEROS))
+                {
+                    return Err(CloseReason::OtherLayout);
+                }
                 self.phase = Phase::Waiting { content, stamps };
                 Ok(())
             }

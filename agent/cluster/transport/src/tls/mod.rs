@@ -56,13 +56,18 @@ impl Tls {
     /// Reads and checks the three files: each must hold what its key says, and the private key must fit the
     /// certificate.
     pub fn load(files: &TlsFiles) -> Result<Self, TlsError> {
-        let loaded = Loaded::new(
-            files,
-            &read("tls.ca", &files.ca)?,
-            &read("tls.cert", &files.cert)?,
-            &read("tls.key", &files.key)?,
-        )?;
-        Ok(Self { loaded: Arc::new(RwLock::new(Arc::new(loaded))), is_managed: false })
+        let contents =
+            [read("tls.ca", &files.ca)?, read("tls.cert", &files.cert)?, read("tls.key", &files.key)?];
+        Self::from_pem(files, contents.each_ref().map(Vec::as_slice), false)
+    }
+
+    /// As [`Tls::load`], for files that another process has read.
+    pub fn from_pem(
+        files: &TlsFiles,
+        [ca, cert, key]: [&[u8]; 3],
+        is_managed: bool,
+    ) -> Result<Self, TlsError> {
+        Ok(Self { loaded: Arc::new(RwLock::new(Arc::new(Loaded::new(files, ca, cert, key)?))), is_managed })
     }
 
     /// As [`Tls::load`], for files that Holdfast wrote itself.

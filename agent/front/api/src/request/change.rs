@@ -47,7 +47,7 @@ changes! {
         DiscardDataRequest DrainNodeRequest EndSilenceRequest MigrateWorkloadRequest RemoveNodeRequest
         ReplaceAuthorityRequest RestartWorkloadRequest RestoreWorkloadRequest RollbackWorkloadRequest
         StartWorkloadRequest StopWorkloadRequest TakeOverSnapshotsRequest UnacknowledgeFailureRequest
-        UndrainNodeRequest SwitchPrimaryRequest RebuildStandbyRequest PromoteStandbyRequest;
+        UndrainNodeRequest SwitchPrimaryRequest RebuildStandbyRequest PromoteStandbyRequest VerifyDataRequest;
 }
 
 /// Gives the call and the message the same id, and notes what the message asks for. The message's own id is preferred.

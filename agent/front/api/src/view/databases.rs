@@ -1,7 +1,8 @@
-//! The roles of a database's servers, and what `status` says of them.
+//! The roles of the servers of a database or a volume, and what `status` says of them.
 
 use super::ApiView;
 use cluster_core::{
+    database::volume::Volume,
     database::{Database, troubles::Kind},
     ids::NodeId,
     ledger::{Confirming, ServerState, Workload},
@@ -29,6 +30,30 @@ impl ApiView<'_> {
             settled: database.is_settled(),
             problems: facts::sentences(&problems),
             problems_facts: facts::of_each(&problems),
+        })
+    }
+
+    pub(super) fn volume(&self, service: &str) -> Option<v1::Volume> {
+        let volume = Volume::of_service(self.ledger, service)?;
+        let report = volume.report_of_primary();
+        let usage = report.and_then(|report| report.usage);
+        let order = volume.copies.roles.verification;
+        let progress = report
+            .and_then(|report| report.verification.clone())
+            .filter(|progress| progress.order == order)
+            .unwrap_or_default();
+        let named = |(node, blocks)| (self.ledger.node_name(node), blocks);
+        Some(v1::Volume {
+            copies: self.database(volume.copies.workload),
+            size_bytes: usage.map(|usage| usage.size_bytes),
+            used_percent: usage.map(|usage| usage.used_percent),
+            grows_to_bytes: usage
+                .and_then(|usage| Some(volume.usable_bytes()).filter(|usable| *usable > usage.size_bytes)),
+            transferring: volume.is_adopting() || volume.service()?.spec.volume.is_none(),
+            verification: (order != 0).then(|| v1::Verification {
+                percent: progress.percent,
+                differing_blocks: progress.differing_blocks.into_iter().map(named).collect(),
+            }),
         })
     }
 

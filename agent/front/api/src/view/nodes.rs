@@ -138,7 +138,7 @@ impl ApiView<'_> {
     /// The names of the workloads on each node, sorted.
     fn workloads_by_node(&self) -> BTreeMap<NodeId, Vec<String>> {
         let mut placed: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
-        for (name, workload) in &self.ledger.workloads {
+        for (name, workload) in self.ledger.listed_workloads() {
             for node in workload.slots.values().filter_map(|slot| Some(slot.placement.as_ref()?.node)) {
                 let names = placed.entry(node).or_default();
                 if names.last() != Some(name) {
@@ -152,7 +152,7 @@ impl ApiView<'_> {
     /// The names of the workloads with an instance on the node, sorted.
     fn placed_on(&self, id: NodeId) -> Vec<String> {
         let here = |slot: &Slot| slot.placement.as_ref().is_some_and(|p| p.node == id);
-        let placed = self.ledger.workloads.iter().filter(|(_, w)| w.slots.values().any(here));
+        let placed = self.ledger.listed_workloads().filter(|(_, w)| w.slots.values().any(here));
         placed.map(|(name, _)| name.clone()).collect()
     }
 }

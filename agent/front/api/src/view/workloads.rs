@@ -39,13 +39,13 @@ impl ApiView<'_> {
     /// All workloads, by name. A deleted one is included until its last instance has ended.
     #[must_use]
     pub fn workloads(&self) -> Vec<v1::Workload> {
-        self.ledger.workloads.iter().map(|(name, w)| self.workload(name, w)).collect()
+        self.ledger.listed_workloads().map(|(name, w)| self.workload(name, w)).collect()
     }
 
     /// As [`ApiView::workloads`], without specifications, checks, versions and names. In large clusters this is much quicker.
     #[must_use]
     pub fn workload_states(&self) -> Vec<v1::Workload> {
-        self.ledger.workloads.iter().map(|(name, w)| self.workload_state(name, w)).collect()
+        self.ledger.listed_workloads().map(|(name, w)| self.workload_state(name, w)).collect()
     }
 
     #[must_use]
@@ -108,6 +108,7 @@ impl ApiView<'_> {
             away: self.away_instances(name),
             addresses: self.addresses(workload),
             database: self.database(workload),
+            volume: self.volume(name),
             ..v1::Workload::default()
         };
         shown.set_condition(shown.assess());

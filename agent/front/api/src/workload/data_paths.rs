@@ -1,4 +1,4 @@
-//! Keeps other workloads out of the directories of a database.
+//! Keeps other workloads out of the directories of a database or a volume.
 
 use crate::errors::invalid;
 use cluster_core::ledger::{Ledger, WorkloadSpec};
@@ -8,7 +8,11 @@ use tonic::Status;
 /// Only new paths are checked, so that workloads of earlier releases can still be changed.
 pub fn check(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
     let has_new_path = |spec: &&WorkloadSpec| {
-        let known = ledger.workloads.get(&spec.name).and_then(|known| path_of(&known.spec));
+        let known = ledger
+            .workloads
+            .get(&spec.name)
+            .filter(|known| is_replicated(&known.spec) == is_replicated(spec))
+            .and_then(|known| path_of(&known.spec));
         path_of(spec).is_some() && path_of(spec) != known
     };
     let changed: Vec<&WorkloadSpec> = specs.iter().filter(has_new_path).collect();
@@ -16,15 +20,14 @@ pub fn check(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
         return Ok(());
     }
     let applied: BTreeSet<&str> = specs.iter().map(|spec| spec.name.as_str()).collect();
-    let staying = ledger
-        .workloads
-        .values()
-        .filter(|known| !known.deleted && !applied.contains(known.spec.name.as_str()));
+    let staying = ledger.workloads.values().filter(|known| {
+        !known.deleted && !known.spec.is_volume() && !applied.contains(known.spec.name.as_str())
+    });
     let all: Vec<&WorkloadSpec> =
         staying.map(|known| -> &WorkloadSpec { &known.spec }).chain(specs).collect();
-    let databases: Vec<&WorkloadSpec> = all.iter().copied().filter(|spec| spec.database.is_some()).collect();
+    let databases: Vec<&WorkloadSpec> = all.iter().copied().filter(|spec| is_replicated(spec)).collect();
     for spec in changed {
-        let others = if spec.database.is_some() { &all } else { &databases };
+        let others = if is_replicated(spec) { &all } else { &databases };
         if let Some(other) = others.iter().find(|other| other.name != spec.name && collide(spec, other)) {
             let text = format!(
                 "workload {}: its `path` overlaps {}, which has the data of workload {}; choose another directory",
@@ -38,9 +41,13 @@ pub fn check(ledger: &Ledger, specs: &[WorkloadSpec]) -> Result<(), Status> {
     Ok(())
 }
 
+const fn is_replicated(spec: &WorkloadSpec) -> bool {
+    spec.database.is_some() || spec.volume.is_some()
+}
+
 fn path_of(spec: &WorkloadSpec) -> Option<&str> {
     let of_database = spec.database.as_ref().map(|database| database.path.as_str());
-    of_database.or(spec.data.as_ref().map(|data| data.path.as_str()))
+    of_database.or(spec.data_directory())
 }
 
 fn directories(spec: &WorkloadSpec) -> impl Iterator<Item = PathBuf> {

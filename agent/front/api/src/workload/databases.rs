@@ -1,13 +1,14 @@
-//! The orders of operators about the roles of a database. The ledger checks them.
+//! The orders of operators about the roles of a database or a volume. The ledger checks them.
 
 use crate::{
     errors,
     request::{call::Call, leader::Api},
 };
 use cluster_core::{
-    database::Database,
+    database::{Database, volume::Volume},
     ids::NodeId,
     ledger::{Body, RoleChange},
+    text::catalogue::volumes,
 };
 use holdfast_proto::v1;
 use tonic::Status;
@@ -24,6 +25,9 @@ async fn write(
     name: &str,
     change: impl Fn() -> Result<RoleChange, Status> + Sync,
 ) -> Result<(), Status> {
+    let of_volume =
+        api.backend.read(|ledger| Some(Volume::of_service(ledger, name)?.copies.name().to_owned()));
+    let name = of_volume.as_deref().unwrap_or(name);
     api.write(call, || Ok(Body::RoleChanged { name: name.to_owned(), change: change()? })).await.map(drop)
 }
 
@@ -62,4 +66,11 @@ pub async fn promote(api: &Api, call: &Call, message: &v1::PromoteStandbyRequest
         ));
     }
     write(api, call, &message.name, || Ok(RoleChange::LossAccepted { to: find(api, &message.to)? })).await
+}
+
+pub async fn verify(api: &Api, call: &Call, workload: &v1::Workload) -> Result<(), Status> {
+    if workload.volume.is_none() {
+        return Err(errors::invalid("NO_VOLUME", volumes::NO_VOLUME.with(&[&workload.name])));
+    }
+    write(api, call, &workload.name, || Ok(RoleChange::VerificationOrdered)).await
 }

@@ -50,7 +50,7 @@ impl WorkloadService for WorkloadApi {
     ) -> Result<Response<v1::ListWorkloadsResponse>, Status> {
         let answer = |reading: &Reading<'_>, _: &Call, message: v1::ListWorkloadsRequest| {
             let page = reading.view(|view| {
-                let names: Vec<&String> = view.ledger.workloads.keys().collect();
+                let names: Vec<&String> = view.ledger.listed_workloads().map(|(name, _)| name).collect();
                 let show = |name: &&String| view.workload(name, &view.ledger.workloads[*name]);
                 page::paginate(names, |name| (*name).clone(), message.page_size, &message.page_token, show)
             })?;
@@ -194,6 +194,18 @@ impl WorkloadService for WorkloadApi {
             Ok(v1::RebuildStandbyResponse { workload: Some(self.show(&message.name)?) })
         };
         let forward = |channel, request| async move { at(channel).rebuild_standby(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn verify_data(
+        &self,
+        request: Request<v1::VerifyDataRequest>,
+    ) -> Result<Response<v1::VerifyDataResponse>, Status> {
+        let handle = async |call: Call, message: v1::VerifyDataRequest| {
+            databases::verify(&self.0, &call, &self.show(&message.name)?).await?;
+            Ok(v1::VerifyDataResponse { workload: Some(self.show(&message.name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).verify_data(request).await };
         self.0.change(request, forward, handle).await
     }
 

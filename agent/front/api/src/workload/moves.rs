@@ -49,6 +49,10 @@ pub fn check(
     to: Option<NodeId>,
 ) -> Result<(), Status> {
     let Some(workload) = ledger.workloads.get(name) else { return Err(errors::workload_not_found(name)) };
+    if workload.spec.volume.is_some() {
+        // The ledger checks which copies can take over.
+        return Ok(());
+    }
     let heard = heard(live);
     let view = RecoveryView { ledger, live: &heard };
     for (at, slot) in workload.slots.iter().filter(|(at, _)| index.is_none_or(|index| index == **at)) {

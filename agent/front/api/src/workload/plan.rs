@@ -73,7 +73,13 @@ pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
             change.notes.push(format!("no node fulfils placement.require: {require}"));
         }
         let hosts = ledger.nodes.values().filter(|node| node.state != NodeState::Left).count();
-        if hosts == 2 && workload.spec.database.is_some() {
+        if let Some(volume) = &workload.spec.volume {
+            let fitting = ledger.nodes.values().filter(may_run).filter(|node| fulfils(require, node)).count();
+            if fitting < volume.copies as usize {
+                change.notes.push(format!("only {fitting} of its {} copies will have a host", volume.copies));
+            }
+        }
+        if hosts == 2 && (workload.spec.database.is_some() || workload.spec.volume.is_some()) {
             let note = "with two hosts, the loss of either stops all writes until `holdfast raft recover`: add a third host, or a witness";
             change.notes.push(note.to_owned());
         }

@@ -130,7 +130,7 @@ fn needs_host(spec: &WorkloadSpec) -> bool {
     spec.driver == Driver::Exec
         || spec.hooks != Hooks::default()
         || !spec.exec.secrets.is_empty()
-        || spec.data.is_some()
+        || spec.data_directory().is_some()
 }
 
 /// Values of variables may be secret, and only `PATH` matters here.

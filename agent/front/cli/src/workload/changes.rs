@@ -22,7 +22,8 @@ const VALUE_BYTES: usize = 200;
 const HIDDEN: &str = "***";
 
 /// Beginnings of names in the message, and what files have instead.
-const KEYS: [(&str, &str); 8] = [
+const KEYS: [(&str, &str); 9] = [
+    ("data.size_bytes", "data.size"),
     ("recovery.restart_", "recovery.restart."),
     ("schedule.cron", "schedule"),
     ("schedule.timezone", "timezone"),

@@ -49,7 +49,7 @@ pub struct PromoteArgs {
 
 pub async fn switch(session: &Session, client: &CliClient, args: SwitchArgs) -> Result<(), CliError> {
     let name = args.workload;
-    let before = client.follow_workload(&name).await?.database.unwrap_or_default();
+    let before = roles(&client.follow_workload(&name).await?).cloned().unwrap_or_default();
     let answer = client
         .switch_primary(SwitchPrimaryRequest { name: name.clone(), to: args.to.unwrap_or_default() })
         .await?;
@@ -57,9 +57,9 @@ pub async fn switch(session: &Session, client: &CliClient, args: SwitchArgs) -> 
     if action == PlanAction::Unchanged {
         return session.changed(&ordered, action, has_primary);
     }
-    let to = ordered.database.and_then(|database| database.switching_to);
+    let to = roles(&ordered).and_then(|database| database.switching_to.clone());
     let done = wait(client, &name, |now| now.primary.is_some() && now.switching_to.is_none()).await?;
-    let now = done.database.clone().unwrap_or_default();
+    let now = roles(&done).cloned().unwrap_or_default();
     if now.generation == before.generation || to.is_some_and(|to| now.primary != Some(to)) {
         return Err(CliError::Failed(format!(
             "the switch has failed: {}; `holdfast events` says why",
@@ -98,7 +98,10 @@ pub async fn promote(session: &Session, client: &CliClient, args: PromoteArgs) -
         })
         .await?;
     let done = wait(client, &name, |now| now.primary.is_some()).await?;
-    let kept = "A server that returns with later commits keeps its data beside its directory.\n";
+    let kept = match done.volume {
+        Some(_) => "A host that returns with later writes keeps its image under another name.\n",
+        None => "A server that returns with later commits keeps its data beside its directory.\n",
+    };
     session.changed(&done, PlanAction::Update, |workload| has_primary(workload) + kept)
 }
 
@@ -130,9 +133,13 @@ pub async fn await_settings(client: &CliClient, name: &str) -> Result<(), CliErr
     }
 }
 
+/// The servers of a database, or the copies of a volume.
+pub fn roles(workload: &Workload) -> Option<&Database> {
+    workload.database.as_ref().or_else(|| workload.volume.as_ref()?.copies.as_ref())
+}
+
 fn has_primary(workload: &Workload) -> String {
-    let primary =
-        workload.database.as_ref().and_then(|database| database.primary.as_deref()).unwrap_or_default();
+    let primary = roles(workload).and_then(|database| database.primary.as_deref()).unwrap_or_default();
     format!("{} accepts writes on {}.\n", or_dash(&workload.name), or_dash(primary))
 }
 
@@ -144,7 +151,7 @@ async fn wait(
     let (mut seen, mut since) = (Database::default(), Instant::now());
     loop {
         let workload = client.follow_workload(name).await?;
-        let now = workload.database.clone().unwrap_or_default();
+        let now = roles(&workload).cloned().unwrap_or_default();
         if is_done(&now) {
             return Ok(workload);
         }
@@ -196,12 +203,13 @@ pub fn describe(spec: &PostgresqlSpec, lines: &mut Vec<(&str, String)>) {
     lines.push(("Settings", sorted(spec.settings.keys().cloned().collect())));
 }
 
-pub fn servers(database: &Database, view: RenderContext) -> String {
+/// `confirms` is the note for the confirming standby.
+pub fn servers(database: &Database, confirms: &str, view: RenderContext) -> String {
     let mut table = Table::new(&["NODE", "ROLE", "LAG", "NOTE"]);
     for server in &database.servers {
         let node = Some(&server.node);
         let notes = [
-            (database.confirming.as_ref() == node, "confirms each commit"),
+            (database.confirming.as_ref() == node, confirms),
             (database.switching_to.as_ref() == node, "becomes the primary"),
             (server.rebuilding, "is to make a new copy"),
             (database.restoring_on.as_ref() == node, "restores a snapshot"),

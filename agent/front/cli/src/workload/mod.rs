@@ -12,6 +12,7 @@ pub(super) mod show;
 mod spec_text;
 pub(super) mod state;
 mod stop;
+mod volume;
 mod wait;
 mod warnings;
 

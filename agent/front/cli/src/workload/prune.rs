@@ -103,7 +103,10 @@ fn change(workload: &Workload) -> PlannedChange {
         version: workload.version,
         notes: data
             .iter()
-            .map(|data| format!("its data in {} and its snapshots are kept", data.path))
+            .map(|data| match data.copies {
+                Some(_) => format!("{} is unmounted; its images and snapshots are kept", data.path),
+                None => format!("its data in {} and its snapshots are kept", data.path),
+            })
             .collect(),
         stopped: workload.stopped,
         ..PlannedChange::default()

@@ -125,10 +125,15 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
     if let Some(spec) = &workload.spec {
         describe(spec, &mut lines);
     }
+    lines.extend(workload.volume.iter().map(|volume| ("Volume", super::volume::describe_usage(volume))));
     let mut out = field_lines(&lines);
-    if let Some(database) = &workload.database {
+    if let Some(database) = database::roles(workload) {
         out.push('\n');
-        out.push_str(&database::servers(database, view));
+        out.push_str(&database::servers(
+            database,
+            if workload.volume.is_some() { "confirms each sync" } else { "confirms each commit" },
+            view,
+        ));
     }
     let mut table =
         Table::new(&["INDEX", "NODE", "STATE", "PID", "GENERATION", "STARTED", "RESTARTS", "NOTE"]);

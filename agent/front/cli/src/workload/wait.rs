@@ -56,6 +56,7 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
     let mut told: Option<(String, Instant)> = None;
     // An instance that is restarted again and again shows its reason only at times.
     let mut last_obstacle = None;
+    let mut limit_from = began;
     loop {
         let workload = client.follow_workload(&change.workload).await.map_err(|error| lost(&name, error))?;
         if let Some(error) = failed_job(&workload, change.version) {
@@ -68,9 +69,7 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             return Ok(End::Stopped(what));
         }
         was_started = true;
-        let why = workload
-            .database
-            .as_ref()
+        let why = super::database::roles(&workload)
             .and_then(|database| database.problems.last())
             .map(|problem| or_dash(problem))
             .or_else(|| obstacle(&workload));
@@ -97,7 +96,10 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
         waited = true;
         last_obstacle = why.clone().or(last_obstacle);
         let elapsed = span(began.elapsed().as_secs() * 1_000);
-        if began.elapsed() > limit(&workload) && !runs_once(&workload) {
+        if is_transferring(&workload) {
+            limit_from = Instant::now();
+        }
+        if limit_from.elapsed() > limit(&workload) && !runs_once(&workload) {
             let why = last_obstacle.unwrap_or_else(|| progress(&workload, change.version));
             return Err(CliError::Failed(format!("{name} isn't healthy after {elapsed}: {why}")));
         }
@@ -160,6 +162,16 @@ fn why_stopped(workload: &Workload, version: u64, is_new: bool) -> Option<String
     }
     (workload.stopped && outcome(workload, version).is_none())
         .then(|| format!("{}; version {version} is applied, and runs from then on", state::stopped(workload)))
+}
+
+/// Whether its directory is being copied into a volume or out of it, without a problem. That may take as long as it needs.
+fn is_transferring(workload: &Workload) -> bool {
+    let copies = workload
+        .volume
+        .as_ref()
+        .filter(|volume| volume.transferring)
+        .and_then(|volume| volume.copies.as_ref());
+    copies.is_some_and(|copies| !copies.servers.iter().any(|server| server.has_trouble))
 }
 
 /// Whether it is a job whose run has begun. It may take as long as it needs.

@@ -54,7 +54,7 @@ impl Selection {
 
     /// The selected workloads, by name.
     fn workloads<'a>(&self, directory: Directory<'a>) -> impl Iterator<Item = &'a Workload> {
-        directory.ledger.workloads.values().filter(|workload| {
+        directory.ledger.listed_workloads().map(|(_, workload)| workload).filter(|workload| {
             !workload.deleted && (self.workloads.is_empty() || self.workloads.contains(&workload.spec.name))
         })
     }

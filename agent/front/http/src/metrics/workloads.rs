@@ -18,6 +18,7 @@ pub fn register(registry: &mut Registry, view: ApiView<'_>, workloads: &[v1::Wor
     gauges(registry, "workload_availability_ratio", help, ratios);
     backups(registry, workloads, view.now);
     databases(registry, workloads);
+    volumes(registry, workloads);
 }
 
 fn databases(registry: &mut Registry, workloads: &[v1::Workload]) {
@@ -40,6 +41,41 @@ fn databases(registry: &mut Registry, workloads: &[v1::Workload]) {
     let lag =
         |d: &v1::Database| d.servers.iter().filter_map(|server| server.lag_ms).max().unwrap_or(0) / 1_000;
     gauges(registry, "database_lag_seconds", "The largest lag of a standby, or 0 below 4 s", each(lag));
+}
+
+fn volumes(registry: &mut Registry, workloads: &[v1::Workload]) {
+    let each = |value: fn(&v1::Volume) -> Option<u64>| -> Vec<(Labels, u64)> {
+        let of = |workload: &v1::Workload| {
+            Some((label("workload", &workload.name), value(workload.volume.as_ref()?)?))
+        };
+        workloads.iter().filter_map(of).collect()
+    };
+    let is_confirmed = |volume: &v1::Volume| Some(volume.copies.as_ref()?.confirming.is_some().into());
+    gauges(
+        registry,
+        "volume_has_confirming_copy",
+        "1 if a second host has every synced write",
+        each(is_confirmed),
+    );
+    let current = |volume: &v1::Volume| {
+        let roles = volume.copies.as_ref()?.servers.iter().map(v1::DatabaseServer::role);
+        Some(roles.filter(|role| matches!(role, v1::ServerRole::Primary | v1::ServerRole::Standby)).count()
+            as u64)
+    };
+    gauges(
+        registry,
+        "volume_current_copies",
+        "Copies that are up to date, including the primary",
+        each(current),
+    );
+    gauges(registry, "volume_size_bytes", "The size of the file system", each(|volume| volume.size_bytes));
+    let used = |volume: &v1::Volume| Some(volume.size_bytes? * u64::from(volume.used_percent?) / 100);
+    gauges(
+        registry,
+        "volume_used_bytes",
+        "The used part of the file system, rounded to a percent",
+        each(used),
+    );
 }
 
 /// Only instances with data have these.

@@ -191,6 +191,20 @@ pub fn keep(settings: &Settings) -> Result<(), DataError> {
     directory.claim(Record::of(settings))
 }
 
+/// A replicated volume always has the newest data, even if it is empty. Only a new one may get a snapshot.
+///
+/// # Errors
+/// As for [`keep`].
+pub fn keep_volume(settings: &Settings) -> Result<(), DataError> {
+    crate::backup::finish_interrupted(settings)?;
+    let directory = Directory::find(settings)?;
+    match directory.record() {
+        None => keep(settings),
+        Some(interrupted) if interrupted.generation == Generation(0) => restore_if_needed(settings).map(drop),
+        Some(_) => directory.claim(Record { began_empty: !directory.has_content()?, ..Record::of(settings) }),
+    }
+}
+
 /// Whether the snapshot is newer than the data with this record.
 pub(crate) fn is_newer(snapshot: &Snapshot, record: Option<&Record>, settings: &Settings) -> bool {
     match record {

@@ -7,7 +7,7 @@ use std::{
 };
 
 /// The most cgroups that are read, with the outer one.
-const CGROUPS_MAX: usize = 32;
+pub(super) const CGROUPS_MAX: usize = 32;
 
 impl Cgroup {
     /// The cgroup with this path in the hierarchy of version 1 that has the memory controller. It needn't exist. `None`
@@ -52,7 +52,7 @@ impl Cgroup {
         })
     }
 
-    fn directories(&self) -> Vec<PathBuf> {
+    pub(super) fn directories(&self) -> Vec<PathBuf> {
         let mut found = vec![self.0.clone()];
         let mut next = 0;
         while let Some(dir) = found.get(next) {

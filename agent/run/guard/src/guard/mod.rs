@@ -15,7 +15,7 @@ pub mod check;
 mod child;
 mod escape;
 mod fork;
-pub(crate) mod harden;
+pub mod harden;
 mod last_words;
 mod lease;
 mod members;
@@ -31,6 +31,7 @@ mod secrets;
 mod steps;
 mod stop;
 mod tree;
+mod volume;
 mod watch;
 
 use super::{
@@ -43,7 +44,10 @@ use super::{
 use cluster_core::{
     ids::InstanceId,
     instance::{Cause, Exit, Outcome},
-    text::{Text, catalogue::starts},
+    text::{
+        Text,
+        catalogue::{starts, volumes},
+    },
     time::Instant,
 };
 use memory_kills::MemoryKills;
@@ -169,6 +173,7 @@ fn run_workload(
     state.reaper = outside.as_ref().map(reaper::Outside::reaper);
     let mut tree = Tree::prepare(&spec, &mut missing)?;
     tree.outside = outside;
+    watch.volume = spec.volume.as_ref().map(volume::VolumeLink::connect).transpose()?;
     state.init = tree.init().map(ProcessId::of).transpose()?;
     state.confinement = Some(tree.confinement(missing));
     let requests = spec.asks_for_lease.then(Requests::new).transpose()?;
@@ -309,6 +314,8 @@ impl Run<'_> {
                 return (outcome, lines.into_iter().map(Text::from).chain(self.background.take()).collect());
             }
             self.tree.kill();
+            // A process that waits for the volume can exit only once the volume's server gives up.
+            self.watch.volume = None;
         }
     }
 
@@ -320,6 +327,7 @@ impl Run<'_> {
         let follows_kill = exit != Exit::Code(0) && self.memory_kills.is_recent(&self.tree);
         let why = match cause {
             Cause::Stopped => self.steps.failed.take(),
+            Cause::Deadline if self.watch.has_lost_volume() => Some(volumes::LOST.text()),
             Cause::Exited if is_killed || follows_kill => self
                 .tree
                 .exceeded_memory()

@@ -8,7 +8,7 @@
 //! The guard doesn't depend on the kernel's report that all threads are frozen, because on an overloaded host that may
 //! take any time. `docs/adr/0003-leases.md` has the argument.
 
-use super::{Run, harden::RealTime, lease::Verdict};
+use super::{Run, harden::RealTime, lease::Verdict, reaper::Outside};
 use cluster_core::instance::Cause;
 use holdfast_common::clock;
 use std::{thread, time::Duration};
@@ -63,7 +63,7 @@ impl Run<'_> {
             Freeze::Failed => false,
         };
         // A frozen workload gets no SIGTERM, and no step runs after it.
-        if !(goes_on && self.tree.set_frozen(false)) {
+        if !(goes_on && self.tree.outside.as_mut().is_none_or(Outside::thaw) && self.tree.set_frozen(false)) {
             self.ending = Some(Cause::Deadline);
         }
     }
@@ -77,7 +77,9 @@ impl Run<'_> {
             let none_can_leave = is_ordered
                 && (self.tree.is_frozen() || !*may_leave.get_or_insert_with(|| self.tree.may_leave_cgroup()));
             // In this order, because otherwise a process could leave between the two checks.
-            let is_held = none_can_leave && !self.tree.has_member_outside_cgroup();
+            let is_held = none_can_leave
+                && !self.tree.has_member_outside_cgroup()
+                && self.tree.outside.as_mut().is_none_or(Outside::hold);
             if self.watch.is_over() {
                 return Freeze::Failed;
             } else if !self.watch.within_grace(FREEZE_BEFORE) {
@@ -94,7 +96,11 @@ impl Run<'_> {
         if self.watch.postpone(until + KILL_TIMER_AFTER).is_err() {
             return false;
         }
+        self.tree.outside.iter().for_each(Outside::announce_pause);
         while clock::now().boot < until && self.signals.stop_asked().is_none() {
+            if !self.tree.outside.as_ref().is_none_or(Outside::stays_held) {
+                return false;
+            }
             match self.watch.resume(RESUME_ROOM) {
                 Verdict::Holds { .. } => return true,
                 Verdict::Over => return false,

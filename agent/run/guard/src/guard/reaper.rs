@@ -16,6 +16,7 @@ use super::{
     watch::Watch,
 };
 use crate::{
+    cgroup::freezer::Freezer,
     disk_process,
     outside::{Ending, Groups},
     page::PageReader,
@@ -49,9 +50,14 @@ const END_CHECK_EVERY: Duration = Duration::from_millis(5);
 const MAX_MESSAGE_BYTES: usize = 4_096;
 /// What the guard sends once the workload has ended. If the socket is closed without it, the guard has died.
 const ENDED: &[u8] = b"+";
+/// The workload is held, so the lease doesn't matter. The guard's kill timer limits the pause.
+const PAUSED: &[u8] = b"p";
+/// The lease matters again.
+const RESUMED: &[u8] = b"r";
 
 /// A workload outside of the guard's process tree. Dropped only before the workload starts or after it has ended.
 pub struct Outside {
+    freezers: Vec<Freezer>,
     ending: Ending,
     has_ended: bool,
     reaper: ProcessId,
@@ -69,7 +75,13 @@ impl Outside {
         let (link, end) = disk_process::packets()?;
         disk_process::start(&[end.as_raw_fd()], move || run(dir, spec, &end))?;
         let reaper = await_reaper(&link, watch)?;
-        Ok(Some(Self { ending: Ending::new(groups, false), has_ended: false, reaper, link }))
+        Ok(Some(Self {
+            freezers: groups.freezers(),
+            ending: Ending::new(groups, false),
+            has_ended: false,
+            reaper,
+            link,
+        }))
     }
 
     pub fn reaper(&self) -> ProcessId {
@@ -80,6 +92,30 @@ impl Outside {
     /// stopped.
     pub fn has_lost_reaper(&self) -> bool {
         !matches!(recv(&self.link, &mut [0; 1], RecvFlags::DONTWAIT), Err(Errno::WOULDBLOCK | Errno::INTR))
+    }
+
+    /// Freezes the groups. Returns whether the workload is held.
+    pub fn hold(&mut self) -> bool {
+        self.freezers.iter_mut().all(|freezer| freezer.hold().is_ok())
+    }
+
+    /// Only for a workload that is held. If the reaper gets this too late, it kills the workload.
+    pub fn announce_pause(&self) {
+        self.tell(PAUSED);
+    }
+
+    pub fn stays_held(&self) -> bool {
+        !self.has_lost_reaper() && self.freezers.iter().all(|freezer| freezer.keep().is_ok())
+    }
+
+    /// Returns whether the workload runs again, watched by the reaper.
+    pub fn thaw(&mut self) -> bool {
+        self.tell(RESUMED) && self.freezers.iter_mut().all(|freezer| freezer.release().is_ok())
+    }
+
+    /// Returns false if the reaper has ended.
+    fn tell(&self, message: &[u8]) -> bool {
+        send(&self.link, message, SendFlags::NOSIGNAL | SendFlags::DONTWAIT).is_ok()
     }
 
     /// Closes and kills the groups. Must be repeated until `has_ended` returns true.
@@ -95,8 +131,7 @@ impl Outside {
 
 impl Drop for Outside {
     fn drop(&mut self) {
-        // If this fails, the reaper has ended.
-        let _gone = send(&self.link, ENDED, SendFlags::NOSIGNAL | SendFlags::DONTWAIT);
+        self.tell(ENDED);
     }
 }
 
@@ -143,6 +178,8 @@ fn run(dir: &Path, spec: &GuardSpec, link: &OwnedFd) {
         wait(link, left.min(CHECK_EVERY));
         match guard(link) {
             Guard::Runs => {}
+            Guard::Paused => lease.is_paused = true,
+            Guard::Resumed => lease.resume(spec),
             Guard::Ended => return,
             Guard::Died => break,
         }
@@ -160,7 +197,7 @@ fn prepare(dir: &Path, spec: &GuardSpec) -> Result<(ProcessId, PageLease, Ending
     let lease = Lease::new(spec.epoch, spec.boot, Duration::from_millis(spec.lease_ms));
     let groups = Groups::find(&spec.outside).map_err(|e| e.to_string())?;
     // The engine may be starting the workload when the guard dies.
-    Ok((identity, PageLease { lease, page }, Ending::new(groups, true)))
+    Ok((identity, PageLease { lease, page, is_paused: false }, Ending::new(groups, true)))
 }
 
 /// The lease according to its deadline page, without a kill timer.
@@ -168,12 +205,19 @@ struct PageLease {
     lease: Lease,
     /// `None` for a workload without a lease.
     page: Option<PageReader>,
+    is_paused: bool,
 }
 
 impl PageLease {
+    /// Forgets the deadline that has passed during the pause.
+    fn resume(&mut self, spec: &GuardSpec) {
+        self.lease = Lease::new(spec.epoch, spec.boot, Duration::from_millis(spec.lease_ms));
+        self.is_paused = false;
+    }
+
     /// The time until the workload must be killed. `None` once it is over.
     fn left(&mut self) -> Option<Duration> {
-        let Some(page) = &self.page else { return Some(Duration::MAX) };
+        let Some(page) = self.page.as_ref().filter(|_| !self.is_paused) else { return Some(Duration::MAX) };
         let content = page.read().ok();
         let now = holdfast_common::clock::now();
         match self.lease.evaluate(now, content.as_ref()) {
@@ -186,14 +230,19 @@ impl PageLease {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Guard {
     Runs,
+    Paused,
+    Resumed,
     /// Its workload has ended, and the groups are closed and empty.
     Ended,
     Died,
 }
 
 fn guard(link: &OwnedFd) -> Guard {
-    match recv(link, &mut [0; ENDED.len()], RecvFlags::DONTWAIT) {
+    let mut message = [0; ENDED.len()];
+    match recv(link, &mut message, RecvFlags::DONTWAIT) {
         Err(Errno::WOULDBLOCK | Errno::INTR) => Guard::Runs,
+        Ok((1.., _)) if message == PAUSED => Guard::Paused,
+        Ok((1.., _)) if message == RESUMED => Guard::Resumed,
         Ok((1.., _)) => Guard::Ended,
         Ok(_) | Err(_) => Guard::Died,
     }

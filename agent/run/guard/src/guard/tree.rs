@@ -97,6 +97,7 @@ impl Tree {
                 pid => tree.init = Some(pid),
             }
             tree.set_up_namespace(instance, missing)?;
+            tree.own_proc &= !spec.shares_mounts;
         }
         tree.limits = Limits::create(instance, &spec.resources)
             .map_err(|e| StartFailed(starts::OF_SETTING.with(&[&spec.workload, &e])))?;
@@ -250,7 +251,7 @@ impl Tree {
 
     /// Whether the tree has a cgroup to freeze, and a namespace that shows whether all its processes are in there.
     pub fn can_freeze(&self) -> bool {
-        self.cgroup.is_some() && self.init.is_some() && self.outside.is_none()
+        self.cgroup.is_some() && self.init.is_some()
     }
 
     /// Returns whether the kernel has accepted the order.

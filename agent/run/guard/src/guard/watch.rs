@@ -2,6 +2,7 @@
 //!
 //! `lease` decides whether the lease holds, and the guard's loop acts on it.
 
+use super::volume::VolumeLink;
 use super::{
     lease::{Lease, Verdict},
     output::Output,
@@ -33,6 +34,9 @@ pub struct Watch {
     page: Option<PageReader>,
     timer: KillTimer,
     ends_with: Option<u32>,
+    /// The loss of the volume ends the workload as the loss of the lease does. `None` once the workload is killed.
+    pub volume: Option<VolumeLink>,
+    has_lost_volume: bool,
 }
 
 impl Watch {
@@ -43,13 +47,15 @@ impl Watch {
             page: None,
             timer: KillTimer::new()?,
             ends_with: spec.ends_with,
+            volume: None,
+            has_lost_volume: false,
         })
     }
 
     /// Checks the lease and arms the kill timer. Maps the page if that hasn't succeeded before. Fails if the timer
     /// can't be armed.
     pub fn evaluate(&mut self, dir: &Path) -> io::Result<Verdict> {
-        if self.is_orphaned() {
+        if self.is_orphaned() || self.has_lost_volume() {
             return Ok(Verdict::Over);
         }
         if self.epoch == LeaseEpoch::NONE {
@@ -73,6 +79,11 @@ impl Watch {
         !matches!(verdict, Ok(Verdict::Holds { .. }))
     }
 
+    pub fn has_lost_volume(&mut self) -> bool {
+        self.has_lost_volume |= self.volume.as_ref().is_some_and(VolumeLink::is_lost);
+        self.has_lost_volume
+    }
+
     fn is_orphaned(&self) -> bool {
         self.ends_with.is_some_and(|agent| std::os::unix::process::parent_id() != agent)
     }
@@ -87,7 +98,7 @@ impl Watch {
         let Some(content) = self.page.as_ref().and_then(|page| page.read().ok()) else {
             return Verdict::Never;
         };
-        if content.revoked || self.is_orphaned() {
+        if content.revoked || self.is_orphaned() || self.has_lost_volume() {
             return Verdict::Over;
         }
         let Some(renewed) = self.lease.renewed(holdfast_common::clock::now(), &content, room) else {

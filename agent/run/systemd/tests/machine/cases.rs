@@ -524,7 +524,7 @@ impl Lease {
         let page = DeadlinePage::create_or_open(&guards, epoch, boot).unwrap();
         page.extend(deadline_in(LEASE));
         let lease_ms = u64::try_from(LEASE.as_millis()).unwrap();
-        let permission = Permission { guards, epoch, boot, lease_ms, unleased: None };
+        let permission = Permission { guards, epoch, boot, lease_ms, unleased: None, pauses: None };
         Self { unit: unit.into(), permission, page, stop_timeout: PATIENCE, adopt: false }
     }
 

@@ -1,0 +1,216 @@
+//! Carries out operations on the image: concurrently where `Operation::must_follow` permits it, with results in order.
+
+use super::aio::{self, Aio, Transfer};
+use crate::{
+    buffer::{Blocks, Buffer},
+    image::{BLOCK_BYTES, DATA_OFFSET, Image},
+};
+use aws_lc_rs::digest::{SHA256, digest};
+use cluster_core::volume::{Digest, Extent, IoId, LinkId, Operation, Output};
+use std::{collections::VecDeque, io, os::fd::OwnedFd};
+
+/// The rest of the kernel's queue is for the service's reads.
+const STARTED_MAX: usize = aio::DEPTH / 2;
+/// With this many operations or bytes in the queue, no more input is read.
+const QUEUED_MAX: usize = 4_096;
+const QUEUED_BYTES_MAX: usize = 12 << 20;
+
+/// Who gets the result of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Client {
+    Protocol,
+    OwnVerification,
+    VerificationOf(LinkId),
+}
+
+pub enum Done {
+    Operation(Client, Output<Blocks>),
+    Read(IoId, Buffer),
+    /// All operations are abandoned, and none is running.
+    Failed(io::Error),
+}
+
+enum Purpose {
+    Operation { number: usize },
+    Read(IoId),
+}
+
+struct Queued {
+    operation: Operation<Blocks>,
+    client: Client,
+    output: Option<Output<Blocks>>,
+}
+
+pub struct Disk {
+    pub image: Image,
+    aio: Aio<Purpose>,
+    queue: VecDeque<Queued>,
+    queued_bytes: usize,
+    /// The number of the queue's first operation.
+    first: usize,
+    /// How many operations at the front of the queue have been started.
+    started: usize,
+    has_unsynced_writes: bool,
+    reads: VecDeque<Done>,
+    error: Option<io::Error>,
+}
+
+impl Disk {
+    pub fn new(image: Image) -> io::Result<Self> {
+        Ok(Self {
+            image,
+            aio: Aio::new()?,
+            queue: VecDeque::new(),
+            queued_bytes: 0,
+            first: 0,
+            started: 0,
+            // An earlier process may have left some.
+            has_unsynced_writes: true,
+            reads: VecDeque::new(),
+            error: None,
+        })
+    }
+
+    pub const fn signal(&self) -> &OwnedFd {
+        &self.aio.signal
+    }
+
+    pub fn has_room(&self) -> bool {
+        self.aio.running() < aio::DEPTH
+            && self.queue.len() < QUEUED_MAX
+            && self.queued_bytes < QUEUED_BYTES_MAX
+    }
+
+    pub fn waits_s(&self) -> u64 {
+        self.aio.oldest_start().map_or(0, |since| since.elapsed().as_secs())
+    }
+
+    pub fn push(&mut self, operation: Operation<Blocks>, client: Client) {
+        self.queued_bytes += written_bytes(&operation);
+        self.queue.push_back(Queued { operation, client, output: None });
+    }
+
+    /// A read of the service needs no place in the order: it must only see the writes that have been answered.
+    pub fn read(&mut self, io: IoId, extent: &Extent) {
+        if self.error.is_none() {
+            self.error = self.submit_read(extent, Purpose::Read(io)).err();
+        }
+    }
+
+    /// Takes the results from the kernel.
+    pub fn collect(&mut self) -> io::Result<()> {
+        for (purpose, result) in self.aio.completed()? {
+            match (purpose, result) {
+                (_, Err(error)) => self.error = Some(error),
+                (Purpose::Read(io), Ok(Transfer::Read(buffer))) => {
+                    self.reads.push_back(Done::Read(io, buffer))
+                }
+                (Purpose::Read(_), Ok(_)) => unreachable!("a read returns its buffer"),
+                (Purpose::Operation { number }, Ok(transfer)) => {
+                    let queued = &mut self.queue[number - self.first];
+                    queued.output = Some(match (&queued.operation, transfer) {
+                        (Operation::Hash(_), Transfer::Read(buffer)) => Output::Digests(digests(&buffer)),
+                        (_, Transfer::Read(buffer)) => Output::Data(buffer.into()),
+                        _ => Output::Done,
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts what may start, and returns the next result. Must be called until there is none.
+    pub fn advance(&mut self) -> Option<Done> {
+        if let Some(read) = self.reads.pop_front() {
+            return Some(read);
+        }
+        while self.error.is_none() && self.may_start_next() {
+            self.error = self.start_next().err();
+        }
+        if self.error.is_some() {
+            return self.abandon();
+        }
+        let output = self.queue.front_mut()?.output.take()?;
+        let queued = self.queue.pop_front()?;
+        self.first += 1;
+        self.started -= 1;
+        self.queued_bytes -= written_bytes(&queued.operation);
+        Some(Done::Operation(queued.client, output))
+    }
+
+    fn abandon(&mut self) -> Option<Done> {
+        let error = self.error.take_if(|_| self.aio.running() == 0)?;
+        self.queue.clear();
+        self.started = 0;
+        self.queued_bytes = 0;
+        self.has_unsynced_writes = true;
+        Some(Done::Failed(error))
+    }
+
+    fn may_start_next(&self) -> bool {
+        let Some(next) = self.queue.get(self.started) else { return false };
+        let mut running = self.queue.range(..self.started).filter(|earlier| earlier.output.is_none());
+        self.started < STARTED_MAX
+            && self.aio.running() < aio::DEPTH
+            && !running.any(|earlier| next.operation.must_follow(&earlier.operation))
+    }
+
+    fn start_next(&mut self) -> io::Result<()> {
+        let position = self.started;
+        self.started += 1;
+        let purpose = Purpose::Operation { number: self.first + position };
+        match self.queue[position].operation.clone() {
+            Operation::Read(extent) | Operation::Hash(extent) => return self.submit_read(&extent, purpose),
+            Operation::Write(extent, data) => {
+                self.has_unsynced_writes = true;
+                return self.aio.submit(&self.image.file, offset_of(&extent), Transfer::Write(data), purpose);
+            }
+            Operation::Sync if self.has_unsynced_writes => {
+                self.has_unsynced_writes = false;
+                return self.aio.submit(&self.image.file, 0, Transfer::Sync, purpose);
+            }
+            Operation::Sync => {}
+            // These two are rare, and so they are written at once.
+            Operation::SetStamp { region, stamp } => {
+                self.has_unsynced_writes = true;
+                self.image.set_stamp(region, stamp)?;
+            }
+            Operation::SetHeader(header) => {
+                self.has_unsynced_writes = true;
+                self.image.set_header(header)?;
+            }
+        }
+        self.queue[position].output = Some(Output::Done);
+        Ok(())
+    }
+
+    fn submit_read(&mut self, extent: &Extent, purpose: Purpose) -> io::Result<()> {
+        let buffer = Buffer::zeroed(((extent.end - extent.start) * BLOCK_BYTES) as usize);
+        self.aio.submit(&self.image.file, offset_of(extent), Transfer::Read(buffer), purpose)
+    }
+}
+
+const fn offset_of(extent: &Extent) -> u64 {
+    DATA_OFFSET + extent.start * BLOCK_BYTES
+}
+
+fn written_bytes(operation: &Operation<Blocks>) -> usize {
+    if let Operation::Write(_, data) = operation { data.as_ref().len() } else { 0 }
+}
+
+/// Most blocks of a young volume are zeros. Their digest is zeros, too, which saves hashing them.
+fn digests(blocks: &[u8]) -> Vec<Digest> {
+    const ZEROS: &[u8] = &[0; BLOCK_BYTES as usize];
+    let of = |block: &[u8]| {
+        if block == ZEROS {
+            Digest::default()
+        } else {
+            digest(&SHA256, block).as_ref().try_into().expect("SHA-256 has 32 bytes")
+        }
+    };
+    blocks.chunks(ZEROS.len()).map(of).collect()
+}
+
+#[cfg(test)]
+#[path = "disk_tests.rs"]
+mod tests;

@@ -1,0 +1,44 @@
+//! Keeps the I/O process from ever waiting for the file system that it serves.
+
+use crate::{error::checked, filesystem::mount};
+use std::{io, path::Path};
+
+const PR_SET_IO_FLUSHER: libc::c_int = 57;
+
+/// Applies each measure that the host permits.
+pub fn isolate() {
+    // At a shutdown, all processes get SIGTERM at once. The service still needs its volume then.
+    // SAFETY: numbers only.
+    unsafe { libc::signal(libc::SIGTERM, libc::SIG_IGN) };
+    // Memory that the kernel allocates for this process isn't freed by writing to a volume.
+    // SAFETY: numbers only.
+    unsafe { libc::prctl(PR_SET_IO_FLUSHER, 1_usize, 0_usize, 0_usize, 0_usize) };
+    // The guard has reported what isn't permitted.
+    let _reported = holdfast_guard::guard::harden::harden("volume");
+    #[cfg(target_env = "gnu")]
+    reserve_heap();
+    let _not_permitted = leave_mounts();
+}
+
+/// Allocates and locks the memory for the buffers of a busy volume. The allocator keeps it for all later allocations.
+#[cfg(target_env = "gnu")]
+fn reserve_heap() {
+    const RESERVE_BYTES: usize = 20 << 20;
+    // SAFETY: numbers only.
+    unsafe {
+        libc::mallopt(libc::M_MMAP_MAX, 0);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, libc::c_int::MAX);
+    }
+    std::hint::black_box(vec![1_u8; RESERVE_BYTES]);
+}
+
+/// The last process of a mount namespace unmounts its file systems before it closes its files. If a host is a container
+/// and is killed, that must not be this process: it would wait for its own answer forever.
+fn leave_mounts() -> io::Result<()> {
+    // SAFETY: numbers only.
+    checked(unsafe { libc::unshare(libc::CLONE_NEWNS) })?;
+    let root = Path::new("/");
+    // Only after this does the detaching leave the host's mounts alone.
+    mount::change(root, libc::MS_REC | libc::MS_PRIVATE)?;
+    mount::detach(root)
+}

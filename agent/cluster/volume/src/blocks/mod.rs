@@ -1,0 +1,314 @@
+//! `holdfast volume-io`: connects the protocol of `cluster_core::volume` to FUSE, the image and the other copies.
+//!
+//! It has one thread, so that a request passes no other thread on its way to the disk and the network.
+
+mod aio;
+mod connection;
+mod disk;
+pub mod fuse;
+mod isolation;
+mod network;
+mod parent;
+mod trust;
+mod verify;
+pub mod wire;
+
+use crate::{
+    buffer::Blocks,
+    control::{Command, IoReport, Startup, Stream},
+    error::{Context as _, Error},
+    image::{self, BLOCK_BYTES, CHUNK_BLOCKS, Image},
+    say, settings,
+};
+use cluster_core::{
+    ids::NodeId,
+    volume::{
+        CloseReason, Effect, Event, LinkId, Operation, Order, Output, Server, Settings, Status, ToStandby,
+    },
+};
+use disk::{Client, Disk, Done};
+use fuse::{Fuse, Request};
+use network::{Network, News};
+use parent::Parent;
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    io::Errno,
+};
+use std::{
+    fs::File,
+    io,
+    net::TcpListener,
+    os::fd::FromRawFd as _,
+    time::{Duration, Instant},
+};
+use trust::Trust;
+use verify::Verifier;
+use wire::Frame;
+
+const TICK_EVERY: Duration = Duration::from_millis(100);
+/// Beside a busy service, each tick permits one chunk of a catch-up or a verification: about 100 MiB a second.
+const WORK_EVERY: Duration = Duration::from_millis(5);
+const QUIET_AFTER: Duration = Duration::from_secs(15);
+const BACKLOG_BLOCKS: u64 = (10 << 20) / BLOCK_BYTES;
+
+pub fn run() -> Result<(), Error> {
+    let startup: Startup = settings::from_environment()?;
+    // SAFETY: the server has passed these descriptors, and nothing else in this process owns them.
+    let (file, fuse, listener) = unsafe {
+        (
+            File::from_raw_fd(startup.image),
+            File::from_raw_fd(startup.fuse),
+            TcpListener::from_raw_fd(startup.listener),
+        )
+    };
+    isolation::isolate();
+    let image = Image::from_file(file, &startup.path)?;
+    let mut process = Process::new(startup.node, image, fuse, listener).to("start the I/O of the volume")?;
+    process.serve().to("serve the volume")
+}
+
+struct Process {
+    /// The first field, so that it is closed before anything waits for a disk that may hang.
+    fuse: Fuse,
+    network: Network,
+    parent: Parent,
+    disk: Disk,
+    node: NodeId,
+    server: Server,
+    effects: Vec<Effect<Blocks>>,
+    stream: Option<(LinkId, Stream)>,
+    verifier: Option<Verifier>,
+    disk_error: Option<String>,
+    next_tick: Instant,
+}
+
+impl Process {
+    fn new(node: NodeId, image: Image, fuse: File, listener: TcpListener) -> io::Result<Self> {
+        rustix::io::ioctl_fionbio(&fuse, true)?;
+        let layout = image::layout(image.capacity_bytes);
+        let settings = Settings { layout, quiet_after: QUIET_AFTER, backlog_max: BACKLOG_BLOCKS };
+        let mut effects = Vec::new();
+        Ok(Self {
+            server: Server::open(settings, image.label.header, image.stamps()?, &mut effects),
+            fuse: Fuse::new(fuse),
+            network: Network::new(listener)?,
+            parent: Parent::new()?,
+            disk: Disk::new(image)?,
+            node,
+            effects,
+            stream: None,
+            verifier: None,
+            disk_error: None,
+            next_tick: Instant::now(),
+        })
+    }
+
+    fn serve(&mut self) -> io::Result<()> {
+        loop {
+            let ready = self.wait()?;
+            let ([has_commands, has_requests, has_results], sockets) =
+                ready.split_first_chunk().expect("they are polled");
+            self.network.receive(sockets);
+            if *has_commands {
+                for command in self.parent.receive()? {
+                    if matches!(command, Command::Exit) {
+                        return Ok(());
+                    }
+                    self.obey(command);
+                }
+            }
+            if *has_results {
+                self.disk.collect()?;
+            }
+            if *has_requests {
+                self.take_requests()?;
+            }
+            if Instant::now() >= self.next_tick {
+                self.tick();
+            }
+            self.settle();
+            self.parent.report(self.report());
+        }
+    }
+
+    fn wait(&self) -> io::Result<Vec<bool>> {
+        let has_room = self.disk.has_room();
+        let mut interests = vec![
+            PollFd::new(&self.parent.commands, PollFlags::IN),
+            PollFd::new(&self.fuse.device, if has_room { PollFlags::IN } else { PollFlags::empty() }),
+            PollFd::new(self.disk.signal(), PollFlags::IN),
+        ];
+        interests.extend(self.network.interests(has_room));
+        let until_tick = self.next_tick.saturating_duration_since(Instant::now());
+        match poll(&mut interests, Some(&Timespec { tv_sec: 0, tv_nsec: until_tick.subsec_nanos().into() })) {
+            Ok(_) | Err(Errno::INTR) => {
+                Ok(interests.iter().map(|interest| !interest.revents().is_empty()).collect())
+            }
+            Err(errno) => Err(errno.into()),
+        }
+    }
+
+    fn take_requests(&mut self) -> io::Result<()> {
+        while self.disk.has_room()
+            && let Some(request) = self.fuse.next_request(self.disk.image.capacity_bytes)?
+        {
+            match request {
+                // The service is about to be killed, and must not see blocks that may be damaged.
+                Request::Read(..) if self.disk_error.is_some() => {}
+                Request::Read(io, extent) => self.disk.read(io, &extent),
+                Request::Write { io, first_block, data } => self.step(Event::Write { io, first_block, data }),
+                Request::Flush(io) => self.step(Event::Flush(io)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles all results and messages, and those that they cause at once.
+    fn settle(&mut self) {
+        loop {
+            while let Some(news) = self.network.news.pop_front() {
+                self.handle_news(news);
+            }
+            while let Some(done) = self.disk.advance() {
+                self.handle_result(done);
+            }
+            self.network.flush();
+            if self.network.news.is_empty() {
+                return;
+            }
+        }
+    }
+
+    fn step(&mut self, event: Event<Blocks>) {
+        self.server.step(holdfast_common::clock::raw(), event, &mut self.effects);
+        for effect in self.effects.drain(..) {
+            match effect {
+                Effect::Disk(operation) => self.disk.push(operation, Client::Protocol),
+                Effect::ToStandby(link, message) => self.network.send(link, Frame::ToStandby(message)),
+                Effect::ToPrimary(link, message) => self.network.send(link, Frame::ToPrimary(message)),
+                Effect::Close(link, reason) => {
+                    if reason == CloseReason::TooSlow {
+                        say("a copy has fallen behind, and will catch up");
+                    }
+                    self.network.close(link);
+                }
+                Effect::Complete(io) => self.fuse.complete(io),
+                Effect::Reject(io) => self.fuse.fail(io, libc::EIO),
+            }
+        }
+    }
+
+    fn obey(&mut self, command: Command) {
+        let image = &mut self.disk.image;
+        match command {
+            Command::Order(order) => {
+                if let Order::Lead { generation, .. } = order {
+                    image.label.led = image.label.led.max(generation);
+                }
+                self.step(Event::Ordered(order));
+            }
+            Command::Contacts(contacts) => match Trust::new(self.node, image.label.system, contacts) {
+                Ok(trust) => self.network.trust = Some(trust),
+                Err(error) => say(error),
+            },
+            Command::Grown { capacity_bytes } => {
+                image.capacity_bytes = capacity_bytes;
+                self.step(Event::Grown { blocks: capacity_bytes / BLOCK_BYTES });
+            }
+            Command::Verify { order, bytes } => {
+                let Status::Leading { caught_up, .. } = self.server.status() else { return };
+                let standbys =
+                    caught_up.into_iter().filter_map(|node| Some((self.network.link_to(node)?, node)));
+                self.verifier =
+                    Some(Verifier::new(order, bytes.min(image.capacity_bytes) / BLOCK_BYTES, standbys));
+            }
+            Command::Exit => unreachable!("it ends the loop"),
+        }
+    }
+
+    fn tick(&mut self) {
+        self.step(Event::Tick);
+        let status = self.server.status();
+        self.network.tick(matches!(status, Status::Leading { .. }));
+        if let Some(verifier) = &mut self.verifier
+            && let Some(chunk) = verifier.next_chunk()
+        {
+            verifier
+                .links()
+                .for_each(|link| self.network.send(link, Frame::Verify { first_block: chunk.start }));
+            self.disk.push(Operation::Hash(chunk), Client::OwnVerification);
+        }
+        let has_work = self.server.is_catching_up_a_standby()
+            || self.verifier.as_ref().is_some_and(|verifier| !verifier.is_finished());
+        self.next_tick = Instant::now() + if has_work { WORK_EVERY } else { TICK_EVERY };
+    }
+
+    fn handle_result(&mut self, done: Done) {
+        match done {
+            Done::Read(io, buffer) => self.fuse.reply(io, &buffer),
+            Done::Operation(Client::Protocol, output) => self.step(Event::DiskDone(output)),
+            Done::Operation(Client::VerificationOf(link), Output::Digests(digests)) => {
+                self.network.send(link, Frame::Verified(digests))
+            }
+            Done::Operation(Client::OwnVerification, Output::Digests(digests)) => {
+                self.verifier.as_mut().expect("it has asked for them").own_digests(digests);
+            }
+            Done::Operation(..) => unreachable!("a verification only hashes"),
+            Done::Failed(error) => {
+                self.disk_error.get_or_insert(error.to_string());
+                self.step(Event::DiskFailed);
+            }
+        }
+    }
+
+    fn handle_news(&mut self, news: News) {
+        let blocks = self.disk.image.capacity_bytes / BLOCK_BYTES;
+        match news {
+            News::Connected(link, node) => self.step(Event::Connected { link, node }),
+            News::Disconnected(link) => {
+                self.stream.take_if(|(of, _)| *of == link);
+                self.verifier.iter_mut().for_each(|verifier| verifier.disconnected(link));
+                self.step(Event::Disconnected(link));
+            }
+            News::Received(link, Frame::ToStandby(message)) => {
+                let progress = match message {
+                    ToStandby::Compare { first_block } => {
+                        Some(Stream::CatchingUp { percent: rough_percent(first_block, blocks) })
+                    }
+                    ToStandby::CaughtUp => Some(Stream::CaughtUp),
+                    _ => None,
+                };
+                self.stream = progress.map(|progress| (link, progress)).or(self.stream);
+                self.step(Event::FromPrimary(link, message));
+            }
+            News::Received(link, Frame::ToPrimary(message)) => self.step(Event::FromStandby(link, message)),
+            News::Received(link, Frame::Verify { first_block }) if first_block <= blocks - CHUNK_BLOCKS => {
+                self.disk.push(
+                    Operation::Hash(first_block..first_block + CHUNK_BLOCKS),
+                    Client::VerificationOf(link),
+                );
+            }
+            News::Received(link, Frame::Verified(digests)) if let Some(verifier) = &mut self.verifier => {
+                verifier.their_digests(link, digests);
+            }
+            News::Received(link, _) => self.network.close(link),
+        }
+    }
+
+    fn report(&self) -> IoReport {
+        IoReport {
+            status: self.server.status(),
+            stream: self.stream.map_or(Stream::Absent, |(_, stream)| stream),
+            capacity_bytes: self.disk.image.capacity_bytes,
+            waits_s: self.fuse.waits_s(),
+            disk_waits_s: self.disk.waits_s(),
+            disk_error: self.disk_error.clone(),
+            verification: self.verifier.as_ref().map(Verifier::report),
+        }
+    }
+}
+
+/// Rounded down to a multiple of ten.
+fn rough_percent(done: u64, all: u64) -> u32 {
+    (done.min(all) * 10).checked_div(all).map_or(100, |tenths| tenths as u32 * 10)
+}

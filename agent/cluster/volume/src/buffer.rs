@@ -1,0 +1,61 @@
+//! Memory for direct I/O, which must begin at a multiple of the block size.
+
+use crate::image::BLOCK_BYTES;
+use std::{
+    ops::{Deref, DerefMut},
+    rc::Rc,
+};
+
+const ALIGNMENT: usize = BLOCK_BYTES as usize;
+
+/// Its bytes stay at their address when it is moved.
+#[derive(Debug)]
+pub struct Buffer {
+    memory: Vec<u8>,
+    start: usize,
+}
+
+impl Buffer {
+    pub fn zeroed(length: usize) -> Self {
+        let mut memory = vec![0; length + ALIGNMENT];
+        let start = memory.as_ptr().align_offset(ALIGNMENT);
+        memory.truncate(start + length);
+        Self { memory, start }
+    }
+
+    pub fn copy_of(bytes: &[u8]) -> Self {
+        let mut buffer = Self::zeroed(bytes.len());
+        buffer.copy_from_slice(bytes);
+        buffer
+    }
+}
+
+impl Deref for Buffer {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.memory[self.start..]
+    }
+}
+
+impl DerefMut for Buffer {
+    fn deref_mut(&mut self) -> &mut [u8] {
+        &mut self.memory[self.start..]
+    }
+}
+
+/// The data of one write, shared by the disk and the connections.
+#[derive(Clone, Debug)]
+pub struct Blocks(Rc<Buffer>);
+
+impl From<Buffer> for Blocks {
+    fn from(buffer: Buffer) -> Self {
+        Self(Rc::new(buffer))
+    }
+}
+
+impl AsRef<[u8]> for Blocks {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}

@@ -1,0 +1,81 @@
+//! What the server and its I/O process exchange, as lines of JSON. Both are always the same build.
+
+use crate::settings::Certificate;
+use cluster_core::{
+    ids::NodeId,
+    ledger::Verification,
+    volume::{Order, Status},
+};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, net::SocketAddr, os::fd::RawFd, path::PathBuf};
+
+/// What the I/O process inherits.
+#[derive(Serialize, Deserialize)]
+pub struct Startup {
+    pub node: NodeId,
+    pub path: PathBuf,
+    pub image: RawFd,
+    pub fuse: RawFd,
+    pub listener: RawFd,
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum Command {
+    Order(Order),
+    Contacts(Contacts),
+    Grown {
+        capacity_bytes: u64,
+    },
+    /// Compare the first bytes of all copies.
+    Verify {
+        order: u64,
+        bytes: u64,
+    },
+    Exit,
+}
+
+/// All that is needed to reach the other copies, without reading a file or resolving a name.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Contacts {
+    pub peers: BTreeMap<NodeId, Vec<Address>>,
+    /// Known only to the agents. A certificate of a foreign authority doesn't prove that its holder is a node.
+    pub secret: String,
+    pub credentials: Option<Credentials>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Address {
+    /// What the peer's certificate names.
+    pub host: String,
+    pub socket: SocketAddr,
+}
+
+/// The node's certificate, with the content of its files.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Credentials {
+    pub files: Certificate,
+    pub ca: String,
+    pub cert: String,
+    pub key: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IoReport {
+    pub status: Status,
+    pub stream: Stream,
+    pub capacity_bytes: u64,
+    /// The age of the oldest write or flush that has no answer.
+    pub waits_s: u64,
+    /// The age of the oldest operation on this host's disk.
+    pub disk_waits_s: u64,
+    pub disk_error: Option<String>,
+    pub verification: Option<Verification>,
+}
+
+/// How far a standby is with its primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stream {
+    Absent,
+    CatchingUp { percent: u32 },
+    CaughtUp,
+}

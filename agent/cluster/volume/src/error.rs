@@ -1,0 +1,90 @@
+//! What can go wrong with a copy. `workload show` prints these texts.
+
+use holdfast_common::size::size;
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("only the agent starts this command")]
+    NotForUsers,
+    #[error("can't {action} {path}: {source}")]
+    File { action: &'static str, path: PathBuf, source: io::Error },
+    #[error("can't {action}: {source}")]
+    System { action: &'static str, source: io::Error },
+    #[error("volumes need an agent that runs as root")]
+    NotRoot,
+    #[error(
+        "other units wouldn't see the agent's mounts; remove settings such as PrivateTmp= and ProtectHome= from its unit"
+    )]
+    OwnMounts,
+    #[error("can't open {device}: {source}; run `modprobe {module}`, or give this container the device")]
+    NoDevice { device: &'static str, module: &'static str, source: io::Error },
+    #[error("{0} isn't installed; install the package e2fsprogs")]
+    NoProgram(&'static str),
+    #[error("{program} failed: {output}")]
+    Program { program: &'static str, output: String },
+    #[error("{0} is in /etc/fstab, but isn't mounted; mount it")]
+    NotMounted(PathBuf),
+    #[error("{0} is a mount point inside the data directory; unmount it, or choose another directory")]
+    NestedMount(PathBuf),
+    #[error("{0} contains the images of volumes; choose another directory")]
+    ContainsImages(PathBuf),
+    #[error(
+        "another disk is mounted below the volume at {0}, so the directory can't be replaced; set data.copies again"
+    )]
+    DiskBelow(PathBuf),
+    #[error("process {pid} has {path} open for writing; stop it, so that the directory can be copied")]
+    InUse { pid: u32, path: PathBuf },
+    #[error("the file system of {path} needs {} more, but has only {} beyond its reserve; free some space", size(*needed), size(*free))]
+    NoSpace { path: PathBuf, needed: u64, free: u64 },
+    #[error("the directory needs a volume of at least {}; raise data.size", size(*.0))]
+    TooSmall(u64),
+    #[error("the file system of {0} doesn't support direct I/O or allocating space; use ext4 or XFS")]
+    UnfitFilesystem(PathBuf),
+    #[error("{0} is damaged or truncated")]
+    DamagedImage(PathBuf),
+    #[error("{0} was written by a newer release; upgrade this host")]
+    NewerImage(PathBuf),
+    #[error("another process has locked {0}")]
+    LockedImage(PathBuf),
+    #[error("the disk with the image has failed: {0}")]
+    Disk(String),
+    #[error("the I/O process of the volume has exited unexpectedly")]
+    IoProcessExited,
+    #[error("the volume at {0} was unmounted, or has become read-only")]
+    MountLost(PathBuf),
+    #[error("the work was cancelled")]
+    Cancelled,
+}
+
+/// Adds what was being done to an error of the operating system.
+pub(crate) trait Context<T> {
+    fn at(self, action: &'static str, path: &Path) -> Result<T, Error>;
+    fn to(self, action: &'static str) -> Result<T, Error>;
+}
+
+impl<T, E: Into<io::Error>> Context<T> for Result<T, E> {
+    fn at(self, action: &'static str, path: &Path) -> Result<T, Error> {
+        self.map_err(|source| Error::File { action, path: path.to_owned(), source: source.into() })
+    }
+
+    fn to(self, action: &'static str) -> Result<T, Error> {
+        self.map_err(|source| Error::System { action, source: source.into() })
+    }
+}
+
+/// Converts the result of a system call that returns -1 for an error.
+pub(crate) fn checked<T: Into<i64> + Copy>(result: T) -> io::Result<T> {
+    if result.into() < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
+}
+
+/// `None` if the file doesn't exist.
+pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}

@@ -1,0 +1,132 @@
+//! Formats, checks, mounts and grows the file system of a volume.
+
+use super::mount::{self, LoopDevice};
+use crate::{
+    error::{Context as _, Error, checked},
+    host,
+    image::BLOCK_BYTES,
+    say,
+    settings::RunDirectory,
+};
+use bytes::Buf as _;
+use cluster_core::ledger::{SyncMode, VolumeUsage};
+use rustix::thread::{CapabilitySet, capabilities};
+use std::{
+    fs::{self, File},
+    os::{fd::AsRawFd as _, unix::fs::FileExt as _},
+    process::{Command, Stdio},
+};
+
+/// Fixed, so that a volume from a new host can be mounted on an old one. With `meta_bg`, growing moves no blocks.
+const FEATURES: &str = "none,has_journal,ext_attr,dir_index,filetype,extent,64bit,flex_bg,meta_bg,sparse_super,large_file,\
+    huge_file,dir_nlink,extra_isize,metadata_csum";
+pub const BYTES_PER_INODE: u64 = 8_192;
+const RESIZE: libc::Ioctl = libc::_IOW::<u64>(b'f' as u32, 16);
+
+pub fn format(device: &LoopDevice) -> Result<(), Error> {
+    // A new image has only zeros, so nothing needs to be cleared.
+    let options = format!(
+        "-q -F -t ext4 -b {BLOCK_BYTES} -I 256 -i {BYTES_PER_INODE} -m 0 -e remount-ro -O {FEATURES} \
+         -E nodiscard,lazy_itable_init=1,lazy_journal_init=1"
+    );
+    run("mke2fs", &format!("{options} {}", device.path.display()), 0)
+}
+
+/// Repairs a file system that is marked as damaged. Grows it, if that isn't possible later and delays no failover.
+pub fn prepare(device: &LoopDevice, usable_bytes: u64) -> Result<(), Error> {
+    let found = Superblock::read(device)?;
+    let grows = usable_bytes > found.bytes && !found.needs_recovery && !can_grow_online();
+    if found.has_errors || grows {
+        check(device)?;
+    }
+    if grows
+        && let Err(error) =
+            run("resize2fs", &format!("-f {} {}", device.path.display(), usable_bytes / BLOCK_BYTES), 0)
+    {
+        say(error);
+        check(device)?;
+    }
+    Ok(())
+}
+
+/// Makes only the repairs that need no person.
+fn check(device: &LoopDevice) -> Result<(), Error> {
+    const REPAIRED: i32 = 3;
+    say("checking the file system");
+    run("e2fsck", &format!("-f -p {}", device.path.display()), REPAIRED)
+}
+
+/// Returns the root directory.
+pub fn mount(device: &LoopDevice, run: &RunDirectory) -> Result<File, Error> {
+    let root = run.root();
+    fs::create_dir_all(&root).at("create", &root)?;
+    let attempt = || mount::attach(&run.disk(), &root, "ext4", 0, "noinit_itable").at("mount", &device.path);
+    attempt().or_else(|_| check(device).and_then(|()| attempt()))?;
+    File::open(&root).at("open", &root)
+}
+
+pub const fn mount_flags(sync: SyncMode) -> libc::c_ulong {
+    match sync {
+        SyncMode::Always => libc::MS_SYNCHRONOUS,
+        SyncMode::EveryMs(_) => 0,
+    }
+}
+
+pub fn can_grow_online() -> bool {
+    capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::SYS_RESOURCE))
+}
+
+pub fn grow_online(device: &LoopDevice, root: &File, bytes: u64) -> Result<(), Error> {
+    let blocks = bytes.min(device.update_size()?) / BLOCK_BYTES;
+    // SAFETY: the number lives through the call.
+    checked(unsafe { libc::ioctl(root.as_raw_fd(), RESIZE, &raw const blocks) })
+        .to("grow the file system")
+        .map(drop)
+}
+
+pub fn usage(device: &LoopDevice, root: &File) -> Result<VolumeUsage, Error> {
+    let about = rustix::fs::fstatvfs(root).to("measure the volume")?;
+    let percent = |free: u64, all: u64| (all.saturating_sub(free) * 100 / all.max(1)) as u32;
+    let used_percent = percent(about.f_bavail, about.f_blocks).max(percent(about.f_favail, about.f_files));
+    Ok(VolumeUsage { size_bytes: Superblock::read(device)?.bytes, used_percent })
+}
+
+struct Superblock {
+    bytes: u64,
+    has_errors: bool,
+    needs_recovery: bool,
+}
+
+impl Superblock {
+    fn read(device: &LoopDevice) -> Result<Self, Error> {
+        const OFFSET: u64 = 1_024;
+        const BLOCK_COUNT: usize = 0x04;
+        const STATE: usize = 0x3a;
+        const STATE_ERRORS: u32 = 2;
+        const INCOMPATIBLE_FEATURES: usize = 0x60;
+        const NEEDS_RECOVERY: u32 = 4;
+        let mut bytes = [0; 128];
+        device.device.read_exact_at(&mut bytes, OFFSET).at("read", &device.path)?;
+        let field = |offset: usize| (&bytes[offset..]).get_u32_le();
+        Ok(Self {
+            bytes: u64::from(field(BLOCK_COUNT)) * BLOCK_BYTES,
+            has_errors: field(STATE) & STATE_ERRORS != 0,
+            needs_recovery: field(INCOMPATIBLE_FEATURES) & NEEDS_RECOVERY != 0,
+        })
+    }
+}
+
+/// No argument has a blank. Exit codes up to `last_success` are no failure.
+fn run(program: &'static str, arguments: &str, last_success: i32) -> Result<(), Error> {
+    let path = host::program(program)?;
+    let ran =
+        Command::new(&path).args(arguments.split(' ')).stdin(Stdio::null()).output().at("run", &path)?;
+    if ran.status.code().is_some_and(|code| code <= last_success) {
+        return Ok(());
+    }
+    let output = String::from_utf8_lossy(&[ran.stderr, ran.stdout].concat())
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
+    Err(Error::Program { program, output })
+}

@@ -1,0 +1,287 @@
+//! The primary's file system, from the mount to the unmount.
+//!
+//! Any use of it may wait for the network without a limit. So it has threads of its own, and the server's main thread only
+//! exchanges `State` with them.
+
+mod ext4;
+pub mod handover;
+mod mirror;
+pub mod mount;
+mod owners;
+mod users;
+pub mod walk;
+
+use crate::{
+    error::{Context as _, Error},
+    host, say,
+    settings::RunDirectory,
+};
+use cluster_core::{
+    database::volume::orders::{Task, VolumeOrders},
+    ledger::{MountState, SyncMode, VolumeUsage},
+};
+use mount::LoopDevice;
+use rustix::fs::{StatVfsMountFlags, fstatvfs, syncfs};
+use std::{
+    fs::{self, File},
+    path::PathBuf,
+    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+use users::Users;
+
+/// The directory in the file system that the service sees. The root has `lost+found`, which confuses some programs.
+const DATA: &str = "data";
+const CARE_EVERY: Duration = Duration::from_millis(500);
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// A synchronous mount doesn't cover writes through `mmap`.
+const MAPPED_SYNC_MS: u64 = 1_000;
+
+#[derive(Clone, Default)]
+pub struct Progress {
+    pub mount: MountState,
+    /// As in `VolumeReport`.
+    pub is_copied: bool,
+    /// The volume has the service's data.
+    pub is_filled: bool,
+    /// A service may have used it.
+    pub was_mounted: bool,
+    pub usage: Option<VolumeUsage>,
+    /// The new name of the adopted directory.
+    pub kept: Option<PathBuf>,
+    /// A failure that the service can run with.
+    pub problem: Option<String>,
+}
+
+pub struct State {
+    orders: VolumeOrders,
+    sync: SyncMode,
+    is_cancelled: bool,
+    pub progress: Progress,
+    pub users: Users,
+}
+
+/// What the file system begins with.
+#[derive(Clone, Copy)]
+pub enum Start {
+    Existing,
+    /// The image with this id is new, and gets the content of the directory.
+    Adoption {
+        system: u64,
+    },
+}
+
+pub struct Filesystem {
+    worker: Arc<Worker>,
+    thread: Option<JoinHandle<Result<(), Error>>>,
+}
+
+impl Filesystem {
+    /// `blocks` is the file that the I/O process serves.
+    pub fn start(
+        run: RunDirectory,
+        path: PathBuf,
+        blocks: Arc<File>,
+        start: Start,
+        orders: VolumeOrders,
+        sync: SyncMode,
+    ) -> Self {
+        let progress = Progress { is_filled: matches!(start, Start::Existing), ..Progress::default() };
+        let state = State { orders, sync, is_cancelled: false, progress, users: Users::default() };
+        let worker = Arc::new(Worker { run, path, state: Mutex::new(state), changed: Condvar::new() });
+        let own = worker.clone();
+        Self { worker, thread: Some(thread::spawn(move || own.run(&blocks, start))) }
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.worker.state()
+    }
+
+    pub fn order(&self, orders: &VolumeOrders, sync: SyncMode) {
+        let mut state = self.state();
+        if state.orders != *orders || state.sync != sync {
+            state.orders = orders.clone();
+            state.sync = sync;
+            self.worker.changed.notify_all();
+        }
+    }
+
+    /// Has it sync and unmount.
+    pub fn cancel(&self) {
+        self.worker.cancel();
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.thread.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+
+    /// Why it has ended, unless it was asked to.
+    pub fn take_error(&mut self) -> Option<Error> {
+        let ended = self.thread.take_if(|thread| thread.is_finished())?.join();
+        ended
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            .err()
+            .filter(|error| !matches!(error, Error::Cancelled))
+    }
+}
+
+struct Worker {
+    run: RunDirectory,
+    /// Where the service finds its files, without symbolic links.
+    path: PathBuf,
+    /// Never held during a use of the file system.
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+impl Worker {
+    fn run(&self, blocks: &File, start: Start) -> Result<(), Error> {
+        let device = LoopDevice::attach(&self.run, blocks)?;
+        let usable_bytes = self.state().orders.usable_bytes;
+        match start {
+            Start::Adoption { .. } => ext4::format(&device)?,
+            Start::Existing => ext4::prepare(&device, usable_bytes)?,
+        }
+        let root = ext4::mount(&device, &self.run)?;
+        let result = self.offer(&root, start).and_then(|()| self.serve(&device, &root));
+        // Without the mount, the service would write to the directory below it.
+        self.state().users.kill();
+        self.state().progress.mount = MountState::Unmounted;
+        let _aborted = syncfs(&root);
+        if mount::is_own(&self.run, &self.path) {
+            // This leaves the file system clean even if another mount namespace has a copy of the mount.
+            let _busy = mount::change(&self.path, libc::MS_REMOUNT | libc::MS_RDONLY);
+        }
+        result.and(mount::detach_own(&self.run, &self.path))
+    }
+
+    /// Mounts the data at the service's path.
+    fn offer(&self, root: &File, start: Start) -> Result<(), Error> {
+        let (staging, path) = (self.run.root(), &self.path);
+        let has_numeric_owners = self.state().orders.has_numeric_owners;
+        match start {
+            Start::Adoption { system } => self.adopt(root, system)?,
+            Start::Existing if has_numeric_owners => {}
+            Start::Existing => owners::adapt(&staging)?,
+        }
+        self.wait_until(|orders| orders.service_is_stopped)?;
+        let sync = self.state().sync;
+        mount::change(&staging, libc::MS_REMOUNT | ext4::mount_flags(sync))
+            .at("mount the volume at", path)?;
+        fs::create_dir_all(path).at("create", path)?;
+        mount::attach(&staging.join(DATA), path, "", libc::MS_BIND, "").at("mount the volume at", path)?;
+        mount::detach(&staging).at("unmount", &staging)?;
+        let mut state = self.state();
+        state.users.admit(&self.run.users())?;
+        state.progress.mount = MountState::Mounted;
+        state.progress.was_mounted = true;
+        say(format_args!("the volume is mounted at {}", path.display()));
+        Ok(())
+    }
+
+    fn serve(&self, device: &LoopDevice, root: &File) -> Result<(), Error> {
+        thread::scope(|scope| {
+            scope.spawn(|| self.sync_regularly(root));
+            let result = self.care(device, root);
+            self.cancel();
+            result
+        })
+    }
+
+    fn sync_regularly(&self, root: &File) {
+        loop {
+            let every_ms = match self.state().sync {
+                SyncMode::EveryMs(ms) => ms,
+                SyncMode::Always => MAPPED_SYNC_MS,
+            };
+            if self.sleep(Duration::from_millis(every_ms)).is_err() {
+                return;
+            }
+            // A full volume fails single files. `care` notices if the whole file system has failed.
+            let _of_single_files = syncfs(root);
+        }
+    }
+
+    fn care(&self, device: &LoopDevice, root: &File) -> Result<(), Error> {
+        let mut retry_at = Instant::now();
+        loop {
+            self.check_mount(root)?;
+            let usage = ext4::usage(device, root)?;
+            self.note_usage(usage);
+            if Instant::now() >= retry_at {
+                let result = self.carry_out_orders(device, root, usage);
+                let mount = self.state().progress.mount;
+                match mount {
+                    MountState::Mounted => {}
+                    MountState::Unmounted => return result,
+                    MountState::GivenBack => return self.wait_until(|orders| orders.task == Task::Serve),
+                }
+                let problem = result.err().filter(|error| !matches!(error, Error::Cancelled));
+                if problem.is_some() {
+                    retry_at = Instant::now() + RETRY_AFTER;
+                }
+                let mut state = self.state();
+                state.progress.is_copied = false;
+                state.progress.problem = problem.map(|error| error.to_string());
+            }
+            self.sleep(CARE_EVERY)?;
+        }
+    }
+
+    /// Also applies a change of `data.sync`.
+    fn check_mount(&self, root: &File) -> Result<(), Error> {
+        let flags = fstatvfs(root).to("examine the volume")?.f_flag;
+        if flags.contains(StatVfsMountFlags::RDONLY) || !mount::is_at(root, &self.path) {
+            return Err(Error::MountLost(self.path.clone()));
+        }
+        let sync = self.state().sync;
+        if flags.contains(StatVfsMountFlags::SYNCHRONOUS) != (sync == SyncMode::Always) {
+            mount::change(&self.path, libc::MS_REMOUNT | ext4::mount_flags(sync))
+                .at("remount", &self.path)?;
+        }
+        Ok(())
+    }
+
+    /// Each report is an entry of the ledger, so a usage that falls by one percent isn't reported.
+    fn note_usage(&self, usage: VolumeUsage) {
+        let known = &mut self.state().progress.usage;
+        if *known != Some(VolumeUsage { used_percent: usage.used_percent + 1, ..usage }) {
+            *known = Some(usage);
+        }
+    }
+
+    fn carry_out_orders(&self, device: &LoopDevice, root: &File, usage: VolumeUsage) -> Result<(), Error> {
+        let orders = self.state().orders.clone();
+        if orders.task == Task::GiveBack {
+            return self.give_back(root);
+        }
+        if orders.usable_bytes > usage.size_bytes && ext4::can_grow_online() {
+            ext4::grow_online(device, root, orders.usable_bytes)?;
+        }
+        if orders.has_numeric_owners { Ok(()) } else { owners::remember(&host::path_of(root)) }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn cancel(&self) {
+        self.state().is_cancelled = true;
+        self.changed.notify_all();
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.state().is_cancelled
+    }
+
+    fn wait_until(&self, holds: impl Fn(&VolumeOrders) -> bool) -> Result<(), Error> {
+        drop(self.changed.wait_while(self.state(), |state| !state.is_cancelled && !holds(&state.orders)));
+        if self.is_cancelled() { Err(Error::Cancelled) } else { Ok(()) }
+    }
+
+    fn sleep(&self, time: Duration) -> Result<(), Error> {
+        drop(self.changed.wait_timeout_while(self.state(), time, |state| !state.is_cancelled));
+        if self.is_cancelled() { Err(Error::Cancelled) } else { Ok(()) }
+    }
+}

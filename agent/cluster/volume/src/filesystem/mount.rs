@@ -1,0 +1,172 @@
+//! The system calls for mounts and loop devices.
+
+use crate::{
+    blocks::fuse::TRANSFER_MAX,
+    error::{Context as _, Error, checked, if_exists},
+    host,
+    image::BLOCK_BYTES,
+    settings::RunDirectory,
+};
+use holdfast_common::mounts;
+use std::{
+    ffi::CString,
+    fs::{self, File},
+    io,
+    os::{
+        fd::AsRawFd as _,
+        unix::{
+            ffi::OsStrExt as _,
+            fs::{MetadataExt as _, OpenOptionsExt as _, symlink},
+        },
+    },
+    path::{Path, PathBuf},
+};
+
+const LOOP_SET_CAPACITY: libc::Ioctl = 0x4c07;
+const LOOP_CONFIGURE: libc::Ioctl = 0x4c0a;
+const LOOP_GET_FREE: libc::Ioctl = 0x4c82;
+const AUTOCLEAR: u32 = 4;
+const DIRECT_IO: u32 = 16;
+/// Another process may take a free loop device first.
+const LOOP_ATTEMPTS: u32 = 32;
+
+pub fn attach(
+    source: &Path,
+    target: &Path,
+    kind: &str,
+    flags: libc::c_ulong,
+    options: &str,
+) -> io::Result<()> {
+    let (source, target) = (c_path(source)?, c_path(target)?);
+    let (kind, options) = (CString::new(kind)?, CString::new(options)?);
+    // SAFETY: the strings live through the call.
+    checked(unsafe {
+        libc::mount(source.as_ptr(), target.as_ptr(), kind.as_ptr(), flags, options.as_ptr().cast())
+    })
+    .map(drop)
+}
+
+pub fn change(target: &Path, flags: libc::c_ulong) -> io::Result<()> {
+    attach(Path::new("none"), target, "", flags, "")
+}
+
+/// The file system lives on until its last file is closed.
+pub fn detach(target: &Path) -> io::Result<()> {
+    let target = c_path(target)?;
+    // SAFETY: the string lives through the call.
+    checked(unsafe { libc::umount2(target.as_ptr(), libc::MNT_DETACH) }).map(drop)
+}
+
+fn c_path(path: &Path) -> io::Result<CString> {
+    Ok(CString::new(path.as_os_str().as_bytes())?)
+}
+
+/// Whether the top mount at this path is the volume.
+pub fn is_own(run: &RunDirectory, path: &Path) -> bool {
+    mounts::sources_at(path).last() == Some(&run.disk())
+}
+
+/// Whether the path leads into the file system of `root`. Cheaper than `is_own`, but the file system must be alive.
+pub fn is_at(root: &File, path: &Path) -> bool {
+    matches!((root.metadata(), fs::metadata(path)), (Ok(own), Ok(found)) if own.dev() == found.dev())
+}
+
+/// Removes the mounts of this copy, also those that a killed server has left.
+pub fn detach_own(run: &RunDirectory, path: &Path) -> Result<(), Error> {
+    for point in [path, &run.root()] {
+        while is_own(run, point) {
+            detach(point).at("unmount", point)?;
+        }
+    }
+    Ok(())
+}
+
+/// A new connection of FUSE. It is mounted nowhere, so nothing is left when its processes are killed.
+pub struct FuseMount {
+    /// The end that answers requests.
+    pub device: File,
+    /// A handle of the only file. It causes no request.
+    pub file: File,
+}
+
+impl FuseMount {
+    pub fn new(run: &RunDirectory) -> Result<Self, Error> {
+        let point = run.blocks();
+        let _not_mounted = detach(&point);
+        File::create(&point).at("create", &point)?;
+        let device = host::open_fuse()?;
+        let options = format!(
+            "fd={},rootmode=100000,user_id=0,group_id=0,allow_other,max_read={TRANSFER_MAX}",
+            device.as_raw_fd()
+        );
+        let flags = libc::MS_NOSUID | libc::MS_NODEV | libc::MS_NOATIME;
+        attach(Path::new("holdfast"), &point, "fuse", flags, &options).at("mount FUSE at", &point)?;
+        let file = File::options().read(true).custom_flags(libc::O_PATH).open(&point).at("open", &point)?;
+        detach(&point).at("unmount", &point)?;
+        Ok(Self { device, file })
+    }
+}
+
+/// `struct loop_config`.
+#[repr(C, align(8))]
+struct LoopConfig {
+    file: u32,
+    block_bytes: u32,
+    before_flags: [u8; 52],
+    flags: u32,
+    after_flags: [u8; 240],
+}
+
+/// The kernel frees it when it is neither open nor mounted.
+pub struct LoopDevice {
+    pub path: PathBuf,
+    pub device: File,
+    backing: File,
+}
+
+impl LoopDevice {
+    pub fn attach(run: &RunDirectory, fuse_file: &File) -> Result<Self, Error> {
+        let mut options = File::options();
+        options.read(true).write(true);
+        let backing = options
+            .clone()
+            .custom_flags(libc::O_DIRECT)
+            .open(host::path_of(fuse_file))
+            .to("open the volume")?;
+        // The kernel learns the size by this request.
+        backing.metadata().to("open the volume")?;
+        let config = LoopConfig {
+            file: backing.as_raw_fd().cast_unsigned(),
+            block_bytes: BLOCK_BYTES as u32,
+            before_flags: [0; _],
+            flags: AUTOCLEAR | DIRECT_IO,
+            after_flags: [0; _],
+        };
+        let control = host::open_loop_control()?;
+        for _ in 0..LOOP_ATTEMPTS {
+            // SAFETY: numbers only.
+            let number = checked(unsafe { libc::ioctl(control.as_raw_fd(), LOOP_GET_FREE) })
+                .to("find a loop device")?;
+            let path = PathBuf::from(format!("/dev/loop{number}"));
+            let device = options.open(&path).at("open", &path)?;
+            // SAFETY: the configuration has the kernel's layout, and lives through the call.
+            match checked(unsafe { libc::ioctl(device.as_raw_fd(), LOOP_CONFIGURE, &raw const config) }) {
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => continue,
+                other => other.at("set up", &path)?,
+            };
+            let link = run.disk();
+            if_exists(fs::remove_file(&link)).and_then(|_| symlink(&path, &link)).at("create", &link)?;
+            return Ok(Self { path, device, backing });
+        }
+        Err(io::ErrorKind::ResourceBusy).to("find a loop device")
+    }
+
+    /// Adapts the device to an image that has grown. Returns its size.
+    pub fn update_size(&self) -> Result<u64, Error> {
+        let bytes = self.backing.metadata().at("resize", &self.path)?.len();
+        // SAFETY: numbers only.
+        checked(unsafe { libc::ioctl(self.device.as_raw_fd(), LOOP_SET_CAPACITY, 0) })
+            .at("resize", &self.path)?;
+        Ok(bytes)
+    }
+}

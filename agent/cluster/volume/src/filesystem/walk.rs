@@ -1,0 +1,92 @@
+//! Reads a directory tree that a running service may change. Each entry is opened relative to its directory, without
+//! following links, so the service can't lead this process to files outside of the tree.
+
+use crate::{
+    error::{Context as _, Error, if_exists},
+    host,
+};
+use cluster_core::ledger::DirectorySummary;
+use std::{
+    collections::BTreeSet,
+    ffi::{OsStr, OsString},
+    fs::{self, File, Metadata},
+    io,
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
+    path::{Path, PathBuf},
+};
+
+/// Each level takes a descriptor and a part of the stack.
+const DEPTH_MAX: usize = 256;
+
+pub struct Entry {
+    pub handle: File,
+    pub metadata: Metadata,
+    /// For messages.
+    pub shown: PathBuf,
+    depth: usize,
+}
+
+impl Entry {
+    /// `None` if nothing is there.
+    pub fn open(path: &Path) -> Result<Option<Self>, Error> {
+        Self::open_as(path, path.to_owned(), 0)
+    }
+
+    pub fn existing(path: &Path) -> Result<Self, Error> {
+        Self::open(path)?.ok_or(io::ErrorKind::NotFound).at("open", path)
+    }
+
+    fn open_as(path: &Path, shown: PathBuf, depth: usize) -> Result<Option<Self>, Error> {
+        if depth > DEPTH_MAX {
+            return Err(io::Error::other(format!("it is nested more than {DEPTH_MAX} levels deep")))
+                .at("open", &shown);
+        }
+        let opened = File::options().read(true).custom_flags(libc::O_PATH | libc::O_NOFOLLOW).open(path);
+        let Some(handle) = if_exists(opened).at("open", &shown)? else { return Ok(None) };
+        Ok(Some(Self { metadata: handle.metadata().at("read", &shown)?, handle, shown, depth }))
+    }
+
+    /// Leads to the entry itself, also if that is a symbolic link.
+    pub fn path(&self) -> PathBuf {
+        host::path_of(&self.handle)
+    }
+
+    pub fn child(&self, name: &OsStr) -> Result<Option<Self>, Error> {
+        Self::open_as(&self.path().join(name), self.shown.join(name), self.depth + 1)
+    }
+
+    /// Empty unless it is a directory.
+    pub fn names(&self) -> Result<BTreeSet<OsString>, Error> {
+        if !self.metadata.is_dir() {
+            return Ok(BTreeSet::new());
+        }
+        let names = fs::read_dir(self.path())
+            .and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
+        Ok(if_exists(names).at("list", &self.shown)?.unwrap_or_default())
+    }
+
+    /// Visits everything below this entry.
+    pub fn visit(&self, visitor: &mut impl FnMut(&Self) -> Result<(), Error>) -> Result<(), Error> {
+        for name in self.names()? {
+            if let Some(child) = self.child(&name)? {
+                visitor(&child)?;
+                child.visit(visitor)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A missing directory is empty.
+pub fn summarize(path: &Path) -> Result<DirectorySummary, Error> {
+    let mut summary = DirectorySummary::default();
+    let Some(top) = Entry::open(path)? else { return Ok(summary) };
+    top.visit(&mut |Entry { metadata, .. }| {
+        let links = if metadata.is_dir() { 1 } else { metadata.nlink().max(1) };
+        summary.entries += 1;
+        summary.bytes += metadata.blocks() * 512 / links;
+        summary.modified_s = summary.modified_s.max(metadata.mtime());
+        Ok(())
+    })?;
+    Ok(summary)
+}

@@ -1,0 +1,49 @@
+//! One copy of a replicated data directory (`docs/adr/0021-volumes.md`). Two processes run it, and both outlive the agent:
+//!
+//! ```text
+//! agent ── orders, reports ── volume-server: mounts, syncs, adopts
+//!                                   │
+//! service → ext4 → loop → FUSE → volume-io ── image file
+//!                                   └─ TLS ── volume-io on other hosts
+//! ```
+//!
+//! `server` is the first process, and `filesystem` its work as the primary. `blocks` is the second one. It never uses the
+//! file system that it serves, so it can always exit, which releases everybody who waits for that file system.
+
+mod blocks;
+mod buffer;
+mod control;
+mod error;
+mod filesystem;
+mod host;
+mod image;
+mod server;
+mod settings;
+
+pub use blocks::wire;
+pub use error::Error;
+pub use host::{available, check_directory};
+pub use settings::{Certificate, RunDirectory, Settings, VARIABLE};
+
+use std::{io::Write as _, process::ExitCode};
+
+pub const SERVER_COMMAND: &str = "volume-server";
+pub const IO_COMMAND: &str = "volume-io";
+
+/// Must be called before any thread exists.
+#[must_use]
+pub fn main(command: &str) -> ExitCode {
+    let result = if command == IO_COMMAND { blocks::run() } else { server::run() };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            say(error);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Adds a line to the output of the instance.
+fn say(text: impl std::fmt::Display) {
+    let _lost = std::io::stderr().write_all(format!("holdfast: {text}\n").as_bytes());
+}

@@ -1,0 +1,229 @@
+//! The server's side of its I/O process. No method waits for that process.
+
+use super::{
+    contacts::{self, Peers},
+    job::Job,
+};
+use crate::{
+    IO_COMMAND,
+    control::{Command, IoReport, Startup, Stream},
+    error::{Context as _, Error, checked},
+    filesystem::mount::FuseMount,
+    image::{self, Image, Label},
+    settings::{RunDirectory, Settings, VARIABLE},
+};
+use cluster_core::{
+    ledger::{DataMark, ImageRank},
+    volume::{Content, Order, Status},
+};
+use std::{
+    fs::File,
+    io::{BufRead as _, BufReader, Write as _},
+    net::TcpListener,
+    os::{fd::AsRawFd as _, unix::process::CommandExt as _},
+    path::Path,
+    process::{self, Child, ChildStdin, Stdio},
+    sync::{
+        Arc,
+        mpsc::{self, Receiver, Sender, TryRecvError},
+    },
+    thread,
+    time::{Duration, Instant},
+};
+
+const DISK_STALLS_AFTER: Duration = Duration::from_secs(5);
+/// An I/O process that was told to exit is killed after this time.
+const EXITS_WITHIN: Duration = Duration::from_secs(1);
+
+/// Dropping it makes the process exit, which fails all further I/O of the volume.
+pub struct IoProcess {
+    /// With the newest header that was reported.
+    pub label: Label,
+    pub report: IoReport,
+    /// The file that it serves.
+    pub blocks: Arc<File>,
+    pub growth: Job<u64>,
+    image: Arc<File>,
+    allocated_bytes: u64,
+    commands: Sender<Command>,
+    reports: Receiver<IoReport>,
+    heard_at: Instant,
+    peers: Sender<Peers>,
+    sent_peers: Option<Peers>,
+    sent_order: Option<Order>,
+    sent_verification: u64,
+    child: Option<Child>,
+}
+
+impl IoProcess {
+    pub fn start(
+        settings: &Settings,
+        run: &RunDirectory,
+        listener: &TcpListener,
+        image: Image,
+        path: &Path,
+    ) -> Result<Self, Error> {
+        let fuse = FuseMount::new(run)?;
+        let mut child = spawn(&Startup {
+            node: settings.node,
+            path: path.to_owned(),
+            image: image.file.as_raw_fd(),
+            fuse: fuse.device.as_raw_fd(),
+            listener: listener.as_raw_fd(),
+        })?;
+        let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
+        let (commands, to_write) = mpsc::channel();
+        thread::spawn(move || write_commands(&to_write, input));
+        let (read, reports) = mpsc::channel();
+        thread::spawn(move || {
+            let mut reports =
+                BufReader::new(output).lines().map_while(|line| serde_json::from_str(&line.ok()?).ok());
+            reports.all(|report| read.send(report).is_ok())
+        });
+        let (peers, changes) = mpsc::channel();
+        let (certificate, contacts) = (settings.certificate.clone(), commands.clone());
+        thread::spawn(move || contacts::keep_current(certificate.as_ref(), &changes, &contacts));
+        Ok(Self {
+            label: image.label,
+            report: IoReport {
+                status: Status::Pending,
+                stream: Stream::Absent,
+                capacity_bytes: image.capacity_bytes,
+                waits_s: 0,
+                disk_waits_s: 0,
+                disk_error: None,
+                verification: None,
+            },
+            blocks: Arc::new(fuse.file),
+            growth: Job::default(),
+            image: Arc::new(image.file),
+            allocated_bytes: image.capacity_bytes,
+            commands,
+            reports,
+            heard_at: Instant::now(),
+            peers,
+            sent_peers: None,
+            sent_order: None,
+            sent_verification: 0,
+            child: Some(child),
+        })
+    }
+
+    /// Takes the newest report.
+    pub fn update(&mut self) -> Result<(), Error> {
+        loop {
+            self.report = match self.reports.try_recv() {
+                Ok(report) => report,
+                Err(TryRecvError::Empty) => return Ok(()),
+                Err(TryRecvError::Disconnected) => return Err(Error::IoProcessExited),
+            };
+            self.heard_at = Instant::now();
+            match self.report.status {
+                Status::Holding { header, .. } | Status::Following { header, .. } => {
+                    self.label.header = header
+                }
+                Status::Leading { generation, .. } => {
+                    self.label.header.content = Content::Consistent(generation)
+                }
+                Status::Failed => return Err(Error::Disk(self.report.disk_error.take().unwrap_or_default())),
+                Status::Pending => {}
+            }
+        }
+    }
+
+    /// `None` while the image is inconsistent.
+    pub const fn data(&self) -> Option<DataMark> {
+        match self.label.header.content {
+            Content::Consistent(generation) => Some(DataMark { system: self.label.system, generation }),
+            Content::Inconsistent => None,
+        }
+    }
+
+    pub fn rank(&self) -> ImageRank {
+        match self.label.header {
+            header if header.had_io_error => ImageRank::HadIoError,
+            header if header.content == Content::Consistent(self.label.led) => ImageRank::Led,
+            _ => ImageRank::Followed,
+        }
+    }
+
+    /// For how long the file system has been waiting for an answer.
+    pub fn waits_for(&self) -> Duration {
+        Duration::from_secs(self.report.waits_s.max(self.report.disk_waits_s)).max(self.heard_at.elapsed())
+    }
+
+    pub fn is_stalled(&self) -> bool {
+        Duration::from_secs(self.report.disk_waits_s).max(self.heard_at.elapsed()) >= DISK_STALLS_AFTER
+    }
+
+    pub fn order(&mut self, order: Order) {
+        if self.sent_order.replace(order) != Some(order) {
+            self.send(Command::Order(order));
+        }
+    }
+
+    pub fn set_peers(&mut self, peers: Peers) {
+        if self.sent_peers.as_ref() != Some(&peers) {
+            self.sent_peers = Some(peers.clone());
+            let _exited = self.peers.send(peers);
+        }
+    }
+
+    /// A new verification begins when the previous one is finished.
+    pub fn verify(&mut self, order: u64, bytes: u64) {
+        let finished =
+            self.report.verification.as_ref().filter(|last| last.percent == 100).map_or(0, |last| last.order);
+        if order > self.sent_verification && finished == self.sent_verification {
+            self.sent_verification = order;
+            self.send(Command::Verify { order, bytes });
+        }
+    }
+
+    pub fn grow(&mut self, path: &Path, bytes: u64) {
+        if bytes <= self.allocated_bytes {
+            return self.growth.setback.clear();
+        }
+        let (file, path) = (self.image.clone(), path.to_owned());
+        if let Some(capacity_bytes) = self.growth.poll(move || image::allocate(&file, &path, bytes)) {
+            self.allocated_bytes = capacity_bytes;
+            self.send(Command::Grown { capacity_bytes });
+        }
+    }
+
+    fn send(&self, command: Command) {
+        let _noticed_by_update = self.commands.send(command);
+    }
+}
+
+impl Drop for IoProcess {
+    fn drop(&mut self) {
+        // A process that is killed closes FUSE only after its disk has answered, so it is asked first.
+        self.send(Command::Exit);
+        let Some(mut child) = self.child.take() else { return };
+        thread::spawn(move || {
+            thread::sleep(EXITS_WITHIN);
+            child.kill().and_then(|()| child.wait())
+        });
+    }
+}
+
+fn spawn(startup: &Startup) -> Result<Child, Error> {
+    // This build, even if the package has been upgraded meanwhile.
+    let mut command = process::Command::new("/proc/self/exe");
+    command.arg0("holdfast").arg(IO_COMMAND).stdin(Stdio::piped()).stdout(Stdio::piped());
+    command.env(VARIABLE, serde_json::to_string(startup).to("start the I/O process")?);
+    let inherited = [startup.image, startup.fuse, startup.listener];
+    // SAFETY: fcntl(2) is safe between fork and exec, and gets only numbers.
+    unsafe {
+        command.pre_exec(move || {
+            inherited.iter().try_for_each(|fd| checked(libc::fcntl(*fd, libc::F_SETFD, 0)).map(drop))
+        });
+    }
+    command.spawn().to("start the I/O process")
+}
+
+fn write_commands(commands: &Receiver<Command>, mut input: ChildStdin) -> std::io::Result<()> {
+    commands
+        .iter()
+        .try_for_each(|command| input.write_all((serde_json::to_string(&command)? + "\n").as_bytes()))
+}

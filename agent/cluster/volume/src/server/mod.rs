@@ -1,0 +1,110 @@
+//! `holdfast volume-server`: the child of a guard. It carries out the ledger's orders for one copy, and reports to the agent.
+//!
+//! `role` follows the duties, `primary` is the duty of a primary, `store` has the image with its I/O process.
+
+mod contacts;
+mod io_process;
+mod job;
+mod primary;
+mod role;
+mod store;
+
+use crate::{
+    error::{Context as _, Error},
+    say,
+    settings::{self, RunDirectory, Settings},
+};
+use cluster_core::{
+    database::{duty::Orders, volume::orders::VolumeOrders},
+    ledger::{ServerReport, VolumeSpec},
+};
+use holdfast_database::link::Link;
+use role::Role;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use std::{
+    fs, io,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener},
+    os::unix::{fs::DirBuilderExt as _, net::UnixListener},
+    sync::atomic::{AtomicBool, Ordering},
+    time::{Duration, Instant},
+};
+
+/// Clients may wait while a role changes, so the server then checks its work more often.
+const CHANGING_EVERY: Duration = Duration::from_millis(10);
+const CHANGING_FOR: Duration = Duration::from_secs(2);
+const SETTLED_EVERY: Duration = Duration::from_millis(100);
+
+static IS_TO_STOP: AtomicBool = AtomicBool::new(false);
+
+extern "C" fn ask_to_stop(_signal: libc::c_int) {
+    IS_TO_STOP.store(true, Ordering::Relaxed);
+}
+
+/// The newest orders.
+struct Assignment {
+    general: Orders,
+    volume: VolumeOrders,
+    spec: VolumeSpec,
+}
+
+impl Assignment {
+    fn of(mut general: Orders) -> Option<Self> {
+        Some(Self { volume: general.volume.take()?, spec: general.spec.volume.take()?, general })
+    }
+}
+
+pub fn run() -> Result<(), Error> {
+    let settings: Settings = settings::from_environment()?;
+    // SAFETY: the handler only stores a flag.
+    unsafe { libc::signal(libc::SIGTERM, ask_to_stop as *const () as libc::sighandler_t) };
+    // The death of this process would kill the service, and free little memory.
+    let _not_permitted = fs::write("/proc/self/oom_score_adj", "-1000");
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+    let run = RunDirectory::of(settings.node, &settings.service);
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(run.path()).at("create", run.path())?;
+    let listener = listen(settings.port).to("listen on the volume's port")?;
+    let link = Link::start(UnixListener::bind(&settings.socket).at("listen at", &settings.socket)?);
+    serve(Role::new(settings, run, listener), &link);
+    Ok(())
+}
+
+fn serve(mut role: Role, link: &Link) {
+    let mut assignment = None;
+    let mut last = ServerReport::default();
+    let mut changed_at = Instant::now();
+    loop {
+        let pause = if changed_at.elapsed() < CHANGING_FOR { CHANGING_EVERY } else { SETTLED_EVERY };
+        if let Some(message) = link.receive(pause).filter(|message| !role.is_outdated(&message.orders.duty)) {
+            assignment = Assignment::of(message.orders);
+            changed_at = Instant::now();
+        }
+        let is_to_stop = IS_TO_STOP.load(Ordering::Relaxed);
+        if is_to_stop && role.may_exit() {
+            return;
+        }
+        let Some(assignment) = &assignment else { continue };
+        let report = role.step(assignment, is_to_stop);
+        if report != last {
+            if report.trouble != last.trouble && !report.trouble.is_empty() {
+                say(&report.trouble);
+            }
+            link.send(&report);
+            last = report;
+            changed_at = Instant::now();
+        }
+    }
+}
+
+/// On all addresses, because that of the node may change.
+fn listen(port: u16) -> io::Result<TcpListener> {
+    let dual_stack = || -> io::Result<TcpListener> {
+        let socket =
+            rustix::net::socket_with(AddressFamily::INET6, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+        sockopt::set_ipv6_v6only(&socket, false)?;
+        sockopt::set_socket_reuseaddr(&socket, true)?;
+        rustix::net::bind(&socket, &SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)))?;
+        rustix::net::listen(&socket, 32)?;
+        Ok(socket.into())
+    };
+    dual_stack().or_else(|_| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)))
+}

@@ -1,0 +1,86 @@
+//! What the agent gives a volume's server at its start.
+
+use crate::error::Error;
+use aws_lc_rs::digest::{SHA256, digest};
+use cluster_core::ids::NodeId;
+use holdfast_guard::spec::VolumeMount;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::path::{Path, PathBuf};
+
+/// Has the `Settings`, as JSON.
+pub const VARIABLE: &str = "HOLDFAST_VOLUME";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Settings {
+    /// The name of the workload that uses the volume.
+    pub service: String,
+    pub node: NodeId,
+    /// The directory with the images of this host.
+    pub images: PathBuf,
+    pub port: u16,
+    /// Where the agent connects.
+    pub socket: PathBuf,
+    /// `None` in a cluster without TLS.
+    pub certificate: Option<Certificate>,
+}
+
+/// The files of the node's certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificate {
+    pub ca: PathBuf,
+    pub cert: PathBuf,
+    pub key: PathBuf,
+    /// Holdfast's own authority has signed it, so it names its node.
+    pub is_managed: bool,
+}
+
+pub(crate) fn from_environment<T: DeserializeOwned>() -> Result<T, Error> {
+    let text = std::env::var(VARIABLE).map_err(|_| Error::NotForUsers)?;
+    serde_json::from_str(&text).map_err(|_| Error::NotForUsers)
+}
+
+/// The socket and the mount points of one copy. Newer agents must find those of running servers.
+///
+/// They aren't below /run/holdfast, because the removal of that directory must never descend into a mounted volume.
+#[derive(Clone, Debug)]
+pub struct RunDirectory(PathBuf);
+
+impl RunDirectory {
+    #[must_use]
+    pub fn of(node: NodeId, service: &str) -> Self {
+        // The path of a socket is too short for the longest names.
+        let hash = digest(&SHA256, format!("{node}/{service}").as_bytes());
+        let id: String = hash.as_ref()[..6].iter().map(|byte| format!("{byte:02x}")).collect();
+        Self(format!("/run/holdfast-volumes/{service:.32}-{id}").into())
+    }
+
+    /// What the guard of the service checks and watches.
+    #[must_use]
+    pub fn mount_at(&self, path: &str) -> VolumeMount {
+        VolumeMount { socket: self.users(), device: self.disk(), path: path.into() }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Accepts connections only while the volume is mounted. The service's guard stays connected to it.
+    pub(crate) fn users(&self) -> PathBuf {
+        self.0.join("users.sock")
+    }
+
+    /// The mount point of FUSE.
+    pub(crate) fn blocks(&self) -> PathBuf {
+        self.0.join("blocks")
+    }
+
+    /// A link to the loop device. As the source of a mount, it identifies the mounts of this copy.
+    pub(crate) fn disk(&self) -> PathBuf {
+        self.0.join("disk")
+    }
+
+    /// The mount point of the whole file system, until its data is mounted at the service's path.
+    pub(crate) fn root(&self) -> PathBuf {
+        self.0.join("root")
+    }
+}

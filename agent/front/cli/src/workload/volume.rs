@@ -1,0 +1,22 @@
+//! What `workload show` says of a replicated data directory.
+
+use crate::text::span;
+use holdfast_common::size::size;
+use holdfast_proto::v1::{DataSpec, Volume};
+
+pub fn describe_spec(data: &DataSpec) -> String {
+    let sync = match data.sync_ms() {
+        0 => "each write is synced".to_owned(),
+        ms => format!("synced every {}", span(ms)),
+    };
+    let alone = if data.strict() { "writes wait" } else { "the service continues alone" };
+    format!("{}, {sync}; without a second copy, {alone}", data.copies())
+}
+
+pub fn describe_usage(volume: &Volume) -> String {
+    let Some(bytes) = volume.size_bytes else { return "not mounted".to_owned() };
+    let growth = volume
+        .grows_to_bytes
+        .map(|bytes| format!("; grows to {} at the next migration at the latest", size(bytes)));
+    format!("{}% of {} used{}", volume.used_percent(), size(bytes), growth.unwrap_or_default())
+}

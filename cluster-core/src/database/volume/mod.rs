@@ -1,0 +1,91 @@
+//! Ties the roles of a volume's servers to the service that uses the volume (`docs/adr/0021-volumes.md`).
+//!
+//! `origin` says which data a new volume begins with, `service` where and when the service runs, `orders` what the servers
+//! need to know beside their duty, and `troubles` what people are told.
+
+pub mod orders;
+pub mod origin;
+pub mod service;
+#[cfg(test)]
+mod tests;
+mod troubles;
+
+use super::Database;
+use crate::{
+    ids::NodeId,
+    ledger::{Ledger, Slot, VolumeReport, VolumeSpec, Workload, service_of_volume, volume_name},
+};
+
+#[derive(Clone, Copy, Debug)]
+pub struct Volume<'l> {
+    /// The servers with their roles.
+    pub copies: Database<'l>,
+    pub spec: &'l VolumeSpec,
+    pub service_name: &'l str,
+}
+
+impl<'l> Database<'l> {
+    /// `None` for PostgreSQL.
+    #[must_use]
+    pub fn volume(&self) -> Option<Volume<'l>> {
+        Some(Volume {
+            copies: *self,
+            spec: self.spec.volume.as_ref()?,
+            service_name: service_of_volume(self.name())?,
+        })
+    }
+}
+
+impl<'l> Volume<'l> {
+    /// A service that no longer has `copies` keeps its volume until the directory is given back.
+    #[must_use]
+    pub fn of_service(ledger: &'l Ledger, name: &str) -> Option<Self> {
+        Database::named(ledger, &volume_name(name)).filter(|copies| !copies.workload.deleted)?.volume()
+    }
+
+    pub fn all(ledger: &'l Ledger) -> impl Iterator<Item = Self> {
+        Database::all(ledger).filter(|copies| !copies.workload.deleted).filter_map(|copies| copies.volume())
+    }
+
+    /// `None` while the volume is being removed.
+    #[must_use]
+    pub fn service(&self) -> Option<&'l Workload> {
+        self.copies.ledger.workloads.get(self.service_name).filter(|_| !self.copies.workload.deleted)
+    }
+
+    fn service_slot(&self) -> Option<&'l Slot> {
+        self.service()?.slots.get(&0)
+    }
+
+    /// Whether the ledger has recorded that the images have the service's data.
+    #[must_use]
+    pub const fn is_adopted(&self) -> bool {
+        self.copies.roles.system.is_some()
+    }
+
+    #[must_use]
+    pub fn report_of(&self, node: NodeId) -> Option<&'l VolumeReport> {
+        self.copies.server(node)?.report()?.volume.as_ref()
+    }
+
+    #[must_use]
+    pub fn report_of_primary(&self) -> Option<&'l VolumeReport> {
+        self.report_of(self.copies.primary()?.node)
+    }
+
+    /// Whether only the last pass of an adoption or a give-back is left.
+    #[must_use]
+    pub fn is_copied(&self) -> bool {
+        self.report_of_primary().is_some_and(|report| report.is_copied)
+    }
+}
+
+/// The node on which a service runs or last ran. Before an adoption, its data is there.
+#[must_use]
+pub fn last_node_of(service: &Workload) -> Option<NodeId> {
+    let slot = service.slots.get(&0)?;
+    let newest = slot.data.as_ref().map(|newest| newest.node);
+    let placed = slot.placement.as_ref().map(|placement| placement.node);
+    // An instance that is placed may not have restored its data yet.
+    newest.or(placed).or(slot.home)
+}

@@ -1,0 +1,110 @@
+//! Which data a volume begins with: a directory on one host, or the images of a service that was deleted.
+
+use super::{Volume, last_node_of};
+use crate::{
+    database::succession::Held,
+    ids::NodeId,
+    ledger::{DirectorySummary, Driver, ImageRank},
+};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// The directory on this node is adopted. It may be empty.
+    Directory(NodeId),
+    /// The existing image on this node has the newest data.
+    Image(NodeId),
+    /// Some servers haven't reported what their hosts have.
+    Unreported,
+    /// Images exist or should exist, but nothing proves which one is the newest.
+    UnknownImages,
+    /// Each of these nodes may have the right directory.
+    Ambiguous(Vec<NodeId>),
+}
+
+impl Origin {
+    pub(in crate::database) const fn node(&self) -> Option<NodeId> {
+        match self {
+            Self::Directory(node) | Self::Image(node) => Some(*node),
+            Self::Unreported | Self::UnknownImages | Self::Ambiguous(_) => None,
+        }
+    }
+}
+
+impl Volume<'_> {
+    /// `None` once the roles say which copies have every write.
+    #[must_use]
+    pub fn origin(&self) -> Option<Origin> {
+        let roles = self.copies.roles;
+        let held = self.copies.held();
+        match (&roles.primary, self.is_adopted()) {
+            (Some(_), true) => None,
+            (None, true) => Some(self.origin_after_restore(&held)),
+            (Some(interrupted), false) if roles.adopts => Some(Origin::Directory(interrupted.node)),
+            (_, false) => Some(self.first_origin(&held)),
+        }
+    }
+
+    /// A restored ledger knows the volume, but not its roles.
+    fn origin_after_restore(&self, held: &[Held<'_>]) -> Origin {
+        let has_every_copy = held.len() == self.copies.workload.indexes().count()
+            && held.iter().all(|one| self.copies.has_data(one));
+        match held.first().filter(|best| has_every_copy && has_led(best)) {
+            Some(best) => Origin::Image(best.server.node),
+            None => Origin::UnknownImages,
+        }
+    }
+
+    fn first_origin(&self, held: &[Held<'_>]) -> Origin {
+        if let Some(node) = self.service().and_then(last_node_of) {
+            return Origin::Directory(node);
+        }
+        let former = self.copies.roles.former_primary;
+        if let Some(former) = held.iter().find(|one| Some(one.server.node) == former && has_led(one)) {
+            return Origin::Image(former.server.node);
+        }
+        let directory = |node| Some((node, self.report_of(node)?.directory?));
+        let directories: Vec<_> = held.iter().filter_map(|one| directory(one.server.node)).collect();
+        if directories.is_empty() || directories.len() < self.copies.nodes().count() {
+            return Origin::Unreported;
+        }
+        let filled: Vec<_> = directories.iter().copied().filter(|(_, found)| found.entries > 0).collect();
+        let has_images = held.iter().any(|one| self.copies.has_data(one));
+        let named = self.spec.from.as_ref().and_then(|from| self.copies.ledger.node_by_name(from));
+        match named {
+            Some((node, _)) if !has_images || filled.iter().any(|(of, _)| *of == node) => {
+                Origin::Directory(node)
+            }
+            _ if has_images => Origin::UnknownImages,
+            _ => match self.nodes_with_running_unit().as_slice() {
+                [] => choose_directory(&filled).unwrap_or(Origin::Directory(directories[0].0)),
+                [only] => Origin::Directory(*only),
+                several => Origin::Ambiguous(several.to_vec()),
+            },
+        }
+    }
+
+    /// The nodes on which the service's unit runs without Holdfast.
+    fn nodes_with_running_unit(&self) -> Vec<NodeId> {
+        let Some(Driver::Systemd { unit }) = self.service().map(|service| &service.spec.driver) else {
+            return Vec::new();
+        };
+        let nodes = self.copies.ledger.nodes.iter();
+        nodes.filter(|(_, node)| node.profile.units.get(unit) == Some(&true)).map(|(id, _)| *id).collect()
+    }
+}
+
+fn has_led(held: &Held<'_>) -> bool {
+    held.data.is_some() && held.position == ImageRank::Led as u64
+}
+
+/// A package puts the same files on each host. Directories of different sizes need a person.
+fn choose_directory(filled: &[(NodeId, DirectorySummary)]) -> Option<Origin> {
+    let (node, newest) = filled.iter().max_by_key(|(_, found)| found.modified_s)?;
+    let are_alike =
+        filled.iter().all(|(_, other)| other.entries == newest.entries && other.bytes == newest.bytes);
+    Some(if are_alike {
+        Origin::Directory(*node)
+    } else {
+        Origin::Ambiguous(filled.iter().map(|(node, _)| *node).collect())
+    })
+}

@@ -1,0 +1,102 @@
+//! The service follows its volume: it runs only where the primary has mounted it, and a move is a switch of the primary.
+
+use super::Volume;
+use crate::{
+    ids::NodeId,
+    ledger::{DataPlace, InstanceState, MountState, Placement, Workload},
+    recovery::{placement::needs, places::fulfils},
+    text::{Text, catalogue::volumes},
+};
+
+/// What the volume requires of the service's placed instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Demand {
+    /// It must stop now, for this reason.
+    Stop(Text),
+    /// It should stop, but keeps running until the volume is ready for that.
+    Stay,
+    Nothing,
+}
+
+impl Volume<'_> {
+    /// Where the service may start.
+    #[must_use]
+    pub fn place(&self) -> DataPlace {
+        if let Some(placement) = self.service_slot().and_then(|slot| slot.placement.as_ref()) {
+            return DataPlace::Only(placement.node);
+        }
+        let wants_volume = self.service().is_some_and(|service| service.spec.volume.is_some());
+        let needed = if wants_volume { MountState::Mounted } else { MountState::GivenBack };
+        let is_ready = self.report_of_primary().is_some_and(|report| report.mount == needed)
+            && self.copies.roles.switch.is_none()
+            && self.wanted_switch().is_none();
+        match self.copies.leading() {
+            Some((primary, _)) if is_ready && !primary.steps_down => DataPlace::Only(primary.node),
+            _ => DataPlace::AwaitVolume,
+        }
+    }
+
+    #[must_use]
+    pub fn demand(&self, service: &Workload, placement: &Placement) -> Demand {
+        let uses_volume = service.spec_of(placement).volume.is_some();
+        if uses_volume && !self.stays_mounted_for(placement) {
+            return Demand::Stop(volumes::VOLUME_MOVES.text());
+        }
+        if uses_volume != service.spec.volume.is_some() {
+            let is_copied = self.report_of(placement.node).is_some_and(|report| report.is_copied);
+            return if is_copied { Demand::Stop(volumes::LAST_PASS.text()) } else { Demand::Stay };
+        }
+        let node = self.copies.ledger.nodes.get(&placement.node);
+        let is_to_leave = node.is_some_and(|node| node.scheduling.is_drained())
+            || self.service_slot().is_some_and(|slot| slot.moving.is_some());
+        if is_to_leave { Demand::Stay } else { Demand::Nothing }
+    }
+
+    /// Promotions and placements take their generations from one counter, so a later promotion means another mount.
+    fn stays_mounted_for(&self, placement: &Placement) -> bool {
+        let server_stops =
+            self.copies.server(placement.node).is_some_and(|server| server.placement.evicted.is_some());
+        self.copies.primary().is_some_and(|primary| {
+            primary.node == placement.node && primary.generation < placement.generation && !primary.steps_down
+        }) && !server_stops
+    }
+
+    /// The standby that should take over, because the service is moved or can't run with the present primary.
+    #[must_use]
+    pub fn wanted_switch(&self) -> Option<NodeId> {
+        let (service, slot) = self.service().zip(self.service_slot())?;
+        let from = self.copies.leading()?.0.node;
+        let order = slot.moving.filter(|order| order.from == from);
+        let gave_up =
+            slot.last == InstanceState::Failed && slot.avoid == Some(from) && service.spec.recovery.migrate;
+        let is_stuck =
+            slot.placement.is_none() && service.desired() > 0 && (gave_up || self.copies.is_impaired(from));
+        if order.is_none() && !is_stuck {
+            return None;
+        }
+        let chosen = order.and_then(|order| order.to);
+        let targets = self.switch_targets().filter(|node| chosen.is_none_or(|chosen| chosen == *node));
+        targets.min_by_key(|node| {
+            let last_failure = slot.gave_up_on.iter().position(|failed| failed == node);
+            (last_failure, self.copies.roles.confirming.node() != Some(*node))
+        })
+    }
+
+    /// The standbys that could take over now.
+    pub fn switch_targets(&self) -> impl Iterator<Item = NodeId> {
+        let copies = &self.copies;
+        copies
+            .nodes()
+            .filter(|node| copies.is_fit(*node) && !copies.is_impaired(*node) && !copies.is_to_end(*node))
+    }
+
+    /// Whether the node lacks something that the service needs, such as its unit.
+    #[must_use]
+    pub fn is_unfit_for_service(&self, node: NodeId) -> bool {
+        let Some((service, node)) = self.service().zip(self.copies.ledger.nodes.get(&node)) else {
+            return false;
+        };
+        needs(&service.spec).iter().any(|need| node.profile.lacks.contains_key(need))
+            || !fulfils(&service.spec.placement.require, node)
+    }
+}

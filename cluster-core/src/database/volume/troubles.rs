@@ -1,0 +1,116 @@
+//! What people must know of a volume, for `status` and for alerts.
+
+use super::{Volume, origin::Origin};
+use crate::{
+    database::troubles::{Kind, Trouble},
+    ids::NodeId,
+    ledger::{Confirming, MountState, ServerState, VOLUME_ABILITY},
+    text::{Text, catalogue::volumes},
+};
+
+const FILLING_AT_PERCENT: u32 = 85;
+
+impl Volume<'_> {
+    pub(in crate::database) fn troubles(&self) -> Vec<Trouble> {
+        let name = self.service_name;
+        let mut troubles = Vec::new();
+        let mut add = |kind, node, text| troubles.push(Trouble { kind, node, text });
+        if let Some(why) = self.why_unavailable() {
+            add(Kind::Down, None, why);
+        }
+        if let Some(why) = self.why_unprotected() {
+            add(Kind::NoStandby, None, why);
+        }
+        let usage = self.report_of_primary().and_then(|report| report.usage);
+        if let Some(usage) = usage.filter(|usage| usage.used_percent >= FILLING_AT_PERCENT) {
+            add(Kind::Filling, None, volumes::FILLING.with(&[&name, &usage.used_percent]));
+        }
+        let hosts = self.copies.nodes().count();
+        if hosts < self.spec.copies as usize {
+            add(
+                Kind::Behind,
+                None,
+                volumes::TOO_FEW_HOSTS.with(&[&name, &hosts, &self.spec.copies]).with_detail(&self.lack()),
+            );
+        }
+        for node in self.copies.nodes() {
+            if let Some((kind, text)) = self.trouble_of_copy(node) {
+                add(kind, Some(node), text);
+            }
+        }
+        troubles
+    }
+
+    /// What the first host lacks that can't keep a copy. Empty if all can.
+    fn lack(&self) -> Text {
+        let lack = self.copies.ledger.nodes.values().find_map(|node| {
+            Some(Text::literal(&node.profile.name).with_detail(node.profile.lacks.get(VOLUME_ABILITY)?))
+        });
+        lack.unwrap_or_default()
+    }
+
+    fn trouble_of_copy(&self, node: NodeId) -> Option<(Kind, Text)> {
+        let (name, on) = (self.service_name, self.copies.ledger.node_name(node));
+        let lack =
+            self.copies.ledger.nodes.get(&node).and_then(|node| node.profile.lacks.get(VOLUME_ABILITY));
+        let Some(report) = self.copies.server(node).and_then(|server| server.report()) else {
+            return lack.map(|lack| (Kind::Fails, volumes::COPY_FAILS.with(&[&name, &on, lack])));
+        };
+        if !report.trouble.is_empty() {
+            return Some((Kind::Fails, volumes::COPY_FAILS.with(&[&name, &on, &report.trouble])));
+        }
+        let (primary, _) = self.copies.leading()?;
+        let port = self.copies.server(node)?.placement.ports.values().next()?;
+        match report.state {
+            _ if node == primary.node || self.copies.streams(node) => None,
+            ServerState::Copies { percent } => {
+                Some((Kind::CatchesUp, volumes::CATCHES_UP.with(&[&name, &on, &percent])))
+            }
+            _ => Some((Kind::Behind, volumes::NOT_CONNECTED.with(&[&name, &on, port]))),
+        }
+    }
+
+    fn why_unprotected(&self) -> Option<Text> {
+        let (primary, _) = self.copies.leading()?;
+        let template = match self.copies.roles.confirming {
+            Confirming::Standby(node) if self.copies.streams(node) => return None,
+            Confirming::Nobody if !self.spec.strict => volumes::UNPROTECTED,
+            _ => volumes::WRITES_WAIT,
+        };
+        Some(template.with(&[&self.service_name, &self.copies.ledger.node_name(primary.node)]))
+    }
+
+    /// `None` if the volume is mounted, or given back.
+    #[must_use]
+    pub fn why_unavailable(&self) -> Option<Text> {
+        let (name, path) = (self.service_name, &self.spec.path);
+        let names = |nodes: &[NodeId]| {
+            Text::names(&nodes.iter().map(|node| self.copies.ledger.node_name(*node)).collect::<Vec<_>>())
+        };
+        if let Some(primary) = self.copies.primary() {
+            let mount = self.report_of_primary().map(|report| report.mount).unwrap_or_default();
+            let template = if self.is_adopting() { volumes::ADOPTING } else { volumes::MOUNTING };
+            return (mount == MountState::Unmounted)
+                .then(|| template.with(&[&name, &names(&[primary.node])]));
+        }
+        if let Some((next, _)) = self.copies.successors().first() {
+            return Some(volumes::MOUNTING.with(&[&name, &names(&[next.server.node])]));
+        }
+        let complete = self.copies.nodes_with_every_commit();
+        Some(match self.origin() {
+            None if !complete.is_empty() => volumes::AWAITS_COMPLETE_COPY.with(&[&name, &names(&complete)]),
+            None | Some(Origin::UnknownImages) => volumes::NEWEST_UNKNOWN.with(&[&name]),
+            Some(Origin::Directory(node) | Origin::Image(node)) => {
+                volumes::AWAITS_SOURCE.with(&[&name, &names(&[node])])
+            }
+            Some(Origin::Unreported) => volumes::EXAMINING.with(&[&name, path]),
+            Some(Origin::Ambiguous(nodes)) => volumes::AMBIGUOUS.with(&[&name, &names(&nodes), path]),
+        })
+    }
+
+    /// Whether the primary copies its host's directory into the volume.
+    #[must_use]
+    pub fn is_adopting(&self) -> bool {
+        self.copies.primary().is_some() && self.copies.roles.adopts && !self.is_adopted()
+    }
+}

@@ -1,0 +1,96 @@
+//! Creates, changes and removes the workload of a volume's servers together with its service.
+
+use super::state::{VOLUME_PORT, VolumeSpec, service_of_volume, volume_name};
+use crate::{
+    database::volume::{Volume, last_node_of},
+    ledger::{
+        Confirming, DatabaseSpec, Kind, Ledger, RejectionReason, Restoring, Workload, WorkloadSpec,
+        apply::{Entry, reject},
+        validate::Checked,
+    },
+    text::catalogue::volumes,
+};
+
+/// A primary stops only after its service, which has its own time-out.
+const SERVER_STOP_TIMEOUT_MS: u64 = 3_600_000;
+
+impl Ledger {
+    /// Adapts the volume to a new specification of its service.
+    pub(in crate::ledger) fn fit_volume(&mut self, entry: &Entry<'_>, name: &str) {
+        let Some(service) = self.workloads.get(name) else { return };
+        if let Some(volume) = &service.spec.volume {
+            let servers = self.spec_of_servers(service, volume);
+            self.apply_spec(entry, &servers);
+        } else if Volume::of_service(self, name).is_some_and(|volume| !volume.is_adopted()) {
+            self.remove_volume(entry, name);
+        }
+    }
+
+    fn spec_of_servers(&self, service: &Workload, volume: &VolumeSpec) -> WorkloadSpec {
+        let name = &service.spec.name;
+        let from = match Volume::of_service(self, name) {
+            Some(known) if known.copies.roles.primary.is_some() => known.copies.spec.from.clone(),
+            _ => last_node_of(service).map(|node| self.node_name(node)).or_else(|| volume.from.clone()),
+        };
+        let mut spec = WorkloadSpec::new(&volume_name(name), Kind::Replicas, &[]);
+        spec.replicas = volume.copies;
+        spec.priority = service.spec.priority;
+        spec.placement = service.spec.placement.clone();
+        spec.ports.insert(VOLUME_PORT.to_owned(), volume.port);
+        spec.recovery.stop_timeout_ms = SERVER_STOP_TIMEOUT_MS;
+        spec.update.rollback = false;
+        spec.database = Some(Box::new(DatabaseSpec {
+            path: volume.path.clone(),
+            strict: volume.strict,
+            from,
+            volume: Some(volume.clone()),
+            ..DatabaseSpec::default()
+        }));
+        spec
+    }
+
+    /// Called for each placement. A service without `copies` writes to a plain directory from now on, so its images are
+    /// outdated.
+    pub(in crate::ledger) fn note_start_with_volume(&mut self, entry: &Entry<'_>, name: &str) {
+        if Volume::of_service(self, name).is_none() {
+            return;
+        }
+        let is_given_back = self.workloads[name].spec.volume.is_none();
+        let Some(slot) = self.slot_mut(name, 0) else { return };
+        // The time for which it has waited for its volume must not fail an update.
+        slot.ordered_at = entry.now;
+        if is_given_back && let Some(placement) = &mut slot.placement {
+            placement.restore.get_or_insert(Restoring::Keep);
+            self.remove_volume(entry, name);
+        }
+    }
+
+    /// Called when a deleted service has stopped. If it is applied again, it continues with its images.
+    pub(in crate::ledger) fn retire_volume(&mut self, entry: &Entry<'_>, service: &str) {
+        if Volume::of_service(self, service).is_some() {
+            self.retire_copies(&volume_name(service));
+            self.remove_volume(entry, service);
+        }
+    }
+
+    fn remove_volume(&mut self, entry: &Entry<'_>, service: &str) {
+        let name = volume_name(service);
+        if let Some(roles) = self.roles_mut(&name) {
+            // All servers stop at the same time, so the primary's last flush can't wait for a standby.
+            roles.confirming = Confirming::Nobody;
+            roles.round += 1;
+        }
+        self.mark_deleted(entry, &name);
+        self.remove_free_slots(entry, &name);
+    }
+
+    /// Refuses an order that would take a volume away from its service.
+    pub(in crate::ledger) fn check_not_volume(&self, name: &str) -> Checked {
+        match service_of_volume(name).filter(|_| self.workloads.contains_key(name)) {
+            Some(service) => {
+                Err(reject(RejectionReason::Invalid, volumes::FOLLOWS_SERVICE.with(&[&name, &service])))
+            }
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Replicated data directories. The ledger derives a second workload from each service with `data.copies`. Its replicas
+//! are the volume's servers, and have the roles of a database.
+
+mod apply;
+pub(super) mod state;
+pub(super) mod validate_spec;

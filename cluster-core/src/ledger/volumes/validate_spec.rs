@@ -1,0 +1,80 @@
+//! Checks the specification of a service with a volume.
+
+use super::state::{SyncMode, VolumeSpec, volume_name};
+use crate::{
+    ledger::{
+        Kind, Ledger, MoveAfter, WorkloadSpec,
+        validate::{Checked, ensure},
+    },
+    limits::VALUE_BYTES,
+    text::catalogue::volumes,
+};
+
+/// An adoption renames the directory, which would break the host.
+const SYSTEM_DIRECTORIES: [&str; 17] = [
+    "/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/proc", "/run", "/sbin", "/sys", "/tmp", "/usr",
+    "/usr/bin", "/usr/lib", "/var", "/var/lib", "/var/log",
+];
+
+impl VolumeSpec {
+    #[must_use]
+    pub fn is_path(path: &str) -> bool {
+        let Some(relative) = path.strip_prefix('/') else { return false };
+        path.len() <= VALUE_BYTES
+            && !path.contains(char::is_control)
+            && relative.split('/').all(|name| !["", ".", ".."].contains(&name))
+            && !SYSTEM_DIRECTORIES.contains(&path)
+    }
+}
+
+pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
+    let Some(volume) = &spec.volume else { return Ok(()) };
+    let name = &spec.name;
+    ensure(spec.kind == Kind::Singleton, || volumes::ONLY_SINGLETONS.with(&[name]))?;
+    let is_valid_sync = match volume.sync {
+        SyncMode::EveryMs(ms) => VolumeSpec::SYNC_MS.contains(&ms),
+        SyncMode::Always => true,
+    };
+    let settings = [
+        (
+            "data.path",
+            VolumeSpec::is_path(&volume.path) && spec.data.iter().all(|data| data.path == volume.path),
+        ),
+        ("data.copies", VolumeSpec::COPIES.contains(&volume.copies)),
+        ("data.size", volume.size_bytes.is_none_or(|bytes| VolumeSpec::SIZE_BYTES.contains(&bytes))),
+        ("data.sync", is_valid_sync),
+        ("data.from", volume.from.iter().all(|from| from.len() <= VALUE_BYTES)),
+        ("data.port", volume.port == 0 || spec.ports.values().all(|port| *port != volume.port)),
+        ("recovery.move_after", matches!(spec.recovery.move_after, MoveAfter::Usual | MoveAfter::Lost(0))),
+    ];
+    settings
+        .into_iter()
+        .try_for_each(|(key, is_valid)| ensure(is_valid, || volumes::INVALID_SETTING.with(&[name, &key])))
+}
+
+impl Ledger {
+    /// Checks what can't change while a volume exists, or together with its creation.
+    pub(in crate::ledger) fn check_volume(&self, spec: &WorkloadSpec) -> Checked {
+        let name = &spec.name;
+        let servers = self.workloads.get(&volume_name(name));
+        if let Some(existing) =
+            servers.filter(|servers| !servers.deleted).and_then(|servers| servers.spec.database.as_ref())
+        {
+            let keeps_path = spec.data_directory().is_none_or(|path| path == existing.path);
+            ensure(keeps_path, || volumes::PATH_IS_FIXED.with(&[name, &existing.path]))?;
+        }
+        let Some(volume) = &spec.volume else { return Ok(()) };
+        ensure(servers.is_none_or(|servers| !servers.deleted), || volumes::STILL_STOPPING.with(&[name]))?;
+        let known = self.workloads.get(name).map(|known| &known.spec);
+        if let Some(path) = known.and_then(WorkloadSpec::data_directory) {
+            ensure(path == volume.path, || volumes::PATH_IS_FIXED.with(&[name, &path]))?;
+        }
+        let known_from = known.and_then(|known| known.volume.as_ref()?.from.as_ref());
+        match volume.from.as_ref().filter(|from| Some(*from) != known_from) {
+            Some(from) => {
+                ensure(self.node_by_name(from).is_some(), || volumes::UNKNOWN_SOURCE.with(&[name, from]))
+            }
+            None => Ok(()),
+        }
+    }
+}
