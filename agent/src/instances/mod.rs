@@ -5,12 +5,14 @@
 //! ledger shows this session of the agent.
 
 mod addresses;
+mod adoption;
 mod care;
 mod causes;
 mod databases;
 mod desired;
 mod ended;
 mod exits;
+mod guard_events;
 mod isolation;
 mod memory_kills;
 pub mod output;
@@ -26,14 +28,13 @@ mod tasks;
 
 use cluster_core::{
     ids::{BootId, Generation, InstanceId, LeaseEpoch},
-    instance::{Cause, Effect, Event, Outcome, Placement, Policy, Slot},
-    ledger::{self, Body, Feature, LastWords, Ledger, Restoring, WorkloadSpec},
+    instance::{Effect, Event, Slot},
+    ledger::{self, Body, Feature, LastWords, Restoring, WorkloadSpec},
     text::{Text, catalogue::status},
     time::{Instant, WallTime},
 };
 use ended::EndedGenerations;
 use holdfast_backup::Settings;
-use holdfast_guard::{client_files::ClientFiles, spec::GuardEvent};
 use holdfast_logs::Rules;
 use holdfast_node::Identity;
 use holdfast_observation::{Followed, investigator::Suspect};
@@ -44,7 +45,6 @@ use holdfast_workload::{
     backups::Backups,
     exported::Scrapes,
     health_checks::{HealthChecks, Process},
-    last_words,
     preparations::Preparations,
     supervisor::{Adopted, Supervisor},
     unsaved_data::UnsavedData,
@@ -279,52 +279,6 @@ impl Instances {
         this
     }
 
-    fn adopt(&mut self, now: Instant, found: Adopted) {
-        match found {
-            Adopted::Instance(spec) => {
-                tracing::info!(
-                    workload = spec.workload,
-                    instance = %spec.instance,
-                    generation = spec.generation.0,
-                    "adopted an instance"
-                );
-                let key = (spec.workload.clone(), spec.index);
-                self.of_instance.insert(spec.instance, key.clone());
-                self.adopted.insert(spec.instance);
-                // It keeps its addresses until a check fails.
-                self.serving.note_healthy(spec.instance);
-                self.outside.insert(spec.instance, spec.outside.clone());
-                self.may_pause.extend(spec.pauses_without().map(|epoch| (spec.instance, epoch)));
-                let placement = Placement {
-                    generation: spec.generation,
-                    epoch: spec.epoch,
-                    version: spec.version,
-                    // Replaced once the ledger is known. A changed policy alone restarts nothing.
-                    restart: Policy::default(),
-                    completes: spec.completes,
-                };
-                self.step(now, key, Event::Adopted { instance: spec.instance, placement });
-            }
-            Adopted::Surplus(spec) => {
-                tracing::warn!(
-                    workload = spec.workload,
-                    instance = %spec.instance,
-                    "a second instance in one slot is stopped"
-                );
-                let _unknown = self.supervisor.kill(spec.instance);
-            }
-            Adopted::Damaged { instance, guarded, error } => {
-                let state = if guarded { status::GUARD_RUNS.text() } else { status::GUARD_EXITED.text() };
-                self.unreadable.insert(
-                    instance,
-                    status::INSTANCE_UNREADABLE.with(&[&instance, &error.to_string(), &state]),
-                );
-                self.unidentified.insert(instance);
-                tracing::error!(%instance, guarded, %error, "the state of an instance can't be read");
-            }
-        }
-    }
-
     /// Whether anything here needs the node's lease.
     #[must_use]
     pub fn need_lease(&self) -> bool {
@@ -371,44 +325,6 @@ impl Instances {
         self.cut_off.iter().chain(paused).map(named).collect()
     }
 
-    /// Assigns instances whose state file can't be read to the slots that the ledger names for them. An instance that
-    /// the ledger doesn't name is stopped, because nothing is known to need it.
-    fn identify(&mut self, now: Instant, ledger: &Ledger) {
-        for instance in core::mem::take(&mut self.unidentified) {
-            let mut placed = desired::instances_here(ledger, self.identity.node);
-            let found = placed.find(|(_, _, placement)| placement.instance == instance);
-            let found = found.map(|(name, index, placement)| ((name.to_owned(), index), placement));
-            let holds = |key: &Key| self.slots.get(key).is_some_and(Slot::holds_instance);
-            let Some((key, placement)) = found.filter(|(key, _)| !holds(key)) else {
-                self.unidentified.insert(instance);
-                if let Err(error) = self.supervisor.stop_with_default_timeout(instance) {
-                    tracing::error!(%instance, %error, "can't stop an instance");
-                }
-                continue;
-            };
-            tracing::info!(workload = key.0, index = key.1, %instance, "the ledger identifies an instance");
-            self.supervisor.identify(instance, &key.0, key.1);
-            self.of_instance.insert(instance, key.clone());
-            let placement = Placement {
-                generation: placement.generation,
-                epoch: placement.epoch,
-                version: placement.version,
-                restart: Policy::default(),
-                completes: ledger.workloads.get(&key.0).is_some_and(|workload| workload.spec.completes()),
-            };
-            self.step(now, key, Event::Adopted { instance, placement });
-        }
-    }
-
-    /// Handles the end of an unidentified instance. After the last one, the ends that were held are reported.
-    fn unidentified_ended(&mut self, instance: InstanceId) {
-        if self.unidentified.remove(&instance) && self.unidentified.is_empty() {
-            for (workload, index, generation) in core::mem::take(&mut self.held_ends) {
-                self.report_never_ran(&workload, index, generation);
-            }
-        }
-    }
-
     /// Stops all instances gracefully and starts no more: this agent is about to end, and they end with it.
     pub fn stop_all(&mut self, now: Instant) {
         (self.stopping, self.seen) = (true, None);
@@ -428,69 +344,6 @@ impl Instances {
     #[must_use]
     pub fn have_ended(&self) -> bool {
         self.unidentified.is_empty() && !self.slots.values().any(Slot::is_guarded)
-    }
-
-    pub fn guard(&mut self, now: Instant, event: GuardEvent) {
-        match event {
-            GuardEvent::Started { instance, pid, started_at, confinement } => {
-                if !confinement.is_confined() {
-                    self.unconfined.insert(instance);
-                }
-                self.running.insert(instance, started_at);
-                self.pids.insert(instance, pid);
-                // The server of a database waits for its orders.
-                self.seen = self.seen.filter(|_| !self.is_database(instance));
-                if let Some(key) = self.of_instance.get(&instance).cloned() {
-                    self.step(now, key, Event::GuardStarted { instance, pid, started_at });
-                }
-            }
-            GuardEvent::Ended { instance, outcome, confirmed, left, ended_at, mut last_lines } => {
-                // A paused instance has done nothing since its pause began.
-                self.ended_at = self.paused_since(now, instance).or(ended_at);
-
-                if let Some(line) = last_lines.last_mut() {
-                    ClientFiles::of(instance).restore_ids(line);
-                }
-                self.last_words = last_words::read(&last_lines, &outcome, &self.rules);
-                let own_advice = self.advice_for_end(instance, &outcome);
-                self.was_killed_at_stop = self.is_kill_at_stop(instance, &outcome);
-                self.running.remove(&instance);
-                self.serving.forget(instance);
-                self.passed.remove(&instance);
-                self.adopted.remove(&instance);
-                self.pids.remove(&instance);
-                if confirmed {
-                    self.unreadable.remove(&instance);
-                    self.unproven.remove(&instance);
-                    self.unidentified_ended(instance);
-                } else {
-                    self.note_unproven(instance, left);
-                }
-                if let Some(key) = self.of_instance.get(&instance).cloned() {
-                    if matches!(outcome, Outcome::Ran { cause: Cause::Deadline, .. }) {
-                        self.cut_off.insert(key.clone());
-                    }
-                    match own_advice {
-                        Some(advice) => self.step(now, key.clone(), Event::Advised(advice)),
-                        None => self.advise(now, &key, &outcome),
-                    }
-                    self.step(now, key, Event::GuardEnded { instance, outcome, confirmed });
-                } else if confirmed {
-                    self.forget(instance);
-                }
-            }
-        }
-        (self.last_words, self.ended_at, self.was_killed_at_stop) = (LastWords::default(), None, false);
-        self.update_care();
-    }
-
-    /// Remembers for people why an instance holds its slot although its guard has ended.
-    fn note_unproven(&mut self, instance: InstanceId, left: String) {
-        let left =
-            if left.is_empty() { "nothing shows whether processes of it are left".to_owned() } else { left };
-        let (name, index) = self.of_instance.get(&instance).cloned().unwrap_or_default();
-        tracing::warn!(workload = name, index, %instance, left, "the end of an instance can't be proven");
-        self.unproven.insert(instance, left);
     }
 
     /// Restarts the instances whose back-off is over.

@@ -3,7 +3,10 @@
 
 use super::*;
 use cluster_core::ledger::Report as LedgerReport;
-use holdfast_guard::state::{self, Lock};
+use holdfast_guard::{
+    spec::GuardEvent,
+    state::{self, Lock},
+};
 use holdfast_node::testing::{TestCluster, identity};
 use holdfast_workload::addresses::Setup;
 use std::{path::Path, time::Duration};
