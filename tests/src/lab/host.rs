@@ -190,19 +190,34 @@ impl Host {
         ["last-words.jsonl", "rung.jsonl"].map(|name| self.directory.join(name))
     }
 
+    /// A command that runs the program with this host's mounts.
+    fn with_mounts(&self, binary: &Path, namespace: Option<&Path>) -> Command {
+        if self.mounts.is_empty() {
+            return Command::new(binary);
+        }
+        // A volume stays mounted while the agent restarts.
+        if let Some(server) =
+            namespace.and_then(|namespace| process::running(namespace, "volume-server").pop())
+        {
+            let mut command = Command::new("nsenter");
+            command.arg(format!("--mount=/proc/{server}/ns/mnt")).arg(binary);
+            return command;
+        }
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-c", WITH_MOUNTS, "sh"]);
+        for mount in &self.mounts {
+            command.arg(mount.option).arg(&mount.source).arg(&mount.at);
+        }
+        command.arg("--").arg(binary);
+        command
+    }
+
     /// Starts the agent in the given namespace.
     pub fn start(&mut self, binary: &Path, namespace: Option<&Path>) -> Result<(), LabError> {
         assert!(self.agent.is_none(), "{} runs an agent already", self.name);
         let log =
             File::options().create(true).append(true).open(self.log()).map_err(LabError::io("open a log"))?;
-        let mut command = Command::new(if self.mounts.is_empty() { binary } else { Path::new("unshare") });
-        if !self.mounts.is_empty() {
-            command.args(["--mount", "sh", "-c", WITH_MOUNTS, "sh"]);
-            for mount in &self.mounts {
-                command.arg(mount.option).arg(&mount.source).arg(&mount.at);
-            }
-            command.arg("--").arg(binary);
-        }
+        let mut command = self.with_mounts(binary, namespace);
         command.arg("agent").arg("--config").arg(self.config());
         command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));

@@ -45,7 +45,8 @@ pub fn point_of(path: &Path) -> PathBuf {
 #[must_use]
 pub fn resolve(path: &Path) -> PathBuf {
     let resolved = |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
-    path.ancestors().find_map(resolved).unwrap_or_else(|| path.to_owned())
+    // Joining an empty rest adds a slash at the end.
+    path.ancestors().find_map(resolved).map_or_else(|| path.to_owned(), |found| found.components().collect())
 }
 
 /// The sources of the mounts at this path. The last one covers the others.

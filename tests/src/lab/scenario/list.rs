@@ -2,7 +2,7 @@
 
 use super::{
     Scenario, agents, campaign, causes, cluster, databases, detect, doctor, drill, hosts, idle, many,
-    network, providers, simulate, teller, workloads,
+    network, providers, simulate, teller, volumes, workloads,
 };
 
 pub const ALL: &[Scenario] = &[
@@ -203,6 +203,33 @@ pub const ALL: &[Scenario] = &[
         namespaces: true,
         peer: Some("pg_basebackup"),
         run: databases::faults::run,
+    },
+    Scenario {
+        name: "volume",
+        about: "a directory in use gets copies, grows, moves, is verified and is given back: no confirmed row is missing",
+        short: 1,
+        usual: 3,
+        namespaces: true,
+        peer: Some("mke2fs"),
+        run: volumes::life::run,
+    },
+    Scenario {
+        name: "volume-faults",
+        about: "mixed faults under MariaDB, SQLite, git and a file on a volume: no row is missing, and all copies are equal",
+        short: 4,
+        usual: 200,
+        namespaces: true,
+        peer: Some("mke2fs"),
+        run: volumes::faults::run,
+    },
+    Scenario {
+        name: "volume-speed",
+        about: "MariaDB and fio on a volume and on a plain directory; memory; catching up. --only rates, or --only catch-up",
+        short: 0,
+        usual: 3,
+        namespaces: true,
+        peer: Some("sysbench"),
+        run: volumes::speed::run,
     },
     Scenario {
         name: "database-lessons",

@@ -16,6 +16,7 @@ mod network;
 mod providers;
 mod simulate;
 mod teller;
+mod volumes;
 mod workloads;
 
 pub use list::ALL;

@@ -10,6 +10,9 @@ pub fn isolate() {
     // At a shutdown, all processes get SIGTERM at once. The service still needs its volume then.
     // SAFETY: numbers only.
     unsafe { libc::signal(libc::SIGTERM, libc::SIG_IGN) };
+    // A write beyond a limit on the size of files is an I/O error like any other.
+    // SAFETY: numbers only.
+    unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
     // Memory that the kernel allocates for this process isn't freed by writing to a volume.
     // SAFETY: numbers only.
     unsafe { libc::prctl(PR_SET_IO_FLUSHER, 1_usize, 0_usize, 0_usize, 0_usize) };

@@ -1,0 +1,93 @@
+//! The life of a volume, from the adoption of a directory that is in use until it is given back.
+
+use super::{
+    DATA_OFFSET, NAME, Service, await_no_servers, await_volume, await_whole, delete_and_check, image,
+};
+use crate::lab::{
+    Lab, LabError,
+    report::{Report, Run},
+    scenario::{SETTLES, gap, in_empty_lab, of},
+};
+use std::{fs, os::unix::fs::FileExt as _};
+
+const SERVICE: Service = Service { kinds: &["rows"] };
+const SMALL: &str = "copies = 2, size = \"64MiB\"";
+const LARGE: &str = "copies = 3, size = \"192MiB\", sync = \"always\"";
+const LARGE_BYTES: u64 = 192 << 20;
+
+pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
+    for _ in 0..count {
+        in_empty_lab(of(3), |lab| {
+            lab.give_disks()?;
+            lab.found()?;
+            for step in [adopt, grow_and_move, find_damage, delete_and_apply, give_back] {
+                let run = step(lab)?;
+                report.add(SERVICE.check(lab, run)?);
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+fn timed(lab: &Lab, label: &str) -> Result<Run, LabError> {
+    SERVICE.await_writes(lab)?;
+    let mut run = Run::new(label);
+    run.took("stopped for", gap(lab, &[&NAME.to_owned()])?);
+    Ok(run)
+}
+
+fn adopt(lab: &Lab) -> Result<Run, LabError> {
+    SERVICE.apply(lab, "")?;
+    SERVICE.await_writes(lab)?;
+    SERVICE.apply(lab, SMALL)?;
+    let original = lab.disk_of(await_whole(lab, 2)?.primary).join(format!("{NAME}.kept-1/rows"));
+    let mut run = timed(lab, "a directory in use is adopted")?;
+    run.check(original.exists(), || "the original directory wasn't kept".to_owned());
+    Ok(run)
+}
+
+fn grow_and_move(lab: &Lab) -> Result<Run, LabError> {
+    SERVICE.apply(lab, LARGE)?;
+    await_volume(lab, 0, "larger images", |volume| {
+        volume.grows_to_bytes.or(volume.size_bytes) == Some(LARGE_BYTES)
+    })?;
+    let to = &lab.hosts[await_whole(lab, 3)?.third()].name;
+    lab.ask(0, &["workload", "migrate", NAME, "--to", to])?;
+    lab.until(0, "the move", SETTLES, |status| {
+        status.running(NAME).is_some_and(|instance| instance.node.as_ref() == Some(to))
+    })?;
+    await_volume(lab, 0, "a larger file system", |volume| volume.size_bytes == Some(LARGE_BYTES))?;
+    timed(lab, "it grows, gets a third copy, and moves there")
+}
+
+fn find_damage(lab: &Lab) -> Result<Run, LabError> {
+    let host = await_whole(lab, 3)?.third();
+    let name = &lab.hosts[host].name;
+    let file = fs::File::options().write(true).open(image(lab, host));
+    file.and_then(|file| file.write_all_at(b"damage", DATA_OFFSET + LARGE_BYTES - 6))
+        .map_err(LabError::io("damage an image"))?;
+    let found = lab.cli(0, &["data", "verify", NAME])?;
+    let mut run = Run::new("damage is found and repaired");
+    let is_found = found.stdout.contains(&format!("{name} differs from the primary's in 4 KiB"));
+    run.check(found.code == Some(1) && is_found, || found.stdout.clone() + &found.stderr);
+    lab.ask(0, &["workload", "rebuild", NAME, name])?;
+    lab.ask(0, &["data", "verify", NAME])?;
+    Ok(run)
+}
+
+fn delete_and_apply(lab: &Lab) -> Result<Run, LabError> {
+    delete_and_check(lab, await_whole(lab, 3)?.primary)?;
+    SERVICE.apply(lab, LARGE)?;
+    await_whole(lab, 3)?;
+    Ok(Run::new("it is deleted and applied again"))
+}
+
+fn give_back(lab: &Lab) -> Result<Run, LabError> {
+    let rows = lab.disk_of(await_whole(lab, 3)?.primary).join(NAME).join("rows");
+    SERVICE.apply(lab, "")?;
+    await_no_servers(lab)?;
+    let mut run = timed(lab, "the directory is given back")?;
+    run.check(rows.exists(), || "the host's own disk doesn't have the rows".to_owned());
+    Ok(run)
+}

@@ -1,0 +1,170 @@
+//! Compares a volume of two copies with a plain directory on the same disk, and measures its memory and its catching up.
+
+use super::{NAME, await_whole};
+use crate::lab::{
+    Lab, LabError,
+    background::BackgroundProgram,
+    command::output,
+    cost::median,
+    process,
+    report::{Report, Run},
+    scenario::{SETTLES, in_empty_lab, of},
+    wait::wait_until,
+};
+use std::{
+    fs,
+    path::Path,
+    process::Command,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+const COMMANDS_WITHIN: Duration = Duration::from_secs(300);
+const ABSENCE: Duration = Duration::from_secs(60);
+/// Longer than a region needs to get its stamp.
+const QUIET: Duration = Duration::from_secs(17);
+const SYSBENCH: &str =
+    "sysbench --mysql-socket=socket --mysql-user=root --tables=4 --table-size=20000 --time=5";
+const TRANSACTIONS: &str = r"run | sed -n 's/.*transactions:.*(\(.*\) per sec.*/\1/p'";
+const FIO: &str = "fio --name=large --size=512M --minimal";
+
+/// Each command runs in the directory, and prints a rate.
+fn benchmarks() -> [(&'static str, String); 5] {
+    [
+        (
+            "oltp_read_write, 8 clients, per second",
+            format!("{SYSBENCH} --threads=8 oltp_read_write {TRANSACTIONS}"),
+        ),
+        ("oltp_insert, 1 client, per second", format!("{SYSBENCH} oltp_insert {TRANSACTIONS}")),
+        (
+            "sequential writes, KiB/s",
+            format!("rm -f large.*; {FIO} --rw=write --bs=1M --end_fsync=1 | cut -d';' -f48"),
+        ),
+        ("sequential reads, KiB/s", format!("{FIO} --rw=read --bs=1M | cut -d';' -f7")),
+        (
+            "direct random reads of 16 KiB, per second",
+            format!("{FIO} --rw=randread --bs=16k --direct=1 --runtime=3 | cut -d';' -f8"),
+        ),
+    ]
+}
+
+pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
+    // The hosts share the machine's mounts, so that this program sees the volume.
+    in_empty_lab(of(3), |lab| {
+        lab.found()?;
+        let volume = lab.directory().join(NAME);
+        let data = format!("data = {{ path = {volume:?}, copies = 2, size = \"8GiB\" }}");
+        lab.apply(
+            0,
+            "store.toml",
+            &format!("[workload.{NAME}]\nexec.command = [\"sleep\", \"1d\"]\n{data}\n"),
+        )?;
+        let measured = measure(lab, report, count, &volume);
+        let deleted = lab.ask(0, &["workload", "delete", NAME]).and_then(|_| super::await_no_servers(lab));
+        measured.and(deleted)
+    })
+}
+
+fn measure(lab: &mut Lab, report: &mut Report, count: usize, volume: &Path) -> Result<(), LabError> {
+    let roles = await_whole(lab, 2)?;
+    if "rates".contains(&report.ask.only) {
+        compare(report, count, [&lab.directory().join("plain"), volume])?;
+    }
+    if "catch-up".contains(&report.ask.only) {
+        catch_up(lab, report, volume)?;
+    }
+    let [server, io] = ["volume-server", "volume-io"].map(|command| {
+        ["RssAnon:", "RssFile:"].map(|key| counter(lab, roles.primary, command, "status", key) >> 10)
+    });
+    report.note(format!(
+        "memory of the primary: {} MiB of its own, and {} MiB of the shared program",
+        server[0] + io[0],
+        io[1]
+    ));
+    Ok(())
+}
+
+fn compare(report: &mut Report, count: usize, directories: [&Path; 2]) -> Result<(), LabError> {
+    let _servers = [start_mariadb(directories[0])?, start_mariadb(directories[1])?];
+    for (name, command) in benchmarks() {
+        let mut rates = [Vec::new(), Vec::new()];
+        for side in (0..2).cycle().take(2 * count) {
+            let printed = shell(directories[side], &command)?;
+            rates[side].push(
+                printed
+                    .trim()
+                    .parse()
+                    .map_err(|_| LabError::Failed(format!("{name}: no rate in {printed:?}")))?,
+            );
+        }
+        let [plain, replicated] = rates.map(median);
+        report.note(format!(
+            "{name}: plain {plain:.0}, two copies {replicated:.0}, ratio {:.2}",
+            replicated / plain
+        ));
+    }
+    Ok(())
+}
+
+fn start_mariadb(directory: &Path) -> Result<BackgroundProgram, LabError> {
+    fs::create_dir_all(directory.join("sbtest")).map_err(LabError::io("make a directory"))?;
+    let mut command = Command::new("mariadbd");
+    command.args([
+        "--no-defaults",
+        "--user=root",
+        "--skip-networking",
+        "--skip-grant-tables",
+        "--socket=socket",
+        "--log-error",
+    ]);
+    command.arg("--datadir").arg(directory);
+    let server = BackgroundProgram::start(command)?;
+    wait_until("MariaDB", SETTLES, || shell(directory, "test -S socket").map_err(|error| error.to_string()))?;
+    shell(directory, &format!("{SYSBENCH} oltp_read_write prepare && sync"))?;
+    Ok(server)
+}
+
+fn catch_up(lab: &mut Lab, report: &mut Report, volume: &Path) -> Result<(), LabError> {
+    let write = |size: &str| {
+        shell(volume, &format!("fio --name={size} --size={size} --rw=write --bs=1M --end_fsync=1"))
+    };
+    write("5G")?;
+    sleep(QUIET);
+    let roles = await_whole(lab, 2)?;
+    lab.power_off(roles.confirming)?;
+    let absent_since = Instant::now();
+    write("100M")?;
+    sleep(ABSENCE.saturating_sub(absent_since.elapsed()));
+    let began = Instant::now();
+    lab.power_on(roles.confirming)?;
+    await_whole(lab, 2)?;
+    let mut run = Run::new("a copy with 5 GiB catches up");
+    run.took("from its host's start", Some(began.elapsed()));
+    let [read, written] = ["read_bytes:", "write_bytes:"]
+        .map(|key| counter(lab, roles.confirming, "volume-io", "io", key) >> 20);
+    run.check(read < 400 && written < 120, || "it has handled more than the changed regions".to_owned());
+    report.add(run);
+    report.note(format!(
+        "after writes of 100 MiB, the returning copy has read {read} MiB and written {written} MiB"
+    ));
+    Ok(())
+}
+
+/// A number in a file of /proc/PID.
+fn counter(lab: &mut Lab, host: usize, command: &str, file: &str, key: &str) -> u64 {
+    let pid = process::running(&lab.net().namespace(host), command).pop().expect("the volume is whole");
+    let text = fs::read_to_string(format!("/proc/{pid}/{file}")).expect("the process runs");
+    let value = text.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok());
+    value.expect("the kernel counts this")
+}
+
+fn shell(directory: &Path, script: &str) -> Result<String, LabError> {
+    let mut command = Command::new("sh");
+    command.args(["-c", script]).current_dir(directory);
+    let ran = output(command, None, COMMANDS_WITHIN)?;
+    if ran.code == Some(0) {
+        Ok(ran.stdout)
+    } else {
+        Err(LabError::Command { command: script.to_owned(), why: ran.stdout + &ran.stderr })
+    }
+}
