@@ -2,9 +2,16 @@
 //! service in a control group, as dockerd does.
 
 use super::*;
-use holdfast_guard::outside;
+use holdfast_guard::{cgroup::Cgroup, outside};
 use rustix::process::Signal;
 use std::{io::Write as _, path::PathBuf, process::Child};
+
+/// How the path of a group begins that belongs to Holdfast, as that of a container does.
+const OWN_GROUP: &str = "/holdfast/test";
+/// The same for a group that belongs to the engine, as that of a unit does.
+const ENGINES_GROUP: &str = "/holdfast-test";
+/// Where the service is during a pause, inside a group of the engine.
+const SHELTER: &str = "first/holdfast-paused";
 
 /// Reads orders from a pipe. Each container has a control group inside the one that the guard closes.
 const ENGINE: &str = r#"
@@ -57,6 +64,23 @@ impl Engine {
         events.contains("populated 0")
     }
 
+    fn has_processes_in(&self, inner: &str) -> bool {
+        !fs::read_to_string(self.group.join(inner).join("cgroup.procs")).unwrap().is_empty()
+    }
+
+    fn thaw(&self) {
+        Cgroup::at(&self.group).set_frozen(false).unwrap();
+    }
+
+    fn is_thawed(&self) -> bool {
+        fs::read_to_string(self.group.join("cgroup.freeze")).unwrap().trim_end() == "0"
+    }
+
+    /// Whether nothing is left of a paused service.
+    fn is_ready_for_a_start(&self) -> bool {
+        self.runs_nothing() && self.is_thawed() && !self.group.join(SHELTER).exists()
+    }
+
     /// A start after the end of the instance fails.
     async fn refuses_a_start(&self) {
         self.order("start late");
@@ -77,7 +101,7 @@ impl Drop for Engine {
         let _killed = fs::write(self.group.join("cgroup.kill"), "1");
         let removed = (0..500).any(|_| {
             std::thread::sleep(Duration::from_millis(2));
-            outside::remove(&self.paths).is_ok()
+            Cgroup::at(&self.group).remove().is_ok()
         });
         if !removed {
             println!("{} is left", self.group.display());
@@ -87,10 +111,15 @@ impl Drop for Engine {
 
 /// Starts an instance whose service runs in an engine.
 async fn run_in_engine(rig: &mut Rig) -> (Engine, GuardSpec, State) {
+    run_in_group(rig, OWN_GROUP, Duration::ZERO).await
+}
+
+async fn run_in_group(rig: &mut Rig, prefix: &str, freeze_for: Duration) -> (Engine, GuardSpec, State) {
     let root = require_cgroups();
     let dir = rig.dir.path().to_owned();
     let mut spec = rig.spec(&["/bin/sh", "-c", CLIENT]);
-    spec.outside = vec![format!("/holdfast/test-{}", spec.instance)];
+    spec.outside = vec![format!("{prefix}-{}", spec.instance)];
+    spec.freeze_for_ms = freeze_for.as_millis().try_into().unwrap();
     spec.env.insert("DIR".into(), dir.display().to_string());
     let group = root.join(spec.outside[0].trim_start_matches('/'));
     rustix::fs::mknodat(
@@ -262,4 +291,112 @@ async fn a_stop_lets_the_engine_end_its_service() {
     rig.supervisor.start(again).unwrap();
     let (Outcome::StartFailed(why), true) = rig.ended().await else { panic!("it was started") };
     assert!(why.contains(&spec.outside[0]) && why.contains("new name"), "{why}");
+}
+
+/// An engine's service whose lease has expired, and that is frozen.
+struct Paused {
+    engine: Engine,
+    rig: Rig,
+    guard: u32,
+    last_stamp_ms: Option<u64>,
+}
+
+impl Paused {
+    async fn in_group(prefix: &str) -> Self {
+        let mut rig = Rig::new();
+        let renewer = rig.renew();
+        // No test waits for so long, so the end of the pause is never what kills the service.
+        let (engine, _, state) = run_in_group(&mut rig, prefix, 3 * PATIENCE).await;
+        drop(renewer);
+        let deadline_ms = rig.page.deadline().boot.as_millis();
+        until("the expiry of the lease", || now_ms() > deadline_ms).await;
+        assert!(!engine.runs_nothing(), "the service was killed instead of paused");
+        until("the freeze", || Cgroup::at(&engine.group).is_frozen().unwrap()).await;
+        Self { last_stamp_ms: rig.last_stamp_ms("service"), guard: state.guard.unwrap().pid, engine, rig }
+    }
+
+    fn has_run_again(&self) -> bool {
+        self.rig.last_stamp_ms("service") != self.last_stamp_ms
+    }
+
+    async fn resume(&self) -> Renewer {
+        assert!(!self.has_run_again(), "the service ran without a lease");
+        let renewer = self.rig.renew();
+        until("a new stamp", || self.has_run_again()).await;
+        renewer
+    }
+
+    async fn stop_guard(&self) {
+        signal(self.guard, Signal::STOP);
+        until("the stop", || process_state(self.guard) == Some('T')).await;
+    }
+
+    async fn revoke(mut self) {
+        self.rig.page.revoke();
+        assert_eq!(self.rig.proven_end().await, killed(Cause::Deadline).0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn a_paused_service_continues_under_the_same_lease() {
+    let paused = Paused::in_group(OWN_GROUP).await;
+    let _renewer = paused.resume().await;
+    paused.engine.order("stop first");
+    until("an orderly exit", || paused.engine.has_answered("saved")).await;
+    paused.revoke().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn a_paused_service_stays_held_when_its_engine_thaws_the_group() {
+    let paused = Paused::in_group(ENGINES_GROUP).await;
+    let engine = &paused.engine;
+    // The service must stay held without the guard's help.
+    paused.stop_guard().await;
+    engine.thaw();
+    assert!(engine.has_processes_in(SHELTER) && !engine.has_processes_in("first"));
+    assert!(Cgroup::at(engine.group.join(SHELTER)).is_frozen().unwrap());
+    signal(paused.guard, Signal::CONT);
+    until("the next freeze", || !engine.is_thawed()).await;
+
+    let _renewer = paused.resume().await;
+    assert!(engine.has_processes_in("first"), "the service is back in its own group");
+    paused.revoke().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn a_paused_service_is_killed_when_a_process_beside_its_shelter_is_thawed() {
+    let Paused { engine, mut rig, .. } = Paused::in_group(ENGINES_GROUP).await;
+    engine.order("start first");
+    until("the new process", || engine.has_processes_in("first")).await;
+    engine.thaw();
+    assert_eq!(rig.proven_end().await, killed(Cause::Deadline).0);
+    assert!(engine.is_ready_for_a_start());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn the_reaper_kills_a_paused_service_when_its_guard_dies() {
+    let Paused { engine, rig, guard, last_stamp_ms } = Paused::in_group(ENGINES_GROUP).await;
+    let mut rig = rig.next_agent();
+    signal(guard, Signal::KILL);
+    until("an empty and thawed group", || engine.is_ready_for_a_start()).await;
+    rig.adopt_until_proven_end().await;
+    assert_eq!(rig.last_stamp_ms("service"), last_stamp_ms, "the service ran again");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn the_reaper_watches_the_lease_again_after_a_paused_service_continues() {
+    let mut paused = Paused::in_group(OWN_GROUP).await;
+    let _renewer = paused.resume().await;
+    paused.stop_guard().await;
+    // An expiry wouldn't show this, because it also kills the guard, which even a paused reaper notices.
+    paused.rig.page.revoke();
+    until("the service's end", || paused.engine.runs_nothing()).await;
+    assert_eq!(process_state(paused.guard), Some('T'), "the reaper alone killed the service");
+    signal(paused.guard, Signal::CONT);
+    paused.rig.proven_end().await;
 }

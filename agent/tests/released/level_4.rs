@@ -1,11 +1,13 @@
-//! The commands in log-4.bin. They bring feature level 4 into force, and use what it adds to the roles of a database.
+//! The commands in log-4.bin. They bring feature level 4 into force, and use what it adds to the roles of a database,
+//! and a volume.
 
 use crate::level_3::command;
 use cluster_core::{
     ids::{BootId, ClusterId, CopyId, Generation, Incarnation, InstanceId, LeaseEpoch, NodeId, SessionId},
     ledger::{
-        ArchiveState, Body, Command, DATABASE_PORT, DataMark, DatabaseSpec, Kind, Leading, NodeProfile,
-        Report, RoleChange, ServerReport, ServerState, Settings, Standby, WorkloadSpec,
+        ArchiveState, Body, Command, DATABASE_PORT, DataMark, DatabaseSpec, DirectorySummary, Kind, Leading,
+        MountState, NodeProfile, Report, RoleChange, ServerReport, ServerState, Settings, Standby, SyncMode,
+        Verification, VolumeReport, VolumeSpec, VolumeUsage, WorkloadSpec,
     },
     time::WallTime,
 };
@@ -48,7 +50,76 @@ pub fn commands() -> Vec<Command> {
         change(RoleChange::PrimaryStalled { generation: GENERATION }),
         says(STANDBY, ServerReport { may_have_more: true, is_impaired: true, ..holds }),
     ];
+    let with_volume = volume(bodies.len() as u64 + 1);
+    let bodies = bodies.into_iter().chain(with_volume);
     (1..).zip(bodies).map(|(request, body)| command(4, request, request * 10, body)).collect()
+}
+
+/// A volume adopts a directory, and is verified. `version` is the index of the first of these entries.
+fn volume(version: u64) -> Vec<Body> {
+    const SERVERS: &str = "files.data";
+    let (node, instance) = (NodeId(1), InstanceId(3));
+    let placement = GENERATION.next();
+    let generation = placement.next();
+    let change = |change| Body::RoleChanged { name: SERVERS.to_owned(), change };
+    let reported = |report| Body::InstanceReported {
+        node,
+        workload: SERVERS.to_owned(),
+        index: 0,
+        generation: placement,
+        instance,
+        report,
+    };
+    let says = |state, data, volume| {
+        let report = ServerReport { state, data, volume: Some(volume), ..ServerReport::default() };
+        reported(Report::Server(Box::new(report)))
+    };
+    let leads = |volume| {
+        let state = ServerState::Leads { generation, leading: Leading::default() };
+        says(state, Some(DataMark { system: 8, generation }), volume)
+    };
+    let directory = Some(DirectorySummary { entries: 3, bytes: 8_192, modified_s: 1_700_000_000 });
+    let examined = VolumeReport { directory, ..VolumeReport::default() };
+    let mounted = VolumeReport {
+        mount: MountState::Mounted,
+        capacity_bytes: 1 << 30,
+        usage: Some(VolumeUsage { size_bytes: 1 << 30, used_percent: 10 }),
+        ..VolumeReport::default()
+    };
+    let verification =
+        Verification { order: version + 7, percent: 100, differing_blocks: [(NodeId(2), 1)].into() };
+    vec![
+        Body::WorkloadsApplied { specs: vec![spec_with_volume()], if_version: None },
+        Body::Placed {
+            workload: SERVERS.to_owned(),
+            index: 0,
+            version,
+            node,
+            epoch: LeaseEpoch::NONE,
+            restore: false,
+        },
+        reported(Report::Running { pid: 10, started_at: WallTime(1_700_000_000_000), unconfined: false }),
+        says(ServerState::Holds { after: Generation(0), position: 0 }, None, examined.clone()),
+        change(RoleChange::Promoted { after: Generation(0), node, instance }),
+        says(ServerState::Starting, None, VolumeReport { is_copied: true, ..examined }),
+        leads(mounted.clone()),
+        change(RoleChange::VerificationOrdered),
+        leads(VolumeReport { verification: Some(verification), ..mounted }),
+    ]
+}
+
+fn spec_with_volume() -> WorkloadSpec {
+    let mut spec = WorkloadSpec::new("files", Kind::Singleton, &["/bin/true"]);
+    spec.volume = Some(Box::new(VolumeSpec {
+        path: "/srv/files".to_owned(),
+        copies: 2,
+        size_bytes: Some(1 << 30),
+        sync: SyncMode::EveryMs(500),
+        strict: true,
+        from: Some("n1".to_owned()),
+        port: 7_500,
+    }));
+    spec
 }
 
 /// Is the id of a server's node, instance and copy, and the generation of its placement.

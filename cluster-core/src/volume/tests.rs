@@ -1,4 +1,4 @@
-//! Tests what the simulator doesn't judge: invalid input, and how much work a catch-up is.
+//! Tests what the simulator doesn't judge: invalid input, growth, and how much work a catch-up is.
 
 use super::*;
 use crate::time::Instant;
@@ -175,12 +175,94 @@ fn another_layout_is_refused_and_the_present_stream_stays() {
 #[test]
 fn an_invalid_answer_closes_the_stream() {
     let closed = [Effect::Close(LINK, CloseReason::InvalidMessage)];
-    assert_eq!(step(&mut connected_primary(WaitFor::Nobody), inventory(&[None; 2])), closed);
+    assert_eq!(step(&mut connected_primary(WaitFor::Nobody), digests(&[SAME; 4])), closed);
     for answer in
         [ToPrimary::Synced { number: 1 }, ToPrimary::Written { blocks: 1 }, ToPrimary::Digests(vec![SAME])]
     {
         let mut primary = connected_primary(WaitFor::Nobody);
         step(&mut primary, inventory(&[None; 3]));
         assert_eq!(step(&mut primary, Event::FromStandby(LINK, answer)), closed);
+    }
+}
+
+#[test]
+fn strictness_changes_within_a_round() {
+    let mut primary = connected_primary(WaitFor::Nobody);
+    step(&mut primary, lead(1, WaitFor::FutureStandby));
+    assert_eq!(step(&mut primary, Event::Flush(IoId(1))), [Effect::Disk(Operation::Sync)]);
+    assert_eq!(step(&mut primary, lead(1, WaitFor::Nobody)), [Effect::Complete(IoId(1))]);
+}
+
+#[test]
+fn the_confirming_standby_does_not_change_within_a_round() {
+    let standby = WaitFor::Standby(STANDBY);
+    for (first, second, completes) in [(standby, WaitFor::Nobody, false), (WaitFor::Nobody, standby, true)] {
+        let mut primary = connected_primary(first);
+        step(&mut primary, lead(1, second));
+        assert_eq!(step(&mut primary, Event::Flush(IoId(1))).contains(&Effect::Complete(IoId(1))), completes);
+    }
+}
+
+#[test]
+fn a_primary_uses_the_regions_that_were_added_before_or_after_its_promotion() {
+    let (grown, promoted) = (Event::Grown { blocks: 32 }, lead(1, WaitFor::Nobody));
+    for [first, second] in [[grown.clone(), promoted.clone()], [promoted, grown]] {
+        let mut primary = opened(Content::Consistent(OLD));
+        step(&mut primary, first);
+        step(&mut primary, second);
+        assert_eq!(
+            step(&mut primary, Event::Write { io: IoId(1), first_block: 31, data: vec![1; 2] }),
+            [
+                Effect::Disk(Operation::SetStamp { region: 3, stamp: None }),
+                Effect::Disk(Operation::Sync),
+                Effect::Disk(Operation::Write(31..32, vec![1; 2])),
+                Effect::Complete(IoId(1))
+            ]
+        );
+        assert_eq!(
+            sent(&mut primary, Event::Connected { link: LINK, node: STANDBY }),
+            [ToStandby::Hello { generation: PRESENT, layout: Layout { blocks: 32, ..LAYOUT } }]
+        );
+    }
+}
+
+#[test]
+fn a_standby_grows_without_losing_its_stream() {
+    let mut standby = greeted_standby();
+    step(&mut standby, Event::FromPrimary(LINK, ToStandby::Begin(CatchUpMode::Marked)));
+    assert_eq!(step(&mut standby, Event::Grown { blocks: 32 }), []);
+    let write = Event::FromPrimary(LINK, ToStandby::Write { first_block: 31, data: vec![1; 2] });
+    assert!(step(&mut standby, write).contains(&Effect::ToPrimary(LINK, ToPrimary::Written { blocks: 1 })));
+}
+
+#[test]
+fn a_standby_answers_a_primary_with_another_number_of_regions() {
+    for blocks in [16, 32] {
+        let hello = ToStandby::Hello { generation: PRESENT, layout: Layout { blocks, ..LAYOUT } };
+        let effects = step(&mut greeted_standby(), Event::FromPrimary(LinkId(2), hello));
+        assert!(
+            matches!(effects[..], [.., Effect::ToPrimary(_, ToPrimary::Inventory { .. })]),
+            "{effects:?}"
+        );
+    }
+}
+
+#[test]
+fn images_of_different_sizes_are_equal_if_the_additional_regions_are_unused() {
+    let unused = Some(Stamp::ZEROS);
+    for stamps in [&[STAMP; 3][..], &[STAMP, STAMP, STAMP, unused, unused]] {
+        let mut primary = connected_primary(WaitFor::Nobody);
+        step(&mut primary, Event::Grown { blocks: 32 });
+        assert!(sent(&mut primary, inventory(stamps)).contains(&ToStandby::CaughtUp));
+    }
+}
+
+#[test]
+fn a_standby_is_refused_if_only_one_image_has_a_used_region() {
+    for stamps in [&[STAMP; 2][..], &[STAMP; 4], &[STAMP, STAMP, STAMP, None]] {
+        assert_eq!(
+            step(&mut connected_primary(WaitFor::Nobody), inventory(stamps)),
+            [Effect::Close(LINK, CloseReason::OtherLayout)]
+        );
     }
 }

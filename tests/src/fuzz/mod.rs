@@ -14,6 +14,7 @@ mod observed;
 mod peers;
 mod posted;
 mod providers;
+mod volume;
 
 /// A function that takes what strangers send.
 pub struct Target {
@@ -44,6 +45,7 @@ pub const TARGETS: &[Target] = &[
     providers::SMSC,
     observed::METRICS,
     observed::LOG,
+    volume::FRAMES,
 ];
 
 /// # Panics

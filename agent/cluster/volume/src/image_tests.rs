@@ -1,1 +1,154 @@
+//! Tests the image file: its format, and what a power failure or a truncation leaves of it.
 
+use super::*;
+use std::{os::unix::fs::MetadataExt as _, path::PathBuf};
+
+const STAMP: Option<Stamp> = Some(Stamp { generation: Generation(5), number: 9 });
+const UNUSED: Option<Stamp> = Some(Stamp::ZEROS);
+
+/// Format 1. These bytes never change. Zeros fill the label's page up to its checksum.
+const LABEL_1: &[u8] = b"holdfast volume\n\0\0\0\x01\
+    \x01\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0\x06\x01\
+    \0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\x03";
+const LABEL_1_CHECKSUM: &[u8] = b"\x3b\x5e\xc1\x61";
+const STAMP_1: &[u8] = b"\x01\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\0\0\0\0\x00\x83\x66\x55";
+
+/// The file of an image that is closed.
+struct Stored {
+    path: PathBuf,
+    _directory: tempfile::TempDir,
+}
+
+impl Stored {
+    fn with_regions(regions: u64) -> Self {
+        // /tmp may be a tmpfs without direct I/O.
+        let directory = tempfile::tempdir_in("/var/tmp").unwrap();
+        let path = directory.path().join("db.img");
+        Image::create(&path, 7, Content::Inconsistent, regions * REGION_BYTES).unwrap();
+        Self { path, _directory: directory }
+    }
+
+    fn open(&self) -> Image {
+        Image::open(&self.path).unwrap()
+    }
+
+    fn error(&self) -> Error {
+        Image::open(&self.path).unwrap_err()
+    }
+
+    fn overwrite(&self, offset: u64, bytes: &[u8]) {
+        File::options().write(true).open(&self.path).unwrap().write_all_at(bytes, offset).unwrap();
+    }
+
+    fn truncate(&self, length: u64) {
+        File::options().write(true).open(&self.path).unwrap().set_len(length).unwrap();
+    }
+}
+
+fn header(generation: u64) -> Header {
+    let generation = Generation(generation);
+    Header { content: Content::Consistent(generation), oldest_accepted: generation, had_io_error: false }
+}
+
+#[test]
+fn format_1_is_read_and_written() {
+    let page = [LABEL_1, &[0; PAGE - LABEL_1.len() - 4], LABEL_1_CHECKSUM].concat();
+    let stored = Stored::with_regions(1);
+    stored.truncate(40 << 20);
+    stored.overwrite(4_096, &page);
+    stored.overwrite((1 << 20) + 32, STAMP_1);
+
+    let image = stored.open();
+    let header = Header { oldest_accepted: Generation(6), had_io_error: true, ..header(5) };
+    assert_eq!(image.label, Label { system: 7, copy: CopyId(8), header, led: Generation(4), sequence: 3 });
+    assert_eq!(image.stamps().unwrap(), [UNUSED, STAMP]);
+    assert_eq!((DATA_OFFSET, image.capacity_bytes), (8 << 20, 32 << 20));
+    assert_eq!(encode_label(&image.label).to_vec(), page);
+    assert_eq!(encode_stamp(STAMP), STAMP_1);
+}
+
+#[test]
+fn a_torn_label_leaves_the_previous_header() {
+    for (newest, offset) in [(2, BLOCK_BYTES), (3, 0)] {
+        let stored = Stored::with_regions(1);
+        for generation in 1..=newest {
+            stored.open().set_header(header(generation)).unwrap();
+        }
+        assert_eq!(stored.open().label.header, header(newest));
+        stored.overwrite(offset + 512, b"torn");
+        assert_eq!(stored.open().label.header, header(newest - 1));
+    }
+}
+
+#[test]
+fn an_image_without_a_valid_label_is_damaged() {
+    let stored = Stored::with_regions(1);
+    stored.overwrite(BLOCK_BYTES + 512, b"torn");
+    assert!(matches!(stored.error(), Error::DamagedImage(_)));
+}
+
+#[test]
+fn a_torn_stamp_makes_only_its_region_dirty() {
+    let stored = Stored::with_regions(3);
+    stored.open().set_stamp(0, STAMP).unwrap();
+    stored.open().set_stamp(1, STAMP).unwrap();
+    for region in [1, 3] {
+        stored.overwrite(STAMPS_OFFSET + region * STAMP_BYTES as u64 + 4, b"torn");
+    }
+    assert_eq!(stored.open().stamps().unwrap(), [STAMP, None, UNUSED]);
+}
+
+#[test]
+fn a_truncated_image_is_damaged_unless_it_has_lost_only_unused_regions() {
+    for stamp in [STAMP, None] {
+        let stored = Stored::with_regions(3);
+        stored.open().set_stamp(1, stamp).unwrap();
+        stored.truncate(DATA_OFFSET + 2 * REGION_BYTES);
+        assert_eq!(stored.open().capacity_bytes, 2 * REGION_BYTES);
+        for length in [DATA_OFFSET + 2 * REGION_BYTES - 1, DATA_OFFSET, 0] {
+            stored.truncate(length);
+            assert!(matches!(stored.error(), Error::DamagedImage(_)), "{length} bytes");
+        }
+    }
+}
+
+#[test]
+fn a_label_of_a_newer_version_is_refused_although_the_other_label_is_readable() {
+    let stored = Stored::with_regions(1);
+    let mut page = encode_label(&stored.open().label);
+    page[MAGIC.len()..][..4].copy_from_slice(&(VERSION + 1).to_be_bytes());
+    seal(&mut page);
+    stored.overwrite(0, &page);
+    assert!(matches!(stored.error(), Error::NewerImage(_)));
+}
+
+#[test]
+fn an_image_is_locked_until_its_last_descriptor_is_closed() {
+    let stored = Stored::with_regions(1);
+    let inherited = stored.open().file.try_clone().unwrap();
+    assert!(matches!(stored.error(), Error::LockedImage(_)));
+    drop(inherited);
+    stored.open();
+}
+
+#[test]
+fn an_existing_image_is_not_created_again() {
+    let stored = Stored::with_regions(1);
+    let label = stored.open().label;
+    Image::create(&stored.path, 8, Content::Inconsistent, REGION_BYTES).unwrap_err();
+    assert_eq!(stored.open().label, label);
+}
+
+#[test]
+fn an_image_grows_by_allocated_regions_and_never_shrinks() {
+    let stored = Stored::with_regions(1);
+    stored.open().set_stamp(0, STAMP).unwrap();
+    stored.overwrite(DATA_OFFSET, b"data");
+    assert_eq!(allocate(&stored.open().file, &stored.path, REGION_BYTES + 1).unwrap(), 2 * REGION_BYTES);
+    allocate(&stored.open().file, &stored.path, REGION_BYTES).unwrap();
+
+    let image = stored.open();
+    assert_eq!(image.stamps().unwrap(), [STAMP, UNUSED]);
+    assert!(image.file.metadata().unwrap().blocks() * 512 >= 2 * REGION_BYTES, "the image is sparse");
+    assert!(read(&image.file, DATA_OFFSET, PAGE).unwrap().starts_with(b"data"));
+}

@@ -1,7 +1,9 @@
 //! Tests valid workload files, and the error for each mistake.
 
 use super::{message::from_wire, *};
-use cluster_core::ledger::{MoveAfter, Probe, Pull, RecoverySpec, Restore, Secret, Spread, StopSignal};
+use cluster_core::ledger::{
+    MoveAfter, Probe, Pull, RecoverySpec, Restore, Secret, Spread, StopSignal, SyncMode, VolumeSpec,
+};
 
 const EXEC: &str = "exec.command = [\"/bin/true\"]\n";
 
@@ -150,7 +152,7 @@ fn every_mistake_has_an_error() {
         ),
         (
             "data.path = \"/srv\"\nexec.command = [\"a\"]",
-            "w.toml:2: [workload.web.data] has no backup, so its data couldn't move; add backup = { every = \"10m\", to = \"/mnt/backup\" }",
+            "w.toml:2: [workload.web.data] has no backup, so its data couldn't move; add copies = 3, or backup = { every = \"10m\", to = \"/mnt/backup\" }",
         ),
         (
             "hooks.pre_start = { command = [] }\nexec.command = [\"a\"]",
@@ -389,4 +391,82 @@ fn the_examples_with_data_in_the_manual_are_valid() {
         parse("w.toml", &format!("{driver}{block}")).unwrap_or_else(|error| panic!("{error}: {block}"));
     }
     assert_eq!(found, 3);
+}
+
+/// A workload with these keys in its `data` table.
+fn with_data(keys: &str) -> String {
+    format!("{EXEC}data = {{ path = \"/srv/db/\", {keys} }}\n")
+}
+
+#[test]
+fn the_keys_of_a_volume_are_read_and_survive_the_message() {
+    let usual = || VolumeSpec::new("/srv/db", 3);
+    for (keys, expected) in [
+        ("copies = 3", usual()),
+        ("copies = 2, size = '64MiB'", VolumeSpec { copies: 2, size_bytes: Some(64 << 20), ..usual() }),
+        ("copies = 5, size = '2TiB'", VolumeSpec { copies: 5, size_bytes: Some(2 << 40), ..usual() }),
+        ("copies = 3, sync = 'always'", VolumeSpec { sync: SyncMode::Always, ..usual() }),
+        ("copies = 3, sync = '100ms'", VolumeSpec { sync: SyncMode::EveryMs(100), ..usual() }),
+        ("copies = 3, strict = true", VolumeSpec { strict: true, ..usual() }),
+        ("copies = 3, from = 'n2'", VolumeSpec { from: Some("n2".to_owned()), ..usual() }),
+        ("copies = 3, port = 7500", VolumeSpec { port: 7_500, ..usual() }),
+    ] {
+        let spec = one(&with_data(keys));
+        assert_eq!((spec.volume.as_deref(), &spec.data), (Some(&expected), &None), "{keys}");
+        assert_eq!(from_wire(&to_wire(&spec)), Ok(spec), "{keys}");
+    }
+}
+
+#[test]
+fn a_volume_with_a_backup_keeps_the_short_lease() {
+    let backup = "backup = { every = '10m', to = '/mnt/backup' }";
+    let spec = one(&with_data(&format!("copies = 3, {backup}")));
+    assert_eq!(spec.data, one(&with_data(backup)).data);
+    assert_eq!(spec.lease(), one(EXEC).lease());
+    assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
+}
+
+#[test]
+fn a_message_needs_only_the_path_and_the_copies_of_a_volume() {
+    let spec = one(&with_data("copies = 3"));
+    let read = |data| from_wire(&v1::WorkloadSpec { data: Some(data), ..to_wire(&spec) });
+    let shortest = v1::DataSpec { path: "/srv/db".to_owned(), copies: Some(3), ..v1::DataSpec::default() };
+    assert_eq!(read(shortest.clone()).as_ref(), Ok(&spec));
+    read(v1::DataSpec { port: Some(65_536), ..shortest.clone() }).unwrap_err();
+    read(v1::DataSpec { copies: None, ..shortest }).unwrap_err();
+}
+
+#[test]
+fn each_mistake_in_a_volume_is_reported_once() {
+    let valid = with_data("copies = 3");
+    for (body, expected) in [
+        (with_data("copies = 1"), "data.copies: "),
+        (with_data("copies = 6"), "data.copies: "),
+        (with_data("copies = 3, size = '63MiB'"), "data.size: write a size from"),
+        (with_data("copies = 3, size = '2049GiB'"), "data.size: write a size from"),
+        (with_data("copies = 3, sync = '99ms'"), "data.sync: write \"always\", or a time"),
+        (with_data("copies = 3, sync = 'never'"), "data.sync: write \"always\", or a time"),
+        (with_data("copies = 3, strict = 'yes'"), "data.strict"),
+        (with_data("copies = 3, port = 65536"), "data.port: "),
+        (with_data("copies = 3, may_lose = '1m'"), "data.may_lose: a failover with copies"),
+        (valid.replace("/srv/db", "/var/lib"), "data.path: this directory can't be replicated"),
+        (valid.replace("/srv/db", "db"), "data.path: "),
+        (format!("{valid}kind = 'replicas'\nreplicas = 2"), "kind: only a singleton"),
+        (format!("{valid}recovery.move_after = '5m'"), "remove move_after"),
+        (with_data("copise = 3"), "copise"),
+    ] {
+        let mistakes = read("w.toml", &format!("[workload.web]\n{body}")).unwrap_err();
+        assert!(
+            matches!(&mistakes[..], [only] if only.to_string().contains(expected)),
+            "{body}: {mistakes:?}"
+        );
+    }
+}
+
+#[test]
+fn the_other_keys_of_a_volume_need_copies() {
+    for key in ["size = '1GiB'", "sync = '1s'", "strict = true", "from = 'n2'", "port = 7500"] {
+        let error = error_text(&with_data(&format!("{key}, backup = {{ every = '10m', to = '/mnt' }}")));
+        assert!(error.ends_with("only a replicated directory has this setting; add copies = 3"), "{error}");
+    }
 }

@@ -1,1 +1,678 @@
+//! Tests how a service and its volume follow each other. The leader and the ledger are real, and the servers are played.
 
+use super::{
+    orders::{Task, VolumeOrders},
+    origin::Origin,
+    *,
+};
+use crate::{
+    database::duty::{Duty, Lead},
+    ids::{CopyId, Generation},
+    ledger::{
+        Body, Confirming, DataMark, DirectorySummary, Driver, Exit, ImageRank, Kind, Leading, MountState,
+        MoveAfter, Reply, Report, RoleChange, Scheduling, ServerReport, ServerState, Standby, SyncMode,
+        VolumeUsage, WorkloadSpec,
+    },
+    recovery::{
+        Heard,
+        harness::{Play, singleton},
+        what_if::{self, Fault, Situation, Step},
+    },
+    text::{Text, catalogue::volumes},
+    timing::LAN,
+};
+use std::collections::BTreeMap;
+
+const SERVICE: &str = "db";
+const SERVERS: &str = "db.data";
+const N1: NodeId = NodeId(1);
+const N2: NodeId = NodeId(2);
+const N3: NodeId = NodeId(3);
+const GIB: u64 = 1 << 30;
+const FILES: DirectorySummary = DirectorySummary { entries: 3, bytes: 8_192, modified_s: 100 };
+
+fn spec(change: impl FnOnce(&mut VolumeSpec)) -> WorkloadSpec {
+    let mut volume = VolumeSpec::new("/srv/db", 3);
+    change(&mut volume);
+    WorkloadSpec { volume: Some(Box::new(volume)), ..singleton(SERVICE) }
+}
+
+fn applied(spec: WorkloadSpec) -> Body {
+    Body::WorkloadsApplied { specs: vec![spec], if_version: None }
+}
+
+fn with_copies() -> Body {
+    applied(spec(|_| ()))
+}
+
+fn with_copies_from(node: &str) -> Body {
+    applied(spec(|volume| volume.from = Some(node.to_owned())))
+}
+
+fn without_copies() -> Body {
+    applied(singleton(SERVICE))
+}
+
+fn deleted() -> Body {
+    Body::WorkloadDeleted { name: SERVICE.to_owned() }
+}
+
+fn moved(to: Option<NodeId>) -> Body {
+    Body::WorkloadMoved { name: SERVICE.to_owned(), index: None, to }
+}
+
+fn role_changed(change: RoleChange) -> Body {
+    Body::RoleChanged { name: SERVERS.to_owned(), change }
+}
+
+/// The work that a server doesn't finish.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stuck {
+    Starting,
+    FirstPass,
+    LastPass,
+    Mounting,
+    CatchingUp,
+    Growing,
+}
+
+#[derive(Default)]
+struct Host {
+    directory: DirectorySummary,
+    image: Option<DataMark>,
+    /// The last generation whose primary it was.
+    led: Generation,
+    capacity_bytes: u64,
+    usage: Option<VolumeUsage>,
+    stuck: Option<Stuck>,
+}
+
+impl Host {
+    /// Carries out the duty of its server. `None`: there is nothing new to report.
+    fn step(&mut self, volume: &Volume<'_>, node: NodeId, duty: Duty) -> Option<ServerReport> {
+        let orders = volume.orders(node);
+        let mut report = VolumeReport { usage: self.usage, ..VolumeReport::default() };
+        let state = match duty {
+            _ if self.stuck == Some(Stuck::Starting) => ServerState::Starting,
+            Duty::Wait => ServerState::Waits,
+            Duty::Hold { after } => {
+                let has_led = self.image.is_some_and(|image| image.generation == self.led);
+                let rank = if has_led { ImageRank::Led } else { ImageRank::Followed };
+                ServerState::Holds { after, position: rank as u64 }
+            }
+            Duty::Follow(_) if self.stuck == Some(Stuck::CatchingUp) => ServerState::Copies { percent: 50 },
+            Duty::Follow(source) => {
+                self.image = Some(DataMark { system: source.system, generation: source.generation });
+                ServerState::Follows { generation: source.generation, streams: true }
+            }
+            Duty::Lead(lead) => self.lead(volume, &lead, &orders, &mut report),
+            Duty::StepDown { .. } if !orders.service_is_stopped => return None,
+            Duty::StepDown { generation } => ServerState::SteppedDown { generation, stopped_at: None },
+        };
+        if self.image.is_some() && self.stuck != Some(Stuck::Growing) {
+            self.capacity_bytes = orders.allocate_bytes.max(GIB);
+        }
+        report.capacity_bytes = self.capacity_bytes;
+        report.directory = orders.system.is_none().then_some(self.directory);
+        Some(ServerReport {
+            state,
+            data: self.image,
+            copy: self.image.map(|_| CopyId(node.0)),
+            version: volume.copies.workload.version,
+            volume: Some(report),
+            ..ServerReport::default()
+        })
+    }
+
+    fn lead(
+        &mut self,
+        volume: &Volume<'_>,
+        lead: &Lead,
+        orders: &VolumeOrders,
+        report: &mut VolumeReport,
+    ) -> ServerState {
+        let generation = lead.generation;
+        let adopts = orders.adopts && orders.system.is_none();
+        report.is_copied = (adopts || orders.task == Task::GiveBack) && self.stuck != Some(Stuck::FirstPass);
+        let is_last_pass_done =
+            report.is_copied && orders.service_is_stopped && self.stuck != Some(Stuck::LastPass);
+        if adopts && !is_last_pass_done {
+            return ServerState::Starting;
+        }
+        let system = if adopts { generation.0 } else { self.image.expect("a primary has an image").system };
+        self.image = Some(DataMark { system, generation });
+        self.led = generation;
+        if adopts {
+            self.directory = DirectorySummary::default();
+        } else if is_last_pass_done {
+            self.directory = FILES;
+            report.mount = MountState::GivenBack;
+        } else if self.stuck != Some(Stuck::Mounting) {
+            report.mount = MountState::Mounted;
+        }
+        let follows =
+            |report: &ServerReport| report.state == ServerState::Follows { generation, streams: true };
+        let standbys = volume.copies.servers().filter(|server| server.report().is_some_and(follows));
+        let leading = Leading {
+            round: lead.round,
+            is_prepared: true,
+            standbys: standbys
+                .map(|server| (server.node, Standby { streams: true, ..Standby::default() }))
+                .collect(),
+            ..Leading::default()
+        };
+        ServerState::Leads { generation, leading }
+    }
+}
+
+/// A cluster of three nodes.
+struct Story {
+    play: Play,
+    hosts: BTreeMap<NodeId, Host>,
+}
+
+impl Story {
+    fn new() -> Self {
+        Self { play: Play::new(&[""; 3]), hosts: BTreeMap::new() }
+    }
+
+    /// The service runs on n2 with a plain directory.
+    fn plain() -> Self {
+        let mut story = Self::new();
+        story.order(without_copies());
+        if story.service_node() != Some(N2) {
+            story.order(moved(Some(N2)));
+        }
+        assert_eq!(story.service_node(), Some(N2));
+        story
+    }
+
+    /// The service runs on n2 with its volume, and n3 confirms.
+    fn replicated() -> Self {
+        let mut story = Self::new();
+        story.host(N2).directory = FILES;
+        story.host(N1).stuck = Some(Stuck::CatchingUp);
+        story.order(with_copies());
+        story.finish_work(N1);
+        story.assert_serves_on(N2);
+        assert_eq!(story.volume().copies.roles.confirming, Confirming::Standby(N3));
+        story
+    }
+
+    fn host(&mut self, node: NodeId) -> &mut Host {
+        self.hosts.entry(node).or_default()
+    }
+
+    fn volume(&self) -> Volume<'_> {
+        Volume::of_service(&self.play.ledger, SERVICE).unwrap()
+    }
+
+    fn has_servers(&self) -> bool {
+        self.play.ledger.workloads.contains_key(SERVERS)
+    }
+
+    fn system(&self) -> Option<u64> {
+        self.volume().copies.roles.system
+    }
+
+    fn service_node(&self) -> Option<NodeId> {
+        self.play.node_of(SERVICE, 0)
+    }
+
+    /// Changes whenever the service is placed again.
+    fn service_generation(&self) -> Option<Generation> {
+        Some(self.play.ledger.slot(SERVICE, 0)?.placement.as_ref()?.generation)
+    }
+
+    fn step_servers(&mut self) {
+        let Some(volume) = Volume::of_service(&self.play.ledger, SERVICE) else { return };
+        let mut reports = Vec::new();
+        for server in volume.copies.servers() {
+            if server.placement.started_at.is_some() && self.play.live.heard[&server.node] == Heard::Alive {
+                let duty = volume.copies.duty(server.node, server.placement.instance);
+                let report = self.hosts.entry(server.node).or_default().step(&volume, server.node, duty);
+                let changed = report.filter(|report| server.placement.server.as_deref() != Some(report));
+                reports.extend(changed.map(|report| (server.index, report)));
+            }
+        }
+        for (index, report) in reports {
+            self.play.report(SERVERS, index, Report::Server(Box::new(report)));
+        }
+    }
+
+    /// Lets three simulated seconds pass.
+    fn settle(&mut self) {
+        for _ in 0..150 {
+            self.step_servers();
+            self.play.run(20);
+        }
+    }
+
+    fn finish_work(&mut self, node: NodeId) {
+        self.host(node).stuck = None;
+        self.settle();
+    }
+
+    #[track_caller]
+    fn order(&mut self, body: Body) {
+        let reply = self.play.commit(body);
+        assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+        self.settle();
+    }
+
+    #[track_caller]
+    fn refusal(&mut self, body: Body) -> Text {
+        let Reply::Rejected(rejection) = self.play.commit(body) else { panic!("the entry was accepted") };
+        rejection.message
+    }
+
+    /// What a leader would propose that ignores the volume.
+    fn placed_on(&self, node: NodeId) -> Body {
+        let version = self.play.ledger.workloads[SERVICE].version;
+        let epoch = self.play.ledger.nodes[&node].epoch;
+        Body::Placed { workload: SERVICE.to_owned(), index: 0, version, node, epoch, restore: false }
+    }
+
+    #[track_caller]
+    fn assert_serves_on(&self, node: NodeId) {
+        let primary = self.volume().copies.primary().map(|primary| primary.node);
+        assert_eq!((self.service_node(), primary), (Some(node), Some(node)), "{:#?}", self.play.trace);
+        assert!(self.service_generation() > Some(self.volume().copies.generation()), "it uses an old mount");
+    }
+
+    #[track_caller]
+    fn assert_waits_with(&self, origin: Origin) {
+        assert_eq!((self.volume().origin(), self.service_node()), (Some(origin), None));
+        assert_eq!(self.volume().copies.primary(), None);
+    }
+}
+
+#[test]
+fn the_service_is_placed_only_where_the_volume_is_mounted() {
+    let mut story = Story::new();
+    story.host(N2).stuck = Some(Stuck::Mounting);
+    story.order(with_copies_from("n2"));
+    assert!(story.volume().is_adopted());
+    assert_eq!(story.service_node(), None);
+    assert_eq!(story.refusal(story.placed_on(N2)), volumes::AWAITS_VOLUME.text());
+
+    story.host(N2).stuck = None;
+    story.step_servers();
+    story.refusal(story.placed_on(N3));
+    story.order(story.placed_on(N2));
+    story.assert_serves_on(N2);
+}
+
+#[test]
+fn the_service_fails_over_to_the_confirming_copy_and_stays_there() {
+    let mut story = Story::replicated();
+    story.play.lose(&["n2"]);
+    story.settle();
+    story.assert_serves_on(N3);
+    let running = story.service_generation();
+    story.play.return_of("n2");
+    story.settle();
+    assert!(story.volume().copies.streams(N2));
+    assert_eq!(story.service_generation(), running);
+}
+
+#[test]
+fn a_copy_that_does_not_confirm_needs_an_accepted_loss() {
+    let mut story = Story::replicated();
+    story.host(N3).stuck = Some(Stuck::Starting);
+    story.play.lose(&["n2"]);
+    story.settle();
+    assert_eq!(story.service_node(), None);
+    story.order(role_changed(RoleChange::LossAccepted { to: None }));
+    story.assert_serves_on(N1);
+}
+
+#[test]
+fn the_service_restarts_when_its_volume_is_mounted_again() {
+    let mut story = Story::replicated();
+    let generation = story.volume().copies.generation();
+    let index = story.volume().copies.server(N2).unwrap().index;
+    let state = ServerState::SteppedDown { generation, stopped_at: None };
+    story.play.report(
+        SERVERS,
+        index,
+        Report::Server(Box::new(ServerReport { state, ..ServerReport::default() })),
+    );
+    story.settle();
+    assert!(story.volume().copies.generation() > generation);
+    story.assert_serves_on(N2);
+}
+
+#[test]
+fn a_migration_switches_the_primary() {
+    for (to, expected) in [(None, N3), (Some(N1), N1)] {
+        let mut story = Story::replicated();
+        story.order(moved(to));
+        story.assert_serves_on(expected);
+    }
+}
+
+#[test]
+fn a_drain_switches_the_primary() {
+    let mut story = Story::replicated();
+    story.order(Body::NodeDraining { node: N2 });
+    story.assert_serves_on(N3);
+    assert_eq!(story.play.ledger.nodes[&N2].scheduling, Scheduling::Drained);
+}
+
+#[test]
+fn the_service_keeps_running_until_a_copy_can_take_over() {
+    let mut story = Story::replicated();
+    let running = story.service_generation();
+    story.host(N1).stuck = Some(Stuck::CatchingUp);
+    story.host(N3).stuck = Some(Stuck::CatchingUp);
+    story.settle();
+    for to in [None, Some(N1)] {
+        assert_eq!(story.refusal(moved(to)), volumes::NO_TARGET.with(&[&SERVICE]));
+    }
+    story.order(Body::NodeDraining { node: N2 });
+    assert_eq!(story.service_generation(), running);
+    story.finish_work(N1);
+    story.assert_serves_on(N1);
+}
+
+#[test]
+fn a_service_that_gives_up_tries_each_other_copy() {
+    let mut story = Story::replicated();
+    for next in [N3, N1] {
+        story.play.report(SERVICE, 0, Report::GaveUp { exit: Exit::Code(1), detail: Text::default() });
+        story.settle();
+        story.assert_serves_on(next);
+    }
+}
+
+#[test]
+fn an_adoption_stops_the_service_only_for_the_last_pass() {
+    let mut story = Story::plain();
+    let running = story.service_generation();
+    story.host(N1).directory = FILES;
+    story.host(N2).stuck = Some(Stuck::FirstPass);
+    story.order(with_copies());
+    assert_eq!(story.volume().origin(), Some(Origin::Directory(N2)));
+    assert_eq!(story.service_generation(), running);
+    assert!(!story.volume().orders(N2).service_is_stopped);
+
+    story.host(N2).stuck = Some(Stuck::LastPass);
+    story.settle();
+    assert_eq!(story.service_node(), None);
+    story.finish_work(N2);
+    story.assert_serves_on(N2);
+    assert_eq!(story.volume().origin(), None);
+}
+
+#[test]
+fn an_adoption_waits_for_its_lost_host() {
+    let mut story = Story::plain();
+    story.host(N2).stuck = Some(Stuck::FirstPass);
+    story.order(with_copies());
+    story.play.lose(&["n2"]);
+    story.settle();
+    story.assert_waits_with(Origin::Directory(N2));
+    story.play.return_of("n2");
+    story.finish_work(N2);
+    story.assert_serves_on(N2);
+}
+
+#[test]
+fn removing_copies_before_the_adoption_leaves_the_service_with_its_directory() {
+    for stuck in [Stuck::FirstPass, Stuck::LastPass] {
+        let mut story = Story::plain();
+        story.host(N2).stuck = Some(stuck);
+        story.order(with_copies());
+        story.order(without_copies());
+        assert!(!story.has_servers());
+        assert_eq!(story.service_node(), Some(N2), "{:#?}", story.play.trace);
+    }
+}
+
+#[test]
+fn removing_copies_after_the_adoption_gives_the_directory_back_first() {
+    let mut story = Story::replicated();
+    let running = story.service_generation();
+    story.host(N2).stuck = Some(Stuck::FirstPass);
+    story.order(without_copies());
+    assert_eq!(story.volume().orders(N2).task, Task::GiveBack);
+    assert_eq!(story.service_generation(), running);
+
+    story.host(N2).stuck = Some(Stuck::LastPass);
+    story.settle();
+    assert_eq!(story.service_node(), None);
+    story.finish_work(N2);
+    assert_eq!(story.service_node(), Some(N2));
+    assert!(!story.has_servers());
+}
+
+#[test]
+fn a_new_volume_waits_until_each_host_has_reported_its_directory() {
+    let mut story = Story::new();
+    story.host(N3).directory = FILES;
+    story.host(N3).stuck = Some(Stuck::Starting);
+    story.order(with_copies());
+    story.assert_waits_with(Origin::Unreported);
+    story.finish_work(N3);
+    story.assert_serves_on(N3);
+}
+
+#[test]
+fn a_volume_begins_empty_if_no_host_has_files() {
+    let mut story = Story::new();
+    story.order(with_copies());
+    story.assert_serves_on(story.service_node().unwrap());
+}
+
+#[test]
+fn the_newest_of_similar_directories_is_adopted() {
+    let mut story = Story::new();
+    for (node, modified_s) in [(N1, 100), (N2, 300), (N3, 200)] {
+        story.host(node).directory = DirectorySummary { modified_s, ..FILES };
+    }
+    story.order(with_copies());
+    story.assert_serves_on(N2);
+}
+
+#[test]
+fn the_operator_chooses_between_different_directories() {
+    let mut story = Story::new();
+    story.host(N1).directory = DirectorySummary { bytes: GIB, ..FILES };
+    story.host(N3).directory = FILES;
+    story.order(with_copies());
+    story.assert_waits_with(Origin::Ambiguous(
+        story.volume().copies.nodes().filter(|node| *node != N2).collect(),
+    ));
+    story.order(with_copies_from("n3"));
+    story.assert_serves_on(N3);
+}
+
+#[test]
+fn the_directory_of_a_running_unit_is_adopted() {
+    const UNIT: &str = "mariadb.service";
+    for (running, origin) in
+        [(vec![N3], Origin::Directory(N3)), (vec![N2, N3], Origin::Ambiguous(vec![N2, N3]))]
+    {
+        let mut story = Story::new();
+        story.host(N1).directory = FILES;
+        for node in [N1, N2, N3] {
+            let profile = &mut story.play.ledger.nodes.get_mut(&node).unwrap().profile;
+            profile.units.insert(UNIT.to_owned(), running.contains(&node));
+        }
+        let mut unit = WorkloadSpec { driver: Driver::Systemd { unit: UNIT.to_owned() }, ..spec(|_| ()) };
+        unit.exec.command.clear();
+        story.order(applied(unit));
+        assert_eq!(story.volume().origin(), Some(origin), "{:#?}", story.play.trace);
+        assert!(!story.volume().orders(N3).service_is_stopped);
+    }
+}
+
+#[test]
+fn a_restored_ledger_needs_every_image() {
+    let lost = Story::replicated();
+    let roles = lost.volume().copies.roles.clone().without_nodes();
+    let mut story = Story { hosts: lost.hosts, ..Story::new() };
+    story.play.commit(with_copies());
+    story.play.ledger.workloads.get_mut(SERVERS).unwrap().roles = Some(Box::new(roles));
+    let image = story.host(N1).image.take();
+    story.settle();
+    story.assert_waits_with(Origin::UnknownImages);
+
+    story.host(N1).image = image;
+    story.step_servers();
+    assert_eq!(story.volume().origin(), Some(Origin::Image(N2)));
+    story.settle();
+    story.assert_serves_on(N2);
+}
+
+#[test]
+fn a_deleted_service_resumes_with_the_image_of_its_last_primary() {
+    let mut story = Story::replicated();
+    let system = story.system();
+    story.order(moved(Some(N3)));
+    story.order(deleted());
+    assert!(!story.has_servers());
+
+    story.host(N1).directory = FILES;
+    story.host(N3).stuck = Some(Stuck::Starting);
+    story.order(with_copies());
+    story.assert_waits_with(Origin::Unreported);
+    story.finish_work(N3);
+    story.assert_serves_on(N3);
+    assert_eq!(story.system(), system);
+}
+
+#[test]
+fn adding_copies_after_a_give_back_adopts_the_directory_again() {
+    let mut story = Story::replicated();
+    let outdated = story.system();
+    story.order(without_copies());
+    story.order(with_copies());
+    story.assert_serves_on(N2);
+    assert_ne!(story.system(), outdated);
+}
+
+#[test]
+fn images_are_not_resumed_after_a_give_back_and_a_deletion() {
+    let mut story = Story::replicated();
+    let outdated = story.system();
+    // The record of the first deletion must not apply to the second one.
+    for body in [deleted(), with_copies(), without_copies(), deleted(), with_copies()] {
+        story.order(body);
+    }
+    story.assert_waits_with(Origin::UnknownImages);
+    story.order(with_copies_from("n1"));
+    story.assert_waits_with(Origin::UnknownImages);
+    story.order(with_copies_from("n2"));
+    story.assert_serves_on(N2);
+    assert_ne!(story.system(), outdated);
+}
+
+#[test]
+fn invalid_settings_are_refused() {
+    let mut story = Story::new();
+    let mut waits_for_host = spec(|_| ());
+    waits_for_host.recovery.move_after = MoveAfter::ConfirmedOff;
+    let mut shares_port = spec(|volume| volume.port = 3306);
+    shares_port.ports.insert("sql".to_owned(), 3306);
+    for (key, invalid) in [
+        ("data.path", spec(|volume| volume.path = "/var/lib".to_owned())),
+        ("data.path", spec(|volume| volume.path = "/srv/../etc".to_owned())),
+        ("data.copies", spec(|volume| volume.copies = 1)),
+        ("data.copies", spec(|volume| volume.copies = 6)),
+        ("data.size", spec(|volume| volume.size_bytes = Some(1))),
+        ("data.sync", spec(|volume| volume.sync = SyncMode::EveryMs(0))),
+        ("data.port", shares_port),
+        ("recovery.move_after", waits_for_host),
+    ] {
+        assert_eq!(story.refusal(applied(invalid)), volumes::INVALID_SETTING.with(&[&SERVICE, &key]));
+    }
+    let replicas = WorkloadSpec { kind: Kind::Replicas, replicas: 2, ..spec(|_| ()) };
+    assert_eq!(story.refusal(applied(replicas)), volumes::ONLY_SINGLETONS.with(&[&SERVICE]));
+    assert_eq!(story.refusal(with_copies_from("n9")), volumes::UNKNOWN_SOURCE.with(&[&SERVICE, &"n9"]));
+}
+
+#[test]
+fn a_volume_can_not_be_taken_away_from_its_service() {
+    let mut story = Story::replicated();
+    for body in [
+        Body::WorkloadStopped { name: SERVERS.to_owned() },
+        Body::WorkloadDeleted { name: SERVERS.to_owned() },
+        Body::WorkloadRolledBack { name: SERVERS.to_owned(), to: None, failed: None },
+    ] {
+        assert_eq!(story.refusal(body), volumes::FOLLOWS_SERVICE.with(&[&SERVERS, &SERVICE]));
+    }
+    story.refusal(applied(story.volume().copies.workload.spec.clone()));
+    let elsewhere = applied(spec(|volume| volume.path = "/srv/other".to_owned()));
+    assert_eq!(story.refusal(elsewhere), volumes::PATH_IS_FIXED.with(&[&SERVICE, &"/srv/db"]));
+}
+
+#[test]
+fn a_volume_stops_after_its_service_and_before_the_next_volume() {
+    let mut story = Story::replicated();
+    story.play.hangs_at_stop = [SERVICE, SERVERS].map(str::to_owned).into();
+    story.order(deleted());
+    story.assert_serves_on(N2);
+    story.play.hangs_at_stop.remove(SERVICE);
+    story.settle();
+    assert_eq!(story.refusal(with_copies()), volumes::STILL_STOPPING.with(&[&SERVICE]));
+}
+
+#[test]
+fn a_verification_needs_a_primary_and_does_not_outlast_it() {
+    let mut story = Story::replicated();
+    story.order(role_changed(RoleChange::VerificationOrdered));
+    assert_ne!(story.volume().orders(N2).verification, 0);
+    story.play.lose(&["n2"]);
+    story.refusal(role_changed(RoleChange::VerificationOrdered));
+    story.settle();
+    assert_eq!(story.volume().orders(N3).verification, 0);
+}
+
+#[test]
+fn a_filling_volume_grows_once_each_copy_has_allocated_the_space() {
+    let mut story = Story::replicated();
+    story.host(N1).stuck = Some(Stuck::Growing);
+    for (used_percent, wanted) in [(59, GIB), (60, GIB * 3 / 2)] {
+        story.host(N2).usage = Some(VolumeUsage { size_bytes: GIB, used_percent });
+        story.settle();
+        let orders = story.volume().orders(N2);
+        assert_eq!((orders.allocate_bytes, orders.usable_bytes), (wanted, GIB));
+    }
+    story.finish_work(N1);
+    assert_eq!(story.volume().orders(N2).usable_bytes, GIB * 3 / 2);
+}
+
+#[test]
+fn a_volume_with_a_size_grows_only_on_order_and_without_a_restart() {
+    let mut story = Story::replicated();
+    let running = story.service_generation();
+    story.host(N2).usage = Some(VolumeUsage { size_bytes: GIB, used_percent: 99 });
+    for (size, usable) in [(GIB, GIB), (4 * GIB, 4 * GIB), (2 * GIB, 4 * GIB)] {
+        story.order(applied(spec(|volume| volume.size_bytes = Some(size))));
+        assert_eq!(story.volume().usable_bytes(), usable);
+        assert_eq!(story.service_generation(), running);
+    }
+}
+
+#[test]
+fn a_prediction_follows_the_volume_and_lists_only_the_service() {
+    let Play { ledger, live, .. } = Story::replicated().play;
+    let next_nodes = |nodes: &[NodeId], fault| {
+        let situation = Situation {
+            ledger: what_if::copy(&ledger),
+            live: live.clone(),
+            voters: [N1].into(),
+            timing: LAN,
+            now: ledger.clock,
+        };
+        let steps: Vec<Step> = nodes.iter().map(|&node| Step { after_ms: 0, node, fault }).collect();
+        let forecast = what_if::forecast(situation, what_if::detection(&ledger, &LAN), &steps);
+        forecast.interruptions.iter().map(|one| one.placed.map(|(node, _)| node)).collect::<Vec<_>>()
+    };
+    assert_eq!(next_nodes(&[N3], Fault::Lost), []);
+    assert_eq!(next_nodes(&[N2], Fault::Lost), [Some(N3)]);
+    assert_eq!(next_nodes(&[N2], Fault::Drained), [Some(N3)]);
+    assert_eq!(next_nodes(&[N2, N3], Fault::Lost), [None]);
+}

@@ -1,1 +1,198 @@
+//! Tests what a pass preserves, and which changes a second pass finds.
 
+use super::*;
+use std::{
+    ffi::OsStr,
+    fs::Permissions,
+    os::unix::{
+        ffi::OsStrExt as _,
+        fs::{PermissionsExt as _, symlink},
+    },
+    time::{Duration, UNIX_EPOCH},
+};
+
+struct Trees {
+    source: PathBuf,
+    target: PathBuf,
+    /// A directory that belongs to neither tree.
+    outside: PathBuf,
+    _directory: tempfile::TempDir,
+}
+
+impl Trees {
+    fn new() -> Self {
+        // /tmp may be a tmpfs without extended attributes.
+        let directory = tempfile::tempdir_in("/var/tmp").unwrap();
+        let [source, target, outside] =
+            ["source", "target", "outside"].map(|name| directory.path().join(name));
+        fs::create_dir(&source).unwrap();
+        fs::create_dir(&outside).unwrap();
+        Self { source, target, outside, _directory: directory }
+    }
+
+    /// Writes a file of the source.
+    fn write(&self, name: impl AsRef<Path>, content: impl AsRef<[u8]>) -> File {
+        let path = self.source.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, content).unwrap();
+        File::options().write(true).open(path).unwrap()
+    }
+
+    fn copy_of(&self, name: &str) -> Metadata {
+        fs::symlink_metadata(self.target.join(name)).unwrap()
+    }
+
+    fn mirror_and_compare(&self) {
+        mirror(&self.source, &self.target, &|| false).unwrap();
+        assert_equal(&self.source, &self.target);
+    }
+}
+
+fn names(directory: &Path) -> std::collections::BTreeSet<std::ffi::OsString> {
+    fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name()).collect()
+}
+
+fn assert_equal(source: &Path, target: &Path) {
+    let [wanted, found] = [source, target].map(|path| fs::symlink_metadata(path).unwrap());
+    let attributes = |of: &Metadata| (of.mode(), of.uid(), of.gid(), of.nlink(), of.modified().unwrap());
+    assert_eq!(attributes(&found), attributes(&wanted), "{target:?}");
+    if wanted.is_dir() {
+        assert_eq!(names(target), names(source));
+        names(source).iter().for_each(|name| assert_equal(&source.join(name), &target.join(name)));
+    } else if wanted.is_symlink() {
+        assert_eq!(fs::read_link(target).unwrap(), fs::read_link(source).unwrap());
+    } else if wanted.is_file() {
+        assert!(fs::read(target).unwrap() == fs::read(source).unwrap(), "{target:?} has other content");
+    }
+}
+
+#[test]
+fn names_modes_owners_and_times_are_preserved() {
+    let trees = Trees::new();
+    trees.write(OsStr::from_bytes(b"caf\xe9/\xff\n"), "not UTF-8");
+    trees.write("old", "").set_modified(UNIX_EPOCH + Duration::new(1_000, 123)).unwrap();
+    trees.write("bin/tool", "program");
+    if rustix::process::geteuid().is_root() {
+        lchown(trees.source.join("bin/tool"), Some(1_234), Some(5_678)).unwrap();
+    }
+    for (name, mode) in [("bin/tool", 0o4750), ("bin", 0o1770), ("old", 0o400), (".", 0o710)] {
+        fs::set_permissions(trees.source.join(name), Permissions::from_mode(mode)).unwrap();
+    }
+    rustix::fs::mknodat(CWD, trees.source.join("fifo"), FileType::Fifo, Mode::RWXU, 0).unwrap();
+    trees.mirror_and_compare();
+}
+
+#[test]
+fn holes_take_no_space() {
+    let trees = Trees::new();
+    let file = trees.write("sparse", "start");
+    file.write_all_at(b"middle", 8 << 20).unwrap();
+    file.set_len(16 << 20).unwrap();
+    trees.mirror_and_compare();
+    assert!(trees.copy_of("sparse").blocks() * 512 < 1 << 20);
+}
+
+/// The size of a new volume is computed from the space that the source takes.
+#[test]
+fn small_holes_take_no_space() {
+    let trees = Trees::new();
+    let file = trees.write("sparse", "");
+    for page in 0..64 {
+        file.write_all_at(b"compressed", page * (64 << 10)).unwrap();
+    }
+    trees.mirror_and_compare();
+    let (original, copy) = (file.metadata().unwrap().blocks(), trees.copy_of("sparse").blocks());
+    assert!(copy < 2 * original, "{original} sectors have become {copy}");
+}
+
+#[test]
+fn hard_links_are_preserved_and_separated_again() {
+    let trees = Trees::new();
+    trees.write("a/first", "shared");
+    fs::hard_link(trees.source.join("a/first"), trees.source.join("second")).unwrap();
+    for _pass in 0..2 {
+        trees.mirror_and_compare();
+        assert_eq!(trees.copy_of("a/first").ino(), trees.copy_of("second").ino());
+    }
+    fs::remove_file(trees.source.join("second")).unwrap();
+    trees.write("second", "its own");
+    trees.mirror_and_compare();
+}
+
+#[test]
+fn symbolic_links_are_followed_in_neither_tree() {
+    let trees = Trees::new();
+    let foreign = trees.outside.join("foreign");
+    fs::write(&foreign, "untouched").unwrap();
+    let mode = fs::metadata(&foreign).unwrap().mode();
+    symlink(&trees.outside, trees.source.join("directory")).unwrap();
+    symlink(&foreign, trees.source.join("file")).unwrap();
+    symlink("missing", trees.source.join("dangling")).unwrap();
+    trees.mirror_and_compare();
+
+    for (link, file) in [("directory", "directory/foreign"), ("file", "file")] {
+        fs::remove_file(trees.source.join(link)).unwrap();
+        trees.write(file, "new");
+    }
+    trees.mirror_and_compare();
+    assert_eq!(fs::read_to_string(&foreign).unwrap(), "untouched");
+    assert_eq!(fs::metadata(&foreign).unwrap().mode(), mode);
+}
+
+#[test]
+fn extended_attributes_are_copied_and_removed() {
+    let trees = Trees::new();
+    trees.write("directory/file", "");
+    for name in ["directory", "directory/file"] {
+        let copied = || {
+            trees.mirror_and_compare();
+            let mut value = [0_u8; 3];
+            rustix::fs::getxattr(trees.target.join(name), "user.tag", &mut value[..]).map(|_| value)
+        };
+        rustix::fs::setxattr(trees.source.join(name), "user.tag", b"a\0b", XattrFlags::empty()).unwrap();
+        assert_eq!(copied(), Ok(*b"a\0b"));
+        rustix::fs::removexattr(trees.source.join(name), "user.tag").unwrap();
+        assert_eq!(copied(), Err(Errno::NODATA));
+    }
+}
+
+#[test]
+fn a_second_pass_finds_a_change_with_the_same_size_and_time() {
+    let trees = Trees::new();
+    let file = trees.write("table", vec![1; 2 * PIECE_BYTES + 1]);
+    trees.mirror_and_compare();
+    file.write_all_at(&[2], 2 * PIECE_BYTES as u64).unwrap();
+    file.set_modified(trees.copy_of("table").modified().unwrap()).unwrap();
+    trees.mirror_and_compare();
+}
+
+#[test]
+fn a_second_pass_finds_truncations_and_new_holes() {
+    let trees = Trees::new();
+    let file = trees.write("log", vec![1; 3 * PIECE_BYTES]);
+    trees.mirror_and_compare();
+    file.set_len(0).unwrap();
+    file.set_len(2 * PIECE_BYTES as u64).unwrap();
+    trees.mirror_and_compare();
+}
+
+#[test]
+fn a_second_pass_finds_deletions_and_changes_of_type() {
+    let trees = Trees::new();
+    for name in ["deleted", "deleted-tree/inner/file", "was-file", "was-directory/file", "becomes-link"] {
+        trees.write(name, "old");
+    }
+    trees.mirror_and_compare();
+    fs::remove_dir_all(&trees.source).unwrap();
+    trees.write("was-file/file", "new");
+    trees.write("was-directory", "new");
+    symlink("was-file", trees.source.join("becomes-link")).unwrap();
+    trees.mirror_and_compare();
+}
+
+#[test]
+fn a_pass_is_cancelled_within_a_file() {
+    let trees = Trees::new();
+    trees.write("table", "data");
+    mirror(&trees.source, &trees.target, &|| trees.target.join("table").exists()).unwrap_err();
+}
