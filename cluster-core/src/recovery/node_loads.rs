@@ -223,7 +223,7 @@ impl NodeLoads {
     }
 
     /// Why the node isn't fit for this workload, apart from the node's own state.
-    pub(super) fn why_unfit(&self, workload: &Workload, id: NodeId, node: &Node) -> Option<Reason> {
+    pub(crate) fn why_unfit(&self, workload: &Workload, id: NodeId, node: &Node) -> Option<Reason> {
         let spec = &workload.spec;
         if needs(spec).iter().any(|need| node.profile.lacks.contains_key(need)) {
             return Some(Reason::Unable);

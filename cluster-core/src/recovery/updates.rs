@@ -4,6 +4,7 @@
 
 use super::{Key, Round, Wait, choices::Choices, placement, slot_needs};
 use crate::{
+    database::volume::Volume,
     ledger::{
         Action, Body, Cause, FailedUpdate, InstanceState, Ledger, Mark, Placement, Preparation, Readiness,
         Slot, Update, Workload,
@@ -130,6 +131,11 @@ fn ended_early(workload: &Workload, slot: &Slot) -> bool {
 /// `is_late`: the change began so long ago that it isn't to wait for nodes that are ill.
 fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_late: bool) -> Progress {
     let ledger = choices.view.ledger;
+    if let Some(why) =
+        Volume::of_service(ledger, &workload.spec.name).and_then(|volume| volume.why_transfer_fails())
+    {
+        return Progress::Failed(why);
+    }
     let mut healthy = Some(update.since);
     let mut serving = 0;
     let mut longest: Option<(WallTime, Text)> = None;

@@ -23,8 +23,7 @@ impl Round<'_, '_> {
 fn standby_with_room(volume: &Volume<'_>) -> Option<NodeId> {
     let ledger = volume.copies.ledger;
     let service = volume.service().filter(|service| slot_needs::need(ledger, service, 0).is_placement())?;
-    let loads = NodeLoads::of(ledger);
-    let why_unfit = |node: NodeId| loads.why_unfit(service, node, ledger.nodes.get(&node)?);
-    why_unfit(volume.copies.leading()?.0.node).filter(|reason| *reason != Reason::Unexamined)?;
-    volume.switch_targets().find(|node| why_unfit(*node).is_none())
+    let primary = volume.copies.leading()?.0.node;
+    let why_unfit = NodeLoads::of(ledger).why_unfit(service, primary, ledger.nodes.get(&primary)?)?;
+    volume.switch_targets().next().filter(|_| why_unfit != Reason::Unexamined)
 }

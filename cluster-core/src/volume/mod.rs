@@ -35,7 +35,7 @@ pub struct Settings {
     pub layout: Layout,
     /// A region gets a stamp when it hasn't been written for this long.
     pub quiet_after: Duration,
-    /// How many blocks may be on their way to a standby. A flush counts as one block.
+    /// Writes wait while more blocks are on their way to the standby that sets the pace. A flush counts as one block.
     pub backlog_max: u64,
 }
 

@@ -56,6 +56,8 @@ pub enum Error {
     IoProcessExited,
     #[error("the volume at {0} was unmounted, or has become read-only")]
     MountLost(PathBuf),
+    #[error("the kernel has found damage in the file system, which is checked before the next mount")]
+    DamagedFilesystem,
     #[error("the work was cancelled")]
     Cancelled,
 }

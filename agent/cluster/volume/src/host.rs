@@ -2,6 +2,7 @@
 
 use crate::error::{Context as _, Error, if_exists};
 use holdfast_common::{mounts, user::DEFAULT_PATH};
+use rustix::fs::{Mode, OFlags};
 use std::{
     fs::{self, File},
     os::fd::AsRawFd,
@@ -73,6 +74,11 @@ pub(crate) fn check_space(path: &Path, needed: u64) -> Result<(), Error> {
     let reserve = (about.f_blocks * about.f_frsize / 20).clamp(RESERVE_MIN, RESERVE_MAX);
     let free = (about.f_bavail * about.f_frsize).saturating_sub(reserve);
     if needed <= free { Ok(()) } else { Err(Error::NoSpace { path: path.to_owned(), needed, free }) }
+}
+
+/// A handle that only names the file, or the symbolic link. With musl, `OpenOptions` would drop `O_PATH`.
+pub(crate) fn open_handle(path: &Path) -> std::io::Result<File> {
+    Ok(rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
 }
 
 /// A path of an open file that stays valid whatever is renamed or unmounted.

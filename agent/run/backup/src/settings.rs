@@ -66,6 +66,9 @@ pub struct Settings {
     /// The directory has content at most between the hooks, and never replaces the data of a start.
     #[serde(default)]
     pub is_dump: bool,
+    /// The directory is a new volume, whose files may only be those that a package has installed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unproven: bool,
     /// The workload's user. It owns a data directory that is created, and runs the hooks.
     #[serde(default)]
     pub user: Option<String>,

@@ -35,8 +35,9 @@ pub async fn follow(
     }
     while !(writer.set(&judge.status) && judge.is_final) {
         let is_starting = judge.status.readiness == Readiness::Starting;
-        sleep(if is_starting { ASK_WHILE_STARTING_EVERY } else { ASK_EVERY }).await;
-        let asked = Instant::now();
+        // A pause freezes this process, too, and fails the engine's probes. So a late answer counts from when it was due.
+        let asked = Instant::now() + if is_starting { ASK_WHILE_STARTING_EVERY } else { ASK_EVERY };
+        sleep(asked.saturating_duration_since(Instant::now())).await;
         let answer = timeout(ANSWER_WITHIN, docker.inspect_container(container, None)).await;
         let found = answer.ok().and_then(Result::ok);
         if found.is_none() || asked.elapsed() > SLOW_AFTER {

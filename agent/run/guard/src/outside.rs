@@ -192,6 +192,10 @@ impl Ending {
         Self { must_stay: starting && !groups.all_own(), groups, empty_since: None }
     }
 
+    pub(crate) fn freezers(&self) -> Vec<Freezer> {
+        self.groups.freezers()
+    }
+
     /// Closes and kills the groups. Returns whether the workload has ended for good. Must be repeated until then.
     pub fn step(&mut self, now: Instant) -> bool {
         // After an error, nothing is known. The next step tries again.

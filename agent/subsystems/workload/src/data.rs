@@ -1,7 +1,7 @@
 //! What the ledger knows about the data of instances, as the commands `holdfast data …` need it.
 
 use cluster_core::{
-    database::Database,
+    database::{Database, volume::Volume},
     ids::{Generation, NodeId},
     ledger::{
         BackupSpec, BackupStatus, DATABASE_PORT, Driver, Feature, Hook, Ledger, NodeState, Slot, Workload,
@@ -56,6 +56,8 @@ pub fn settings(
         working_dir: spec.exec.working_dir.clone().filter(|_| spec.driver == Driver::Exec),
         numeric_owners: matches!(spec.driver, Driver::Docker(_)),
         env: spec.exec.env.clone(),
+        is_unproven: Volume::of_service(ledger, &spec.name)
+            .is_some_and(|volume| volume.copies.roles.is_unproven),
 
         former_stores: slot.map(|slot| former_stores(slot, &backup.to)).unwrap_or_default(),
 

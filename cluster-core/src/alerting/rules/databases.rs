@@ -24,7 +24,9 @@ fn rule(database: &Database<'_>, kind: Kind) -> Option<Rule> {
     let without_standby = if database.spec.strict { Severity::Critical } else { Severity::Warning };
     let (name, severity, seconds) = match (kind, database.volume()) {
         (Kind::CatchesUp, _) => return None,
-        (Kind::Down, Some(volume)) if volume.is_adopting() => return None,
+        (Kind::Down, Some(volume)) if volume.is_adopting() && volume.why_transfer_fails().is_none() => {
+            return None;
+        }
         (Kind::Down, Some(_)) => ("VolumeDown", Severity::Critical, 30),
         (Kind::NoStandby, Some(_)) => ("VolumeUnprotected", without_standby, 30),
         (Kind::Filling, _) => ("VolumeFilling", Severity::Warning, 30),

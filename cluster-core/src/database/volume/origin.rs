@@ -7,6 +7,9 @@ use crate::{
     ledger::{DirectorySummary, Driver, ImageRank},
 };
 
+/// Fresh installations differ a little, for example by the name of their host.
+const ALIKE_WITHIN_BYTES: u64 = 8;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The directory on this node is adopted. It may be empty.
@@ -84,7 +87,7 @@ impl Volume<'_> {
     }
 
     /// The nodes on which the service's unit runs without Holdfast.
-    fn nodes_with_running_unit(&self) -> Vec<NodeId> {
+    pub(crate) fn nodes_with_running_unit(&self) -> Vec<NodeId> {
         let Some(Driver::Systemd { unit }) = self.service().map(|service| &service.spec.driver) else {
             return Vec::new();
         };
@@ -100,8 +103,9 @@ fn has_led(held: &Held<'_>) -> bool {
 /// A package puts the same files on each host. Directories of different sizes need a person.
 fn choose_directory(filled: &[(NodeId, DirectorySummary)]) -> Option<Origin> {
     let (node, newest) = filled.iter().max_by_key(|(_, found)| found.modified_s)?;
-    let are_alike =
-        filled.iter().all(|(_, other)| other.entries == newest.entries && other.bytes == newest.bytes);
+    let are_alike = filled.iter().all(|(_, other)| {
+        other.entries == newest.entries && other.bytes.abs_diff(newest.bytes) <= ALIKE_WITHIN_BYTES
+    });
     Some(if are_alike {
         Origin::Directory(*node)
     } else {

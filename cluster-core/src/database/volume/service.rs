@@ -4,7 +4,7 @@ use super::Volume;
 use crate::{
     ids::NodeId,
     ledger::{DataPlace, InstanceState, MountState, Placement, Workload},
-    recovery::{placement::needs, places::fulfils},
+    recovery::{node_loads::NodeLoads, placement::needs, places::fulfils},
     text::{Text, catalogue::volumes},
 };
 
@@ -42,14 +42,20 @@ impl Volume<'_> {
         if uses_volume && !self.stays_mounted_for(placement) {
             return Demand::Stop(volumes::VOLUME_MOVES.text());
         }
+        let node = self.copies.ledger.nodes.get(&placement.node);
+        if !uses_volume && node.is_some_and(|node| node.stops) {
+            return Demand::Nothing;
+        }
         if uses_volume != service.spec.volume.is_some() {
             let is_copied = self.report_of(placement.node).is_some_and(|report| report.is_copied);
             return if is_copied { Demand::Stop(volumes::LAST_PASS.text()) } else { Demand::Stay };
         }
-        let node = self.copies.ledger.nodes.get(&placement.node);
+
         let is_to_leave = node.is_some_and(|node| node.scheduling.is_drained())
             || self.service_slot().is_some_and(|slot| slot.moving.is_some());
-        if is_to_leave { Demand::Stay } else { Demand::Nothing }
+        // A switch that finds no standby must not hold up an update or a restart.
+        let is_replaced = service.is_outdated(placement) || placement.generation <= service.restart_through;
+        if is_to_leave && !is_replaced { Demand::Stay } else { Demand::Nothing }
     }
 
     /// Promotions and placements take their generations from one counter, so a later promotion means another mount.
@@ -82,12 +88,19 @@ impl Volume<'_> {
         })
     }
 
-    /// The standbys that could take over now.
+    /// The standbys that could take over now, and whose nodes have the ports and resources for the service.
     pub fn switch_targets(&self) -> impl Iterator<Item = NodeId> {
         let copies = &self.copies;
+        let loads = NodeLoads::of(copies.ledger);
+        let has_room = move |id: &NodeId| {
+            self.service()
+                .zip(copies.ledger.nodes.get(id))
+                .is_some_and(|(service, node)| loads.why_unfit(service, *id, node).is_none())
+        };
         copies
             .nodes()
             .filter(|node| copies.is_fit(*node) && !copies.is_impaired(*node) && !copies.is_to_end(*node))
+            .filter(has_room)
     }
 
     /// Whether the node lacks something that the service needs, such as its unit.

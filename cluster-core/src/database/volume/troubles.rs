@@ -4,7 +4,7 @@ use super::{Volume, origin::Origin};
 use crate::{
     database::troubles::{Kind, Trouble},
     ids::NodeId,
-    ledger::{Confirming, MountState, ServerState, VOLUME_ABILITY},
+    ledger::{Confirming, MountState, NodeState, ServerState, VOLUME_ABILITY},
     text::{Text, catalogue::volumes},
 };
 
@@ -106,6 +106,27 @@ impl Volume<'_> {
             Some(Origin::Unreported) => volumes::EXAMINING.with(&[&name, path]),
             Some(Origin::Ambiguous(nodes)) => volumes::AMBIGUOUS.with(&[&name, &names(&nodes), path]),
         })
+    }
+
+    /// Why an adoption or a give-back can't finish. The change is rolled back then, so that the service can run.
+    #[must_use]
+    pub fn why_transfer_fails(&self) -> Option<Text> {
+        let service = self.service()?;
+        let primary = self.copies.primary().map(|primary| primary.node);
+        let node = match self.is_adopted() {
+            true => primary.filter(|_| service.spec.volume.is_none())?,
+            false => super::last_node_of(service).or(primary)?,
+        };
+        if primary.is_some_and(|primary| primary != node) {
+            return Some(volumes::MOVED_DURING_ADOPTION.with(&[&self.service_name]));
+        }
+        // Without snapshots, the service could only start empty on another host.
+        let has_snapshots = self.service_slot().is_some_and(|slot| slot.data.is_some());
+        let is_lost = self.copies.ledger.nodes.get(&node).is_none_or(|node| node.state != NodeState::Alive);
+        if has_snapshots && is_lost {
+            return self.why_unavailable();
+        }
+        self.trouble_of_copy(node).map(|(_, why)| why)
     }
 
     /// Whether the primary copies its host's directory into the volume.

@@ -56,6 +56,7 @@ impl Ledger {
         if Database::named(self, name).is_some() {
             return self.database_restore_ordered(entry, name, snapshot);
         }
+        self.check_room_for_restore(name)?;
         let slot = self.slot_with_data(name, index)?;
         // Stopping the instance writes another snapshot, which isn't meant.
         let newest = slot.backup.as_ref().and_then(|backup| backup.newest.as_ref());

@@ -163,6 +163,10 @@ fn promoted(
     let epoch =
         epoch.ok_or_else(|| reject(RejectionReason::EpochMismatch, format!("node {on} has no lease")))?;
     let origin = database.volume().and_then(|volume| volume.origin());
+    if roles.primary.is_none() && origin == Some(Origin::Directory(node)) {
+        roles.is_unproven = database.spec.from.is_none()
+            && database.volume().is_some_and(|volume| volume.nodes_with_running_unit().is_empty());
+    }
     roles.adopts = origin == Some(Origin::Directory(node));
     roles.verification = 0;
     // Restored or adopted data descends from none of the copies.

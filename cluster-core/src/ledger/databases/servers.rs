@@ -224,6 +224,7 @@ impl Ledger {
             self.event(entry, EventType::RoleChanged, name, summary, &[("node", node)]);
         }
         for (node, is_primary) in events {
+            self.note_data_in_volume(name);
             let node = self.node_name(node);
             let summary = if is_primary {
                 events::PRIMARY_READY.with(&[&name, &node])

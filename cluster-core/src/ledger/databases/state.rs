@@ -112,6 +112,9 @@ pub struct Roles {
     /// The primary of a volume was promoted in order to adopt its host's directory.
     #[serde(default, skip_serializing_if = "is_default")]
     pub adopts: bool,
+    /// Nothing shows that the service has ever used the adopted directory, so a snapshot takes precedence over it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_unproven: bool,
     /// The last order to this primary of a volume to compare the copies. Zero: none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub verification: u64,

@@ -115,7 +115,7 @@ impl Ledger {
             drained.scheduling = Scheduling::Draining;
         }
         self.begin_placement_step(entry, name, index);
-        self.note_start_with_volume(entry, name);
+        self.note_start_with_volume(entry, name, node);
         Ok(Reply::Generation(generation))
     }
 

@@ -3,16 +3,20 @@
 use super::state::{VOLUME_PORT, VolumeSpec, service_of_volume, volume_name};
 use crate::{
     database::volume::{Volume, last_node_of},
+    ids::NodeId,
     ledger::{
-        Confirming, DatabaseSpec, Kind, Ledger, RejectionReason, Restoring, Workload, WorkloadSpec,
+        Confirming, DatabaseSpec, Kind, Ledger, NewestData, RejectionReason, Restoring, Workload,
+        WorkloadSpec,
         apply::{Entry, reject},
-        validate::Checked,
+        validate::{Checked, ensure},
     },
     text::catalogue::volumes,
 };
 
 /// A primary stops only after its service, which has its own time-out.
 const SERVER_STOP_TIMEOUT_MS: u64 = 3_600_000;
+/// The rest is a margin for the file system's own structures.
+const RESTORE_FILLS_PERCENT: u32 = 90;
 
 impl Ledger {
     /// Adapts the volume to a new specification of its service.
@@ -49,18 +53,44 @@ impl Ledger {
         spec
     }
 
+    /// Once a volume has served, the newest data of its service is in no directory any more.
+    pub(in crate::ledger) fn note_data_in_volume(&mut self, servers: &str) {
+        let service =
+            service_of_volume(servers).filter(|service| Volume::of_service(self, service).is_some());
+        if let Some(slot) = service.and_then(|service| self.slot_mut(service, 0)) {
+            slot.data = None;
+        }
+    }
+
     /// Called for each placement. A service without `copies` writes to a plain directory from now on, so its images are
     /// outdated.
-    pub(in crate::ledger) fn note_start_with_volume(&mut self, entry: &Entry<'_>, name: &str) {
+    pub(in crate::ledger) fn note_start_with_volume(&mut self, entry: &Entry<'_>, name: &str, node: NodeId) {
         if Volume::of_service(self, name).is_none() {
             return;
         }
-        let is_given_back = self.workloads[name].spec.volume.is_none();
+        let spec = &self.workloads[name].spec;
+        let is_given_back = spec.volume.is_none();
+        let backed_up_path = spec.data.as_ref().map(|data| data.path.clone());
+        if let Some(roles) = self.roles_mut(&volume_name(name)) {
+            // With snapshots, the directory itself records that the service has used it.
+            roles.is_unproven &= backed_up_path.is_some();
+        }
+        let node_name = self.node_name(node);
         let Some(slot) = self.slot_mut(name, 0) else { return };
         // The time for which it has waited for its volume must not fail an update.
         slot.ordered_at = entry.now;
         if is_given_back && let Some(placement) = &mut slot.placement {
             placement.restore.get_or_insert(Restoring::Keep);
+            slot.data = backed_up_path.map(|path| NewestData {
+                node,
+                node_name,
+                path,
+                generation: placement.generation,
+                until: None,
+                saved: false,
+                before: None,
+                empty_since: None,
+            });
             self.remove_volume(entry, name);
         }
     }
@@ -82,6 +112,21 @@ impl Ledger {
         }
         self.mark_deleted(entry, &name);
         self.remove_free_slots(entry, &name);
+    }
+
+    /// A restore keeps the replaced files, so the volume needs room for both.
+    pub(in crate::ledger) fn check_room_for_restore(&self, name: &str) -> Checked {
+        let Some(usage) = Volume::of_service(self, name).and_then(|volume| volume.report_of_primary()?.usage)
+        else {
+            return Ok(());
+        };
+        let needed = self
+            .slot(name, 0)
+            .and_then(|slot| slot.backup.as_ref()?.newest.as_ref())
+            .map_or(0, |newest| newest.bytes);
+        let free =
+            usage.size_bytes / 100 * u64::from(RESTORE_FILLS_PERCENT.saturating_sub(usage.used_percent));
+        ensure(needed <= free, || volumes::NO_ROOM_FOR_RESTORE.with(&[&name]))
     }
 
     /// Refuses an order that would take a volume away from its service.

@@ -131,7 +131,7 @@ pub struct VolumeUsage {
 pub struct DirectorySummary {
     /// Files, directories and links.
     pub entries: u64,
-    /// The space that they take.
+    /// The length of the files, without holes.
     pub bytes: u64,
     /// The last change, in seconds since 1970.
     pub modified_s: i64,

@@ -2,6 +2,7 @@
 
 use super::state::{SyncMode, VolumeSpec, volume_name};
 use crate::{
+    database::volume::last_node_of,
     ledger::{
         Kind, Ledger, MoveAfter, WorkloadSpec,
         validate::{Checked, ensure},
@@ -70,11 +71,14 @@ impl Ledger {
             ensure(path == volume.path, || volumes::PATH_IS_FIXED.with(&[name, &path]))?;
         }
         let known_from = known.and_then(|known| known.volume.as_ref()?.from.as_ref());
-        match volume.from.as_ref().filter(|from| Some(*from) != known_from) {
-            Some(from) => {
-                ensure(self.node_by_name(from).is_some(), || volumes::UNKNOWN_SOURCE.with(&[name, from]))
-            }
-            None => Ok(()),
-        }
+        let Some(from) = volume.from.as_ref().filter(|from| Some(*from) != known_from) else { return Ok(()) };
+        ensure(self.node_by_name(from).is_some(), || volumes::UNKNOWN_SOURCE.with(&[name, from]))?;
+        let last = self
+            .workloads
+            .get(name)
+            .filter(|_| servers.is_none())
+            .and_then(last_node_of)
+            .map(|node| self.node_name(node));
+        last.map_or(Ok(()), |last| ensure(last == *from, || volumes::OTHER_SOURCE.with(&[name, from, &last])))
     }
 }

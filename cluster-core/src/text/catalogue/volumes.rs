@@ -34,4 +34,8 @@ templates! {
     4327 RESOLVED "this problem of the volume of {0} is resolved"
     4328 NOT_MOUNTED "its volume isn't mounted on this host"
     4329 LOST "its volume has failed or was unmounted"
+    4330 MOVED_DURING_ADOPTION "{0} has moved to another host while its directory was being copied"
+    4331 OTHER_SOURCE "workload {0}: data.from names {1}, but the service has last run on {2}"
+    4332 NO_ROOM_FOR_RESTORE "the volume of {0} has no room for a snapshot beside its present files; raise \
+        data.size first"
 }

@@ -14,9 +14,17 @@ use crate::{
     time::Instant,
 };
 use catch_up::CatchUp;
+use core::time::Duration;
 use peer::{Peer, Phase};
 use std::collections::{BTreeMap, VecDeque};
 use stream::Stream;
+
+/// A standby that doesn't set the pace is disconnected when its backlog is this many times the limit.
+const BACKLOG_TOLERANCE: u64 = 3;
+/// A standby that doesn't confirm may acknowledge nothing of a full backlog for this long.
+const STUCK_FOR: Duration = Duration::from_secs(1);
+/// Each stamp is a write that the service's next flush waits for.
+const STAMPS_PER_TICK: usize = 16;
 
 /// One choice of the confirming standby.
 #[derive(Debug)]
@@ -50,7 +58,7 @@ pub(super) struct Primary {
     /// The last flush that this host's disk has synced.
     synced_flush: u64,
     waiting_flushes: VecDeque<WaitingFlush>,
-    /// Writes that this host's disk has done. They wait while the confirming standby's backlog is full.
+    /// Writes that this host's disk has done. They wait while the backlog of the pacing standby is full.
     waiting_writes: Vec<IoId>,
     last_stamp: u64,
     /// For each region.
@@ -150,6 +158,7 @@ impl Primary {
     pub fn tick<D>(&mut self, now: Instant, image: &mut Image, effects: &mut Vec<Effect<D>>) {
         self.peers.values_mut().filter_map(Peer::catch_up).for_each(CatchUp::stop_yielding);
         self.stamp_quiet_regions(now, image, effects);
+        self.close_stuck_peers(now, effects);
     }
 
     pub fn connected<D>(&mut self, link: LinkId, node: NodeId, effects: &mut Vec<Effect<D>>) {
@@ -203,12 +212,32 @@ impl Primary {
             // No standby may learn anything of a generation that this image could still forget.
             return;
         }
-        let is_too_slow =
-            |peer: &Peer| !self.round.waits_for(peer) && peer.stream.backlog() > self.settings.backlog_max;
+        let pacing = self.pacing_peer().map(|peer| peer.node);
+        let is_too_slow = |peer: &Peer| {
+            Some(peer.node) != pacing && peer.stream.backlog() > BACKLOG_TOLERANCE * self.settings.backlog_max
+        };
         close_where(&mut self.peers, is_too_slow, CloseReason::TooSlow, effects);
         self.begin_catch_ups(image, effects);
         self.continue_catch_ups(image, effects);
         self.complete_requests(effects);
+    }
+
+    /// The confirming standby, or else the fastest one. If writes waited for none, a service that is faster than the
+    /// network would never get a confirming standby.
+    fn pacing_peer(&self) -> Option<&Peer> {
+        let streamed_to = self.peers.values().filter(|peer| peer.gets_writes());
+        streamed_to.min_by_key(|peer| (!self.round.waits_for(peer), peer.stream.backlog()))
+    }
+
+    fn close_stuck_peers<D>(&mut self, now: Instant, effects: &mut Vec<Effect<D>>) {
+        for peer in self.peers.values_mut().filter(|peer| peer.stream.backlog() > self.settings.backlog_max) {
+            peer.stream.stuck_since.get_or_insert(now);
+        }
+        let is_stuck = |peer: &Peer| {
+            !self.round.waits_for(peer)
+                && peer.stream.stuck_since.is_some_and(|since| now.since(since) >= STUCK_FOR)
+        };
+        close_where(&mut self.peers, is_stuck, CloseReason::TooSlow, effects);
     }
 
     fn begin_catch_ups<D>(&mut self, image: &Image, effects: &mut Vec<Effect<D>>) {
@@ -255,7 +284,7 @@ impl Primary {
         let is_confirmed = |flush| confirming.is_some_and(|peer| peer.confirms(flush));
         self.round.is_proven |= is_confirmed(self.round.first_flush);
 
-        if confirming.is_none_or(|peer| peer.stream.backlog() <= self.settings.backlog_max) {
+        if self.pacing_peer().is_none_or(|peer| peer.stream.backlog() <= self.settings.backlog_max) {
             effects.extend(self.waiting_writes.drain(..).map(Effect::Complete));
         }
         while let Some(flush) = self.waiting_flushes.front()
@@ -272,7 +301,8 @@ impl Primary {
             image.stamps()[*region].is_none()
                 && now.since(self.written_at[*region]) >= self.settings.quiet_after
         };
-        let quiet: Vec<usize> = (0..self.written_at.len()).filter(needs_stamp).collect();
+        let quiet: Vec<usize> =
+            (0..self.written_at.len()).filter(needs_stamp).take(STAMPS_PER_TICK).collect();
         if quiet.is_empty() {
             return;
         }

@@ -1,5 +1,6 @@
 //! The sending side of one connection, and how much of it the standby has acknowledged.
 
+use crate::time::Instant;
 use crate::volume::{CloseReason, Effect, Extent, LinkId, ToStandby, layout::block_count};
 use std::collections::VecDeque;
 
@@ -10,11 +11,13 @@ pub(super) struct Stream {
     unsynced_flushes: VecDeque<u64>,
     /// The number of the last flush that the standby has synced.
     synced: u64,
+    /// Since when it has acknowledged nothing although its backlog is full.
+    pub stuck_since: Option<Instant>,
 }
 
 impl Stream {
     pub fn new(link: LinkId) -> Self {
-        Self { link, unwritten_blocks: 0, unsynced_flushes: VecDeque::new(), synced: 0 }
+        Self { link, unwritten_blocks: 0, unsynced_flushes: VecDeque::new(), synced: 0, stuck_since: None }
     }
 
     pub fn backlog(&self) -> u64 {
@@ -40,6 +43,7 @@ impl Stream {
     }
 
     pub fn written(&mut self, blocks: u64) -> Result<(), CloseReason> {
+        self.stuck_since = None;
         self.unwritten_blocks =
             self.unwritten_blocks.checked_sub(blocks).ok_or(CloseReason::InvalidMessage)?;
         Ok(())
@@ -50,6 +54,7 @@ impl Stream {
             return Err(CloseReason::InvalidMessage);
         }
         self.synced = number;
+        self.stuck_since = None;
         Ok(())
     }
 }

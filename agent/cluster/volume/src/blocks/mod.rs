@@ -49,7 +49,7 @@ const TICK_EVERY: Duration = Duration::from_millis(100);
 /// Beside a busy service, each tick permits one chunk of a catch-up or a verification: about 100 MiB a second.
 const WORK_EVERY: Duration = Duration::from_millis(5);
 const QUIET_AFTER: Duration = Duration::from_secs(15);
-const BACKLOG_BLOCKS: u64 = (10 << 20) / BLOCK_BYTES;
+const BACKLOG_BLOCKS: u64 = (7 << 20) / BLOCK_BYTES;
 
 pub fn run() -> Result<(), Error> {
     let startup: Startup = settings::from_environment()?;
@@ -64,7 +64,11 @@ pub fn run() -> Result<(), Error> {
     isolation::isolate();
     let image = Image::from_file(file, &startup.path)?;
     let mut process = Process::new(startup.node, image, fuse, listener).to("start the I/O of the volume")?;
-    process.serve().to("serve the volume")
+    match process.serve() {
+        // The server has aborted the connection of FUSE.
+        Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
+        other => other.to("serve the volume"),
+    }
 }
 
 struct Process {

@@ -88,7 +88,12 @@ pub fn usage(device: &LoopDevice, root: &File) -> Result<VolumeUsage, Error> {
     let about = rustix::fs::fstatvfs(root).to("measure the volume")?;
     let percent = |free: u64, all: u64| (all.saturating_sub(free) * 100 / all.max(1)) as u32;
     let used_percent = percent(about.f_bavail, about.f_blocks).max(percent(about.f_favail, about.f_files));
-    Ok(VolumeUsage { size_bytes: Superblock::read(device)?.bytes, used_percent })
+    let found = Superblock::read(device)?;
+    // Newer kernels refuse writes after an error, without showing the mount as read-only.
+    if found.has_errors {
+        return Err(Error::DamagedFilesystem);
+    }
+    Ok(VolumeUsage { size_bytes: found.bytes, used_percent })
 }
 
 struct Superblock {

@@ -22,12 +22,17 @@ const INITIAL_BYTES_MIN: u64 = 1 << 30;
 
 /// The capacity of a new volume for this directory.
 pub fn initial_bytes(directory: DirectorySummary, spec: &VolumeSpec) -> Result<u64, Error> {
-    let content = directory.bytes.max(directory.entries * BYTES_PER_INODE);
+    let content = space_for(directory).max(directory.entries * BYTES_PER_INODE);
     let automatic = (2 * content).clamp(INITIAL_BYTES_MIN, *VolumeSpec::SIZE_BYTES.end());
     let bytes = spec.size_bytes.unwrap_or(automatic);
     // The journal and the inodes take up to a sixth.
     let needed = content + content / 5;
     if needed <= bytes { Ok(bytes) } else { Err(Error::TooSmall(needed)) }
+}
+
+/// Each entry may leave most of a block unused.
+const fn space_for(directory: DirectorySummary) -> u64 {
+    directory.bytes + directory.entries * crate::image::BLOCK_BYTES
 }
 
 impl Worker {
@@ -37,7 +42,7 @@ impl Worker {
         self.copy_into(&data, root)?;
         self.state().progress.is_copied = true;
         self.wait_until(|orders| orders.service_is_stopped)?;
-        check_no_writer(&self.path)?;
+        self.retry(|| check_no_writer(&self.path))?;
         self.copy_into(&data, root)?;
         self.state().progress.is_filled = true;
         self.wait_until(|orders| orders.system == Some(system) && orders.task != Task::Retire)?;
@@ -73,7 +78,7 @@ impl Worker {
         }
         let source = host::path_of(root).join(DATA);
         let staging = Staging::create(&self.path)?;
-        host::check_space(&staging.path, walk::summarize(&source)?.bytes)?;
+        host::check_space(&staging.path, space_for(walk::summarize(&source)?))?;
         let target = host::path_of(&staging.directory).join(DATA);
         let is_cancelled = || self.is_cancelled() || self.state().orders.task != Task::GiveBack;
         let copy = || {

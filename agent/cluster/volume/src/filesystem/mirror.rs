@@ -10,7 +10,7 @@ use rustix::{
     io::Errno,
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File, Metadata},
     io,
     os::unix::fs::{FileExt as _, MetadataExt as _, lchown},
@@ -26,6 +26,7 @@ pub fn mirror(source: &Path, target: &Path, is_cancelled: &dyn Fn() -> bool) -> 
     let mut pass = Pass {
         is_cancelled,
         hard_links: BTreeMap::new(),
+        reused_inodes: BTreeSet::new(),
         wanted: vec![0; PIECE_BYTES],
         present: vec![0; PIECE_BYTES],
     };
@@ -36,16 +37,19 @@ struct Pass<'a> {
     is_cancelled: &'a dyn Fn() -> bool,
     /// The first copy of each file with several names, by its device and inode.
     hard_links: BTreeMap<(u64, u64), PathBuf>,
+    /// Files of the target with several names. Each can become the copy of only one file.
+    reused_inodes: BTreeSet<u64>,
     wanted: Vec<u8>,
     present: Vec<u8>,
 }
 
 impl Pass<'_> {
     fn entry(&mut self, source: &Entry, target: &Path) -> Result<(), Error> {
+        let created = self.create(source, target);
         if (self.is_cancelled)() {
             return Err(Error::Cancelled);
         }
-        self.create(source, target).at("copy", &source.shown)?;
+        created.at("copy", &source.shown)?;
         if source.metadata.is_dir() {
             let names = source.names()?;
             for surplus in Entry::existing(target)?.names()?.difference(&names) {
@@ -63,10 +67,11 @@ impl Pass<'_> {
     fn create(&mut self, source: &Entry, target: &Path) -> io::Result<()> {
         let about = &source.metadata;
         let has_other_names = !about.is_dir() && about.nlink() > 1;
-        let is_reusable = |present: &Metadata| {
-            let are_single_files =
-                about.is_file() && present.is_file() && present.nlink() == 1 && !has_other_names;
-            are_single_files || (about.is_dir() && present.is_dir())
+        let is_further_name = has_other_names && self.hard_links.contains_key(&(about.dev(), about.ino()));
+        let mut is_reusable = |present: &Metadata| {
+            let are_files = about.is_file() && present.is_file() && !is_further_name;
+            (are_files && (present.nlink() == 1 || self.reused_inodes.insert(present.ino())))
+                || (about.is_dir() && present.is_dir())
         };
         if if_exists(fs::symlink_metadata(target))?.is_some_and(|present| !is_reusable(&present)) {
             remove(target)?;
@@ -109,12 +114,26 @@ impl Pass<'_> {
                 return Ok(());
             }
             target.read_exact_at(&mut self.present[..read], offset)?;
-            if self.wanted[..read] != self.present[..read] {
-                target.write_all_at(&self.wanted[..read], offset)?;
-            }
+            write_differences(&target, offset, &self.wanted[..read], &self.present[..read])?;
             offset += read as u64;
         }
     }
+}
+
+/// Writes only the blocks that differ, so that small holes stay holes.
+fn write_differences(target: &File, offset: u64, wanted: &[u8], present: &[u8]) -> io::Result<()> {
+    const BLOCK: usize = crate::image::BLOCK_BYTES as usize;
+    let differ: Vec<bool> =
+        wanted.chunks(BLOCK).zip(present.chunks(BLOCK)).map(|(wanted, present)| wanted != present).collect();
+    let mut start = 0;
+    for run in differ.chunk_by(bool::eq) {
+        let end = wanted.len().min(start + run.len() * BLOCK);
+        if run[0] {
+            target.write_all_at(&wanted[start..end], offset + start as u64)?;
+        }
+        start = end;
+    }
+    Ok(())
 }
 
 /// The first offset from this one on that isn't in a hole.

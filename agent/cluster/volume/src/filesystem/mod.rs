@@ -60,6 +60,8 @@ pub struct State {
     is_cancelled: bool,
     pub progress: Progress,
     pub users: Users,
+    /// Why the volume isn't mounted yet, while that is retried.
+    pub obstacle: Option<Error>,
 }
 
 /// What the file system begins with.
@@ -88,7 +90,8 @@ impl Filesystem {
         sync: SyncMode,
     ) -> Self {
         let progress = Progress { is_filled: matches!(start, Start::Existing), ..Progress::default() };
-        let state = State { orders, sync, is_cancelled: false, progress, users: Users::default() };
+        let state =
+            State { orders, sync, is_cancelled: false, progress, users: Users::default(), obstacle: None };
         let worker = Arc::new(Worker { run, path, state: Mutex::new(state), changed: Condvar::new() });
         let own = worker.clone();
         Self { worker, thread: Some(thread::spawn(move || own.run(&blocks, start))) }
@@ -139,19 +142,22 @@ impl Worker {
     fn run(&self, blocks: &File, start: Start) -> Result<(), Error> {
         let device = LoopDevice::attach(&self.run, blocks)?;
         let usable_bytes = self.state().orders.usable_bytes;
-        match start {
-            Start::Adoption { .. } => ext4::format(&device)?,
-            Start::Existing => ext4::prepare(&device, usable_bytes)?,
+        if matches!(start, Start::Adoption { .. }) {
+            ext4::format(&device)?;
         }
-        let root = ext4::mount(&device, &self.run)?;
+        // The device stays meanwhile, so that a person can repair the file system on it.
+        let root = self
+            .retry(|| ext4::prepare(&device, usable_bytes).and_then(|()| ext4::mount(&device, &self.run)))?;
         let result = self.offer(&root, start).and_then(|()| self.serve(&device, &root));
         // Without the mount, the service would write to the directory below it.
         self.state().users.kill();
         self.state().progress.mount = MountState::Unmounted;
         let _aborted = syncfs(&root);
-        if mount::is_own(&self.run, &self.path) {
+        if let Some(point) =
+            [&self.path, &self.run.root()].into_iter().find(|point| mount::is_own(&self.run, point))
+        {
             // This leaves the file system clean even if another mount namespace has a copy of the mount.
-            let _busy = mount::change(&self.path, libc::MS_REMOUNT | libc::MS_RDONLY);
+            let _busy = mount::change(point, libc::MS_REMOUNT | libc::MS_RDONLY);
         }
         result.and(mount::detach_own(&self.run, &self.path))
     }
@@ -198,8 +204,10 @@ impl Worker {
             if self.sleep(Duration::from_millis(every_ms)).is_err() {
                 return;
             }
-            // A full volume fails single files. `care` notices if the whole file system has failed.
-            let _of_single_files = syncfs(root);
+            // Other errors are those of single files.
+            if syncfs(root) == Err(rustix::io::Errno::ROFS) {
+                return self.cancel();
+            }
         }
     }
 
@@ -273,6 +281,16 @@ impl Worker {
 
     fn is_cancelled(&self) -> bool {
         self.state().is_cancelled
+    }
+
+    fn retry<T>(&self, attempt: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+        loop {
+            match attempt() {
+                Ok(done) => return Ok(done),
+                Err(error) => self.state().obstacle = Some(error),
+            }
+            self.sleep(RETRY_AFTER)?;
+        }
     }
 
     fn wait_until(&self, holds: impl Fn(&VolumeOrders) -> bool) -> Result<(), Error> {

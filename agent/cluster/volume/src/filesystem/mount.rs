@@ -8,6 +8,7 @@ use crate::{
     settings::RunDirectory,
 };
 use holdfast_common::mounts;
+use rustix::fs::{AtFlags, StatxFlags, statx};
 use std::{
     ffi::CString,
     fs::{self, File},
@@ -87,6 +88,8 @@ pub struct FuseMount {
     pub device: File,
     /// A handle of the only file. It causes no request.
     pub file: File,
+    /// A write to it fails all requests. `None` in a container that doesn't permit this.
+    pub abort: Option<File>,
 }
 
 impl FuseMount {
@@ -101,10 +104,21 @@ impl FuseMount {
         );
         let flags = libc::MS_NOSUID | libc::MS_NODEV | libc::MS_NOATIME;
         attach(Path::new("holdfast"), &point, "fuse", flags, &options).at("mount FUSE at", &point)?;
-        let file = File::options().read(true).custom_flags(libc::O_PATH).open(&point).at("open", &point)?;
+        let file = host::open_handle(&point).at("open", &point)?;
         detach(&point).at("unmount", &point)?;
-        Ok(Self { device, file })
+        Ok(Self { abort: open_abort(run, &file).ok(), device, file })
     }
+}
+
+/// The host may not have mounted the control file system of FUSE.
+fn open_abort(run: &RunDirectory, file: &File) -> io::Result<File> {
+    let connection =
+        statx(file, "", AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC, StatxFlags::empty())?.stx_dev_minor;
+    let point = run.path().join("control");
+    fs::create_dir_all(&point)?;
+    attach(Path::new("holdfast"), &point, "fusectl", 0, "")?;
+    let abort = File::options().write(true).open(point.join(format!("{connection}/abort")));
+    detach(&point).and(abort)
 }
 
 /// `struct loop_config`.

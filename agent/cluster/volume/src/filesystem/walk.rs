@@ -11,7 +11,7 @@ use std::{
     ffi::{OsStr, OsString},
     fs::{self, File, Metadata},
     io,
-    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
@@ -41,8 +41,7 @@ impl Entry {
             return Err(io::Error::other(format!("it is nested more than {DEPTH_MAX} levels deep")))
                 .at("open", &shown);
         }
-        let opened = File::options().read(true).custom_flags(libc::O_PATH | libc::O_NOFOLLOW).open(path);
-        let Some(handle) = if_exists(opened).at("open", &shown)? else { return Ok(None) };
+        let Some(handle) = if_exists(host::open_handle(path)).at("open", &shown)? else { return Ok(None) };
         Ok(Some(Self { metadata: handle.metadata().at("read", &shown)?, handle, shown, depth }))
     }
 
@@ -82,9 +81,10 @@ pub fn summarize(path: &Path) -> Result<DirectorySummary, Error> {
     let mut summary = DirectorySummary::default();
     let Some(top) = Entry::open(path)? else { return Ok(summary) };
     top.visit(&mut |Entry { metadata, .. }| {
-        let links = if metadata.is_dir() { 1 } else { metadata.nlink().max(1) };
         summary.entries += 1;
-        summary.bytes += metadata.blocks() * 512 / links;
+        if metadata.is_file() {
+            summary.bytes += metadata.len().min(metadata.blocks() * 512) / metadata.nlink().max(1);
+        }
         summary.modified_s = summary.modified_s.max(metadata.mtime());
         Ok(())
     })?;

@@ -44,6 +44,7 @@ pub struct IoProcess {
     pub blocks: Arc<File>,
     pub growth: Job<u64>,
     image: Arc<File>,
+    abort: Option<File>,
     allocated_bytes: u64,
     commands: Sender<Command>,
     reports: Receiver<IoReport>,
@@ -96,6 +97,7 @@ impl IoProcess {
             },
             blocks: Arc::new(fuse.file),
             growth: Job::default(),
+            abort: fuse.abort,
             image: Arc::new(image.file),
             allocated_bytes: image.capacity_bytes,
             commands,
@@ -197,8 +199,11 @@ impl IoProcess {
 
 impl Drop for IoProcess {
     fn drop(&mut self) {
-        // A process that is killed closes FUSE only after its disk has answered, so it is asked first.
         self.send(Command::Exit);
+        // A process that waits for a hanging disk can neither obey nor be killed, and the service would wait for it.
+        if let Some(abort) = &mut self.abort {
+            let _already_closed = abort.write_all(b"1");
+        }
         let Some(mut child) = self.child.take() else { return };
         thread::spawn(move || {
             thread::sleep(EXITS_WITHIN);
@@ -213,9 +218,11 @@ fn spawn(startup: &Startup) -> Result<Child, Error> {
     command.arg0("holdfast").arg(IO_COMMAND).stdin(Stdio::piped()).stdout(Stdio::piped());
     command.env(VARIABLE, serde_json::to_string(startup).to("start the I/O process")?);
     let inherited = [startup.image, startup.fuse, startup.listener];
-    // SAFETY: fcntl(2) is safe between fork and exec, and gets only numbers.
+    // SAFETY: both calls are safe between fork and exec, and get only numbers.
     unsafe {
         command.pre_exec(move || {
+            // A server that is killed keeps its pipes open while one of its threads waits for the volume.
+            checked(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))?;
             inherited.iter().try_for_each(|fd| checked(libc::fcntl(*fd, libc::F_SETFD, 0)).map(drop))
         });
     }

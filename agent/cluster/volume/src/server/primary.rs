@@ -110,6 +110,7 @@ impl Primary {
             return self.after_failure();
         }
         let mut state = filesystem.state();
+        state.obstacle.take().into_iter().for_each(|error| setback.note(error));
         if state.progress.was_mounted {
             setback.clear();
             if state.users.are_gone() && process.waits_for() >= KILLED_WAITS_FOR {

@@ -71,7 +71,7 @@ impl Role {
 
     /// An agent that has just started may have an older ledger than its predecessor.
     pub fn is_outdated(&self, duty: &Duty) -> bool {
-        generation_of(duty).is_some_and(|generation| generation < self.newest)
+        generation_of(duty).map_or(self.primary.is_some(), |generation| generation < self.newest)
     }
 
     pub const fn may_exit(&self) -> bool {

@@ -7,7 +7,7 @@ use crate::{
 use cluster_core::{
     database::{Database, volume::Volume},
     ids::NodeId,
-    ledger::{Body, RoleChange},
+    ledger::{Body, Ledger, RoleChange},
     text::catalogue::volumes,
 };
 use holdfast_proto::v1;
@@ -19,16 +19,19 @@ fn find(api: &Api, node: &str) -> Result<Option<NodeId>, Status> {
     (!node.is_empty()).then(found).transpose()
 }
 
+/// The workload that has the roles: the servers of this service's volume, or the database itself.
+fn with_roles<'a>(ledger: &'a Ledger, name: &'a str) -> &'a str {
+    Volume::of_service(ledger, name).map_or(name, |volume| volume.copies.name())
+}
+
 async fn write(
     api: &Api,
     call: &Call,
     name: &str,
     change: impl Fn() -> Result<RoleChange, Status> + Sync,
 ) -> Result<(), Status> {
-    let of_volume =
-        api.backend.read(|ledger| Some(Volume::of_service(ledger, name)?.copies.name().to_owned()));
-    let name = of_volume.as_deref().unwrap_or(name);
-    api.write(call, || Ok(Body::RoleChanged { name: name.to_owned(), change: change()? })).await.map(drop)
+    let name = api.backend.read(|ledger| with_roles(ledger, name).to_owned());
+    api.write(call, || Ok(Body::RoleChanged { name: name.clone(), change: change()? })).await.map(drop)
 }
 
 pub async fn switch(
@@ -38,7 +41,7 @@ pub async fn switch(
 ) -> Result<v1::PlanAction, Status> {
     let to = find(api, &message.to)?;
     let is_there = api.backend.read(|ledger| {
-        let primary = Database::named(ledger, &message.name)
+        let primary = Database::named(ledger, with_roles(ledger, &message.name))
             .filter(|database| database.roles.switch.is_none())?
             .leading()?
             .0;

@@ -2,8 +2,12 @@
 
 use crate::{errors, request::leader::accepted};
 use cluster_core::{
+    database::volume::Volume,
     ids::{LogId, NodeId, RequestId},
-    ledger::{Body, Command, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, WorkloadSpec},
+    ledger::{
+        Body, Command, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, WorkloadSpec,
+        service_of_volume,
+    },
     recovery::{
         self, Heard, LiveView, RecoveryView,
         placement::{WhyNot, explain},
@@ -73,16 +77,39 @@ pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
             change.notes.push(format!("no node fulfils placement.require: {require}"));
         }
         let hosts = ledger.nodes.values().filter(|node| node.state != NodeState::Left).count();
-        if let Some(volume) = &workload.spec.volume {
+        if let Some(volume) = Volume::of_service(ledger, &workload.spec.name) {
             let fitting = ledger.nodes.values().filter(may_run).filter(|node| fulfils(require, node)).count();
-            if fitting < volume.copies as usize {
-                change.notes.push(format!("only {fitting} of its {} copies will have a host", volume.copies));
-            }
+            change.notes.extend(note_on_volume(&volume, fitting));
+        } else if ledger
+            .retired_copies
+            .iter()
+            .any(|(of, _)| service_of_volume(of) == Some(&workload.spec.name))
+        {
+            let note = "it was deleted with data.copies, and starts without the data in those images; delete it and apply it with copies to use them";
+            change.notes.push(note.to_owned());
         }
         if hosts == 2 && (workload.spec.database.is_some() || workload.spec.volume.is_some()) {
             let note = "with two hosts, the loss of either stops all writes until `holdfast raft recover`: add a third host, or a witness";
             change.notes.push(note.to_owned());
         }
+    }
+}
+
+/// `hosts` is the number of nodes that could have a copy.
+fn note_on_volume(volume: &Volume<'_>, hosts: usize) -> Option<String> {
+    let (path, copies) = (&volume.spec.path, volume.spec.copies as usize);
+    if volume.service()?.spec.data_directory().is_none() {
+        Some(format!(
+            "{path} will be on one host only, and won't move with the service; add data.backup or placement.require"
+        ))
+    } else if hosts < copies {
+        Some(format!("only {hosts} of its {copies} copies will have a host"))
+    } else if hosts > copies && !volume.is_adopted() && volume.copies.spec.from.is_none() {
+        Some(format!(
+            "only the hosts that get a copy are searched for files in {path}; data.from names another one"
+        ))
+    } else {
+        None
     }
 }
 

@@ -177,6 +177,11 @@ async fn delete(
             "holdfast: data that {name} left behind is kept, and is listed again if it is applied again"
         );
     }
+    if known.volume.is_some() {
+        eprintln!(
+            "holdfast: the data directory of {name} is unmounted. Its images are kept, and are used again if it is applied with data.copies"
+        );
+    }
     session.acted(PlanAction::Delete, &format!("{name} is deleted; its instances stop."))
 }
 

@@ -199,6 +199,7 @@ pub fn keep_volume(settings: &Settings) -> Result<(), DataError> {
     crate::backup::finish_interrupted(settings)?;
     let directory = Directory::find(settings)?;
     match directory.record() {
+        None if settings.is_unproven => restore_if_needed(settings).map(drop),
         None => keep(settings),
         Some(interrupted) if interrupted.generation == Generation(0) => restore_if_needed(settings).map(drop),
         Some(_) => directory.claim(Record { began_empty: !directory.has_content()?, ..Record::of(settings) }),

@@ -25,28 +25,51 @@ impl Freezer {
 
     /// Succeeds once the workload is held. May be repeated.
     pub fn hold(&mut self) -> io::Result<()> {
+        if self.top.is_empty()? {
+            return Err(io::Error::other("a start may still be queued in the engine"));
+        }
         self.top.set_frozen(true)?;
         self.is_ordered = true;
         if !self.needs_shelters {
             return Ok(());
         }
+        // An earlier pause may have left some.
+        shelters(&self.top).try_for_each(|shelter| shelter.set_frozen(true))?;
+        self.fill_shelters()?;
+        // A fork that was in progress may have added a process.
+        self.check_all_sheltered()
+    }
+
+    /// Freezes the group again if its engine has thawed it. Fails if a process could run meanwhile.
+    pub fn keep(&self) -> io::Result<()> {
+        if self.is_thawed() {
+            self.top.set_frozen(true)?;
+            self.check_all_sheltered()
+        } else if self.needs_shelters {
+            // The engine may add processes, such as those of health checks.
+            self.fill_shelters()
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether a process can run. Changes nothing.
+    pub fn has_escaped(&self) -> bool {
+        self.is_thawed() && self.check_all_sheltered().is_err()
+    }
+
+    fn is_thawed(&self) -> bool {
+        !fs::read_to_string(self.top.path().join("cgroup.freeze")).is_ok_and(|state| state.trim_end() == "1")
+    }
+
+    fn fill_shelters(&self) -> io::Result<()> {
         for group in self.unsheltered()? {
             let shelter = Cgroup::at(group.path().join(SHELTER));
             fs::create_dir_all(shelter.path())?;
             shelter.set_frozen(true)?;
             move_processes(&group, &shelter)?;
         }
-        // A fork that was in progress has added a process.
-        self.check_all_sheltered()
-    }
-
-    /// Freezes the group again if its engine has thawed it. Fails if a process could run meanwhile.
-    pub fn keep(&self) -> io::Result<()> {
-        if fs::read_to_string(self.top.path().join("cgroup.freeze"))?.trim_end() == "1" {
-            return Ok(());
-        }
-        self.top.set_frozen(true)?;
-        self.check_all_sheltered()
+        Ok(())
     }
 
     pub fn release(&mut self) -> io::Result<()> {
@@ -70,9 +93,7 @@ impl Freezer {
         }
         let mut found = Vec::new();
         for group in directories.into_iter().map(Cgroup::at) {
-            if group.path().ends_with(SHELTER) {
-                group.set_frozen(true)?;
-            } else if !group.own_processes()?.is_empty() {
+            if !group.path().ends_with(SHELTER) && !group.own_processes()?.is_empty() {
                 found.push(group);
             }
         }

@@ -176,7 +176,10 @@ fn run(dir: &Path, spec: &GuardSpec, link: &OwnedFd) {
     // The socket is checked after the lease. So a reaper that was stopped meanwhile doesn't kill a later instance.
     while let Some(left) = lease.left() {
         wait(link, left.min(CHECK_EVERY));
+        // Before the socket is read, because the guard announces its own thaw first.
+        let has_escaped = lease.is_paused && ending.freezers().iter().any(Freezer::has_escaped);
         match guard(link) {
+            Guard::Runs if has_escaped => break,
             Guard::Runs => {}
             Guard::Paused => lease.is_paused = true,
             Guard::Resumed => lease.resume(spec),

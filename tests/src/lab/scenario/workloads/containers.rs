@@ -1,5 +1,6 @@
-//! A container under the lease: it is adopted by a new agent, moves, and is dead at the lease's end, also if the engine
-//! or the guard doesn't run at that moment, or a start is still queued in the engine. Never two run at once.
+//! A container under the lease: it is adopted by a new agent, moves, and survives a network outage. It is paused or dead at
+//! the lease's end, also if the engine or the guard doesn't run at that moment, or a start is still queued in the engine.
+//! Never two run at once.
 
 use crate::lab::{
     Lab, LabError,
@@ -7,7 +8,7 @@ use crate::lab::{
     process, random,
     report::{Report, Run},
     scenario::{SETTLES, check_at_most_once, gap, in_empty_lab, of},
-    stamp::Stamps,
+    stamp::{Stamps, boot_time_ns},
     wait::{stays_true, wait_until},
 };
 use std::{
@@ -25,6 +26,9 @@ const START_MS: u64 = 250;
 /// Long enough for an old container that still runs to write several stamps.
 const SEVERAL_STAMPS: Duration = Duration::from_millis(200);
 
+/// Longer than a lease.
+const OUTAGE: Duration = Duration::from_secs(3);
+
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     in_empty_lab(of(HOSTS), |lab| {
         let mut engines = Vec::new();
@@ -39,7 +43,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         let script = "while read up rest < /proc/uptime; do echo $HOLDFAST_GENERATION ${up%.*}${up#*.}0000000 >> \
                       /stamps/box.stamps; sleep 0.02; done";
         let text = format!(
-            "[workload.{NAME}]\ndriver = \"docker\"\nrecovery.stop_timeout = \"1s\"\n[workload.{NAME}.docker]\nimage = \"{IMAGE}\"\npull = \"never\"\n\
+            "[workload.{NAME}]\ndriver = \"docker\"\nrecovery.stop_timeout = \"1s\"\nrecovery.freeze_for = \"10s\"\n[workload.{NAME}.docker]\nimage = \"{IMAGE}\"\npull = \"never\"\n\
              command = [\"sh\", \"-c\", \"{script}\"]\nvolumes = [\"{}:/stamps\"]\n",
             lab.directory().display()
         );
@@ -50,6 +54,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         for _ in 0..count {
             report.add(adopted(lab)?);
             report.add(moved(lab)?);
+            report.add(paused(lab, &engines)?);
             for fault in ["the engine stopped", "the guard stopped", "a start queued in the engine"] {
                 report.add(cut_off(lab, &engines, fault)?);
             }
@@ -90,6 +95,31 @@ fn moved(lab: &mut Lab) -> Result<Run, LabError> {
     lab.until(0, "the container to run on the other host", SETTLES, there)?;
     let mut run = Run::new("moved by an operator");
     run.took("moved", Some(began.elapsed()));
+    finish(lab, run)
+}
+
+fn paused(lab: &mut Lab, engines: &[Engine]) -> Result<Run, LabError> {
+    let (host, generation) = running(lab, 0)?;
+    let stamps = lab.stamps(NAME);
+    let await_stamp = || {
+        let now = boot_time_ns();
+        wait_until("a new stamp", SETTLES, || {
+            let newest = Stamps::read(&stamps).map_err(|error| error.to_string())?.newest();
+            newest
+                .filter(|(of, span)| *of == generation && span.last_ns > now)
+                .ok_or_else(|| format!("{newest:?}"))
+        })
+    };
+    await_stamp()?;
+    let before = engines[host].docker(&["ps", "--quiet"])?;
+    (0..HOSTS).try_for_each(|host| lab.net().plug(host, false))?;
+    std::thread::sleep(OUTAGE);
+    (0..HOSTS).try_for_each(|host| lab.net().plug(host, true))?;
+    await_stamp()?;
+    lab.until_healthy(SETTLES)?;
+    let after = engines[host].docker(&["ps", "--quiet"])?;
+    let mut run = Run::new("all hosts lose the network");
+    run.check(before == after, || format!("the container was {before:?}, and is {after:?}"));
     finish(lab, run)
 }
 
