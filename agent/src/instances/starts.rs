@@ -38,7 +38,11 @@ impl Instances {
         if !has_ports {
             self.propose_ports(key, placement.generation, instance, taken);
         }
-        if has_ports && self.has_addresses(key) && self.wanted.get(key).is_none_or(is_examined) {
+        if has_ports
+            && self.has_volume(key)
+            && self.has_addresses(key)
+            && self.wanted.get(key).is_none_or(is_examined)
+        {
             self.launch(now, key, instance, placement);
         } else {
             self.deferred.push(Deferred { key: key.clone(), instance, placement, since: now });
@@ -55,12 +59,18 @@ impl Instances {
                 .is_none_or(|wanted| drivers::is_examined(&wanted.spec, &self.abilities.borrow()));
             let is_ready =
                 is_examined && self.has_addresses(&start.key) && self.taken_ports(&start.key).is_empty();
-            if is_ready || now.since(start.since) >= EXAMINED_WITHIN {
+            if (is_ready || now.since(start.since) >= EXAMINED_WITHIN) && self.has_volume(&start.key) {
                 self.launch(now, &start.key, start.instance, start.placement);
             } else {
                 self.deferred.push(start);
             }
         }
+    }
+
+    /// A start without its volume would only use up the restarts. It waits until the leader places the instance again.
+    fn has_volume(&self, key: &Key) -> bool {
+        let needs_volume = self.wanted.get(key).is_some_and(|wanted| wanted.spec.volume.is_some());
+        !needs_volume || holdfast_volume::RunDirectory::of(self.identity.node, &key.0).is_served()
     }
 
     /// Takes back a start that waits. Returns whether there was one.

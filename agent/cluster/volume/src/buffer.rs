@@ -16,6 +16,13 @@ pub struct Buffer {
 }
 
 impl Buffer {
+    fn with_capacity(length: usize) -> Self {
+        let mut memory: Vec<u8> = Vec::with_capacity(length + ALIGNMENT);
+        let start = memory.as_ptr().align_offset(ALIGNMENT);
+        memory.resize(start, 0);
+        Self { memory, start }
+    }
+
     pub fn zeroed(length: usize) -> Self {
         let mut memory = vec![0; length + ALIGNMENT];
         let start = memory.as_ptr().align_offset(ALIGNMENT);
@@ -24,8 +31,8 @@ impl Buffer {
     }
 
     pub fn copy_of(bytes: &[u8]) -> Self {
-        let mut buffer = Self::zeroed(bytes.len());
-        buffer.copy_from_slice(bytes);
+        let mut buffer = Self::with_capacity(bytes.len());
+        buffer.memory.extend_from_slice(bytes);
         buffer
     }
 }

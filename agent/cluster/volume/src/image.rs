@@ -18,7 +18,7 @@ use cluster_core::{
     volume::{Content, Header, Layout, Stamp},
 };
 use rustix::{
-    fs::{FallocateFlags, fallocate},
+    fs::{FallocateFlags, SeekFrom, fallocate},
     io::Errno,
 };
 use std::{
@@ -126,6 +126,18 @@ impl Image {
         self.file.write_all_at(&encode_label(&label), label.sequence % 2 * BLOCK_BYTES)?;
         self.label = label;
         Ok(())
+    }
+
+    /// The first write to allocated space changes the metadata of the host's file system, which makes the next sync much
+    /// slower. Logs and journals would pay that for each block. So if this block is unwritten, the rest of its chunk is written,
+    /// with the content that it has. No other write may be running.
+    pub fn initialize_from(&self, offset: u64) -> io::Result<()> {
+        const CHUNK_BYTES: u64 = CHUNK_BLOCKS * BLOCK_BYTES;
+        if rustix::fs::seek(&self.file, SeekFrom::Data(offset)) == Ok(offset) {
+            return Ok(());
+        }
+        let rest = read(&self.file, offset, (CHUNK_BYTES - offset % CHUNK_BYTES) as usize)?;
+        self.file.write_all_at(&rest, offset)
     }
 
     pub fn set_stamp(&self, region: usize, stamp: Option<Stamp>) -> io::Result<()> {

@@ -60,6 +60,12 @@ impl RunDirectory {
         VolumeMount { socket: self.users(), device: self.disk(), path: path.into() }
     }
 
+    /// Whether the volume is mounted, and a service may start with it.
+    #[must_use]
+    pub fn is_served(&self) -> bool {
+        std::os::unix::net::UnixStream::connect(self.users()).is_ok()
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.0
     }

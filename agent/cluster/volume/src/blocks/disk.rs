@@ -15,6 +15,10 @@ const STARTED_MAX: usize = aio::DEPTH / 2;
 const QUEUED_MAX: usize = 4_096;
 const QUEUED_BYTES_MAX: usize = 12 << 20;
 
+const SPARE_BUFFERS_MAX: usize = 16;
+/// Larger writes are bulk data, which is rarely synced block by block.
+const SMALL_WRITE_BLOCKS: u64 = 8;
+
 /// Who gets the result of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Client {
@@ -53,6 +57,8 @@ pub struct Disk {
     has_unsynced_writes: bool,
     reads: VecDeque<Done>,
     error: Option<io::Error>,
+    /// Of earlier reads. Clearing a new buffer would cost as much as copying it.
+    spare_buffers: VecDeque<Buffer>,
 }
 
 impl Disk {
@@ -68,6 +74,7 @@ impl Disk {
             has_unsynced_writes: true,
             reads: VecDeque::new(),
             error: None,
+            spare_buffers: VecDeque::new(),
         })
     }
 
@@ -95,6 +102,11 @@ impl Disk {
         if self.error.is_none() {
             self.error = self.submit_read(extent, Purpose::Read(io)).err();
         }
+    }
+
+    pub fn recycle(&mut self, buffer: Buffer) {
+        self.spare_buffers.push_front(buffer);
+        self.spare_buffers.truncate(SPARE_BUFFERS_MAX);
     }
 
     /// Takes the results from the kernel.
@@ -162,6 +174,9 @@ impl Disk {
         match self.queue[position].operation.clone() {
             Operation::Read(extent) | Operation::Hash(extent) => return self.submit_read(&extent, purpose),
             Operation::Write(extent, data) => {
+                if extent.end - extent.start <= SMALL_WRITE_BLOCKS && self.aio.running() == 0 {
+                    self.image.initialize_from(offset_of(&extent))?;
+                }
                 self.has_unsynced_writes = true;
                 return self.aio.submit(&self.image.file, offset_of(&extent), Transfer::Write(data), purpose);
             }
@@ -185,7 +200,11 @@ impl Disk {
     }
 
     fn submit_read(&mut self, extent: &Extent, purpose: Purpose) -> io::Result<()> {
-        let buffer = Buffer::zeroed(((extent.end - extent.start) * BLOCK_BYTES) as usize);
+        let length = ((extent.end - extent.start) * BLOCK_BYTES) as usize;
+        let spare = self.spare_buffers.iter().position(|spare| spare.len() == length);
+        let buffer = spare
+            .and_then(|position| self.spare_buffers.remove(position))
+            .unwrap_or_else(|| Buffer::zeroed(length));
         self.aio.submit(&self.image.file, offset_of(extent), Transfer::Read(buffer), purpose)
     }
 }

@@ -14,8 +14,8 @@ use std::{
 };
 
 /// The largest read or write. With `REQUESTS_MAX`, it limits the memory for requests.
-pub const TRANSFER_MAX: u32 = 256 << 10;
-const REQUESTS_MAX: u16 = 32;
+pub const TRANSFER_MAX: u32 = 512 << 10;
+const REQUESTS_MAX: u16 = 16;
 /// Enough that the kernel never splits a request inside a block, however its memory is scattered.
 const PAGES_MAX: u16 = 256;
 

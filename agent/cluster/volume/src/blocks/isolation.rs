@@ -7,6 +7,8 @@ const PR_SET_IO_FLUSHER: libc::c_int = 57;
 
 /// Applies each measure that the host permits.
 pub fn isolate() {
+    // SAFETY: a static string.
+    unsafe { libc::prctl(libc::PR_SET_NAME, c"holdfast-io".as_ptr()) };
     // At a shutdown, all processes get SIGTERM at once. The service still needs its volume then.
     // SAFETY: numbers only.
     unsafe { libc::signal(libc::SIGTERM, libc::SIG_IGN) };
@@ -26,13 +28,22 @@ pub fn isolate() {
 /// Allocates and locks the memory for the buffers of a busy volume. The allocator keeps it for all later allocations.
 #[cfg(target_env = "gnu")]
 fn reserve_heap() {
+    const HUGE_PAGE_BYTES: usize = 2 << 20;
     const RESERVE_BYTES: usize = 20 << 20;
     // SAFETY: numbers only.
     unsafe {
         libc::mallopt(libc::M_MMAP_MAX, 0);
         libc::mallopt(libc::M_TRIM_THRESHOLD, libc::c_int::MAX);
     }
-    std::hint::black_box(vec![1_u8; RESERVE_BYTES]);
+    let mut reserve: Vec<u8> = Vec::with_capacity(RESERVE_BYTES);
+    let skipped = reserve.as_ptr().align_offset(HUGE_PAGE_BYTES);
+    // With huge pages, a buffer is one piece of physical memory, which a disk transfers with less work.
+    // SAFETY: the range is inside the allocation, and the advice changes no content.
+    unsafe {
+        libc::madvise(reserve.as_mut_ptr().add(skipped).cast(), RESERVE_BYTES - skipped, libc::MADV_HUGEPAGE)
+    };
+    reserve.resize(RESERVE_BYTES, 1);
+    std::hint::black_box(reserve);
 }
 
 /// The last process of a mount namespace unmounts its file systems before it closes its files. If a host is a container

@@ -143,6 +143,7 @@ impl Process {
             PollFd::new(self.disk.signal(), PollFlags::IN),
         ];
         interests.extend(self.network.interests(has_room));
+
         let until_tick = self.next_tick.saturating_duration_since(Instant::now());
         match poll(&mut interests, Some(&Timespec { tv_sec: 0, tv_nsec: until_tick.subsec_nanos().into() })) {
             Ok(_) | Err(Errno::INTR) => {
@@ -249,7 +250,10 @@ impl Process {
 
     fn handle_result(&mut self, done: Done) {
         match done {
-            Done::Read(io, buffer) => self.fuse.reply(io, &buffer),
+            Done::Read(io, buffer) => {
+                self.fuse.reply(io, &buffer);
+                self.disk.recycle(buffer);
+            }
             Done::Operation(Client::Protocol, output) => self.step(Event::DiskDone(output)),
             Done::Operation(Client::VerificationOf(link), Output::Digests(digests)) => {
                 self.network.send(link, Frame::Verified(digests))

@@ -90,7 +90,7 @@ fn server(database: &Database<'_>, node: NodeId) -> v1::DatabaseServer {
     v1::DatabaseServer {
         node: database.ledger.node_name(node),
         role: role.into(),
-        lag_ms: standby.map(|standby| standby.lag_ms),
+        lag_ms: standby.filter(|_| database.volume().is_none()).map(|standby| standby.lag_ms),
         copied_percent: report.and_then(|report| {
             if let ServerState::Copies { percent } = report.state { Some(percent) } else { None }
         }),

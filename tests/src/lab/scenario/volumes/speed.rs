@@ -117,7 +117,8 @@ fn start_mariadb(directory: &Path) -> Result<BackgroundProgram, LabError> {
         "--socket=socket",
         "--log-error",
     ]);
-    command.arg("--datadir").arg(directory);
+    // The preparation fills a log of this size, as time does on any server. The first pass through a log is slower.
+    command.arg("--innodb-log-file-size=16M").arg("--datadir").arg(directory);
     let server = BackgroundProgram::start(command)?;
     wait_until("MariaDB", SETTLES, || shell(directory, "test -S socket").map_err(|error| error.to_string()))?;
     shell(directory, &format!("{SYSBENCH} oltp_read_write prepare && sync"))?;
