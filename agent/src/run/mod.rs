@@ -107,7 +107,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         tasks,
         &base,
         config.dev,
-        startup.volume_certificate(&config),
+        startup.volume_certificate(config),
         rules,
         observer.instances,
         adopted,

@@ -46,6 +46,8 @@ pub enum Error {
     UnfitFilesystem(PathBuf),
     #[error("{0} is damaged or truncated")]
     DamagedImage(PathBuf),
+    #[error("{0} was deleted; don't restart this host until the service has moved to another copy")]
+    DeletedImage(PathBuf),
     #[error("{0} was written by a newer release; upgrade this host")]
     NewerImage(PathBuf),
     #[error("another process has locked {0}")]

@@ -149,6 +149,11 @@ impl Image {
     }
 }
 
+/// Whether somebody has truncated an open image. Later writes would succeed, and hide the loss.
+pub fn has_shrunk(file: &File, capacity_bytes: u64) -> bool {
+    file.metadata().is_ok_and(|about| about.len() < DATA_OFFSET + capacity_bytes)
+}
+
 /// Durably gives the image at least this capacity, and returns the capacity. A failure leaves its length unchanged.
 pub fn allocate(file: &File, path: &Path, bytes: u64) -> Result<u64, Error> {
     let present = file.metadata().at("read", path)?.len();

@@ -376,7 +376,11 @@ fn a_schedule_that_never_comes_is_refused() {
 /// What people copy from the manual.
 #[test]
 fn the_examples_with_data_in_the_manual_are_valid() {
-    let pages = [include_str!("../../../../docs/BACKUPS.md"), include_str!("../../../../docs/WORKLOADS.md")];
+    let pages = [
+        include_str!("../../../../docs/BACKUPS.md"),
+        include_str!("../../../../docs/WORKLOADS.md"),
+        include_str!("../../../../docs/VOLUMES.md"),
+    ];
     let blocks = pages.iter().flat_map(|page| page.split("```toml\n").skip(1));
     let mut found = 0;
     for block in blocks.filter_map(|block| block.split("```").next()).filter(|text| text.contains("path = "))
@@ -390,7 +394,18 @@ fn the_examples_with_data_in_the_manual_are_valid() {
         };
         parse("w.toml", &format!("{driver}{block}")).unwrap_or_else(|error| panic!("{error}: {block}"));
     }
-    assert_eq!(found, 3);
+    assert_eq!(found, 4);
+}
+
+#[test]
+fn the_examples_of_volumes_are_valid() {
+    for text in [
+        include_str!("../../../../deploy/examples/mariadb.toml"),
+        include_str!("../../../../deploy/examples/redis.toml"),
+        include_str!("../../../../deploy/examples/wordpress.toml"),
+    ] {
+        assert_eq!(one(text).volume.unwrap().copies, 3);
+    }
 }
 
 /// A workload with these keys in its `data` table.

@@ -77,6 +77,13 @@ pub fn kernel_time() -> Duration {
     Duration::try_from(now).unwrap_or_default()
 }
 
+/// A loop device is no disk of the host. That of a volume fails on purpose when its service moves away, and a real disk
+/// below it has messages of its own.
+fn names_loop_device(text: &str) -> bool {
+    let mut words = text.split(|c: char| !c.is_ascii_alphanumeric());
+    words.any(|word| word.strip_prefix("loop").is_some_and(|number| number.parse::<u32>().is_ok()))
+}
+
 /// A place in the kernel's messages.
 pub struct KernelLog {
     file: std::fs::File,
@@ -138,7 +145,7 @@ impl KernelLog {
                     let expected = self.next_sequence.replace(message.sequence.saturating_add(1));
                     let missed = expected.map_or(0, |expected| message.sequence.saturating_sub(expected));
                     records.lost = records.lost.saturating_add(missed);
-                    if message.record.at >= self.since {
+                    if message.record.at >= self.since && !names_loop_device(&message.record.text) {
                         records.add(message);
                     }
                 }

@@ -104,3 +104,11 @@ proptest! {
         Message::parse(text.as_bytes());
     }
 }
+
+#[test]
+fn messages_about_loop_devices_are_recognised() {
+    assert!(names_loop_device("I/O error, dev loop10, sector 8 op 0x1:(WRITE)"));
+    assert!(names_loop_device("Aborting journal on device loop3-8."));
+    assert!(!names_loop_device("I/O error, dev sda, sector 8 op 0x1:(WRITE)"));
+    assert!(!names_loop_device("Out of memory: Killed process 7 (event-loop)"));
+}

@@ -122,6 +122,10 @@ impl Volume<'_> {
             Some(usage.size_bytes.saturating_add(usage.size_bytes / 2))
         };
         let asked = self.spec.size_bytes.or_else(|| self.report_of_primary().and_then(grown));
-        self.capacities().chain(asked).max().unwrap_or(0).min(*VolumeSpec::SIZE_BYTES.end())
+        // Space that the file system doesn't use yet obliges nobody, so a size that doesn't fit can be withdrawn.
+        let in_use = self
+            .report_of_primary()
+            .map(|report| report.usage.map_or(report.capacity_bytes, |usage| usage.size_bytes));
+        asked.max(in_use).unwrap_or(0).min(*VolumeSpec::SIZE_BYTES.end())
     }
 }

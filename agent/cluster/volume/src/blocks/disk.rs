@@ -3,7 +3,7 @@
 use super::aio::{self, Aio, Transfer};
 use crate::{
     buffer::{Blocks, Buffer},
-    image::{BLOCK_BYTES, DATA_OFFSET, Image},
+    image::{BLOCK_BYTES, DATA_OFFSET, Image, has_shrunk},
 };
 use aws_lc_rs::digest::{SHA256, digest};
 use cluster_core::volume::{Digest, Extent, IoId, LinkId, Operation, Output};
@@ -179,6 +179,9 @@ impl Disk {
                 }
                 self.has_unsynced_writes = true;
                 return self.aio.submit(&self.image.file, offset_of(&extent), Transfer::Write(data), purpose);
+            }
+            Operation::Sync if has_shrunk(&self.image.file, self.image.capacity_bytes) => {
+                return Err(io::ErrorKind::UnexpectedEof.into());
             }
             Operation::Sync if self.has_unsynced_writes => {
                 self.has_unsynced_writes = false;

@@ -136,6 +136,14 @@ pub struct LoopDevice {
     pub path: PathBuf,
     pub device: File,
     backing: File,
+    link: PathBuf,
+}
+
+impl Drop for LoopDevice {
+    fn drop(&mut self) {
+        // Another volume may get this device next.
+        let _absent = fs::remove_file(&self.link);
+    }
 }
 
 impl LoopDevice {
@@ -170,7 +178,7 @@ impl LoopDevice {
             };
             let link = run.disk();
             if_exists(fs::remove_file(&link)).and_then(|_| symlink(&path, &link)).at("create", &link)?;
-            return Ok(Self { path, device, backing });
+            return Ok(Self { path, device, backing, link });
         }
         Err(io::ErrorKind::ResourceBusy).to("find a loop device")
     }

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     IO_COMMAND,
     control::{Command, IoReport, Startup, Stream},
-    error::{Context as _, Error, checked},
+    error::{Context as _, Error, checked, if_exists},
     filesystem::mount::FuseMount,
     image::{self, Image, Label},
     settings::{RunDirectory, Settings, VARIABLE},
@@ -17,10 +17,13 @@ use cluster_core::{
     volume::{Content, Order, Status},
 };
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{BufRead as _, BufReader, Write as _},
     net::TcpListener,
-    os::{fd::AsRawFd as _, unix::process::CommandExt as _},
+    os::{
+        fd::AsRawFd as _,
+        unix::{fs::MetadataExt as _, process::CommandExt as _},
+    },
     path::Path,
     process::{self, Child, ChildStdin, Stdio},
     sync::{
@@ -131,6 +134,18 @@ impl IoProcess {
                 Status::Pending => {}
             }
         }
+    }
+
+    pub fn has_shrunk(&self) -> bool {
+        image::has_shrunk(&self.image, self.allocated_bytes)
+    }
+
+    /// Whether the path leads to another file than the open image, or to none.
+    pub fn is_gone_from(&self, path: &Path) -> bool {
+        let (Ok(open), Ok(named)) = (self.image.metadata(), if_exists(fs::metadata(path))) else {
+            return false;
+        };
+        named.is_none_or(|named| named.dev() != open.dev() || named.ino() != open.ino())
     }
 
     /// `None` while the image is inconsistent.

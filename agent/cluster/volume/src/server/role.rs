@@ -36,6 +36,9 @@ const IMPAIRED_FOR: Duration = Duration::from_secs(60);
 /// A person may change the directories while the ledger can't choose between them.
 const EXAMINE_EVERY: Duration = Duration::from_secs(10);
 
+/// A dead mount can't be removed while another one covers it.
+const CLEAN_UP_EVERY: Duration = Duration::from_secs(5);
+
 pub struct Role {
     store: Store,
     primary: Option<Primary>,
@@ -50,7 +53,7 @@ pub struct Role {
     rebuilt: u64,
     examination: Job<DirectorySummary>,
     directory: Option<(DirectorySummary, Instant)>,
-    has_cleaned_up: bool,
+    cleaned_up_at: Option<Instant>,
 }
 
 impl Role {
@@ -65,7 +68,7 @@ impl Role {
             rebuilt: 0,
             examination: Job::default(),
             directory: None,
-            has_cleaned_up: false,
+            cleaned_up_at: None,
         }
     }
 
@@ -92,9 +95,10 @@ impl Role {
 
     /// What every role does.
     fn maintain(&mut self, orders: &Assignment) -> Result<(), Error> {
-        if !self.has_cleaned_up {
+        if self.may_exit() && self.cleaned_up_at.is_none_or(|at| at.elapsed() >= CLEAN_UP_EVERY) {
+            let _absent = std::fs::remove_file(self.store.run.disk());
             mount::detach_own(&self.store.run, &mounts::resolve(Path::new(&orders.spec.path)))?;
-            self.has_cleaned_up = true;
+            self.cleaned_up_at = Some(Instant::now());
         }
         self.store.confirm_adoption(orders.volume.system)?;
         if orders.volume.task == Task::Retire && orders.volume.system.is_none() {
@@ -102,6 +106,9 @@ impl Role {
         }
         let path = self.store.path();
         let Some(process) = &mut self.store.process else { return Ok(()) };
+        if process.has_shrunk() {
+            return Err(Error::DamagedImage(path));
+        }
         process.update()?;
         if orders.volume.system == Some(process.label.system) {
             process.set_peers(Peers {
@@ -203,6 +210,10 @@ impl Role {
             self.store.discard()?;
             self.rebuilt = source.rebuild;
         }
+        if self.store.is_deleted() {
+            say("the image was deleted, so a new one is made");
+            self.store.close();
+        }
         if matches!(self.store.setback.error(), Some(Error::DamagedImage(_))) {
             self.store.keep_aside()?;
         }
@@ -226,7 +237,9 @@ impl Role {
         let process = self.store.process.as_ref();
         let is_new = orders.volume.system.is_none();
         let is_impaired = self.mount_setback.is_younger_than(IMPAIRED_FOR);
+        let deletion = self.store.is_deleted().then(|| Error::DeletedImage(self.store.path()));
         let errors = [
+            deletion.as_ref(),
             self.store.setback.error(),
             self.mount_setback.error().filter(|_| is_impaired),
             self.primary.as_ref().and_then(|primary| primary.measurement.setback.error()),
@@ -241,6 +254,8 @@ impl Role {
             data: process.and_then(IoProcess::data),
             copy: process.map(|process| process.label.copy),
             rebuilt: self.rebuilt,
+            // The leader switches to another copy before it restarts a primary.
+            needs_restart: deletion.is_some() && self.primary.is_some(),
             trouble: problems.join("; "),
             version: orders.general.version,
             kept: self.store.kept.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),

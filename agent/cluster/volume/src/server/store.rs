@@ -79,9 +79,19 @@ impl Store {
 
     /// Closes the image, and leaves it alone for a while. So another copy is promoted if one can be.
     pub fn fail(&mut self, error: Error) {
+        if self.process.as_ref().is_some_and(IoProcess::has_shrunk) && !self.is_provisional {
+            // Writes may have made it look whole again, and it must never be promoted.
+            self.kept = host::keep_aside(&self.path()).ok();
+        }
         self.has_unrecorded_error |= matches!(error, Error::Disk(_));
         self.close();
         self.setback.note(error);
+    }
+
+    /// Whether the open image was deleted or replaced. Its data lasts only until it is closed.
+    pub fn is_deleted(&self) -> bool {
+        !self.is_provisional
+            && self.process.as_ref().is_some_and(|process| process.is_gone_from(&self.path()))
     }
 
     /// `system` is the id that the ledger has recorded.
@@ -179,7 +189,9 @@ impl Store {
 
     pub fn keep_aside(&mut self) -> Result<(), Error> {
         self.close();
-        self.kept = Some(host::keep_aside(&self.path())?);
+        if exists(&self.path())? {
+            self.kept = Some(host::keep_aside(&self.path())?);
+        }
         self.setback.clear();
         Ok(())
     }

@@ -101,7 +101,7 @@ mod tests {
         Finding {
             place: "a.toml:3".into(),
             what: "it is odd".into(),
-            fix: "mend it".into(),
+            fix: "fix it".into(),
             is_missing_file: false,
         }
     }
@@ -111,10 +111,10 @@ mod tests {
         assert_eq!(render(&[]), "No mistakes found.\n");
         assert_eq!(
             render(&[finding(), finding()]),
-            "a.toml:3: it is odd; mend it\na.toml:3: it is odd; mend it\n2 findings in all.\n"
+            "a.toml:3: it is odd; fix it\na.toml:3: it is odd; fix it\n2 findings in all.\n"
         );
         let expected = serde_json::json!({
-            "findings": [{"place": "a.toml:3", "what": "it is odd", "fix": "mend it"}]
+            "findings": [{"place": "a.toml:3", "what": "it is odd", "fix": "fix it"}]
         });
         assert_eq!(serde_json::from_str::<serde_json::Value>(&json(&[finding()], None)).unwrap(), expected);
         let none = serde_json::from_str::<serde_json::Value>(&json(&[], None)).unwrap();

@@ -63,9 +63,9 @@ pub enum WorkloadCommand {
     Migrate(MigrateArgs),
     /// Make a standby of a database its primary, without a loss, and wait until it accepts writes
     Switch(SwitchArgs),
-    /// Make a standby of a database copy the primary's data anew
+    /// Make a standby of a database or a volume copy the primary's data from scratch
     Rebuild(RebuildArgs),
-    /// Let a database go on with a server that may lack confirmed commits
+    /// Let a database or a volume continue with a copy that may lack confirmed writes
     Promote(PromoteArgs),
     /// The versions that were applied
     History { workload: String },

@@ -1,13 +1,14 @@
 //! Mixed faults under a service with a volume. After each one, no confirmed row is missing and all copies are equal.
 
-use super::{NAME, Roles, Service, await_volume, await_whole, delete_and_check, image};
+use super::{NAME, Roles, Service, await_volume, await_whole, delete_and_check};
 use crate::lab::{
-    Lab, LabError, process, random,
+    Lab, LabError,
+    command::tool,
+    process, random,
     report::{Report, Run},
     scenario::{SETTLES, in_empty_lab, of},
 };
 use std::{
-    fs,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -21,7 +22,7 @@ const OUTAGE: Duration = Duration::from_secs(5);
 type Fault = fn(&mut Trial<'_>) -> Result<(), LabError>;
 
 /// The short form has the first ones.
-const FAULTS: [(&str, Fault); 16] = [
+const FAULTS: [(&str, Fault); 17] = [
     ("the primary's host is off", |trial| trial.power_off(trial.roles.primary)),
     ("all hosts lose the network", |trial| trial.outage()),
     ("the primary is partitioned", |trial| trial.partition(trial.roles.primary)),
@@ -39,6 +40,7 @@ const FAULTS: [(&str, Fault); 16] = [
     ("a loss during a catch-up", |trial| trial.lose_during_catch_up()),
     ("the primary's disk fails", |trial| trial.fail_disk(trial.roles.primary)),
     ("the confirming disk fails", |trial| trial.fail_disk(trial.roles.confirming)),
+    ("the volume is full", |trial| trial.fill_volume()),
     ("the primary's host is drained", |trial| trial.drain()),
 ];
 
@@ -209,12 +211,18 @@ impl Trial<'_> {
     fn fail_disk(&mut self, host: usize) -> Result<(), LabError> {
         let namespace = self.lab.net().namespace(host);
         for pid in process::running(&namespace, "volume-io") {
-            crate::lab::command::tool(&["prlimit", "--fsize=0", &format!("--pid={pid}")], None)?;
+            tool(&["prlimit", "--fsize=0", &format!("--pid={pid}")], None)?;
         }
-        self.await_replacement(host)?;
-        fs::metadata(image(self.lab, host))
-            .map(drop)
-            .map_err(LabError::io("find the image of the failed disk"))
+        self.await_replacement(host)
+    }
+
+    fn fill_volume(&mut self) -> Result<(), LabError> {
+        let agent = self.lab.agent_pid(self.roles.primary)?;
+        let filler = format!("/proc/{agent}/root{}/{NAME}/filler", self.lab.disk().display());
+        let said =
+            tool(&["sh", "-c", r#"LC_ALL=C cp /dev/zero "$0" 2>&1; sleep 0.5; rm "$0""#, &filler], None)?;
+        self.run.check(said.contains("No space left"), || said.clone());
+        self.await_writes()
     }
 
     fn drain(&mut self) -> Result<(), LabError> {

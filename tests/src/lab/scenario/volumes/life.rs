@@ -8,7 +8,7 @@ use crate::lab::{
     report::{Report, Run},
     scenario::{SETTLES, gap, in_empty_lab, of},
 };
-use std::{fs, os::unix::fs::FileExt as _};
+use std::{fs, os::unix::fs::FileExt as _, path::Path};
 
 const SERVICE: Service = Service { kinds: &["rows"] };
 const SMALL: &str = "copies = 2, size = \"64MiB\"";
@@ -20,7 +20,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         in_empty_lab(of(3), |lab| {
             lab.give_disks()?;
             lab.found()?;
-            for step in [adopt, grow_and_move, find_damage, delete_and_apply, give_back] {
+            for step in [adopt, grow_and_move, find_damage, replace_images, delete_and_apply, give_back] {
                 let run = step(lab)?;
                 report.add(SERVICE.check(lab, run)?);
             }
@@ -74,6 +74,25 @@ fn find_damage(lab: &Lab) -> Result<Run, LabError> {
     lab.ask(0, &["workload", "rebuild", NAME, name])?;
     lab.ask(0, &["data", "verify", NAME])?;
     Ok(run)
+}
+
+fn replace_images(lab: &Lab) -> Result<Run, LabError> {
+    let await_new = |path: &Path| {
+        await_volume(lab, 0, "a new image", |_| {
+            fs::metadata(path).is_ok_and(|image| image.len() == DATA_OFFSET + LARGE_BYTES)
+        })?;
+        await_whole(lab, 3)
+    };
+    let truncated = image(lab, await_whole(lab, 3)?.confirming);
+    fs::File::options()
+        .write(true)
+        .open(&truncated)
+        .and_then(|file| file.set_len(DATA_OFFSET))
+        .map_err(LabError::io("truncate an image"))?;
+    let deleted = image(lab, await_new(&truncated)?.primary);
+    fs::remove_file(&deleted).map_err(LabError::io("delete an image"))?;
+    await_new(&deleted)?;
+    Ok(Run::new("one image is deleted, and one is truncated"))
 }
 
 fn delete_and_apply(lab: &Lab) -> Result<Run, LabError> {

@@ -40,7 +40,8 @@ class Rows:
         return number
 
     def append(self, number: int) -> None:
-        os.pwrite(self.file, self.row(number), number * 1000)
+        written = os.pwrite(self.file, self.row(number), number * 1000)
+        assert written == 1000
         os.fdatasync(self.file)
 
 
