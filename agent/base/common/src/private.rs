@@ -5,7 +5,11 @@
 //! users. Its own mode stays as it is then, and only Holdfast's files in it are restricted.
 
 use super::{StorageError, disaster_recovery_files, files};
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+use std::{
+    fs,
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _},
+    path::Path,
+};
 
 /// What belongs to one node in its data directory. Its identity comes last: without the others it doesn't start.
 pub const OF_THE_NODE: [&str; 16] = [
@@ -39,6 +43,14 @@ const OTHERS: u32 = 0o077;
 /// How deep directories are nested: `guards/logs/WORKLOAD/INDEX`, and some to spare.
 const DEPTH_MAX: u32 = 8;
 
+/// Users' directories may have these names, too. Those of Holdfast are private from the start.
+fn is_own_store(entry: &fs::DirEntry) -> bool {
+    ["data", "volumes"].iter().any(|name| entry.file_name() == *name)
+        && entry.metadata().is_ok_and(|about| {
+            about.permissions().mode() & OTHERS == 0 && about.uid() == rustix::process::geteuid().as_raw()
+        })
+}
+
 /// Removes the permissions of the group and of others from everything that Holdfast keeps in `data_dir`, and from the
 /// directory. Logs what can't be changed, as on a file system without permissions.
 pub fn restrict_to_owner(data_dir: &Path) {
@@ -47,7 +59,7 @@ pub fn restrict_to_owner(data_dir: &Path) {
         let name = entry.file_name();
         if OF_THE_NODE.iter().chain(&OF_THE_HOST).any(|ours| name == *ours) {
             restrict_tree(&entry.path(), DEPTH_MAX);
-        } else {
+        } else if !is_own_store(&entry) {
             shared |= entry.file_type().is_ok_and(|kind| kind.is_dir()) && name != OF_THE_FILE_SYSTEM;
         }
     }

@@ -30,7 +30,7 @@ use std::{
 
 pub const BLOCK_BYTES: u64 = 4_096;
 pub const CHUNK_BLOCKS: u64 = 128;
-pub const REGION_BYTES: u64 = 16 << 20;
+pub const REGION_BYTES: u64 = VolumeSpec::SIZE_STEP;
 pub const DATA_OFFSET: u64 = 8 << 20;
 const REGIONS_MAX: usize = (*VolumeSpec::SIZE_BYTES.end() / REGION_BYTES) as usize;
 const STAMPS_OFFSET: u64 = 1 << 20;

@@ -66,6 +66,9 @@ pub struct Settings {
     /// The directory has content at most between the hooks, and never replaces the data of a start.
     #[serde(default)]
     pub is_dump: bool,
+    /// The directory is the mount point of a replicated volume.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_volume: bool,
     /// The directory is a new volume, whose files may only be those that a package has installed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unproven: bool,

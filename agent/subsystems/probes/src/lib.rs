@@ -25,6 +25,7 @@ mod secret_files;
 mod seeds;
 pub mod start_problems;
 mod thread;
+mod volumes;
 mod workload_addresses;
 mod workloads;
 
@@ -152,6 +153,7 @@ pub const PROBES: &[NodeProbe] = &[
     resolution::PROBE,
     secret_files::PROBE,
     seeds::PROBE,
+    volumes::PROBE,
     workload_addresses::PROBE,
     workloads::PROBE,
 ];

@@ -36,14 +36,15 @@ pub async fn find(specs: Vec<WorkloadSpec>, node: String) -> Result<Vec<Problem>
         specs
             .iter()
             .flat_map(|spec| {
-                [problems_of(spec), problems_of_database(spec, &node), problems_of_volume(spec)].concat()
+                [problems_of(spec), problems_of_database(spec, &node), problems_of_volume(spec, &node)]
+                    .concat()
             })
             .collect()
     })
     .await
 }
 
-fn problems_of_volume(spec: &WorkloadSpec) -> Vec<Problem> {
+fn problems_of_volume(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
     let Some(volume) = &spec.volume else { return Vec::new() };
     let errors = [
         ("data.copies", holdfast_volume::available().err()),
@@ -52,7 +53,13 @@ fn problems_of_volume(spec: &WorkloadSpec) -> Vec<Problem> {
     let problem = |(key, error): (&str, Option<holdfast_volume::Error>)| {
         Some(Problem { workload: spec.name.clone(), text: format!("{key}: {}", error?), certain: true })
     };
-    errors.into_iter().filter_map(problem).collect()
+    let may_be_source = volume.from.as_deref().is_none_or(|from| from == node);
+    let missing = (may_be_source && !Path::new(&volume.path).exists()).then(|| Problem {
+        workload: spec.name.clone(),
+        text: format!("data.path: {} doesn't exist, so this host has no files for the volume", volume.path),
+        certain: false,
+    });
+    errors.into_iter().filter_map(problem).chain(missing).collect()
 }
 
 fn problems_of_database(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {

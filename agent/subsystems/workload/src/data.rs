@@ -56,6 +56,7 @@ pub fn settings(
         working_dir: spec.exec.working_dir.clone().filter(|_| spec.driver == Driver::Exec),
         numeric_owners: matches!(spec.driver, Driver::Docker(_)),
         env: spec.exec.env.clone(),
+        is_volume: spec.volume.is_some(),
         is_unproven: Volume::of_service(ledger, &spec.name)
             .is_some_and(|volume| volume.copies.roles.is_unproven),
 

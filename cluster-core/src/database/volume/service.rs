@@ -48,7 +48,11 @@ impl Volume<'_> {
         }
         if uses_volume != service.spec.volume.is_some() {
             let is_copied = self.report_of(placement.node).is_some_and(|report| report.is_copied);
-            return if is_copied { Demand::Stop(volumes::LAST_PASS.text()) } else { Demand::Stay };
+            return if is_copied && !self.is_unfit_for_service(placement.node) {
+                Demand::Stop(volumes::LAST_PASS.text())
+            } else {
+                Demand::Stay
+            };
         }
 
         let is_to_leave = node.is_some_and(|node| node.scheduling.is_drained())
@@ -77,7 +81,8 @@ impl Volume<'_> {
             slot.last == InstanceState::Failed && slot.avoid == Some(from) && service.spec.recovery.migrate;
         let is_stuck =
             slot.placement.is_none() && service.desired() > 0 && (gave_up || self.copies.is_impaired(from));
-        if order.is_none() && !is_stuck {
+        let is_given_back_elsewhere = service.spec.volume.is_none() && self.is_unfit_for_service(from);
+        if order.is_none() && !is_stuck && !is_given_back_elsewhere {
             return None;
         }
         let chosen = order.and_then(|order| order.to);

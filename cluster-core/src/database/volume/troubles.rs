@@ -120,6 +120,11 @@ impl Volume<'_> {
         if primary.is_some_and(|primary| primary != node) {
             return Some(volumes::MOVED_DURING_ADOPTION.with(&[&self.service_name]));
         }
+        let can_switch =
+            self.is_adopted() && self.copies.nodes().any(|other| !self.is_unfit_for_service(other));
+        if self.is_unfit_for_service(node) && !can_switch {
+            return Some(volumes::NO_COPY_FITS.with(&[&self.service_name]));
+        }
         // Without snapshots, the service could only start empty on another host.
         let has_snapshots = self.service_slot().is_some_and(|slot| slot.data.is_some());
         let is_lost = self.copies.ledger.nodes.get(&node).is_none_or(|node| node.state != NodeState::Alive);

@@ -35,6 +35,8 @@ pub struct VolumeSpec {
 impl VolumeSpec {
     pub const COPIES: RangeInclusive<u32> = 2..=5;
     pub const SIZE_BYTES: RangeInclusive<u64> = 64 << 20..=2 << 40;
+    /// Sizes are rounded up to a multiple of this.
+    pub const SIZE_STEP: u64 = 16 << 20;
     pub const SYNC_MS: RangeInclusive<u64> = 100..=60_000;
 
     #[must_use]

@@ -224,7 +224,7 @@ impl WorkloadSpec {
             || self.server() != new.server()
             || self.exec != new.exec
             || self.hooks != new.hooks
-            || self.data.as_ref().map(|data| &data.path) != new.data.as_ref().map(|data| &data.path)
+            || self.data_directory() != new.data_directory()
             || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms
             // A wrong check would end all replicas at the same time.
             || (self.kind == Kind::Replicas && self.checks != new.checks)
@@ -266,7 +266,7 @@ impl WorkloadSpec {
             || self.server() != new.server()
             || self.ports != new.ports
             || (has_limits && self.resources != new.resources)
-            || self.data.as_ref().map(|data| &data.path) != new.data.as_ref().map(|data| &data.path)
+            || self.data_directory() != new.data_directory()
             || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms
     }
 

@@ -38,4 +38,5 @@ templates! {
     4331 OTHER_SOURCE "workload {0}: data.from names {1}, but the service has last run on {2}"
     4332 NO_ROOM_FOR_RESTORE "the volume of {0} has no room for a snapshot beside its present files; raise \
         data.size first"
+    4333 NO_COPY_FITS "{0} may not run on any host that has its data"
 }

@@ -5,7 +5,7 @@ use cluster_core::{
     database::volume::Volume,
     ids::{LogId, NodeId, RequestId},
     ledger::{
-        Body, Command, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, WorkloadSpec,
+        Body, Command, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, VolumeSpec, WorkloadSpec,
         service_of_volume,
     },
     recovery::{
@@ -98,10 +98,20 @@ pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
 /// `hosts` is the number of nodes that could have a copy.
 fn note_on_volume(volume: &Volume<'_>, hosts: usize) -> Option<String> {
     let (path, copies) = (&volume.spec.path, volume.spec.copies as usize);
+    let present_bytes =
+        volume.report_of_primary().and_then(|report| report.usage).map(|usage| usage.size_bytes);
     if volume.service()?.spec.data_directory().is_none() {
+        let host = volume.copies.ledger.node_name(volume.copies.roles.primary.as_ref()?.node);
         Some(format!(
-            "{path} will be on one host only, and won't move with the service; add data.backup or placement.require"
+            "{path} won't move with the service any more; it needs data.backup, or placement.require = \"name == '{host}'\""
         ))
+    } else if volume
+        .spec
+        .size_bytes
+        .zip(present_bytes)
+        .is_some_and(|(asked, present)| asked.next_multiple_of(VolumeSpec::SIZE_STEP) < present)
+    {
+        Some("its volume is larger than data.size, and can't shrink".to_owned())
     } else if hosts < copies {
         Some(format!("only {hosts} of its {copies} copies will have a host"))
     } else if hosts > copies && !volume.is_adopted() && volume.copies.spec.from.is_none() {

@@ -8,7 +8,7 @@ use crate::{
     },
 };
 use cluster_core::{
-    database::Database,
+    database::{Database, volume::last_node_of},
     ids::NodeId,
     ledger::{Driver, Hooks, Ledger, NodeState, WorkloadSpec},
     recovery::{placement::is_candidate, places::fulfils},
@@ -49,13 +49,19 @@ fn adopted_from(spec: &WorkloadSpec) -> Option<&str> {
     spec.database.as_ref()?.from.as_deref()
 }
 
-/// Takes `from` out of a database that has had a primary, where it means nothing any more.
+/// Takes `from` out of a database that has had a primary, where it means nothing any more. A volume gets the node on
+/// which its service has last run, because only that one needs to have the directory.
 fn without_past_adoption(ledger: &Ledger, spec: &WorkloadSpec) -> WorkloadSpec {
     let mut spec = spec.clone();
     let has_begun = Database::named(ledger, &spec.name)
         .is_some_and(|known| known.roles.primary.is_some() || known.roles.system.is_some());
     if let Some(database) = spec.database.as_mut().filter(|_| has_begun) {
         database.from = None;
+    }
+    if let Some((volume, node)) =
+        spec.volume.as_mut().zip(ledger.workloads.get(&spec.name).and_then(last_node_of))
+    {
+        volume.from = Some(ledger.node_name(node));
     }
     spec
 }

@@ -3,10 +3,12 @@
 use super::{Directory, access, record::Record};
 use crate::{DataError, Settings, output};
 use cluster_core::ids::Generation;
+use rustix::fs::{Mode, OFlags};
 use std::{
     ffi::OsStr,
     fs,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 /// How many copies are kept whose data is in the store.
@@ -24,6 +26,32 @@ impl Directory {
         });
         let mut paths = names.map(|name| self.own_path(false, &format!("replaced-{name}")));
         paths.find(|path| fs::symlink_metadata(path).is_err()).unwrap_or_default()
+    }
+
+    /// Moves replaced data from a volume to the host's disk, because a service may take it for a part of its data, as MySQL
+    /// does. Returns where the data is. It stays in the volume if the host has no room.
+    pub fn move_out(&self, kept: PathBuf) -> PathBuf {
+        let beside = Self { is_mount: false, ..self.clone() }.name_for_kept();
+        let size = Self { path: kept.clone(), ..self.clone() }.size();
+        let Ok(()) = fs::create_dir(&beside) else { return kept };
+        let copy = || -> std::io::Result<bool> {
+            let target = fs::File::from(rustix::fs::open(
+                &beside,
+                OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC,
+                Mode::empty(),
+            )?);
+            rustix::fs::fchmod(&target, Mode::RWXU)?;
+            let space = rustix::fs::fstatvfs(&target)?;
+            let mut command = Command::new("cp");
+            // By its descriptor, because the service's user may be able to exchange the directory.
+            command.arg("-a").arg(kept.join(".")).arg("/proc/self/fd/0/").stdin(target.try_clone()?);
+            Ok(space.f_bavail * space.f_frsize > 2 * size
+                && command.status()?.success()
+                && rustix::fs::syncfs(&target).is_ok())
+        };
+        let (complete, surplus) = if copy().unwrap_or(false) { (beside, kept) } else { (kept, beside) };
+        let _stays = fs::remove_dir_all(surplus);
+        complete
     }
 
     /// How the copies are named, for messages.

@@ -284,6 +284,7 @@ pub(crate) fn restore_snapshot(
         directory.restrict_copies();
         directory.remove_old_copies(settings);
     }
+    let kept = kept.map(|kept| if settings.is_volume { directory.move_out(kept) } else { kept });
     links::print_outside(&directory.path);
     let kept_text = kept.as_ref().map(|kept| format!("; the replaced data is kept as {}", kept.display()));
     output::print(&format!("restored {}{}", directory.path.display(), kept_text.unwrap_or_default()));
