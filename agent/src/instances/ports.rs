@@ -1,6 +1,6 @@
 //! Tries the ports that the ledger has assigned for port 0, and proposes others for those that another program has.
 
-use super::{Instances, Key, Wanted};
+use super::{Instances, Key};
 use cluster_core::{
     ids::{Generation, InstanceId},
     ledger::{Feature, Report},
@@ -18,11 +18,11 @@ const TRIES: usize = 500;
 impl Instances {
     /// The names of the assigned ports of this slot that another program has.
     pub(super) fn taken_ports(&self, key: &Key) -> Vec<String> {
-        self.wanted
-            .get(key)
-            .filter(|_| Feature::ReassignedPorts.is_in(self.level))
-            .map(taken)
-            .unwrap_or_default()
+        self.assigned_ports(key)
+            .into_iter()
+            .filter(|(_, port)| !is_free(*port))
+            .map(|(name, _)| name)
+            .collect()
     }
 
     /// Asks the ledger for other ports in place of these.
@@ -41,11 +41,24 @@ impl Instances {
         tracing::info!(workload = key.0, index = key.1, ?ports, "other programs have assigned ports");
         self.report(&key.0, key.1, generation, instance, Report::PortsChosen { ports });
     }
-}
 
-fn taken(wanted: &Wanted) -> Vec<String> {
-    let assigned = wanted.ports.iter().filter(|(name, _)| wanted.spec.ports.get(*name) == Some(&0));
-    assigned.filter(|(_, port)| !is_free(**port)).map(|(name, _)| name.clone()).collect()
+    /// Reports the assigned ports with which an instance starts. A port may have become free while a proposal for another
+    /// one is still on its way to the ledger. Reports keep their order, so this one corrects it.
+    pub(super) fn confirm_ports(&self, key: &Key, generation: Generation, instance: InstanceId) {
+        let ports = self.assigned_ports(key);
+        if !ports.is_empty() {
+            self.report(&key.0, key.1, generation, instance, Report::PortsChosen { ports });
+        }
+    }
+
+    /// The ports of this slot that the ledger has assigned, if it can replace them.
+    fn assigned_ports(&self, key: &Key) -> BTreeMap<String, u16> {
+        let Some(wanted) = self.wanted.get(key).filter(|_| Feature::ReassignedPorts.is_in(self.level)) else {
+            return BTreeMap::new();
+        };
+        let assigned = wanted.ports.iter().filter(|(name, _)| wanted.spec.ports.get(*name) == Some(&0));
+        assigned.map(|(name, port)| (name.clone(), *port)).collect()
+    }
 }
 
 /// Whether no program has the port on any address, for TCP or UDP. A host without IPv6 has other errors.

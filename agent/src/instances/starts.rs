@@ -85,6 +85,7 @@ impl Instances {
     }
 
     fn launch(&mut self, now: Instant, key: &Key, instance: InstanceId, placement: Placement) {
+        self.confirm_ports(key, placement.generation, instance);
         let failed = match self.wanted.get(key) {
             Some(wanted) => {
                 let spec = self.guard_spec(wanted, key.1, instance, placement);

@@ -142,3 +142,26 @@ async fn an_instance_that_the_ledger_does_not_name_holds_up_starts_and_reported_
     rig.end_guard().await;
     assert_eq!(rig.take_reports(), [LedgerReport::Ended { exit: None }]);
 }
+
+#[tokio::test]
+async fn a_start_with_a_port_that_has_become_free_corrects_the_proposal_of_another_port() {
+    let mut rig = Rig::new(InstanceId(10)).await;
+    rig.end_guard().await;
+    let other_program = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let assigned = BTreeMap::from([("http".to_owned(), other_program.local_addr().unwrap().port())]);
+    let workload = rig.stage.ledger.workloads.get_mut("counter").unwrap();
+    workload.spec.ports.insert("http".to_owned(), 0);
+    workload.slots.get_mut(&0).unwrap().placement.as_mut().unwrap().ports = assigned.clone();
+    let chosen_ports = |rig: &mut Rig| {
+        rig.take_reports().into_iter().find_map(|report| match report {
+            LedgerReport::PortsChosen { ports } => Some(ports),
+            _ => None,
+        })
+    };
+    rig.apply_ledger();
+    assert_ne!(chosen_ports(&mut rig).unwrap(), assigned);
+
+    drop(other_program);
+    rig.instances.start_deferred(Instant::ZERO + Duration::from_secs(10));
+    assert_eq!(chosen_ports(&mut rig), Some(assigned));
+}
