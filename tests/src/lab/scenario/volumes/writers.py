@@ -85,9 +85,13 @@ class Git:
 class Mariadb:
     def __init__(self) -> None:
         directory = DATA / "mariadb"
-        directory.mkdir(exist_ok=True)
         common = ["--no-defaults", f"--socket={DATA}/socket", "--user=root"]
         small = ["--skip-networking", "--skip-grant-tables", "--innodb-log-file-size=8M"]
+        if not directory.exists():
+            # MariaDB can't recover from a crash in the run that has created its files, so that run exits in order.
+            directory.mkdir()
+            bootstrap = ["mariadbd", *common, *small, f"--datadir={directory}", "--bootstrap"]
+            subprocess.run(bootstrap, check=True, stdin=subprocess.DEVNULL)
         server = subprocess.Popen(["mariadbd", *common, *small, f"--datadir={directory}"])
         while subprocess.run(["mariadb", *common, "-e", "DO 1"], stderr=subprocess.DEVNULL).returncode != 0:
             assert server.poll() is None
