@@ -39,6 +39,14 @@ pub struct Settings {
     pub backlog_max: u64,
 }
 
+impl Settings {
+    /// A standby that doesn't set the pace is disconnected when its backlog exceeds this.
+    #[must_use]
+    pub const fn backlog_tolerated(&self) -> u64 {
+        self.backlog_max.saturating_mul(3)
+    }
+}
+
 /// What a flush waits for, beside the primary's own disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WaitFor {

@@ -404,7 +404,8 @@ fn the_examples_of_volumes_are_valid() {
         include_str!("../../../../deploy/examples/redis.toml"),
         include_str!("../../../../deploy/examples/wordpress.toml"),
     ] {
-        assert_eq!(one(text).volume.unwrap().copies, 3);
+        let spec = read("w.toml", text).unwrap().remove(0);
+        assert_eq!(spec.volume.unwrap().copies, 3);
     }
 }
 

@@ -110,7 +110,8 @@ impl Host {
             Duty::StepDown { generation } => ServerState::SteppedDown { generation, stopped_at: None },
         };
         if self.image.is_some() && self.stuck != Some(Stuck::Growing) {
-            self.capacity_bytes = orders.allocate_bytes.max(GIB);
+            // An image never shrinks.
+            self.capacity_bytes = self.capacity_bytes.max(orders.allocate_bytes).max(GIB);
         }
         report.capacity_bytes = self.capacity_bytes;
         report.directory = orders.system.is_none().then_some(self.directory);

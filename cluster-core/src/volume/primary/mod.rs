@@ -19,8 +19,6 @@ use peer::{Peer, Phase};
 use std::collections::{BTreeMap, VecDeque};
 use stream::Stream;
 
-/// A standby that doesn't set the pace is disconnected when its backlog is this many times the limit.
-const BACKLOG_TOLERANCE: u64 = 3;
 /// A standby that doesn't confirm may acknowledge nothing of a full backlog for this long.
 const STUCK_FOR: Duration = Duration::from_secs(1);
 /// Each stamp is a write that the service's next flush waits for.
@@ -214,7 +212,7 @@ impl Primary {
         }
         let pacing = self.pacing_peer().map(|peer| peer.node);
         let is_too_slow = |peer: &Peer| {
-            Some(peer.node) != pacing && peer.stream.backlog() > BACKLOG_TOLERANCE * self.settings.backlog_max
+            Some(peer.node) != pacing && peer.stream.backlog() > self.settings.backlog_tolerated()
         };
         close_where(&mut self.peers, is_too_slow, CloseReason::TooSlow, effects);
         self.begin_catch_ups(image, effects);

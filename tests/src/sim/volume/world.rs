@@ -352,7 +352,7 @@ impl<'a> World<'a> {
         let inbox = &mut self.link(link).standby.inbox;
         inbox.push_back(message);
         let writes = inbox.iter().filter(|message| matches!(message, ToStandby::Write { .. })).count();
-        let limit = (SETTINGS.backlog_max + LAYOUT.chunk_blocks) as usize + OPEN_REQUESTS_MAX;
+        let limit = (SETTINGS.backlog_tolerated() + LAYOUT.chunk_blocks) as usize + OPEN_REQUESTS_MAX;
         require(writes <= limit, Violation::UnboundedQueue)
     }
 }
