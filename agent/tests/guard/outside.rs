@@ -175,6 +175,9 @@ async fn service_dies_before_the_deadline(stopped: Stopped) -> bool {
     let last = rig.last_stamp_ms("service").unwrap();
     let is_in_time = expiry.came_after(&[last]);
     assert!(engine.runs_nothing());
+    if stopped == Stopped::Reaper {
+        assert_eq!(process_state(reaper), Some('T'), "the guard alone ended the service");
+    }
 
     let outcome = rig.adopt_until_proven_end().await;
     assert!(matches!(outcome, Outcome::Ran { exit: Exit::Signal(9), .. }), "{outcome:?}");
@@ -182,8 +185,10 @@ async fn service_dies_before_the_deadline(stopped: Stopped) -> bool {
     match stopped {
         Stopped::Guard => {}
         Stopped::Reaper => {
-            assert_eq!(process_state(reaper), Some('T'), "the guard alone ended the service");
-            signal(reaper, Signal::CONT);
+            // The agent has continued the reaper if the guard's kill timer fired before the guard had recorded the end.
+            if process_state(reaper) == Some('T') {
+                signal(reaper, Signal::CONT);
+            }
         }
         Stopped::Engine => {
             signal(pid, Signal::CONT);
