@@ -404,7 +404,7 @@ fn the_examples_of_volumes_are_valid() {
         include_str!("../../../../deploy/examples/redis.toml"),
         include_str!("../../../../deploy/examples/wordpress.toml"),
     ] {
-        let spec = read("w.toml", text).unwrap().remove(0);
+        let [spec]: [WorkloadSpec; 1] = read("w.toml", text).unwrap().try_into().unwrap();
         assert_eq!(spec.volume.unwrap().copies, 3);
     }
 }

@@ -96,7 +96,7 @@ pub enum Report {
     MemoryKills {
         count: u32,
     },
-    /// Other programs have ports that were assigned to the instance. These are free, by name. Feature level 3.
+    /// Free ports that replace assigned ones, or the assigned ports with which the instance starts. Feature level 3.
     PortsChosen {
         ports: BTreeMap<String, u16>,
     },
