@@ -4,9 +4,10 @@ use crate::input::Input;
 use cluster_core::ids::{BootId, Incarnation};
 use holdfast_consensus::Consensus;
 use holdfast_node::{LocalNode, propose::Proposer, replica::Replica};
+use holdfast_secrets::Vault;
 use holdfast_workload::supervisor::Supervisor;
 use std::sync::Arc;
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::{runtime::Handle, sync::mpsc, task::JoinSet};
 
 pub struct Base {
     pub local: LocalNode,
@@ -16,6 +17,9 @@ pub struct Base {
     pub consensus: Consensus,
     pub proposer: Arc<Proposer>,
     pub supervisor: Arc<Supervisor>,
+    pub vault: Arc<Vault>,
+    /// The thread for work that must not delay heartbeats.
+    pub requests: Handle,
     /// The inputs of the event loop.
     pub inputs: mpsc::Sender<Input>,
 }

@@ -1,8 +1,10 @@
-//! The files of the playbook in deploy/examples/ansible are valid. Ansible itself isn't needed.
+//! The sites in deploy/examples, and the files of the playbook there, are valid. Ansible itself isn't needed.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
+use cluster_core::ledger::Body;
 use holdfast_config::{Context, alerting, load_text, workload};
+use holdfast_node::testing::TestCluster;
 use std::{fs, path::Path};
 
 const PLAYBOOK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/examples/ansible");
@@ -13,10 +15,17 @@ fn read(name: &str) -> String {
 
 #[test]
 fn the_workloads_and_the_alerting_file_are_accepted() {
+    let staged = tempfile::tempdir().unwrap();
+    for made_by_playbook in ["app.py", "hosts", "nginx.conf"] {
+        assert!(read("tasks/cluster.yml").contains(&format!(" {made_by_playbook}: ")));
+        fs::write(staged.path().join(made_by_playbook), "").unwrap();
+    }
     let mut names = Vec::new();
     for file in fs::read_dir(Path::new(PLAYBOOK).join("files/workloads")).unwrap().flatten() {
-        let specs =
-            workload::parse(&file.path().to_string_lossy(), &fs::read_to_string(file.path()).unwrap());
+        let specs = workload::parse(
+            &staged.path().join(file.file_name()).to_string_lossy(),
+            &fs::read_to_string(file.path()).unwrap(),
+        );
         names.extend(specs.unwrap().into_iter().map(|spec| spec.name));
     }
     names.sort();
@@ -36,4 +45,15 @@ fn the_settings_of_the_first_host_are_accepted() {
         text = text.replace(&format!("{{{{ {name} }}}}"), value);
     }
     assert_eq!(load_text(Path::new("agent.toml"), &text, &Context::default()).unwrap().name, "shop-1");
+}
+
+#[test]
+fn the_ledger_accepts_the_sites() {
+    for (name, workloads) in [("../shop/shop.toml", 3), ("../wordpress/workloads.toml", 6)] {
+        let specs = workload::parse(&format!("{PLAYBOOK}/{name}"), &read(name)).unwrap();
+        let specs = specs.iter().map(|spec| workload::message::from_wire(spec).unwrap()).collect();
+        let mut cluster = TestCluster::founded();
+        cluster.play(Body::WorkloadsApplied { specs, if_version: None });
+        assert_eq!(cluster.ledger.listed_workloads().count(), workloads, "{name}");
+    }
 }

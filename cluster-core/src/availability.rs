@@ -316,6 +316,7 @@ mod tests {
             long_epoch: Default::default(),
             stops: false,
             job_limit: None,
+            examination: None,
             profile,
             state: NodeState::Alive,
             scheduling: crate::ledger::Scheduling::Eligible,

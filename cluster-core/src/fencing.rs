@@ -179,14 +179,17 @@ impl Fencer {
 /// The nodes whose hosts are to be switched off, each with the epoch in its death record.
 #[must_use]
 pub fn wanted(ledger: &Ledger) -> BTreeMap<NodeId, LeaseEpoch> {
-    let unsettled = ledger.workloads.marked(Mark::Unsettled);
+    // Nothing starts elsewhere for a workload in maintenance, so it is no reason to switch a host off.
+    let may_move = |name: &str| !ledger.maintenance.covers(name);
+    let unsettled = ledger.workloads.marked(Mark::Unsettled).filter(|(name, _)| may_move(name));
     let blocking: BTreeSet<LeaseEpoch> =
         unsettled.flat_map(|(_, w)| w.slots.values()).filter_map(|slot| slot.waits_for).collect();
     let revocations = blocking.iter().filter_map(|epoch| ledger.revocations.get(epoch));
     let mut nodes: BTreeSet<NodeId> = revocations.clone().map(|revocation| revocation.node).collect();
     nodes.extend(revocations.flat_map(|revocation| revocation.unconfirmed.iter().copied()));
-    let unleased =
-        ledger.all_away().filter(|(_, away)| away.is_exclusive && away.placement.epoch == LeaseEpoch::NONE);
+    let unleased = ledger.all_away().filter(|(name, away)| {
+        may_move(name) && away.is_exclusive && away.placement.epoch == LeaseEpoch::NONE
+    });
     nodes.extend(
         unleased.filter(|(_, away)| away.placement.evicted.is_none()).map(|(_, away)| away.placement.node),
     );

@@ -71,6 +71,27 @@ pub const DRAIN_WAIT_MAX_MS: u64 = 5 * 60_000;
 pub const ASSIGNED_PORTS: core::ops::RangeInclusive<u16> = 20_000..=32_000;
 /// Specifications of one workload that are kept, with the current one; at the limit the oldest is forgotten.
 pub const VERSIONS_MAX: usize = 10;
+
+/// The value of one secret. A larger one is refused.
+pub const SECRET_BYTES: usize = 64 << 10;
+/// The number of secrets, and their encrypted size together. Further ones are refused.
+pub const SECRETS_MAX: usize = 1_000;
+pub const SECRETS_BYTES: usize = 4 << 20;
+
+/// One file whose content is in the ledger. A larger one is refused.
+pub const FILE_BYTES: usize = 256 << 10;
+/// The number of a workload's files, and their contents together. More are refused.
+pub const FILES_MAX: usize = 100;
+pub const FILES_BYTES: usize = 512 << 10;
+
+/// The workloads that `after` or `placement.apart` names. More are refused.
+pub const RELATIONS_MAX: usize = 32;
+
+/// The workloads that one host reports as unable to start. Further ones are tried there.
+pub const OBSTACLES_MAX: usize = 256;
+
+/// The longest maintenance. A longer one is refused.
+pub const MAINTENANCE_MAX_DAYS: u64 = 30;
 /// Volumes of a container; more are refused.
 pub const VOLUMES_MAX: usize = 64;
 /// Sets of data that moves left behind, for one instance. With more of them, a person must discard some first.

@@ -13,12 +13,13 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("agent/base", &["common", "certificates", "command-check", "process", "language"]),
     ("agent/observe", &["metrics", "logs", "anomalies", "notify", "export"]),
     ("agent", &["config"]),
-    ("agent/run", &["guard", "docker", "systemd", "database", "backup", "fencing"]),
+    ("agent/run", &["guard", "docker", "systemd", "database", "backup", "fencing", "files"]),
     ("agent/cluster", &["base2histogram", "consensus", "ledger-file", "transport", "volume", "peer", "node"]),
     (
         "agent/subsystems",
         &[
             "access",
+            "secrets",
             "keeper-client",
             "workload",
             "names",

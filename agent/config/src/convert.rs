@@ -35,8 +35,12 @@ pub enum InvalidValue {
     Port { name: String, port: u32 },
     #[error("\"{}\" isn't an IP address", .0.escape_debug())]
     Ip(String),
-    #[error("a secret has neither a file nor a variable")]
+    #[error("a secret names neither a file, a variable nor a secret of the cluster")]
     NoSource,
+    #[error("a file needs a content, a secret, or a url with a sha256; only a content can be substituted")]
+    FileSource,
+    #[error("\"{}\" isn't a mode; write three octal digits, like \"0640\"", .0.escape_debug())]
+    Mode(String),
     #[error("its data has no backup")]
     NoBackup,
     #[error("the kind of its check {target} is missing or unknown")]
@@ -127,12 +131,14 @@ macro_rules! convert_enum {
 }
 
 /// Declares the conversion between an enum and a message of `v1` that consists of a `oneof` with the same variants.
+/// `renamed` has those whose names differ.
 macro_rules! convert_oneof {
-    ($Core:ident <=> $Wire:ident.$field:ident: $Oneof:ident { $($variant:ident),* $(,)? }) => {
+    ($Core:ident <=> $Wire:ident.$field:ident: $Oneof:ident { $($variant:ident),* $(,)? } $(renamed { $own:ident <=> $wire:ident })?) => {
         impl ToWire<v1::$Wire> for $Core {
             fn to_wire(&self) -> v1::$Wire {
                 let $field = match self {
                     $(Self::$variant(value) => $Oneof::$variant(value.to_wire()),)*
+                    $(Self::$own(value) => $Oneof::$wire(value.to_wire()),)?
                 };
                 v1::$Wire { $field: Some($field) }
             }
@@ -142,6 +148,7 @@ macro_rules! convert_oneof {
             fn from_wire(message: &v1::$Wire) -> Result<Self, InvalidValue> {
                 match message.$field.as_ref().ok_or(InvalidValue::NoSource)? {
                     $($Oneof::$variant(value) => FromWire::from_wire(value).map(Self::$variant),)*
+                    $($Oneof::$wire(value) => FromWire::from_wire(value).map(Self::$own),)?
                 }
             }
         }

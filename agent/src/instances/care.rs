@@ -4,7 +4,7 @@ use super::{Instances, Wanted};
 use cluster_core::{
     ids::InstanceId,
     instance::Event,
-    ledger::{self, Body, Report},
+    ledger::{self, Body, READY_CHECK, Report},
     text::catalogue::{backups, records},
     time::{Instant, WallTime},
 };
@@ -22,11 +22,16 @@ use std::time::Duration;
 impl Instances {
     /// Reports a changed health check. An instance whose check fails is stopped, and its end counts as a failure.
     pub fn checked(&mut self, now: Instant, checked: Checked) {
-        let Checked { instance, check, passing, output, starting, passed_at } = checked;
+        let Checked { instance, check, passing, mut output, starting, passed_at } = checked;
         if self.paused.contains_key(&instance) {
             return;
         }
         self.note_passed(instance, &check, passing);
+        self.mask_secrets(instance, &mut output);
+        let is_excused = !passing && !starting && self.is_excused(instance);
+        if is_excused {
+            self.excused.insert(instance);
+        }
         let why = records::CHECK_FAILED.with(&[&check, &output]);
         let ago = |at: tokio::time::Instant| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
         let passed_ms_ago = passed_at.filter(|_| !passing).map(ago);
@@ -34,10 +39,13 @@ impl Instances {
         // back.
         let of_slot = self.of_instance.get(&instance).and_then(|key| self.wanted.get(key));
         let is_tried = of_slot.is_some_and(|wanted| wanted.tried.contains(&check));
-        let starting = starting || is_tried && !passing;
+        let restarts = check == READY_CHECK
+            || of_slot
+                .is_none_or(|wanted| wanted.spec.checks.iter().any(|known| known.probe.to_string() == check));
+        let starting = starting || is_excused || is_tried && !passing;
         let report = Report::Checked { check, passing, output, starting, passed_ms_ago };
         let Some(key) = self.report_of(instance, report) else { return };
-        if !passing && !starting {
+        if !passing && !starting && restarts {
             tracing::warn!(workload = key.0, index = key.1, %instance, why = why.as_str(), "the instance is unhealthy");
             let suspect = Suspect { workload: key.0.clone(), index: key.1 };
             let _full = self.suspects.try_send(suspect);
@@ -102,7 +110,15 @@ impl Instances {
             let runner = Runner::of(&spec.driver);
             let target =
                 supervisor.started(*instance).map(|state| Target { exe: OWN_PROGRAM.into(), state, runner });
-            Some((*instance, CheckSubject { started_at: *started_at, checks: &spec.checks, process, target }))
+            Some((
+                *instance,
+                CheckSubject {
+                    started_at: *started_at,
+                    checks: spec.all_checks().cloned().collect(),
+                    process,
+                    target,
+                },
+            ))
         };
         let active = running.iter().filter(|(instance, _)| !paused.contains_key(instance));
         checks.set(&active.filter_map(checks_of).collect());

@@ -172,7 +172,10 @@ impl Instances {
             .is_some_and(|wanted| wanted.spec.database.is_some())
     }
 
-    pub fn server_news(&mut self, now: Instant, ServerNews { instance, report }: ServerNews) {
+    pub fn server_news(&mut self, now: Instant, ServerNews { instance, mut report }: ServerNews) {
+        // The checksum would help to guess a secret from a saved ledger, and all hosts have the same secrets anyway.
+        let wanted = self.of_instance.get(&instance).and_then(|key| self.wanted.get(key));
+        report.passwords.take_if(|_| wanted.is_none_or(|wanted| wanted.spec.secret_names().next().is_some()));
         match report.state {
             ServerState::SteppedDown { .. } => {
                 self.servers

@@ -4,12 +4,14 @@
 use super::{
     Instances, Key, Wanted,
     addresses::{Reported, WantedAddress},
+    files::{ReloadOrder, newest_secret},
     stored::StoredInstance,
 };
 use cluster_core::{
     ids::{Generation, LeaseEpoch, NodeId},
     instance::{Event, Placement, Policy, Slot},
-    ledger::{self, InstanceState, Ledger, Workload, WorkloadSpec},
+    ledger::{self, Feature, InstanceState, Ledger, Workload, WorkloadSpec},
+    recovery::relations::successors,
     time::Instant,
 };
 use holdfast_workload::{
@@ -40,6 +42,7 @@ impl Instances {
         let has_returned = standing.0.is_short() && standing != self.standing;
         (self.standing, self.earlier, self.level) = (standing, None, ledger.level);
         self.lease_ms = ledger.cluster.as_ref().map_or(0, |c| c.settings.lease_ms);
+        self.maintenance.clone_from(&ledger.maintenance);
         self.identify(now, ledger);
         self.held_ends.clear();
         self.update_stop_settings(ledger);
@@ -80,6 +83,7 @@ impl Instances {
         self.cut_off.retain(|key| slots.contains_key(key));
         self.order_servers(now, ledger);
         self.update_care();
+        self.follow_maintenance(now);
     }
 
     /// What each slot should run. Also sets `wanted`, and reports the ends that no slot will report.
@@ -171,6 +175,18 @@ impl Instances {
             order: backup.and_then(|backup| backup.ordered_at),
             addresses: WantedAddress::all(ledger, workload, self.identity.node),
             others_serve: workload.slots.iter().any(serves),
+            // The leader repeats jobs, and the service needs the servers of its volume.
+            maintenance_until: ledger
+                .maintenance
+                .until(&spec.name)
+                .filter(|_| spec.is_service() && !spec.is_volume()),
+            is_halted: placement.halted_version == Some(placement.version),
+            examined_through: if ledger.has(Feature::HostExaminations) { workload.version } else { 0 },
+            secrets_through: newest_secret(ledger, &spec),
+            reload: ReloadOrder::of(ledger, workload, placement).filter(|_| !ends),
+            awaits_successors: workload.desired() == 0
+                && successors(ledger, &spec.name)
+                    .any(|other| other.desired() == 0 && other.placed().next().is_some()),
             spec,
         }
     }
@@ -186,6 +202,7 @@ impl Instances {
         // So does the role of a database's server.
         let waits =
             waits || (seen != self.seen && self.wanted.values().any(|wanted| wanted.spec.database.is_some()));
+        let waits = waits || self.serving.is_draining() || self.maintenance != ledger.maintenance;
         let changed = seen.filter(|_| now < self.apply_all_at && !waits);
         if let Some(mut changed) = changed.and_then(|seen| ledger.workloads.changed_since(seen)) {
             let me = self.identity.node;

@@ -51,14 +51,10 @@ impl Instances {
         is_killed && spec.is_some_and(has_time)
     }
 
-    /// The slot's specification, if the feature is in force. An instance may exit before a new agent knows the ledger.
-    /// Then what the earlier agent stored applies.
+    /// The slot's specification, if the feature is in force.
     fn spec_with(&self, feature: Feature, key: &Key) -> Option<&WorkloadSpec> {
-        let Some(stored) = &self.earlier else {
-            return self.wanted.get(key).filter(|_| feature.is_in(self.level)).map(|wanted| &wanted.spec);
-        };
-        let found = stored.instances.iter().find(|one| (&one.wanted.spec.name, one.index) == (&key.0, key.1));
-        found.filter(|_| feature.is_in(stored.level)).map(|one| &one.wanted.spec)
+        let level = self.earlier.as_ref().map_or(self.level, |stored| stored.level);
+        self.wanted_or_stored(key).filter(|_| feature.is_in(level)).map(|wanted| &wanted.spec)
     }
 
     fn was_healthy(&self, instance: InstanceId, spec: &WorkloadSpec) -> bool {

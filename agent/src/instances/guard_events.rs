@@ -25,13 +25,17 @@ impl Instances {
                     self.step(now, key, Event::GuardStarted { instance, pid, started_at });
                 }
             }
-            GuardEvent::Ended { instance, outcome, confirmed, left, ended_at, mut last_lines } => {
+            GuardEvent::Ended { instance, mut outcome, confirmed, left, ended_at, mut last_lines } => {
                 // A paused instance has done nothing since its pause began.
                 self.ended_at = self.paused_since(now, instance).or(ended_at);
 
                 if let Some(line) = last_lines.last_mut() {
                     ClientFiles::of(instance).restore_ids(line);
                 }
+                last_lines
+                    .iter_mut()
+                    .chain(outcome.reason_mut())
+                    .for_each(|said| self.mask_secrets(instance, said));
                 self.last_words = last_words::read(&last_lines, &outcome, &self.rules);
                 let own_advice = self.advice_for_end(instance, &outcome);
                 self.was_killed_at_stop = self.is_kill_at_stop(instance, &outcome);

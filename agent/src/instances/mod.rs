@@ -11,9 +11,12 @@ mod causes;
 mod databases;
 mod desired;
 mod ended;
+mod examination;
 mod exits;
+mod files;
 mod guard_events;
 mod isolation;
+mod maintenance;
 mod memory_kills;
 pub mod output;
 mod ports;
@@ -93,6 +96,8 @@ pub struct Parts {
     pub scrapes: Scrapes,
     /// Instances whose health check fails are examined.
     pub suspects: mpsc::Sender<Suspect>,
+    pub files: files::Files,
+    pub findings: watch::Receiver<examination::Findings>,
 }
 
 /// How an instance runs. Part of the format of `stored`.
@@ -119,6 +124,21 @@ struct Wanted {
     /// Whether another instance of the workload serves.
     #[serde(skip)]
     others_serve: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    maintenance_until: Option<WallTime>,
+    /// Its instance has exited during the maintenance.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    is_halted: bool,
+    /// A start waits until the host has examined this version, and has the secrets up to that one.
+    #[serde(skip)]
+    examined_through: u64,
+    #[serde(skip)]
+    secrets_through: u64,
+    #[serde(skip)]
+    reload: Option<Box<files::ReloadOrder>>,
+    /// It is stopped together with a workload that starts after it, which still runs.
+    #[serde(skip)]
+    awaits_successors: bool,
 }
 
 pub struct Instances {
@@ -208,6 +228,12 @@ pub struct Instances {
     reported_addresses: BTreeMap<Key, addresses::Reported>,
     sent_addresses: addresses::Sent,
     servers: databases::Servers,
+    files: files::Files,
+    findings: watch::Receiver<examination::Findings>,
+    /// As the ledger had it at the last `apply_desired`.
+    maintenance: ledger::MaintenanceMode,
+    /// The instances that have failed a check during maintenance or a reload.
+    excused: BTreeSet<InstanceId>,
 }
 
 impl Instances {
@@ -272,6 +298,10 @@ impl Instances {
             reported_addresses: BTreeMap::new(),
             sent_addresses: BTreeMap::new(),
             servers: databases::Servers::new(parts.databases),
+            files: parts.files,
+            findings: parts.findings,
+            maintenance: ledger::MaintenanceMode::default(),
+            excused: BTreeSet::new(),
         };
         for found in adopted {
             this.adopt(now, found);
@@ -348,6 +378,8 @@ impl Instances {
 
     /// Restarts the instances whose back-off is over.
     pub fn tick(&mut self, now: Instant) {
+        self.advance_reloads(now);
+        self.follow_maintenance(now);
         self.start_deferred(now);
         self.stop_drained(now);
         self.release_addresses_of_former_primaries(now);
@@ -363,6 +395,8 @@ impl Instances {
 
     fn step(&mut self, now: Instant, key: Key, event: Event) {
         let mut effects = Vec::new();
+        let in_maintenance = self.is_in_maintenance(&key);
+        let is_halted = self.wanted.get(&key).is_some_and(|wanted| wanted.is_halted);
         let ended = &self.ended;
         let is_new = !self.slots.contains_key(&key);
         let slot = self.slots.entry(key.clone()).or_insert_with(|| Slot::after(ended.of(&key.0, key.1)));
@@ -374,7 +408,19 @@ impl Instances {
                 &mut effects,
             );
         }
-        slot.step(now, event, InstanceId(rand::random()), &mut effects);
+        let halted = if let Event::Desired(Some(placement)) = event
+            && is_halted
+        {
+            Some(Event::Halted(placement))
+        } else {
+            None
+        };
+        // Maintenance begins before the event and ends after it, so that nothing starts that the event would forbid.
+        let begins = (in_maintenance && !slot.is_in_maintenance()).then_some(Event::Maintenance(true));
+        let ends = (!in_maintenance && slot.is_in_maintenance()).then_some(Event::Maintenance(false));
+        for event in [begins, halted, Some(event), ends].into_iter().flatten() {
+            slot.step(now, event, InstanceId(rand::random()), &mut effects);
+        }
         for effect in effects {
             self.apply_effect(now, &key, effect);
         }

@@ -49,6 +49,10 @@ impl Instances {
                 };
                 self.report(workload, index, generation, instance, report);
             }
+            Report::Halted { instance, placement, outcome } => {
+                let report = ledger::Report::Halted { exit: exit_of(outcome).0, version: placement.version };
+                self.report(workload, index, placement.generation, instance, report);
+            }
             Report::GaveUp { instance, generation, outcome } => {
                 let (exit, detail) = self.exit_of(outcome);
                 self.report_last_words(key, generation, instance);

@@ -7,7 +7,13 @@ use cluster_core::{
     time::Instant,
 };
 use holdfast_workload::drivers;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// How long a stop waits for those of the workloads that start after it.
+const SUCCESSORS_STOP_WITHIN: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct Serving {
@@ -90,7 +96,7 @@ impl Instances {
     pub(super) fn drain_and_stop(&mut self, now: Instant, key: &Key, instance: InstanceId) {
         let wanted = self.wanted.get(key).filter(|_| self.serves(instance));
         let wait = wanted.map(|wanted| wanted.spec.drain_wait(wanted.others_serve)).unwrap_or_default();
-        if wait.is_zero() {
+        if wait.is_zero() && !self.awaits_successors(instance) {
             return self.stop_instance(now, key, instance);
         }
         tracing::info!(workload = key.0, index = key.1, %instance, ?wait, "the instance serves on until its stop");
@@ -98,10 +104,29 @@ impl Instances {
         self.serving.draining.insert(instance, now + wait);
     }
 
+    /// Stops go in the reverse order of `after`: in the cluster, and on this host when its agent stops everything.
+    fn awaits_successors(&self, instance: InstanceId) -> bool {
+        let Some(key) = self.of_instance.get(&instance).filter(|_| self.serving.is_healthy(instance)) else {
+            return false;
+        };
+        let mut beside = self.of_instance.values().filter_map(|other| self.wanted.get(other));
+        self.wanted.get(key).is_some_and(|wanted| wanted.awaits_successors)
+            || (self.stopping && beside.any(|other| other.spec.after.contains(&key.0)))
+    }
+
     pub(super) fn stop_drained(&mut self, now: Instant) {
-        let due: Vec<InstanceId> =
-            self.serving.draining.extract_if(.., |_, at| now >= *at).map(|(instance, _)| instance).collect();
+        let is_due = |instance: InstanceId, at: Instant| {
+            now >= at && (!self.awaits_successors(instance) || now >= at + SUCCESSORS_STOP_WITHIN)
+        };
+        let due: Vec<InstanceId> = self
+            .serving
+            .draining
+            .iter()
+            .filter(|(instance, at)| is_due(**instance, **at))
+            .map(|(instance, _)| *instance)
+            .collect();
         for instance in due {
+            self.serving.draining.remove(&instance);
             if let Some(key) = self.of_instance.get(&instance).cloned() {
                 self.stop_instance(now, &key, instance);
             }

@@ -1,8 +1,15 @@
 //! Starts the tasks around the instances of this node: reports, health checks, backups and cleaning up.
 
-use super::{Instances, Parts, REPORTS_QUEUED, StoredPlacements, ended::EndedGenerations, output, reporter};
+use super::{
+    Instances, Parts, REPORTS_QUEUED, StoredPlacements,
+    ended::EndedGenerations,
+    examination::{Examiner, Findings},
+    files::Files,
+    output, reporter,
+};
 use crate::{base::Base, error::AgentError, input::Input};
 use holdfast_common::{children, clock, limits::LOOP_QUEUE};
+use holdfast_files::Store;
 use holdfast_logs::Rules;
 use holdfast_observation::InstanceLinks;
 use holdfast_workload::{
@@ -49,7 +56,16 @@ pub fn start(
     let (exe, node) = (local.exe.clone(), local.identity.name.clone());
     let (addresses, task) = Addresses::new(addresses::Setup { exe, guards: guards.to_owned(), node });
     tasks.spawn(task);
+    let store = Arc::new(Store::open(&local.identity.data_dir));
+    let (found, findings) = watch::channel(Findings::default());
+    // A download must not delay heartbeats.
+    tasks.spawn_on(
+        Examiner::new(local.clone(), store.clone(), base.vault.values(), found).run(),
+        &base.requests,
+    );
     let parts = Parts {
+        files: Files::new(store, base.vault.values()),
+        findings,
         identity: local.identity.clone(),
         boot: base.boot,
         supervisor: base.supervisor.clone(),

@@ -62,6 +62,11 @@ impl Rig {
             followed: tokio::sync::watch::channel(Default::default()).0,
             scrapes: Scrapes::default(),
             suspects: mpsc::channel(1).0,
+            files: files::Files::new(
+                Arc::new(holdfast_files::Store::open(dir.path())),
+                watch::channel(Arc::default()).1,
+            ),
+            findings: watch::channel(examination::Findings { through: u64::MAX, ..Default::default() }).1,
         };
         let instances = Instances::new(parts, Instant::ZERO, adopted);
         Self { dir, stage: TestCluster::healthy(), instances, events, reports, guard }

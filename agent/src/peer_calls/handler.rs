@@ -15,7 +15,7 @@ use cluster_core::{
     founding::{Effect, Event},
     ids::{ClusterId, Incarnation, LeaseEpoch, LogId, NodeId},
     lease::{Account, Renewal, RenewalAnswer},
-    ledger::{AllowedProposer, Body, Command, Node},
+    ledger::{AllowedProposer, Body, Command, Node, NodeState},
     membership::Opinion,
     signers,
     text::{ToText, catalogue::requests},
@@ -58,6 +58,7 @@ use holdfast_peer::{
 };
 use holdfast_probes::connect;
 use holdfast_recording::Recorder;
+use holdfast_secrets::Vault;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
@@ -65,6 +66,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub struct Handler {
+    pub vault: Arc<Vault>,
     pub identity: Identity,
     pub incarnation: Incarnation,
     pub membership: ClusterMembership,
@@ -243,6 +245,17 @@ impl PeerHandler for Handler {
                 authority.ok_or_else(|| Refused::Unavailable("this node doesn't have the key".into()))?;
             Ok(authority.to_pem())
         })
+    }
+
+    fn secret_keys(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused> {
+        self.check_cluster(cluster)?;
+        if self
+            .replica
+            .read(|ledger| ledger.nodes.get(&from).is_none_or(|node| node.state == NodeState::Left))
+        {
+            return Err(Refused::No("only members get the keys for secrets".into()));
+        }
+        Ok(self.vault.keys().to_text())
     }
 
     fn check_request_recipient(&self, to: NodeId) -> Result<(), Refused> {

@@ -45,6 +45,7 @@ pub fn handler(
         inputs: base.inputs.clone(),
     });
     Arc::new(Handler {
+        vault: base.vault.clone(),
         identity: local.identity.clone(),
         incarnation: base.incarnation,
         membership: local.membership.clone(),

@@ -87,6 +87,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     let (contacts, prober, answers) =
         holdfast_keeper_client::start_probing(local).await.map_err(AgentError::Probing)?;
     base.relay(tasks, answers, Input::Probed);
+    tasks.spawn(holdfast_secrets::upkeep::run(local.clone(), base.vault.clone()));
     let local_users = startup.dir.local_access(config, tls.is_some());
     let access = holdfast_access::start(tasks, local, config, tls, &startup.signer, local_users);
     let (http_security, web_certificate) = holdfast_http::settings::security(config, tls);
@@ -177,6 +178,9 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     tasks.shutdown().await;
     export_positions.save().await;
     base.consensus.shutdown().await;
+    if ended == Ok(Ending::Left) || config.dev {
+        base.vault.withdraw();
+    }
     if ended == Ok(Ending::Left) {
         startup.signer.forget()?;
     }

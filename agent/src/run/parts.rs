@@ -52,6 +52,7 @@ pub fn backend(
         guards: base.supervisor.dir().to_owned(),
         drills: Arc::default(),
         signer: startup.signer.clone(),
+        vault: base.vault.clone(),
         web: WebState::new(web, access.gate.local.clone()),
         exports: Arc::new(Exports::new(&config.exports)),
         local_events: broadcast::Sender::new(LOCAL_EVENTS),

@@ -36,6 +36,7 @@ use holdfast_node::{
 };
 use holdfast_peer::process::Process;
 use holdfast_peer::raft::RaftStreams;
+use holdfast_secrets::Vault;
 use holdfast_transport::{client::Peers, tls::Tls};
 use holdfast_workload::supervisor::Supervisor;
 use std::{path::PathBuf, sync::Arc};
@@ -235,6 +236,17 @@ impl Startup {
             client_peers,
         };
         let (incarnation, supervisor) = (Incarnation(dir.identity.incarnation), self.supervisor.clone());
-        Ok(Base { local, boot: self.boot, incarnation, replica, consensus, proposer, supervisor, inputs })
+        Ok(Base {
+            requests: runtimes.requests.clone(),
+            vault: Arc::new(Vault::open(&self.identity.data_dir)?),
+            local,
+            boot: self.boot,
+            incarnation,
+            replica,
+            consensus,
+            proposer,
+            supervisor,
+            inputs,
+        })
     }
 }

@@ -76,7 +76,8 @@ fn own_terms(first: u64) -> Vec<Body> {
     let mut pool = WorkloadSpec { replicas: 2, ..WorkloadSpec::new("pool", Kind::Replicas, &["/bin/true"]) };
     (pool.exec.group, pool.ports) = (Some("shop".to_owned()), [("http".to_owned(), 0)].into());
     (pool.recovery.stop_signal, pool.recovery.stop_all) = (Some(StopSignal::Quit), Some(true));
-    let checks = vec![CheckSpec::new(Probe::http("http://127.0.0.1/".to_owned(), Some("shop".to_owned())))];
+    let checks =
+        vec![CheckSpec::new(Probe::http("http://127.0.0.1/".to_owned(), Some("shop".to_owned()), None))];
     let ip = [10, 0, 0, 100].into();
     let command = Some(Hook { command: vec!["move".to_owned()], timeout_ms: 1_000 });
     let routed = AddressSpec {

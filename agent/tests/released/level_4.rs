@@ -51,7 +51,11 @@ pub fn commands() -> Vec<Command> {
         says(STANDBY, ServerReport { may_have_more: true, is_impaired: true, ..holds }),
     ];
     let with_volume = volume(bodies.len() as u64 + 1);
-    let bodies = bodies.into_iter().chain(with_volume);
+    let site = crate::level_4_site::bodies(
+        (bodies.len() + with_volume.len()) as u64 + 1,
+        Generation(GENERATION.0 + 3),
+    );
+    let bodies = bodies.into_iter().chain(with_volume).chain(site);
     (1..).zip(bodies).map(|(request, body)| command(4, request, request * 10, body)).collect()
 }
 

@@ -255,6 +255,7 @@ pub(super) fn sample_node() -> Node {
     Node {
         stops: false,
         job_limit: None,
+        examination: None,
         profile: crate::ledger::NodeProfile {
             name: "n1".to_owned(),
             zone: "a".to_owned(),

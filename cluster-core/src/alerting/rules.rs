@@ -7,6 +7,7 @@
 //! Not here: the texts (`text` and `text_*`), users' rules (`user_rules`), routes, sending (`outbox`).
 
 mod addresses;
+mod checks;
 mod data;
 mod databases;
 mod jobs;
@@ -82,7 +83,7 @@ pub const QUARANTINED_FOR: Duration = Duration::from_mins(1);
 pub const SLOW_STOP: &str = "SlowStop";
 
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
-pub const BUILT_IN: [&str; 37] = [
+pub const BUILT_IN: [&str; 38] = [
     "NodeDead",
     "LeaseLost",
     "AgentDown",
@@ -90,6 +91,7 @@ pub const BUILT_IN: [&str; 37] = [
     "QuorumLost",
     "WorkloadDown",
     "CrashLoop",
+    "CheckFailing",
     SLOW_STOP,
     "JobFailed",
     "JobOverdue",
@@ -199,6 +201,7 @@ impl Rules {
         evaluation.outage();
         evaluation.unplaceable();
         evaluation.instances();
+        evaluation.failing_checks();
         evaluation.slow_stops();
         evaluation.updates();
         evaluation.overdue_runs();

@@ -66,7 +66,30 @@ impl Database<'_> {
             }
             Some((primary, _)) => steps.extend(self.confirmation().into_iter().chain(self.switch(primary))),
         }
+        if self.is_in_maintenance() {
+            // Commits would hang without the choice of another confirming standby.
+            steps.retain(|step| {
+                matches!(
+                    step.change,
+                    RoleChange::ConfirmerChosen { .. }
+                        | RoleChange::Promoted { .. }
+                        | RoleChange::SwitchGivenUp
+                )
+            });
+        }
         steps
+    }
+
+    #[must_use]
+    pub fn is_in_maintenance(&self) -> bool {
+        self.ledger.maintenance.covers(self.name())
+    }
+
+    /// In maintenance, only the last primary continues, unless a switch had begun or a person has decided.
+    fn may_be_promoted(&self, node: NodeId, loss: Loss) -> bool {
+        !self.is_in_maintenance()
+            || loss == Loss::Accepted
+            || self.roles.primary.as_ref().is_none_or(|old| old.node == node || old.steps_down)
     }
 
     fn is_reached(&self, live: &LiveView, node: NodeId) -> bool {
@@ -76,7 +99,8 @@ impl Database<'_> {
     }
 
     fn promotion(&self) -> Option<Step> {
-        let successors = self.successors();
+        let mut successors = self.successors();
+        successors.retain(|(held, loss)| self.may_be_promoted(held.server.node, *loss));
         let resuming = self.resuming_primary();
         let wanted = self.roles.switch.map(|switch| switch.to).or(resuming);
         let is_wanted =
@@ -172,7 +196,7 @@ impl Database<'_> {
             return !(is_switching || (self.roles.confirming.node() == Some(node) && has_other()));
         }
         if host.is_some_and(|host| host.stops) {
-            return !has_other();
+            return self.is_in_maintenance() || !has_other();
         }
         // The only server has to restart in its place.
         self.workload.indexes().count() == 1 && host.is_some_and(|host| !host.scheduling.is_drained())

@@ -112,6 +112,10 @@ pub enum Event {
     Lease(Option<LeaseEpoch>),
     /// Whether this node knows no leader. No other node could take the instance then, so it isn't given up.
     Leaderless(bool),
+    /// Whether the workload is in maintenance. An instance that exits then isn't restarted, unless its lease killed it.
+    Maintenance(bool),
+    /// The ledger says that this placement's instance has exited during maintenance. A new agent must not start it.
+    Halted(Placement),
     /// A guard of an earlier agent process still holds this instance. Must be the slot's first event about any
     /// instance.
     Adopted {
@@ -160,6 +164,12 @@ pub enum Report {
         generation: Generation,
         outcome: Outcome,
         restart_at: Option<Instant>,
+    },
+    /// It has exited during maintenance, and starts again afterwards, or with a new version.
+    Halted {
+        instance: InstanceId,
+        placement: Placement,
+        outcome: Outcome,
     },
     /// The attempts on this node are used up. The process tree is proven empty.
     GaveUp {
@@ -218,6 +228,9 @@ pub struct Slot {
     desired: Option<Option<Placement>>,
     lease: Option<LeaseEpoch>,
     is_leaderless: bool,
+    in_maintenance: bool,
+    /// The placement that doesn't start until the maintenance ends.
+    halted: Option<Placement>,
     live: Option<Live>,
     /// Why the live instance is unhealthy. It is being stopped, and its end counts as a failure.
     unhealthy: Option<Text>,
@@ -252,6 +265,8 @@ impl Slot {
             Event::Desired(placement) => self.set_desired(placement),
             Event::Lease(epoch) => self.lease = epoch,
             Event::Leaderless(is_leaderless) => self.is_leaderless = is_leaderless,
+            Event::Maintenance(is_on) => self.set_maintenance(is_on),
+            Event::Halted(placement) => self.halted = Some(placement).filter(|_| self.in_maintenance),
             Event::Adopted { instance, placement } => self.adopt(instance, placement),
             Event::GuardStarted { instance, pid, started_at } => {
                 self.started(instance, pid, started_at, effects);
@@ -270,7 +285,25 @@ impl Slot {
     /// Whether an instance should run here but isn't started yet: it waits for the lease or for its back-off.
     #[must_use]
     pub fn waits(&self) -> bool {
-        self.live.is_none() && !self.given_up && self.desired.flatten().is_some()
+        self.live.is_none()
+            && !self.given_up
+            && self.desired.flatten().is_some_and(|want| !self.is_halted(&want))
+    }
+
+    #[must_use]
+    pub const fn is_in_maintenance(&self) -> bool {
+        self.in_maintenance
+    }
+
+    fn is_halted(&self, want: &Placement) -> bool {
+        self.halted.is_some_and(|halted| same_run(&halted, want))
+    }
+
+    fn set_maintenance(&mut self, is_on: bool) {
+        if core::mem::replace(&mut self.in_maintenance, is_on) != is_on {
+            // A restart that waits for its back-off is held, too.
+            self.halted = self.desired.flatten().filter(|_| is_on && self.not_before.is_some());
+        }
     }
 
     /// The epoch that the next start needs, if an instance should run here.
@@ -355,7 +388,10 @@ impl Slot {
 
     fn stop_unhealthy(&mut self, instance: InstanceId, why: Text, effects: &mut Vec<Effect>) {
         let live = self.live.filter(|live| live.instance == instance && !live.unproven);
-        if self.unhealthy.is_none() && live.is_some_and(|live| self.is_still_desired(&live)) {
+        if self.unhealthy.is_none()
+            && !self.in_maintenance
+            && live.is_some_and(|live| self.is_still_desired(&live))
+        {
             self.unhealthy = Some(why);
             effects.push(Effect::Stop { instance });
         }
@@ -411,6 +447,16 @@ impl Slot {
     fn answer_failure(&mut self, now: Instant, live: &Live, outcome: Outcome, effects: &mut Vec<Effect>) {
         let (instance, generation) = (live.instance, live.placement.generation);
         let advice = core::mem::take(&mut self.advice);
+        // Losing the lease isn't the workload's failure: it starts again as soon as there is a lease.
+        let lease_lost = matches!(outcome, Outcome::Ran { cause: Cause::Deadline, .. });
+        if self.in_maintenance && !lease_lost {
+            self.halted = Some(live.placement);
+            return effects.push(Effect::Report(Report::Halted {
+                instance,
+                placement: live.placement,
+                outcome,
+            }));
+        }
         let has_succeeded = outcome == (Outcome::Ran { exit: Exit::Code(0), cause: Cause::Exited });
         if has_succeeded && live.placement.completes {
             (self.ended, self.unreported) = (self.ended.max(generation), None);
@@ -420,8 +466,7 @@ impl Slot {
             self.restart = None;
             return effects.push(Effect::Report(Report::Finished { instance, generation }));
         }
-        // Losing the lease isn't the workload's failure: it starts again as soon as there is a lease.
-        let lease_lost = matches!(outcome, Outcome::Ran { cause: Cause::Deadline, .. });
+
         let restart = self.restart.get_or_insert_with(|| Restart::new(live.placement.restart));
         let answer = match (lease_lost, self.is_leaderless) {
             _ if advice == Advice::Final => Answer::GiveUp,
@@ -491,6 +536,7 @@ impl Slot {
         assert!(self.live.is_none(), "a start needs a slot without a process tree");
         self.lease == Some(want.epoch)
             && !self.given_up
+            && !self.is_halted(want)
             && want.generation > self.ended
             && self.not_before.is_none_or(|at| now >= at)
     }

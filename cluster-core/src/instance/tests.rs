@@ -59,6 +59,8 @@ fn parse(words: &[&str]) -> Event {
         },
         ["was", "healthy"] => Event::Advised(Advice::Healthy),
         ["is", "final"] => Event::Advised(Advice::Final),
+        ["maintenance", state] => Event::Maintenance(state == "on"),
+        ["halted", ref rest @ ..] => Event::Halted(parse_placement(rest)),
         ["tick"] => Event::Tick,
         ref other => panic!("unknown line {other:?}"),
     }
@@ -78,6 +80,7 @@ fn show(effect: &Effect) -> String {
             format!("exited until {}", at.as_millis())
         }
         Effect::Report(Report::Exited { restart_at: None, .. }) => "exited".into(),
+        Effect::Report(Report::Halted { instance, .. }) => format!("halted #{}", instance.0),
         Effect::Report(Report::Finished { .. }) => "finished".into(),
         Effect::Report(Report::GaveUp { .. }) => "gave up".into(),
         Effect::Report(Report::Completed { .. }) => "completed".into(),
@@ -113,6 +116,29 @@ fn exit_code_0_after_a_healthy_run_costs_no_attempt() {
          2000 was healthy
          2000 #4 ended exited -> finished, forget #4, start #6 g5 e1 v1, starting
          2010 #6 ended exited -> exited until 2510, forget #6",
+    );
+}
+
+#[test]
+fn in_maintenance_only_what_a_lease_killed_or_an_operator_orders_starts_again() {
+    check(
+        "0 want g5
+         0 lease 1 -> start #2 g5 e1 v1, starting
+         10 maintenance on
+         20 #2 unhealthy
+         30 #2 ended deadline -> exited, forget #2, start #5 g5 e1 v1, starting
+         40 #5 ended exited -> halted #5, forget #5
+         9000 tick
+         9010 want g5 v2 -> start #8 g5 e1 v2, starting
+         9020 #8 ended exited -> halted #8, forget #8
+         9030 maintenance off -> start #10 g5 e1 v2, starting",
+    );
+    check(
+        "0 maintenance on
+         0 halted g5
+         0 want g5
+         0 lease 1
+         10 maintenance off -> start #5 g5 e1 v1, starting",
     );
 }
 

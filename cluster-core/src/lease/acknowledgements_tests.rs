@@ -32,6 +32,7 @@ fn ledger(applied: u64, current: &[(u64, u64)], ended: &[(u64, LogId)]) -> Ledge
     let node = |epoch: u64| Node {
         stops: false,
         job_limit: None,
+        examination: None,
         profile: NodeProfile::default(),
         state: NodeState::Alive,
         scheduling: Scheduling::Eligible,

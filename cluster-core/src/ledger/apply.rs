@@ -192,6 +192,19 @@ impl Ledger {
                 self.instance_reported(entry, *node, workload, *index, *generation, *instance, report)
             }
 
+            Body::SecretChanged(change) => self.secret_changed(entry, change),
+            Body::HostExamined { node, found } => self.host_examined(*node, found),
+            Body::WorkloadReloaded { name } => self.workload_reloaded(entry, name),
+            Body::ReloadOrdered { workload, generation, version } => {
+                self.reload_ordered(entry, workload, *generation, *version)
+            }
+            Body::MaintenanceBegun { workload, for_ms } => {
+                self.maintenance_begun(entry, workload.as_deref(), *for_ms)
+            }
+            Body::MaintenanceEnded { workload, expired } => {
+                self.maintenance_ended(entry, workload.as_deref(), *expired)
+            }
+
             Body::AlertingApplied { config, link_key } => {
                 self.alerting_applied(entry, config, link_key.as_ref())
             }

@@ -3,8 +3,8 @@
 //! A command contains everything that `apply` needs, including the time and random values.
 
 use super::{
-    AccessChange, AlertingConfig, BackupSpec, Caller, Diagnosis, LinkKey, Report, SavedContent, SavedOrigin,
-    Severity, Silence, Snapshot, Subject, Why, WorkloadSpec,
+    AccessChange, AlertingConfig, BackupSpec, Caller, Diagnosis, Examination, LinkKey, Report, SavedContent,
+    SavedOrigin, SecretChange, Severity, Silence, Snapshot, Subject, Why, WorkloadSpec,
     rejection::Rejection,
     state::{AgentState, NodeProfile, Settings, VoterSettings},
 };
@@ -427,6 +427,34 @@ pub enum Body {
         generation: Generation,
         instance: InstanceId,
         report: Report,
+    },
+
+    /// Feature level 4, as the entries up to `MaintenanceEnded`.
+    SecretChanged(SecretChange),
+    /// Replaces what this host has reported about the workloads that it may get.
+    HostExamined {
+        node: NodeId,
+        found: Examination,
+    },
+    /// Has all instances install their files again and reload them, in the order of an update.
+    WorkloadReloaded {
+        name: String,
+    },
+    /// It is the turn of this instance to reload, with the files of this version.
+    ReloadOrdered {
+        workload: String,
+        generation: Generation,
+        version: u64,
+    },
+    /// Begins or prolongs the maintenance of a workload, or with `None` of the cluster.
+    MaintenanceBegun {
+        workload: Option<String>,
+        for_ms: u64,
+    },
+    MaintenanceEnded {
+        workload: Option<String>,
+        /// Set by the leader: the time at which it has expired. It may have been prolonged meanwhile.
+        expired: Option<WallTime>,
     },
 
     AlertingApplied {

@@ -126,8 +126,12 @@ features! {
         DatabaseCopies,
         /// The ledger has the symbolic links out of data directories.
         DataLinks,
+/// Hosts report which workloads they couldn't start.
+HostExaminations,
         /// A change or a start of a workload resets its retry counters, also while an attempt is under way.
         RetryReset,
+/// The cluster stores secrets.
+Secrets,
         /// Snapshots of databases are tar archives.
         StreamedSnapshots,
         /// All texts are stored with their ids, not only those of alerts and diagnoses.

@@ -7,6 +7,7 @@ mod addresses;
 mod alerts;
 mod apply;
 mod away;
+mod bytes;
 mod checks;
 mod clock;
 mod command;
@@ -16,17 +17,21 @@ mod diagnoses;
 mod exports;
 mod failures;
 mod feature;
+mod files;
 mod instances;
 mod jobs;
 mod leases;
 mod level;
+mod maintenance;
 mod needed_level;
 mod nodes;
 mod proposer;
 mod read;
 mod rejection;
+mod relations;
 mod request_memory;
 mod saved;
+mod secrets;
 mod shared;
 mod state;
 #[cfg(test)]
@@ -41,7 +46,8 @@ pub use addresses::{serving::Serving, state::*};
 pub use alerts::{config::*, posted::POSTED_PREFIX, state::*};
 pub use apply::UnsupportedLevel;
 pub use away::state::Away;
-pub use checks::state::*;
+pub use bytes::Bytes;
+pub use checks::{alert_only::FailingCheck, state::*};
 pub use command::*;
 pub use data::{
     place::{DataPlace, Wait},
@@ -54,13 +60,22 @@ pub use databases::{
 pub use diagnoses::state::*;
 pub use failures::state::*;
 pub use feature::Feature;
+pub use files::{
+    placeholders::{Piece, pieces},
+    state::*,
+};
 pub use instances::report::*;
 pub use jobs::state::*;
-pub use nodes::agent_process::{AgentProcess, AgentRestart};
+pub use maintenance::{MaintenanceMode, MaintenancePeriod};
+pub use nodes::{
+    agent_process::{AgentProcess, AgentRestart},
+    examination::{Examination, Obstacle},
+};
 pub use proposer::AllowedProposer;
 pub use rejection::{Rejection, RejectionReason};
 pub use request_memory::{Answered, RequestMemory};
 pub use saved::state::*;
+pub use secrets::state::*;
 pub use shared::Shared;
 pub use state::*;
 pub use volumes::state::*;

@@ -2,7 +2,8 @@
 //! it has a level.
 
 use super::{
-    AccessChange, Body, KeepLonger, Probe, READY_CHECK, Report, RoleChange, SendOutcome, WorkloadSpec,
+    AccessChange, BackupSpec, Body, KeepLonger, Probe, READY_CHECK, Report, RoleChange, SavedContent, Secret,
+    SendOutcome, WorkloadSpec,
 };
 
 impl Body {
@@ -32,20 +33,25 @@ impl Body {
             Self::NodeUp { profile, .. } if !profile.second_address.is_empty() => 3,
             Self::Placed { epoch, .. } if !epoch.is_short() => 3,
             Self::LedgerRestoreBegun { origin, .. } if !origin.ids.is_empty() => 3,
+            Self::LedgerBackupSet { backup: Some(BackupSpec { password: Some(Secret::Cluster(_)), .. }) } => {
+                4
+            }
             Self::LedgerBackupSet { backup: Some(backup) } if backup.keep_longer != KeepLonger::default() => {
                 3
             }
-            Self::LedgerRestorePart { content, .. }
-                if content.workloads.values().any(|workload| workload.spec.needed_level() == 4) =>
-            {
-                4
-            }
+            Self::LedgerRestorePart { content, .. } if content.needs_level_4() => 4,
             Self::LedgerRestorePart { content, .. } if content.access.is_some() => 3,
             Self::Placed { restore: true, .. }
             | Self::AlertPosted { began_at: Some(_), .. }
             | Self::AlertPosted { runbook: Some(_), .. } => 2,
 
             // The level that added each kind of entry.
+            Self::SecretChanged(_)
+            | Self::HostExamined { .. }
+            | Self::WorkloadReloaded { .. }
+            | Self::ReloadOrdered { .. }
+            | Self::MaintenanceBegun { .. }
+            | Self::MaintenanceEnded { .. } => 4,
             Self::LossAccepted(_)
             | Self::FailureUnacknowledged { .. }
             | Self::JobsLimited { .. }
@@ -126,7 +132,10 @@ impl Body {
 impl Report {
     fn needed_level(&self) -> u16 {
         match self {
-            Self::DataLinks { .. } => 4,
+            Self::DataLinks { .. }
+            | Self::SecretsLoaded { .. }
+            | Self::Reloaded { .. }
+            | Self::Halted { .. } => 4,
             Self::Checked { check, .. } if check == READY_CHECK => 3,
             Self::StartedFrom { .. }
             | Self::StartedEmpty
@@ -193,9 +202,20 @@ impl SendOutcome {
     }
 }
 
+impl SavedContent {
+    fn needs_level_4(&self) -> bool {
+        let earlier = self.earlier.iter().filter_map(|(_, version)| version.spec.as_deref());
+        let mut specs = self.workloads.values().map(|workload| &workload.spec).chain(earlier);
+        specs.any(|spec| spec.needed_level() == 4)
+            || self.alerting.as_ref().is_some_and(|alerting| alerting.needed_level() == 4)
+            || !self.secrets.is_empty()
+    }
+}
+
 impl WorkloadSpec {
-    fn needed_level(&self) -> u16 {
-        let of_settings = if self.volume.is_some() || self.is_volume() {
+    #[must_use]
+    pub fn needed_level(&self) -> u16 {
+        let of_settings = if !self.is_of_level_3() {
             4
         } else if !self.is_of_level_2() {
             3
@@ -211,6 +231,7 @@ impl WorkloadSpec {
 impl Probe {
     fn needed_level(&self) -> u16 {
         match self {
+            Self::HttpPage { .. } => 4,
             Self::HttpHost { .. } => 3,
             Self::Http(_) | Self::Tcp(_) | Self::Grpc(_) | Self::Exec(_) => 2,
         }

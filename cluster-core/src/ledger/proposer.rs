@@ -1,6 +1,6 @@
 //! Which agents may propose a command. Checked before a command is written, not when it is applied.
 
-use super::command::Body;
+use super::{SecretChange, command::Body};
 use crate::ids::NodeId;
 
 /// The agent that a command must come from.
@@ -24,6 +24,8 @@ impl Body {
             | Self::DataSaved { node, .. }
             | Self::NodeStops { node, .. }
             | Self::AgentStops { node, .. }
+            | Self::HostExamined { node, .. }
+            | Self::SecretChanged(SecretChange::KeysHeld { node, .. })
             | Self::Prepared { node, .. } => AllowedProposer::Node(*node),
 
             Self::RoleChanged { change, .. } if change.is_of_leader() => AllowedProposer::Leader,
@@ -53,6 +55,7 @@ impl Body {
             | Self::RunDue { .. }
             | Self::RunFailed { .. }
             | Self::InstanceKept { .. }
+            | Self::ReloadOrdered { .. }
             | Self::Placed { .. }
             | Self::Evicted { .. }
             | Self::AlertRaised { .. }
@@ -74,6 +77,10 @@ impl Body {
             | Self::FailureAcknowledged { .. }
             | Self::FailureUnacknowledged { .. }
             | Self::AccessChanged(_)
+            | Self::SecretChanged(_)
+            | Self::WorkloadReloaded { .. }
+            | Self::MaintenanceBegun { .. }
+            | Self::MaintenanceEnded { .. }
             | Self::ActionRecorded { .. }
             | Self::WorkloadsApplied { .. }
             | Self::WorkloadStopped { .. }

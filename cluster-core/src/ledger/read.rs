@@ -189,6 +189,10 @@ impl Ledger {
 }
 
 impl Workload {
+    pub fn placed(&self) -> impl Iterator<Item = &Placement> {
+        self.slots.values().filter_map(|slot| slot.placement.as_ref())
+    }
+
     /// How many instances should run. Those of a daemon count whether or not their nodes are alive.
     #[must_use]
     pub fn desired(&self) -> u32 {

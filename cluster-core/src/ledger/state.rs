@@ -1,8 +1,9 @@
 //! The replicated state: plain data, equal on all agents. The rules are in each subject's folder.
 
 use super::{
-    Access, Alert, AlertingConfig, ChannelState, Event, Failure, FailureTotals, JobLimit, LedgerBackup,
-    LedgerRestore, LinkKey, Message, Method, RetiredData, Silence, Subject,
+    Access, Alert, AlertingConfig, ChannelState, Event, Examination, Failure, FailureTotals, JobLimit,
+    LedgerBackup, LedgerRestore, LinkKey, MaintenanceMode, Message, Method, RetiredData, Secrets, Silence,
+    Subject,
     away::state::Away,
     command::{Promise, Reply},
     nodes::agent_process::AgentProcess,
@@ -118,6 +119,11 @@ pub struct Ledger {
     /// Instances that may run although no slot has them, by workload. From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub away: BTreeMap<String, Vec<Away>>,
+    /// From feature level 4 on, as what follows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub secrets: Secrets,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub maintenance: MaintenanceMode,
 }
 
 /// One use of `raft recover`, for nodes that come back with the cluster id from before it.
@@ -342,6 +348,9 @@ pub struct Node {
     /// How long its drain waits for jobs. `None`: until they end. From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub job_limit: Option<JobLimit>,
+    /// `None` until the host has examined the workloads. From feature level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub examination: Option<Examination>,
 }
 
 /// The latest failed attempt to have the host of a node switched off, or to ask the device for its power state.

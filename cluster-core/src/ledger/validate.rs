@@ -105,6 +105,7 @@ pub(super) fn spec(spec: &WorkloadSpec, lease_ms: u64, level: u16, span: impl Fn
     apply::check(spec)?;
     super::databases::validate_spec::check(spec)?;
     super::volumes::validate_spec::check(spec)?;
+    super::files::validate_spec::check(spec)?;
     check_checks(spec)?;
     let recovery = &spec.recovery;
     ensure(recovery.backoff_min_ms <= recovery.backoff_max_ms, || {
@@ -126,7 +127,7 @@ pub(super) fn spec(spec: &WorkloadSpec, lease_ms: u64, level: u16, span: impl Fn
 }
 
 fn check_checks(spec: &WorkloadSpec) -> Checked {
-    let (name, checks) = (&spec.name, &spec.checks);
+    let (name, checks) = (&spec.name, Vec::from_iter(spec.all_checks()));
     ensure(checks.len() <= CHECKS_MAX, || {
         format!("workload {name}: {} health checks; it may have {CHECKS_MAX}", checks.len())
     })?;

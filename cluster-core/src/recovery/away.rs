@@ -57,7 +57,9 @@ impl Round<'_, '_> {
 
     fn decide_surplus(&mut self, name: &str, away: &Away) {
         let ledger = self.view.ledger;
-        let Some(workload) = ledger.workloads.get(name) else { return };
+        let Some(workload) = ledger.workloads.get(name).filter(|_| !ledger.maintenance.covers(name)) else {
+            return;
+        };
         let placement = workload.slots.get(&away.index).and_then(|slot| slot.placement.as_ref());
         let serves_since =
             placement.and_then(|p| p.serves_since(workload.spec_of(p))).map(|since| since.max(away.since));

@@ -75,6 +75,9 @@ impl Deadlines {
                 if waited < within
                     || longest.as_ref().is_some_and(|(longest, _)| *longest >= waited)
                     || !may_end(view, placement.node, node, order)
+                    || ledger
+                        .placements_on(placement.node)
+                        .any(|(other, ..)| ledger.maintenance.covers(other))
                     || (epoch.is_long() && has_started_under(view, placement))
                 {
                     continue;

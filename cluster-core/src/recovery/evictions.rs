@@ -2,8 +2,9 @@
 //! takes on a new version without a restart.
 
 use super::{
-    Key, Round, SNAPSHOT_AGAIN, SNAPSHOT_IS_RECENT, Wait,
-    slot_needs::{self, BeforeMove, Ready},
+    Key, Round, SNAPSHOT_AGAIN, SNAPSHOT_IS_RECENT, Wait, obstacles,
+    planned_stops::{self, BeforeMove, Ready},
+    relations,
 };
 use crate::{
     database::Database,
@@ -11,7 +12,13 @@ use crate::{
     ledger::{Body, Feature, Workload},
     text::Text,
 };
+use core::time::Duration;
 use std::collections::BTreeSet;
+
+/// Hosts report only what they lack, so a change gives them this time before it stops an instance.
+const EXAMINED_WITHIN: Duration = Duration::from_millis(300);
+/// How long a drain keeps the reverse order of `after`. A successor may be unable to leave.
+const SUCCESSORS_LEAVE_WITHIN: Duration = Duration::from_secs(30);
 
 /// The instances of one workload that others wait for. Each set is found once in a step, when it is needed.
 #[derive(Default)]
@@ -37,17 +44,25 @@ impl Round<'_, '_> {
         {
             return;
         }
+        if self.awaits_examination(workload) || self.lets_others_leave_first(workload, index) {
+            return;
+        }
         let under_way = self.changes_under_way(name, index);
-        let away = missing.away.get_or_insert_with(|| slot_needs::away(self.choices, workload));
-        if !slot_needs::may_disturb(self.choices, workload, index, under_way.difference(away).count(), away)
-            || !self.may_change_next(workload, index, &under_way, &mut missing.unhealthy)
+        let away = missing.away.get_or_insert_with(|| planned_stops::away(self.choices, workload));
+        if !planned_stops::may_disturb(
+            self.choices,
+            workload,
+            index,
+            under_way.difference(away).count(),
+            away,
+        ) || !self.may_change_next(workload, index, &under_way, &mut missing.unhealthy)
         {
             return;
         }
         let stays = workload.spec.data.is_some()
             && self.view.ledger.may_use(Feature::NewestData)
-            && slot_needs::stays(self.choices, workload, index);
-        let next = slot_needs::next_node(self.choices, workload, index);
+            && planned_stops::stays(self.choices, workload, index);
+        let next = planned_stops::next_node(self.choices, workload, index);
         let mut is_due = |since, pause| self.has_lasted(Wait::Ready(generation, since), since, pause);
         let order = match next {
             Ready::Yes => None,
@@ -85,6 +100,60 @@ impl Round<'_, '_> {
         self.propose(Key::Keep(name.clone(), index, version), body);
     }
 
+    /// Has the instance reload in its turn, once its host has the new secrets and downloads.
+    pub(super) fn reload(
+        &mut self,
+        workload: &Workload,
+        (index, generation): (u32, Generation),
+        missing: &mut Missing,
+    ) {
+        let (name, version) = (&workload.spec.name, workload.version);
+        let Some(placement) = workload.slots.get(&index).and_then(|slot| slot.placement.as_ref()) else {
+            return;
+        };
+        if workload.is_outdated(placement)
+            && obstacles::hindrance(self.view.ledger, workload, placement.node).is_some()
+        {
+            return;
+        }
+        let under_way = self.changes_under_way(name, index);
+        if self.may_change_next(workload, index, &under_way, &mut missing.unhealthy) {
+            let body = Body::ReloadOrdered { workload: name.clone(), generation, version };
+            self.propose(Key::Keep(name.clone(), index, version), body);
+        }
+    }
+
+    /// Whether hosts may be about to report that they can't start a new version.
+    fn awaits_examination(&mut self, workload: &Workload) -> bool {
+        let Some(update) = workload.update.filter(|_| obstacles::are_reported(self.view.ledger)) else {
+            return false;
+        };
+        !self.has_lasted(Wait::Examination(update.version), update.since, EXAMINED_WITHIN)
+    }
+
+    /// Whether an instance on a drained node stays until its partner has left, or the workloads that start after it.
+    fn lets_others_leave_first(&mut self, workload: &Workload, index: u32) -> bool {
+        let (ledger, name) = (self.view.ledger, &workload.spec.name);
+        let Some(placement) = workload.slots.get(&index).and_then(|slot| slot.placement.as_ref()) else {
+            return false;
+        };
+        if !ledger.nodes.get(&placement.node).is_some_and(|node| node.scheduling.is_drained()) {
+            return false;
+        }
+        if relations::partner(ledger, workload).and_then(|partner| relations::host_of(ledger, partner))
+            == Some(placement.node)
+        {
+            return true;
+        }
+        let is_leaving = |other: &Workload| {
+            other.spec.is_service()
+                && other.spec.placement.with.is_none()
+                && other.placed().any(|theirs| theirs.node == placement.node)
+        };
+        relations::successors(ledger, name).any(is_leaving)
+            && !self.has_lasted(Wait::Successors(placement.generation), ledger.clock, SUCCESSORS_LEAVE_WITHIN)
+    }
+
     /// The other instances of the workload for which such a change is proposed.
     fn changes_under_way(&self, name: &str, except: u32) -> BTreeSet<u32> {
         let index_of = |key: &Key| match key {
@@ -98,7 +167,7 @@ impl Round<'_, '_> {
 
     /// Whether the data of a running instance is safe enough to ask it to leave its node. If not, orders a snapshot.
     fn may_leave(&mut self, workload: &Workload, index: u32, generation: Generation) -> bool {
-        let (tried_at, again, is_safe) = match slot_needs::before_move(self.view.ledger, workload, index) {
+        let (tried_at, again, is_safe) = match planned_stops::before_move(self.view.ledger, workload, index) {
             BeforeMove::Nothing => return true,
             BeforeMove::Wait | BeforeMove::Returned => return false,
             BeforeMove::Recent(at) => (at, SNAPSHOT_IS_RECENT, true),

@@ -58,7 +58,13 @@ impl Round<'_, '_> {
     /// Ends the runs whose deadline has passed.
     pub(super) fn decide_deadlines(&mut self) {
         for (name, workload) in self.view.ledger.workloads.marked(Mark::Unsettled) {
-            let Some(ms) = workload.spec.deadline_ms.filter(|_| workload.wants(0)) else { continue };
+            let Some(ms) = workload
+                .spec
+                .deadline_ms
+                .filter(|_| workload.wants(0) && !self.view.ledger.maintenance.covers(name))
+            else {
+                continue;
+            };
             let slot = workload.slots.get(&0).filter(|slot| !slot.idle && !slot.run.has_failed);
             let Some(began_at) = slot.and_then(|slot| slot.run.began_at) else { continue };
             if self.has_lasted(Wait::Run(began_at), began_at, Duration::from_millis(ms)) {

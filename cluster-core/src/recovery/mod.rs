@@ -18,12 +18,16 @@ mod evictions;
 #[cfg(test)]
 pub(crate) mod harness;
 mod jobs;
+mod maintenance;
 pub mod node_loads;
+pub mod obstacles;
 pub mod placement;
 pub mod places;
+pub mod planned_stops;
 mod promises;
 mod quarantine;
 pub mod rejoin;
+pub mod relations;
 mod runs;
 pub mod slot_needs;
 #[cfg(test)]
@@ -39,7 +43,7 @@ use crate::{
     diagnosis::Sign,
     ids::{FailureId, Generation, LeaseEpoch, LogId, NodeId},
     lease::VoterConfig,
-    ledger::{Body, Ledger, LossScope, Mark, Subject, Workload},
+    ledger::{Body, Ledger, LossScope, Mark, Slot, Subject, Workload},
     limits::REVOCATIONS_MAX,
     membership::{Sickness, Vitals},
     time::{Instant, WallTime},
@@ -137,6 +141,12 @@ enum Wait {
     Job(Generation, WallTime),
     /// A change of the roles of the database that was created at this time, in this generation of its primary.
     Role(WallTime, Generation, (u8, u64)),
+    /// A maintenance began at this time.
+    Maintenance(WallTime),
+    /// The hosts examine this version of a workload.
+    Examination(u64),
+    /// This instance lets the workloads that start after it leave its drained node first.
+    Successors(Generation),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -222,6 +232,7 @@ enum Key {
     AcceptLoss(String, u32),
     Role(String, (u8, u64)),
     Switch(String),
+    EndMaintenance(Option<String>),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -293,6 +304,7 @@ impl Recovery {
         for (name, body) in self.runs.step(self.calendar.at(now, view.ledger.clock), view.ledger) {
             round.propose(Key::Run(name), body);
         }
+        round.expire_maintenance();
         round.decide_databases();
         round.decide_volumes();
         round.open_node_failures();
@@ -339,8 +351,11 @@ pub fn unplaceable(view: &RecoveryView<'_>) -> Vec<Unplaceable> {
         if why.is_busy() && !why.is_unexamined() {
             return None;
         }
-        let is_pinned = workload.slots.get(&index).is_some_and(|slot| slot.pinned.is_some());
-        let waits_for_its_node = is_pinned && why.may_pass();
+        let pinned = workload.slots.get(&index).filter(|slot| slot.pinned.is_some());
+        // A new host may still be getting its packages, while the daemon runs on the others.
+        let is_being_set_up =
+            |slot: &Slot| slot.home.is_none() && why.is_unequipped() && workload.placed().next().is_some();
+        let waits_for_its_node = pinned.is_some_and(|slot| why.may_pass() || is_being_set_up(slot));
         Some(Unplaceable { workload: name.to_owned(), index, why, waits_for_its_node })
     };
     to_place.filter(|(_, w, i)| !held(w, *i)).filter_map(unplaceable).collect()
@@ -432,7 +447,10 @@ impl Round<'_, '_> {
                 let need = slot_needs::need(ledger, workload, index);
                 is_refused &= need == Need::Place && !braked;
                 match need {
-                    Need::Nothing | Need::AwaitJob { limit: None, .. } => {}
+                    Need::Nothing
+                    | Need::AwaitJob { limit: None, .. }
+                    | Need::AwaitMaintenance
+                    | Need::AwaitWorkload(_) => {}
                     need @ (Need::Place | Need::Restore) => {
                         if !(braked && workload.slots.get(&index).is_some_and(slot_needs::is_move)) {
                             let mut turn = slot_needs::turn(ledger, workload, index);
@@ -483,6 +501,7 @@ impl Round<'_, '_> {
                         self.evict(workload, (index, generation), reason, &mut missing)
                     }
                     Need::Keep { generation } => self.keep(workload, (index, generation), &mut missing),
+                    Need::Reload { generation } => self.reload(workload, (index, generation), &mut missing),
                     Need::AwaitJob { generation, limit: Some(limit), reason } => {
                         self.end_job_after(limit, name, generation, reason);
                     }

@@ -2,8 +2,9 @@
 //! not in the ledger yet.
 
 use super::{
+    obstacles::{Hindrance, hindrance},
     placement::{MAX_STARTS, MAX_STARTS_PER_NODE, Reason, WhyNot, is_first_start, needs},
-    places,
+    places, relations,
 };
 use crate::{
     ids::NodeId,
@@ -26,6 +27,10 @@ pub struct NodeLoads {
     paths: BTreeMap<NodeId, Vec<OwnPath>>,
     /// Thousandths of a CPU and bytes of memory that are promised to instances.
     promised: BTreeMap<NodeId, (u64, u64)>,
+    /// For each workload, those that name it in `placement.with`.
+    followers: BTreeMap<String, Vec<String>>,
+    /// The same for `placement.apart`.
+    avoided_by: BTreeMap<String, Vec<String>>,
     /// Whether nodes fulfil the conditions of `placement.require`, as far as that was asked for.
     required: RefCell<BTreeMap<String, BTreeMap<NodeId, bool>>>,
     /// Why no node can run these workloads, until the loads change. All instances of a workload get the same answer, unless
@@ -88,7 +93,32 @@ impl NodeLoads {
                 debug_assert_eq!(name, workload.spec.name);
             }
         }
+        for (name, workload) in ledger.workloads.marked(Mark::Related) {
+            let placement = &workload.spec.placement;
+            if let Some(partner) = placement.with.as_ref().filter(|_| workload.desired() > 0) {
+                loads.followers.entry(partner.clone()).or_default().push(name.to_owned());
+            }
+            for other in &placement.apart {
+                loads.avoided_by.entry(other.clone()).or_default().push(name.to_owned());
+            }
+        }
         loads
+    }
+
+    pub(super) fn followers_of(&self, workload: &str) -> impl Iterator<Item = &String> {
+        self.followers.get(workload).into_iter().flatten()
+    }
+
+    /// A workload on this node that keeps `spec` away. The rules of others never keep a workload from its data: they leave.
+    pub(super) fn rival_on<'a>(&'a self, spec: &'a WorkloadSpec, node: NodeId) -> Option<&'a str> {
+        let has_data = spec.data_directory().is_some() || spec.database.is_some();
+        let avoiding = self.avoided_by.get(&spec.name).filter(|_| !has_data).into_iter().flatten();
+        spec.placement
+            .apart
+            .iter()
+            .chain(avoiding)
+            .map(String::as_str)
+            .find(|other| self.of_workload_on(other, node) > 0)
     }
 
     /// Counts the data directory of an instance on this node.
@@ -223,13 +253,27 @@ impl NodeLoads {
     }
 
     /// Why the node isn't fit for this workload, apart from the node's own state.
-    pub(crate) fn why_unfit(&self, workload: &Workload, id: NodeId, node: &Node) -> Option<Reason> {
+    pub(crate) fn why_unfit(
+        &self,
+        ledger: &Ledger,
+        workload: &Workload,
+        id: NodeId,
+        node: &Node,
+    ) -> Option<Reason> {
         let spec = &workload.spec;
         if needs(spec).iter().any(|need| node.profile.lacks.contains_key(need)) {
             return Some(Reason::Unable);
         }
         if !self.fulfils(&spec.placement.require, id, node) {
             return Some(Reason::Require);
+        }
+        if relations::partner(ledger, workload)
+            .is_some_and(|partner| relations::host_of(ledger, partner) != Some(id))
+        {
+            return Some(Reason::With);
+        }
+        if self.rival_on(spec, id).is_some() {
+            return Some(Reason::Apart);
         }
         if let Driver::Systemd { unit } = &spec.driver
             && !node.profile.units.contains_key(unit)
@@ -246,10 +290,15 @@ impl NodeLoads {
         }
         let (cpu, memory) = self.free(id, node);
         if u64::from(spec.resources.cpu_millis) > cpu {
-            Some(Reason::Cpu)
-        } else {
-            (spec.resources.memory_bytes > memory).then_some(Reason::Memory)
+            return Some(Reason::Cpu);
         }
+        if spec.resources.memory_bytes > memory {
+            return Some(Reason::Memory);
+        }
+        hindrance(ledger, workload, id).map(|found| match found {
+            Hindrance::Missing(_) => Reason::Missing,
+            Hindrance::Preparing(_) => Reason::Preparing,
+        })
     }
 
     pub(super) fn fulfils(&self, require: &str, id: NodeId, node: &Node) -> bool {

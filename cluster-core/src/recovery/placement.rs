@@ -9,7 +9,14 @@
 //! Whether the slot should run, and whether it may yet, is decided in `slot_needs`; how many moves are too many, in
 //! `circuit_breaker`.
 
-use super::{Heard, RecoveryView, lease_for, node_loads::NodeLoads, unit_nodes::UnitNodes};
+use super::{
+    Heard, RecoveryView, lease_for,
+    maintenance::last_host,
+    node_loads::NodeLoads,
+    obstacles::{Hindrance, hindrance},
+    relations::would_be_stranded,
+    unit_nodes::UnitNodes,
+};
 use crate::{
     database::Database,
     ids::NodeId,
@@ -20,10 +27,10 @@ use crate::{
     },
     text::{
         Text, ToText,
-        catalogue::{general, placement},
+        catalogue::{general, maintenance, placement, relations},
     },
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Instances that may be starting on one node at once: with more, each would start slower. If the node is the best
 /// choice for another instance, this one waits for it, as long as starts there make progress.
@@ -68,6 +75,16 @@ pub enum Reason {
     UnitTaken,
     /// It lacks what the workload needs, such as a Docker engine.
     Unable,
+    /// It lacks a secret, a file, a program or a user of the workload.
+    Missing,
+    /// It still examines the workload, or downloads its files.
+    Preparing,
+    /// The workload of `placement.with` isn't there.
+    With,
+    /// A workload is there that it must be apart from.
+    Apart,
+    /// The workload is in maintenance, and didn't last run there.
+    Maintenance,
     PortTaken(u16),
     Cpu,
     Memory,
@@ -96,6 +113,11 @@ impl Reason {
             Self::RunsOnSeveral => placement::COUNT_RUNS_ON_SEVERAL,
             Self::UnitTaken => placement::COUNT_UNIT_TAKEN,
             Self::Unable => placement::COUNT_UNABLE,
+            Self::Missing => placement::COUNT_MISSING,
+            Self::Preparing => placement::COUNT_PREPARING,
+            Self::With => placement::COUNT_WITH,
+            Self::Apart => placement::COUNT_APART,
+            Self::Maintenance => placement::COUNT_MAINTENANCE,
             Self::Cpu => placement::COUNT_CPU,
             Self::Memory => placement::COUNT_MEMORY,
             Self::PortTaken(port) => return placement::COUNT_PORT_TAKEN.with(&[count, &port]),
@@ -115,10 +137,26 @@ impl WhyNot {
         self.0.contains_key(&Reason::Busy) || self.is_unexamined()
     }
 
-    /// Whether a node hasn't looked for the unit of the workload yet.
+    /// Whether a node hasn't looked for the unit of the workload yet, or still prepares for it.
     #[must_use]
     pub fn is_unexamined(&self) -> bool {
-        [Reason::Unexamined, Reason::OtherUnexamined].iter().any(|reason| self.0.contains_key(reason))
+        [Reason::Unexamined, Reason::OtherUnexamined, Reason::Preparing]
+            .iter()
+            .any(|reason| self.0.contains_key(reason))
+    }
+
+    /// Whether a node lacks something that must be installed or set.
+    #[must_use]
+    pub fn is_unequipped(&self) -> bool {
+        self.0.contains_key(&Reason::Unable) || self.0.contains_key(&Reason::Missing)
+    }
+
+    /// Whether a running instance stays, even against an order, because it couldn't start again.
+    #[must_use]
+    pub fn forbids_stop(&self) -> bool {
+        [Reason::Missing, Reason::Preparing, Reason::With, Reason::Apart]
+            .iter()
+            .any(|reason| self.0.contains_key(reason))
     }
 
     /// Whether a node can't run it until somebody repairs the node or starts its agent.
@@ -153,7 +191,7 @@ impl ToText for WhyNot {
 }
 
 /// The lowest score is the best.
-type Score = ([bool; 3], usize, bool, [u32; 3], u64, NodeId);
+type Score = ([bool; 4], usize, bool, [u32; 3], u64, NodeId);
 
 /// Chooses the node for one slot, given the placements that `loads` already holds. Doesn't check whether the slot
 /// should run.
@@ -178,6 +216,7 @@ pub fn choose(
     }
     // A unit of systemd may have run somewhere, which differs between instances.
     let is_uniform = pinned.is_none()
+        && !ledger.maintenance.covers(workload)
         && place == DataPlace::Anywhere
         && found.is_some_and(|w| w.spec.data.is_none() && w.spec.database.is_none())
         && found.is_some_and(|w| !matches!(w.spec.driver, Driver::Systemd { .. }));
@@ -188,10 +227,16 @@ pub fn choose(
     let moves = !restores && found.is_none_or(|w| w.spec.recovery.migrate);
     let zones_first = found.is_some_and(|w| w.spec.placement.spread == Spread::Zone);
     let units = UnitNodes::of(ledger, loads, found, slot);
+    // Otherwise the host with the quickest download would get all replicas.
+    let may_wait = slot.is_none_or(|slot| slot.failure.is_none() && slot.lost.is_none());
+    let mut preparing = BTreeSet::new();
     let mut why = WhyNot::default();
     let mut best: Option<Score> = None;
     for (id, node) in &ledger.nodes {
-        let reason = why_not(view, loads, found, slot, &place, *id, node);
+        let mut reason = why_not(view, loads, found, slot, &place, *id, node);
+        if reason.take_if(|reason| may_wait && *reason == Reason::Preparing).is_some() {
+            preparing.insert(*id);
+        }
         let path = || found.is_some_and(|found| loads.is_path_taken(found, index, *id));
         let reason = reason.or_else(|| path().then_some(Reason::PathTaken));
         if let Some(reason) = reason.or_else(|| units.excludes(*id)) {
@@ -202,6 +247,9 @@ pub fn choose(
             view.live.silent.contains(id),
             slot.is_some_and(|slot| is_off_target(slot, *id)),
             slot.and_then(|slot| slot.preparation.as_ref()).is_some_and(|order| is_unprepared(order, *id)),
+            loads
+                .followers_of(workload)
+                .any(|name| would_be_stranded(ledger, &ledger.workloads[name], *id, node)),
         ];
         let failed = slot.map_or(0, |slot| rank_of_failure(slot, moves, *id));
         let is_away = slot.zip(found).is_some_and(|(slot, workload)| is_away_from_home(workload, slot, *id))
@@ -219,7 +267,12 @@ pub fn choose(
     if best.is_none() && is_uniform {
         loads.remember_refused(workload, &why);
     }
-    best.map(|score| score.5).ok_or(why)
+    let chosen = best.map(|score| score.5).ok_or(why)?;
+    if preparing.contains(&chosen) {
+        Err(WhyNot(BTreeMap::from([(Reason::Preparing, 1)])))
+    } else {
+        Ok(chosen)
+    }
 }
 
 /// Why each node can't run the slot now. Nodes that can aren't listed.
@@ -281,6 +334,16 @@ fn describe(
             let lacks = needs(&workload.spec).into_iter().find_map(|need| node.profile.lacks.get(&need));
             lacks.cloned().unwrap_or_else(|| placement::UNABLE.text())
         }
+        Reason::Missing | Reason::Preparing => {
+            hindrance(ledger, workload, id).map(Hindrance::into_text).unwrap_or_default()
+        }
+        Reason::With => {
+            relations::MUST_BE_WITH.with(&[&workload.spec.placement.with.as_deref().unwrap_or_default()])
+        }
+        Reason::Apart => {
+            relations::MUST_BE_APART.with(&[&loads.rival_on(&workload.spec, id).unwrap_or_default()])
+        }
+        Reason::Maintenance => maintenance::MUTED.with(&[&workload.spec.name]),
         Reason::PortTaken(port) => {
             let by = ledger.placements_on(id).find(|(name, _, placement)| {
                 ledger.workloads[*name].ports_of(placement).values().any(|taken| *taken == port)
@@ -403,6 +466,10 @@ fn why_not(
         Some(Reason::Witness)
     } else if slot.and_then(|slot| slot.pinned).is_some_and(|pinned| pinned != id) {
         Some(Reason::OtherNode)
+    } else if workload.is_some_and(|w| view.ledger.maintenance.covers(&w.spec.name))
+        && slot.and_then(last_host) != Some(id)
+    {
+        Some(Reason::Maintenance)
     } else if slot.is_some_and(|slot| slot.pinned.is_none()) && workload.is_some_and(|w| w.has_copy_on(id)) {
         Some(Reason::PathTaken)
     } else if slot.is_some_and(|slot| slot.pinned.is_none())
@@ -415,7 +482,7 @@ fn why_not(
         Some(Reason::Draining)
     } else if has_data && has_lease && has_agent {
         let is_heard = matches!(heard, Some(Heard::Alive | Heard::Sick));
-        let unfit = || workload.and_then(|workload| loads.why_unfit(workload, id, node));
+        let unfit = || workload.and_then(|workload| loads.why_unfit(view.ledger, workload, id, node));
         if is_heard { unfit() } else { Some(Reason::NotHeard) }
     } else if node.scheduling == Scheduling::Quarantined {
         Some(Reason::Quarantined)
@@ -432,7 +499,7 @@ fn why_not(
     } else if loads.is_stuck(id) {
         Some(Reason::Busy)
     } else {
-        workload.and_then(|workload| loads.why_unfit(workload, id, node))
+        workload.and_then(|workload| loads.why_unfit(view.ledger, workload, id, node))
     }
 }
 

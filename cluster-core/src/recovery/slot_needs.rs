@@ -5,23 +5,26 @@
 //! The node for a slot is chosen in `placement`, the order and limits of many placements are in `recovery`, and
 //! restarts in `instance`.
 
-use super::{choices::Choices, jobs, placement, places};
+use super::{
+    jobs, maintenance, obstacles, placement, places,
+    planned_stops::{BeforeMove, before_move},
+    relations,
+};
 use crate::{
     database::volume::{Volume, service::Demand},
     ids::{FailureId, Generation, LeaseEpoch, NodeId},
     ledger::{
-        DataPlace, DataRole, DataSpec, Driver, Failure, FailureState, Feature, InstanceState, JobLimit, Kind,
-        Ledger, Lost, Mark, Node, NodeState, Placement, Readiness, Restore, Role, Scheduling, Slot, Subject,
-        Wait, Workload,
+        DataPlace, Failure, FailureState, Feature, InstanceState, JobLimit, Kind, Ledger, Lost, Mark, Node,
+        NodeState, Placement, Reload, Restore, Role, Slot, Subject, Wait, Workload,
     },
     text::{
         Text,
-        catalogue::{instances, records},
+        catalogue::{instances, records, volumes},
     },
     time::WallTime,
 };
 use core::{cmp::Reverse, time::Duration};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Moves of one slot before a person is alerted. The ledger resets the count after the slot has served for its restart
 /// window.
@@ -29,14 +32,6 @@ pub const MAX_MOVES: u32 = 3;
 /// The pause before a slot that was given up is tried again. It doubles with each further try, up to `RETRY_MAX`.
 pub const RETRY_MIN: Duration = Duration::from_secs(5);
 pub const RETRY_MAX: Duration = Duration::from_secs(300);
-/// The longest that a node may take to get ready for an instance. After that the instance moves anyway.
-const PREPARED_WITHIN: Duration = Duration::from_secs(3_600);
-/// The same for a node that only checks whether it can read the snapshots. Then it is asked again.
-const LISTED_WITHIN: Duration = Duration::from_secs(90);
-/// The pause before another node is asked to get ready, after one that couldn't. People see meanwhile why not.
-const PREPARE_NEXT: Duration = Duration::from_secs(10);
-/// The pause before a node that couldn't get ready tries it again.
-const PREPARE_AGAIN: Duration = Duration::from_secs(60);
 /// How long a failed instance must run until it counts as recovered. The time doubles with each time that it was given
 /// up, up to its restart window, so that a service that keeps failing is one failure with one alert.
 pub const RECOVERED_AFTER: Duration = Duration::from_secs(5);
@@ -59,7 +54,8 @@ pub enum Need {
     },
     /// It could start, but an instance that is away may still run under this epoch, or without a lease.
     AwaitEnd(LeaseEpoch),
-    /// It must stop at once: the host of its newest data is back before it has started, or its volume requires that.
+    /// It must stop at once: its host can't start it, the host of its newest data is back before it has started, or a
+    /// volume requires that.
     CallBack {
         generation: Generation,
         reason: Text,
@@ -73,6 +69,14 @@ pub enum Need {
     Keep {
         generation: Generation,
     },
+    /// It should take on the present files without a restart.
+    Reload {
+        generation: Generation,
+    },
+    /// Its start or its update waits for this workload, because of `after` or `placement.with`.
+    AwaitWorkload(String),
+    /// Something is due that maintenance forbids.
+    AwaitMaintenance,
     /// It is a job on a drained node, and may run to its end, or until `limit`.
     AwaitJob {
         generation: Generation,
@@ -134,7 +138,7 @@ pub fn turn(ledger: &Ledger, workload: &Workload, index: u32) -> Turn {
 }
 
 /// The workloads of which a slot may need something, by name: those that aren't settled, those with an instance on a
-/// node that should run none, and those with a volume.
+/// node that should run none, and those with a volume or with rules about other workloads.
 #[must_use]
 pub fn may_need_something(ledger: &Ledger) -> BTreeMap<&str, &Workload> {
     let clears = |node: &Node| node.profile.role == Role::Witness || node.scheduling.is_drained();
@@ -142,7 +146,13 @@ pub fn may_need_something(ledger: &Ledger) -> BTreeMap<&str, &Workload> {
     let there = cleared.flat_map(|(id, _)| ledger.placements_on(*id));
     let there = there.filter_map(|(name, ..)| Some((name, ledger.workloads.get(name)?)));
     let with_volume = Volume::all(ledger).filter_map(|volume| Some((volume.service_name, volume.service()?)));
-    ledger.workloads.marked(Mark::Unsettled).chain(there).chain(with_volume).collect()
+    ledger
+        .workloads
+        .marked(Mark::Unsettled)
+        .chain(there)
+        .chain(with_volume)
+        .chain(ledger.workloads.marked(Mark::Related))
+        .collect()
 }
 
 #[must_use]
@@ -150,7 +160,7 @@ pub fn need(ledger: &Ledger, workload: &Workload, index: u32) -> Need {
     let Some(slot) = workload.slots.get(&index) else {
         return if workload.wants(index) { Need::Place } else { Need::Nothing };
     };
-    match &slot.placement {
+    let need = match &slot.placement {
         Some(placement) => placed(ledger, workload, index, slot, placement),
         None => match unplaced(ledger, workload, index, slot) {
             need @ (Need::Place | Need::Restore | Need::Retry { .. } | Need::FailRun { .. }) => {
@@ -159,7 +169,13 @@ pub fn need(ledger: &Ledger, workload: &Workload, index: u32) -> Need {
             }
             need => need,
         },
+    };
+    if ledger.maintenance.covers(&workload.spec.name) {
+        return maintenance::restrict(ledger, workload, slot, need);
     }
+    let awaited =
+        if need == Need::Place { relations::awaited_by_start(ledger, workload, slot) } else { None };
+    awaited.map_or(need, |other| Need::AwaitWorkload(other.spec.name.clone()))
 }
 
 /// Whether placing the slot repairs a loss, which the circuit breaker holds back, and isn't its first start.
@@ -177,217 +193,17 @@ fn waits_for_its_node(ledger: &Ledger, workload: &Workload, slot: &Slot) -> bool
     })
 }
 
-/// Whether a planned eviction may happen now. It waits until enough other instances of the workload serve, and until
-/// there is a node to move to. If no node can take it, not even later, it doesn't wait, since a person asked for it.
-/// `under_way`: other instances that serve, and are about to be evicted. `away`: the instances that don't serve.
-#[must_use]
-pub fn may_disturb(
-    choices: &Choices<'_, '_>,
-    workload: &Workload,
-    index: u32,
-    under_way: usize,
-    away: &BTreeSet<u32>,
-) -> bool {
-    let ledger = choices.view.ledger;
-    let Some(slot) = workload.slots.get(&index) else { return false };
-    let is_away = away.contains(&index);
-    let most = usize::try_from(workload.spec.update.max_unavailable).unwrap_or(usize::MAX);
-    if under_way + away.len() >= most && !is_away {
-        return false;
-    }
-    let next = choices.next(workload, index);
-    let is_outdated = slot.placement.as_ref().is_some_and(|placement| workload.is_outdated(placement));
-    let host = slot.placement.as_ref().and_then(|placement| ledger.nodes.get(&placement.node));
-    // A change that no node can run stops nothing, unless the instance must leave its node anyway.
-    let stays = is_outdated
-        && host.is_some_and(|node| node.state == NodeState::Alive && !node.scheduling.is_drained());
-    if slot.pinned.is_some() {
-        return next.is_ok() || !stays || choices.ends_here(workload, slot);
-    }
-    // What must end anyway doesn't wait for the node that an operator wants.
-    let order =
-        slot.moving.filter(|_| slot.placement.as_ref().is_some_and(|p| is_only_moved(ledger, workload, p)));
-    match (next, order) {
-        (Ok(node), Some(order)) => order.to.map_or(node != order.from, |to| node == to),
-        (Ok(_), None) => true,
-        (Err(_), Some(_)) => false,
-        (Err(why), None) => !why.may_pass() && !stays,
-    }
-}
-
-/// Whether an operator's order to move it is the only reason why the instance would end.
-fn is_only_moved(ledger: &Ledger, workload: &Workload, placement: &Placement) -> bool {
-    ledger.nodes.get(&placement.node).is_some_and(|node| !node.scheduling.is_drained())
-        && placement.generation > workload.restart_through
-        && !workload.is_outdated(placement)
-}
-
-/// Whether the next node is ready for a singleton that is about to move there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ready {
-    Yes,
-    /// The instance moves in any case once this has passed since the order.
-    YesAfter {
-        since: WallTime,
-        pause: Duration,
-    },
-    /// This node must be ordered to get ready.
-    Order(NodeId),
-    /// The same, once this has passed since the last order.
-    OrderAfter {
-        node: NodeId,
-        since: WallTime,
-        pause: Duration,
-    },
-}
-
-#[must_use]
-pub fn next_node(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> Ready {
-    let ledger = choices.view.ledger;
-    let slot = workload.slots.get(&index);
-    let Some((slot, placement)) = slot.and_then(|slot| Some((slot, slot.placement.as_ref()?))) else {
-        return Ready::Yes;
-    };
-    let only_lists = !matches!(workload.spec.driver, Driver::Docker(_));
-    if !workload.spec.needs_preparation() || (only_lists && host_stops(ledger, placement)) {
-        return Ready::Yes;
-    }
-    let stays = |node| node == placement.node && workload.spec_of(placement).driver == workload.spec.driver;
-    let Ok(node) = choices.next(workload, index) else { return Ready::Yes };
-    if stays(node) {
-        return Ready::Yes;
-    }
-    let order = slot.preparation.as_ref().filter(|order| order.version == workload.version);
-    let Some(order) = order else { return Ready::Order(node) };
-    let since = order.since;
-    let order_after = |pause| Ready::OrderAfter { node, since, pause };
-    if order.node != node {
-        let failed = matches!(order.state, Readiness::Failed(_));
-        return if failed { order_after(PREPARE_NEXT) } else { Ready::Order(node) };
-    }
-    let drains =
-        ledger.nodes.get(&placement.node).is_some_and(|node| node.scheduling != Scheduling::Eligible);
-    // Data that the next node can't read stays where it is.
-    let must_be_ready =
-        keeps_data(ledger, workload) && slot.loss_accepted.is_none() && !host_stops(ledger, placement);
-    match order.state {
-        Readiness::Ready => Ready::Yes,
-        // Reading the list of snapshots takes a minute at most.
-        Readiness::Waits if must_be_ready && only_lists => order_after(LISTED_WITHIN),
-        Readiness::Waits if must_be_ready => order_after(PREPARED_WITHIN),
-        Readiness::Waits => Ready::YesAfter { since, pause: PREPARED_WITHIN },
-        // The present node goes away, whether or not the next one is ready.
-        Readiness::Failed(_) if drains && !must_be_ready => Ready::Yes,
-        Readiness::Failed(_) => order_after(PREPARE_AGAIN),
-    }
-}
-
-/// Whether the host of the instance shuts down. The instance can't stay then, whatever becomes of its snapshots.
-fn host_stops(ledger: &Ledger, placement: &Placement) -> bool {
-    ledger.nodes.get(&placement.node).is_some_and(|node| node.stops)
-}
-
-fn keeps_data(ledger: &Ledger, workload: &Workload) -> bool {
-    ledger.has(Feature::NewestData) && workload.spec.data.is_some() && workload.spec.volume.is_none()
-}
-
-/// Whether the successor of this instance starts on the same node with the same data.
-#[must_use]
-pub fn stays(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> bool {
-    let ledger = choices.view.ledger;
-    let Some(placement) = workload.slots.get(&index).and_then(|slot| slot.placement.as_ref()) else {
-        return false;
-    };
-    let path = |data: &Option<DataSpec>| data.as_ref().map(|data| data.path.clone());
-    let is_eligible =
-        ledger.nodes.get(&placement.node).is_some_and(|node| !node.scheduling.is_drained() && !node.stops);
-    let next = choices.next(workload, index);
-    path(&workload.spec_of(placement).data) == path(&workload.spec.data)
-        && next.map_or(is_eligible, |node| node == placement.node)
-}
-
-/// What must happen to the data of a running instance before it may be asked to leave its node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BeforeMove {
-    Nothing,
-    /// A snapshot is being written.
-    Wait,
-    /// The last snapshot is from this time. If it isn't recent, another one is needed while the instance still runs.
-    Recent(WallTime),
-    /// The last attempt to write one failed at this time. The instance stays until one succeeds.
-    Failed(WallTime),
-    /// It has left this node before, and didn't start on the next one. It stays until a person moves it.
-    Returned,
-}
-
-#[must_use]
-pub fn before_move(ledger: &Ledger, workload: &Workload, index: u32) -> BeforeMove {
-    let slot = workload.slots.get(&index);
-    let Some((slot, placement)) = slot.and_then(|slot| Some((slot, slot.placement.as_ref()?))) else {
-        return BeforeMove::Nothing;
-    };
-    let is_free = slot.loss_accepted.is_some() || placement.state != InstanceState::Running;
-    if is_free || host_stops(ledger, placement) || !keeps_data(ledger, workload) {
-        return BeforeMove::Nothing;
-    }
-    let is_drained = ledger.nodes.get(&placement.node).is_some_and(|node| node.scheduling.is_drained());
-    if placement.data_role == DataRole::Returned && is_drained && slot.moving.is_none() {
-        return BeforeMove::Returned;
-    }
-    let Some(backup) = &slot.backup else { return BeforeMove::Recent(WallTime::default()) };
-    let tried_at = backup.tried_at.unwrap_or_default();
-    match (backup.ordered_at, &backup.error) {
-        (Some(_), _) => BeforeMove::Wait,
-        (None, Some(_)) => BeforeMove::Failed(tried_at),
-        (None, None) => BeforeMove::Recent(tried_at),
-    }
-}
-
-/// The instances that don't serve, although others could wait for them.
-#[must_use]
-pub fn away(choices: &Choices<'_, '_>, workload: &Workload) -> BTreeSet<u32> {
-    workload.indexes().filter(|index| !serves(choices, workload, *index)).collect()
-}
-
-/// Whether the instance serves, or can't be waited for.
-fn serves(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> bool {
-    let Some(slot) = workload.slots.get(&index) else { return false };
-    match &slot.placement {
-        Some(p) => p.evicted.is_none() && !placement::is_first_start(p) && !awaits_checks(p, workload),
-        // An instance that finds no node isn't waited for.
-        None => {
-            !need(choices.view.ledger, workload, index).is_placement()
-                || finds_no_node(choices, workload, index)
-        }
-    }
-}
-
-/// Whether a change doesn't wait for this instance, which isn't placed: it has nothing to do now, or no node can run
-/// it.
-#[must_use]
-pub fn is_skipped(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> bool {
-    match need(choices.view.ledger, workload, index) {
-        Need::Place | Need::Restore => finds_no_node(choices, workload, index),
-        Need::Nothing | Need::AwaitEnd(_) => true,
-        _ => false,
-    }
-}
-
-fn finds_no_node(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> bool {
-    choices.next(workload, index).is_err_and(|why| !why.is_busy())
-}
-
-/// Whether the instance runs for the first time here, and hasn't passed its health checks yet.
-fn awaits_checks(placement: &Placement, workload: &Workload) -> bool {
-    placement.state == InstanceState::Running
-        && placement.restarts == 0
-        && placement.serves_since(workload.spec_of(placement)).is_none()
-}
-
 /// What a slot with a placement needs. The node ends an instance that is no longer wanted by itself.
 fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placement: &Placement) -> Need {
     if placement.evicted.is_some() || !workload.wants(index) {
         return Need::Nothing;
+    }
+    let generation = placement.generation;
+    if relations::loses_volume(ledger, workload, placement) {
+        return Need::CallBack { generation, reason: volumes::VOLUME_MOVES.text() };
+    }
+    if let Some(reason) = why_it_cannot_start(ledger, workload, placement) {
+        return Need::CallBack { generation, reason };
     }
     if ledger.counts_attempts(workload) {
         return jobs::placed(ledger, workload, slot, placement);
@@ -421,13 +237,50 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
         evict(instances::MOVED_BY_OPERATOR.text())
     } else if placement.server.as_ref().is_some_and(|server| server.needs_restart) {
         evict(instances::NEW_SETTING.text())
-    } else if may_keep(ledger, workload, placement) {
-        Need::Keep { generation: placement.generation }
-    } else if workload.spec.kind != Kind::Cron && workload.is_outdated(placement) {
-        // A cron run ends as it began. The next one has the new specification.
-        evict(records::REPLACED_BY_VERSION.with(&[&workload.version]))
+    } else if let Some(reason) =
+        relations::why_misplaced(ledger, workload, placement).filter(|_| slot.failure.is_none())
+    {
+        evict(reason)
     } else {
-        runs_again(ledger, workload, slot)
+        match for_present_version(ledger, workload, placement) {
+            Need::Nothing => runs_again(ledger, workload, slot),
+            Need::Evict { reason, .. } => evict(reason),
+            need => need,
+        }
+    }
+}
+
+/// What the host has reported after it got the instance. The node delays such a start, so that it can be called back.
+fn why_it_cannot_start(ledger: &Ledger, workload: &Workload, placement: &Placement) -> Option<Text> {
+    let obstacle = obstacles::obstacle(workload, ledger.nodes.get(&placement.node)?)?;
+    let is_delayed = placement::is_first_start(placement) && obstacle.version == placement.version;
+    obstacles::missing(ledger, workload, placement.node).filter(|_| is_delayed)
+}
+
+/// How an instance that may stay on its node gets the present specification and files.
+fn for_present_version(ledger: &Ledger, workload: &Workload, placement: &Placement) -> Need {
+    let (generation, running) = (placement.generation, workload.spec_of(placement));
+    let serves = placement.serves_since(running).is_some();
+    if placement.is_reloading() || placement.reload_error().is_some() {
+        return Need::Nothing;
+    }
+    if !workload.is_outdated(placement) {
+        let is_wanted = placement.reload == Some(Reload::Wanted);
+        return if is_wanted && serves { Need::Reload { generation } } else { Need::Nothing };
+    }
+    if let Some(other) = relations::awaited_by_update(ledger, workload) {
+        return Need::AwaitWorkload(other.spec.name.clone());
+    }
+    let keeps_process = may_keep(ledger, workload, placement);
+    if keeps_process && running.files == workload.spec.files {
+        Need::Keep { generation }
+    } else if keeps_process && serves {
+        Need::Reload { generation }
+    } else if workload.spec.kind == Kind::Cron {
+        // A cron run ends as it began. The next one has the new specification.
+        Need::Nothing
+    } else {
+        Need::Evict { generation, reason: records::REPLACED_BY_VERSION.with(&[&workload.version]) }
     }
 }
 

@@ -2,7 +2,12 @@
 //! instances are healthy, and has failed if one of them isn't in time, or keeps failing. The ledger then goes back to
 //! the last good version.
 
-use super::{Key, Round, Wait, choices::Choices, placement, slot_needs};
+use super::{
+    Key, Round, Wait,
+    choices::Choices,
+    obstacles, placement, planned_stops,
+    slot_needs::{Need, need},
+};
 use crate::{
     database::volume::Volume,
     ledger::{
@@ -11,7 +16,7 @@ use crate::{
     },
     text::{
         Text, ToText,
-        catalogue::{general, instances, records},
+        catalogue::{files, general, instances, records},
     },
     time::WallTime,
 };
@@ -47,7 +52,7 @@ impl Round<'_, '_> {
             let key = Key::Update(name.to_owned(), version);
             let within = Duration::from_millis(workload.spec.update.healthy_within_ms);
             let is_late = self.has_lasted(Wait::Unhealthy(version, update.since), update.since, within);
-            if self.refused.contains(name) {
+            if self.refused.contains(name) || ledger.maintenance.covers(name) {
                 continue;
             }
             let reason = match progress(self.choices, workload, update, is_late) {
@@ -106,8 +111,11 @@ impl Round<'_, '_> {
             return false;
         };
         let Some(placement) = &slot.placement else {
-            return slot_needs::is_skipped(self.choices, workload, index);
+            return planned_stops::is_skipped(self.choices, workload, index);
         };
+        if placement.is_reloading() || placement.reload_error().is_some() {
+            return false;
+        }
         let spec = workload.spec_of(placement);
         let Some(since) = placement.serves_since(spec) else { return false };
         // Without a check, only time shows whether it works.
@@ -118,9 +126,11 @@ impl Round<'_, '_> {
     }
 }
 
-/// Whether a change or a restart by an operator is to replace the instance.
+/// Whether a change, a restart or a reload is still to reach the instance.
 fn is_old(workload: &Workload, placement: &Placement) -> bool {
-    workload.is_outdated(placement) || placement.generation <= workload.restart_through
+    workload.is_outdated(placement)
+        || placement.generation <= workload.restart_through
+        || placement.reload.is_some()
 }
 
 /// Whether a new instance of the present change has ended with exit code 0 before it proved to work.
@@ -145,10 +155,17 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
         if ended_early(workload, slot) {
             return Progress::Failed(instances::EXITED_BEFORE_HEALTHY.with(&[&index]));
         }
+        if let Some(why) = why_host_refuses(choices, workload, index, update) {
+            return Progress::Failed(why);
+        }
+        if matches!(need(ledger, workload, index), Need::AwaitWorkload(_)) {
+            healthy = None;
+            continue;
+        }
         // It has done its work.
         serving += usize::from(slot.idle);
         // Such as the instance of a node that is away.
-        if placement.is_none() && slot_needs::is_skipped(choices, workload, index) {
+        if placement.is_none() && planned_stops::is_skipped(choices, workload, index) {
             continue;
         }
         if placement.is_some_and(|placement| workload.is_outdated(placement) || placement.evicted.is_some()) {
@@ -204,6 +221,39 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
         (None, Some((since, reason))) => Progress::Unhealthy { since, reason },
         (None, None) => Progress::Waits,
     }
+}
+
+/// Why the change can't reach this instance: its reload has failed, or its host lacks something and no other one takes it.
+fn why_host_refuses(
+    choices: &Choices<'_, '_>,
+    workload: &Workload,
+    index: u32,
+    update: Update,
+) -> Option<Text> {
+    let (ledger, slot) = (choices.view.ledger, workload.slots.get(&index)?);
+    let host = match &slot.placement {
+        Some(placement) if !workload.is_outdated(placement) => return None,
+        Some(placement) if let Some(why) = placement.reload_error() => {
+            return Some(files::RELOAD_FAILED.with(&[
+                &workload.spec.name,
+                &ledger.node_name(placement.node),
+                why,
+            ]));
+        }
+        Some(placement) => placement.node,
+        // The change has stopped it before the host's report arrived.
+        None => slot.home.filter(|_| slot.ordered_at >= update.since && workload.good_version != 0)?,
+    };
+    let node = ledger.nodes.get(&host)?;
+    let obstacle =
+        obstacles::obstacle(workload, node).filter(|obstacle| obstacle.version >= update.version)?;
+    let is_stuck = match need(ledger, workload, index) {
+        Need::Reload { .. } => true,
+        Need::Evict { .. } if obstacles::is_missing_everywhere(ledger, workload) => true,
+        Need::Evict { .. } | Need::Place => choices.next(workload, index).is_err_and(|why| !why.may_pass()),
+        _ => false,
+    };
+    is_stuck.then(|| instances::NODE_UNABLE.with(&[&node.profile.name, &obstacle.text]))
 }
 
 /// Why the instance failed last, if it failed often enough since the change.

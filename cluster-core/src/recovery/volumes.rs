@@ -9,7 +9,9 @@ use crate::{
 
 impl Round<'_, '_> {
     pub(super) fn decide_volumes(&mut self) {
-        for volume in Volume::all(self.view.ledger).filter(|volume| volume.copies.roles.switch.is_none()) {
+        for volume in Volume::all(self.view.ledger)
+            .filter(|volume| volume.copies.roles.switch.is_none() && !volume.copies.is_in_maintenance())
+        {
             if let Some(to) = volume.wanted_switch().or_else(|| standby_with_room(&volume)) {
                 let name = volume.copies.name().to_owned();
                 let change = RoleChange::SwitchOrdered { to: Some(to) };
@@ -24,6 +26,6 @@ fn standby_with_room(volume: &Volume<'_>) -> Option<NodeId> {
     let ledger = volume.copies.ledger;
     let service = volume.service().filter(|service| slot_needs::need(ledger, service, 0).is_placement())?;
     let primary = volume.copies.leading()?.0.node;
-    let why_unfit = NodeLoads::of(ledger).why_unfit(service, primary, ledger.nodes.get(&primary)?)?;
-    volume.switch_targets().next().filter(|_| why_unfit != Reason::Unexamined)
+    let why_unfit = NodeLoads::of(ledger).why_unfit(ledger, service, primary, ledger.nodes.get(&primary)?)?;
+    volume.switch_targets().next().filter(|_| !matches!(why_unfit, Reason::Unexamined | Reason::Preparing))
 }

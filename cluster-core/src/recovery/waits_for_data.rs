@@ -1,6 +1,6 @@
 //! Why an instance with data doesn't start, or doesn't leave its node, in words for people.
 
-use super::slot_needs::{BeforeMove, before_move};
+use super::planned_stops::{BeforeMove, before_move};
 use crate::{
     database::volume::Volume,
     ids::NodeId,

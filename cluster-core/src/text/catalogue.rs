@@ -35,7 +35,7 @@ macro_rules! subjects {
 // In the order of their ids.
 subjects! {
     general alerts ends causes advice events records rejections delivery status evidence instances placement signs
-    system checks starts backups connections requests volumes
+    system checks starts backups connections requests volumes secrets files relations maintenance
 }
 
 impl Declaration {

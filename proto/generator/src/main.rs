@@ -14,6 +14,7 @@ const PUBLIC: &[&str] = &[
     "holdfast/v1/raft.proto",
     "holdfast/v1/ledger.proto",
     "holdfast/v1/access.proto",
+    "holdfast/v1/secret.proto",
 ];
 const INTERNAL: &[&str] = &["holdfast/internal/v1/peer.proto"];
 

@@ -44,6 +44,22 @@ pub struct GetAuthorityResponse {
     #[prost(string, tag = "1")]
     pub authority: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSecretKeysRequest {
+    #[prost(uint64, tag = "1")]
+    pub cluster_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
+    /// As in ReportRequest.
+    #[prost(uint64, tag = "3")]
+    pub to: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSecretKeysResponse {
+    /// As `holdfast secret export-key` writes them.
+    #[prost(string, tag = "1")]
+    pub keys: ::prost::alloc::string::String,
+}
 /// What agents know of a member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Record {
@@ -1718,6 +1734,33 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// A member asks for the keys that encrypt secrets.
+        pub async fn get_secret_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSecretKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSecretKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.internal.v1.PeerService/GetSecretKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.internal.v1.PeerService", "GetSecretKeys"),
+                );
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
     }
 }
 /// Generated server implementations.
@@ -1903,6 +1946,14 @@ pub mod peer_service_server {
             request: tonic::Request<super::GetAuthorityRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetAuthorityResponse>,
+            tonic::Status,
+        >;
+        /// A member asks for the keys that encrypt secrets.
+        async fn get_secret_keys(
+            &self,
+            request: tonic::Request<super::GetSecretKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSecretKeysResponse>,
             tonic::Status,
         >;
     }
@@ -3035,6 +3086,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetAuthoritySvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.internal.v1.PeerService/GetSecretKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSecretKeysSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::GetSecretKeysRequest>
+                    for GetSecretKeysSvc<T> {
+                        type Response = super::GetSecretKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSecretKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::get_secret_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSecretKeysSvc(inner);
                         let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

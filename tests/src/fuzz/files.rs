@@ -90,7 +90,7 @@ fn files(path: &str) -> Vec<Vec<u8>> {
 }
 
 fn workloads() -> Vec<Vec<u8>> {
-    ["workloads.toml", "batch.toml", "wordpress.toml", "shop/shop.toml"]
+    ["workloads.toml", "batch.toml", "mariadb.toml", "wordpress/workloads.toml", "shop/shop.toml"]
         .iter()
         .flat_map(|name| files(&format!("deploy/examples/{name}")))
         .collect()

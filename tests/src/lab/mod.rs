@@ -385,6 +385,12 @@ impl Lab {
         self.ask(host, &["workload", "apply", &path.to_string_lossy()]).map(drop)
     }
 
+    /// The lab's certificates are those of another authority, so secrets need this first.
+    pub fn enforce_roles(&self, host: usize) -> Result<(), LabError> {
+        self.ask(host, &["access", "grant", "client", "admin"])?;
+        self.ask(host, &["access", "enforce"]).map(drop)
+    }
+
     /// Sends all alerts to the lab's receiver.
     pub fn route_alerts(&self, host: usize) -> Result<(), LabError> {
         let text = format!(

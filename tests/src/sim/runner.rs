@@ -207,6 +207,11 @@ impl Runner {
             Report::Running { instance, generation, pid, started_at } => {
                 (instance, generation, ledger::Report::Running { pid, started_at, unconfined: false })
             }
+            Report::Halted { instance, placement, outcome } => (
+                instance,
+                placement.generation,
+                ledger::Report::Halted { exit: exit_of(&outcome), version: placement.version },
+            ),
             Report::Exited { instance, generation, outcome, .. } => {
                 let exit = exit_of(&outcome);
                 (

@@ -148,7 +148,13 @@ pub fn command(
     env: &BTreeMap<String, String>,
 ) -> Command {
     let mut command = Command::new(program);
-    command.args(arguments).current_dir("/").stdin(Stdio::null()).process_group(0);
+    run_as(command.args(arguments), user, env);
+    command
+}
+
+/// As [`command`], for one that has steps of its own before the change of user.
+pub fn run_as(command: &mut Command, user: Option<User>, env: &BTreeMap<String, String>) {
+    command.current_dir("/").stdin(Stdio::null()).process_group(0);
     command.env_clear().env("PATH", DEFAULT_PATH);
     if let Some(user) = &user {
         command.env("HOME", &user.home).env("USER", &user.name).env("LOGNAME", &user.name);
@@ -164,7 +170,6 @@ pub fn command(
             Ok(())
         });
     }
-    command
 }
 
 fn groups_of(name: &CStr, gid: libc::gid_t) -> Vec<libc::gid_t> {

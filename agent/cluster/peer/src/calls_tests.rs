@@ -42,6 +42,10 @@ impl PeerHandler for Answers {
     fn enrol(&self, _: Sender, _: EnrolRequest) -> BoxFuture<'_, Result<Signed, Refused>> {
         unreachable!("no test calls this")
     }
+    fn secret_keys(&self, _: ClusterId, _: NodeId) -> Result<String, Refused> {
+        unreachable!()
+    }
+
     fn authority_key(&self, _: ClusterId, _: NodeId) -> Result<String, Refused> {
         unreachable!("no test calls this")
     }

@@ -79,3 +79,15 @@ pub async fn get_authority(
     let request = pb::GetAuthorityRequest { cluster_id: cluster.0, from: from.0, to: to.0 };
     Ok(within(timeout, client(channel).get_authority(timed(request, timeout))).await?.authority)
 }
+
+/// All keys for secrets that the node `to` has, in the format of their file.
+pub async fn get_secret_keys(
+    channel: Channel,
+    cluster: ClusterId,
+    from: NodeId,
+    to: NodeId,
+    timeout: Duration,
+) -> Result<String, PeerError> {
+    let request = pb::GetSecretKeysRequest { cluster_id: cluster.0, from: from.0, to: to.0 };
+    Ok(within(timeout, client(channel).get_secret_keys(timed(request, timeout))).await?.keys)
+}

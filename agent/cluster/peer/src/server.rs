@@ -68,6 +68,8 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn enrol(&self, sender: Sender, request: EnrolRequest) -> BoxFuture<'_, Result<Signed, Refused>>;
     /// The private key of the cluster's authority and its certificate, in PEM, for the node `from`.
     fn authority_key(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused>;
+    /// The keys for secrets, for the member `from`.
+    fn secret_keys(&self, cluster: ClusterId, from: NodeId) -> Result<String, Refused>;
     /// Refuses a request for another node, which may have had this agent's address before. `to` is 0 in requests of
     /// older agents, which are accepted.
     fn check_request_recipient(&self, to: NodeId) -> Result<(), Refused>;
@@ -486,5 +488,16 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         self.handler.check_sender(&sender, NodeId(r.from))?;
         let authority = self.handler.authority_key(ClusterId(r.cluster_id), NodeId(r.from))?;
         Ok(Response::new(pb::GetAuthorityResponse { authority }))
+    }
+
+    async fn get_secret_keys(
+        &self,
+        request: Request<pb::GetSecretKeysRequest>,
+    ) -> Result<Response<pb::GetSecretKeysResponse>, Status> {
+        let pb::GetSecretKeysRequest { cluster_id, from, to } = *request.get_ref();
+        self.handler.check_request_recipient(NodeId(to))?;
+        self.handler.check_sender(&Sender::of(&request), NodeId(from))?;
+        let keys = self.handler.secret_keys(ClusterId(cluster_id), NodeId(from))?;
+        Ok(Response::new(pb::GetSecretKeysResponse { keys }))
     }
 }

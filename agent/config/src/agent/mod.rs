@@ -16,7 +16,7 @@ use cluster_core::{
     timing::Timing,
 };
 use holdfast_certificates::{credentials::DIR as CERTIFICATES, token::Token};
-use holdfast_common::{TlsFiles, text_file};
+use holdfast_common::{TlsFiles, private::secret_directory, text_file};
 use holdfast_export::Export;
 use std::{
     collections::BTreeMap,
@@ -216,6 +216,16 @@ pub fn fencing_in(file: &Path) -> Result<Fencing, ConfigError> {
     Ok(fencing::fencing(&document.root())?)
 }
 
+pub const DEFAULT_DATA_DIR: &str = "/var/lib/holdfast";
+
+/// Lets this process read `{ secret = … }` as the agent with this file does, if both have the same user.
+pub fn use_secrets_of(file: &Path) -> Result<(), ConfigError> {
+    let text = document::read(file)?;
+    let data_dir = Document::parse(&file.display().to_string(), &text)?.root().text("data_dir")?;
+    secret_directory::find(Path::new(data_dir.as_deref().unwrap_or(DEFAULT_DATA_DIR)));
+    Ok(())
+}
+
 /// Reads where records are sent from an agent's file.
 pub fn exports_in(file: &Path) -> Result<Vec<Export>, ConfigError> {
     let text = document::read(file)?;
@@ -303,7 +313,7 @@ fn data_dir(read: &Reader<'_>, dev: bool) -> Result<PathBuf, ConfigError> {
             Err(read.refuse("data_dir", format!("\"{dir}\" is relative; give a path that begins with \"/\"")))
         }
         None if dev => Ok(std::env::temp_dir().join(format!("holdfast-dev-{}", std::process::id()))),
-        None => Ok("/var/lib/holdfast".into()),
+        None => Ok(DEFAULT_DATA_DIR.into()),
     }
 }
 

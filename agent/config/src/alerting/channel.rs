@@ -11,7 +11,7 @@ use super::{
 };
 use crate::mistakes::Mistakes;
 use cluster_core::{
-    ledger::{Channel, Rate, SecretRef, Setting},
+    ledger::{Channel, Rate, SecretRef, Setting, is_secret_name},
     limits::{ALERTING_WAIT_MAX_MS, RATE_MESSAGES_MAX},
 };
 use holdfast_notify::{
@@ -159,7 +159,7 @@ pub(crate) fn setting(section: &Section<'_>, field: &Field) -> Result<Option<Set
     })
 }
 
-/// `{ file = … }`, `{ env = … }`, or the secret itself.
+/// `{ secret = … }`, `{ file = … }`, `{ env = … }`, or the secret itself.
 pub(crate) fn secret(section: &Section<'_>, key: &str) -> Result<Option<SecretRef>, FileError> {
     if !section.has(key) {
         return Ok(None);
@@ -170,17 +170,36 @@ pub(crate) fn secret(section: &Section<'_>, key: &str) -> Result<Option<SecretRe
     let place = match section.section(key) {
         Ok(Some(place)) => place,
         _ => {
-            return Err(
-                section.bad(key, "write a text in quotes, { file = \"/path\" } or { env = \"NAME\" }")
-            );
+            return Err(section.bad(
+                key,
+                "write a text in quotes, { secret = \"NAME\" }, { file = \"/path\" } or { env = \"NAME\" }",
+            ));
         }
     };
-    place.only(&["file", "env"], &[])?;
+    place.only(&["file", "env", "secret"], &[])?;
+    if let Some(name) = secret_name(&place)? {
+        if place.names().len() > 1 {
+            return Err(section.bad(key, "write only one of secret, file and env"));
+        }
+        return Ok(Some(SecretRef::Cluster(name)));
+    }
     match (place.text("file")?, place.text("env")?) {
         (Some(file), None) if file.starts_with('/') => Ok(Some(SecretRef::File(file))),
         (Some(file), None) => Err(place.bad("file", crate::wording::not_absolute(&file))),
         (None, Some(env)) if !env.is_empty() && !env.contains(['=', '\0']) => Ok(Some(SecretRef::Env(env))),
         (None, Some(_)) => Err(place.bad("env", "give a variable's name")),
         _ => Err(section.bad(key, "write { file = \"/path\" } or { env = \"NAME\" }, but not both")),
+    }
+}
+
+/// The key `secret`, which names a secret of the cluster.
+pub(crate) fn secret_name(section: &Section<'_>) -> Result<Option<String>, FileError> {
+    match section.text("secret")? {
+        // People may write the value there, so it isn't quoted.
+        Some(name) if !is_secret_name(&name) => Err(section.bad(
+            "secret",
+            "write the name that `holdfast secret set` got: letters, digits, \"-\", \"_\" and \".\"",
+        )),
+        name => Ok(name),
     }
 }

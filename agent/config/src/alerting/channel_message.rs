@@ -33,7 +33,7 @@ convert_struct! {
 
 convert_struct! { Rate <=> Rate { messages, per_ms } }
 convert_oneof! { Setting <=> Setting.value: Value { Text, Texts, Pairs, Secret, Flag, Number } }
-convert_oneof! { SecretRef <=> Secret.source: Source { File, Env, Inline } }
+convert_oneof! { SecretRef <=> Secret.source: Source { File, Env, Inline } renamed { Cluster <=> Secret } }
 
 impl ToWire<v1::Texts> for Vec<String> {
     fn to_wire(&self) -> v1::Texts {

@@ -286,7 +286,7 @@ impl Found<'_> {
                     format!("{of}: the variable {variable} isn't set in your environment on this host");
                 self.add(line, what, format!("set it for the agent, {EVERY_LEADER}"));
             }
-            SecretRef::Env(_) | SecretRef::Inline(_) => {}
+            SecretRef::Env(_) | SecretRef::Inline(_) | SecretRef::Cluster(_) => {}
         }
     }
 

@@ -17,7 +17,7 @@ mod schedule;
 mod watchdog;
 
 pub use self::channel::TIMEOUT_MS;
-pub(crate) use self::channel::{secret, setting};
+pub(crate) use self::channel::{secret, secret_name, setting};
 use self::message::to_wire;
 use super::{
     document::{Document, FileError, Section},

@@ -1,6 +1,6 @@
 //! Parses the health checks of a workload: `[[workload.NAME.check]]`.
 
-use super::time;
+use super::{one_of, time};
 use crate::{
     document::{FileError, Section},
     mistakes::Mistakes,
@@ -13,25 +13,53 @@ use cluster_core::{
 use reqwest::Url;
 
 const KINDS: [&str; 4] = ["http", "tcp", "grpc", "exec"];
-const KEYS: [&str; 9] =
-    ["http", "tcp", "grpc", "exec", "interval", "timeout", "failures", "start_period", "host"];
+const KEYS: [&str; 11] = [
+    "http",
+    "tcp",
+    "grpc",
+    "exec",
+    "interval",
+    "timeout",
+    "failures",
+    "start_period",
+    "host",
+    "contains",
+    "on_failure",
+];
 
-pub(super) fn checks(workload: &Section<'_>, mistakes: &mut Mistakes) -> Vec<ledger::CheckSpec> {
-    let mut specs: Vec<ledger::CheckSpec> = Vec::new();
+/// The checks of a workload, by their `on_failure`.
+#[derive(Default)]
+pub(super) struct Checks {
+    pub restarting: Vec<ledger::CheckSpec>,
+    pub alerting: Vec<ledger::CheckSpec>,
+}
+
+impl Checks {
+    pub fn all(&self) -> impl Iterator<Item = &ledger::CheckSpec> {
+        self.restarting.iter().chain(&self.alerting)
+    }
+}
+
+pub(super) fn checks(workload: &Section<'_>, mistakes: &mut Mistakes) -> Checks {
+    let mut specs = Checks::default();
     for section in mistakes.or_default(workload.sections("check")) {
         if mistakes.is_full() {
             break;
         }
+        let only_alerts =
+            mistakes.or_default(one_of(&section, "on_failure", &[("restart", false), ("alert", true)], &[]));
         let Some(check) = check(&section, mistakes) else { continue };
         let (kind, target) = (check.probe.kind(), check.probe.target());
-        if specs.iter().any(|other| other.probe == check.probe) {
+        if specs.all().any(|other| other.probe == check.probe) {
             mistakes.add(section.bad(kind, format!("{target} is checked twice; take one check out")));
-        } else if specs.len() == CHECKS_MAX {
+        } else if specs.all().count() == CHECKS_MAX {
             mistakes
                 .add(section.bad(kind, format!("a workload has at most {CHECKS_MAX} checks; take it out")));
             break;
+        } else if only_alerts == Some(true) {
+            specs.alerting.push(check);
         } else {
-            specs.push(check);
+            specs.restarting.push(check);
         }
     }
     specs
@@ -77,6 +105,7 @@ fn kind(section: &Section<'_>, mistakes: &mut Mistakes) -> Option<&'static str> 
 }
 
 fn probe(section: &Section<'_>, kind: &str, host: Option<String>) -> Result<Probe, FileError> {
+    let contains = contains(section, kind)?;
     if kind == "exec" {
         let command = section.texts(kind)?.unwrap_or_default();
         if command.first().is_none_or(String::is_empty) || command.iter().any(|word| word.contains('\0')) {
@@ -88,11 +117,24 @@ fn probe(section: &Section<'_>, kind: &str, host: Option<String>) -> Result<Prob
     let target = section.text(kind)?.unwrap_or_default().trim().to_owned();
     let address = |address: &str| check_address(address).map_err(|why| section.bad(kind, why));
     match kind {
-        "http" => {
-            check_url(&target).map(|()| Probe::http(target, host)).map_err(|why| section.bad(kind, why))
-        }
+        "http" => check_url(&target)
+            .map(|()| Probe::http(target, host, contains))
+            .map_err(|why| section.bad(kind, why)),
         "tcp" => address(&target).map(|()| Probe::Tcp(target)),
         _ => address(target.split('/').next().unwrap_or_default()).map(|()| Probe::Grpc(target)),
+    }
+}
+
+/// The text that the page of an HTTP check must have.
+fn contains(section: &Section<'_>, kind: &str) -> Result<Option<String>, FileError> {
+    match section.text("contains")? {
+        Some(_) if kind != "http" => {
+            Err(section.bad("contains", "only an http check reads a page; take it out"))
+        }
+        Some(text) if text.is_empty() || text.contains(char::is_control) => {
+            Err(section.bad("contains", "write one line of text that the page has"))
+        }
+        text => Ok(text),
     }
 }
 
@@ -168,6 +210,8 @@ mod tests {
             start_period_ms: 120_000,
             command: Vec::new(),
             host: None,
+            contains: None,
+            on_failure: holdfast_proto::v1::CheckFailureAction::Restart.into(),
         };
         assert_eq!(checks[0], http);
         assert_eq!((checks[1].kind(), checks[1].target.as_str()), (CheckKind::Grpc, "[::1]:50051/shop.Cart"));

@@ -29,8 +29,19 @@ const KEYS: [&str; 13] = [
     "backup",
 ];
 /// The keys of a workload that a database can have beside its section.
-const BESIDE: [&str; 9] =
-    [KEY, "priority", "address", "check", "resources", "placement", "update", "metrics", "hooks"];
+const BESIDE: [&str; 11] = [
+    KEY,
+    "after",
+    "files",
+    "priority",
+    "address",
+    "check",
+    "resources",
+    "placement",
+    "update",
+    "metrics",
+    "hooks",
+];
 const DEFAULT_SERVERS: u32 = 3;
 const DEFAULT_PORT: u32 = 5432;
 /// A primary writes a checkpoint, and sends its last records.
@@ -139,10 +150,11 @@ fn allow(table: &Section<'_>) -> Result<Vec<String>, FileError> {
 }
 
 fn password(user: &Section<'_>) -> Result<Secret, FileError> {
-    const SHAPE: &str = "write password = { file = \"/path\" } or { env = \"NAME\" }";
+    const SHAPE: &str = "write password = { secret = \"NAME\" }, { file = \"/path\" } or { env = \"NAME\" }";
     match secret(user, "password")? {
         Some(SecretRef::File(path)) => Ok(Secret::File(path)),
         Some(SecretRef::Env(name)) => Ok(Secret::Env(name)),
+        Some(SecretRef::Cluster(name)) => Ok(Secret::Cluster(name)),
         Some(SecretRef::Inline(_)) => {
             Err(user.bad("password", format!("it would be stored in the cluster; {SHAPE}")))
         }

@@ -82,7 +82,9 @@ fn unit(section: &Section<'_>) -> Result<String, FileError> {
     if unit.is_empty() {
         return Err(section.wrong("has no unit; add unit = \"NAME.service\""));
     }
-    let unit = if unit.contains('.') { unit } else { format!("{unit}.service") };
+    // The dot in `php8.2-fpm` doesn't begin a type.
+    let has_type = unit.rsplit_once('.').is_some_and(|(_, end)| end.chars().all(char::is_alphabetic));
+    let unit = if has_type { unit } else { format!("{unit}.service") };
     if !unit.ends_with(".service") || unit.contains(['/', ' ']) || unit.contains(char::is_control) {
         return Err(section.bad("unit", "only a service can be run; write its name, like \"nginx.service\""));
     }
@@ -200,6 +202,7 @@ fn add_variable(
         Some(SecretRef::Inline(value)) => drop(values.insert(name.to_owned(), value)),
         Some(SecretRef::File(path)) => drop(secrets.insert(name.to_owned(), Secret::File(path))),
         Some(SecretRef::Env(variable)) => drop(secrets.insert(name.to_owned(), Secret::Env(variable))),
+        Some(SecretRef::Cluster(secret)) => drop(secrets.insert(name.to_owned(), Secret::Cluster(secret))),
         None => {}
     }
     Ok(())

@@ -78,8 +78,9 @@ pub(crate) fn backup(backup: &Section<'_>, mistakes: &mut Mistakes) -> BackupSpe
         None => None,
         Some(SecretRef::File(path)) => Some(Secret::File(path)),
         Some(SecretRef::Env(name)) => Some(Secret::Env(name)),
+        Some(SecretRef::Cluster(name)) => Some(Secret::Cluster(name)),
         Some(SecretRef::Inline(_)) => {
-            let what = "it would be stored in the cluster; write { file = \"/path\" } or { env = \"NAME\" }";
+            let what = "it would be stored in the cluster; write { secret = \"NAME\" }, { file = \"/path\" } or { env = \"NAME\" }";
             mistakes.add(backup.bad("password", what));
             None
         }

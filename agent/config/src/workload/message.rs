@@ -5,10 +5,11 @@ use crate::convert::{
 };
 use cluster_core::ledger::{
     AddressSpec, BackupSpec, CheckSpec, CronSchedule, DataSpec, DatabaseSpec, DockerSpec, Driver, ExecSpec,
-    Hook, Hooks, KeepLonger, Kind, Lose, MetricsSpec, MoveAfter, PlacementSpec, Probe, Pull, RecoverySpec,
-    Resources, Restore, Secret, Spread, StopSignal, SyncMode, UpdateSpec, VolumeSpec, WorkloadSpec,
+    FileSource, FileSpec, Hook, Hooks, KeepLonger, Kind, Lose, MetricsSpec, MoveAfter, PlacementSpec, Probe,
+    Pull, RecoverySpec, ReloadSpec, Resources, Restore, Secret, Spread, StopSignal, SyncMode, UpdateSpec,
+    VolumeSpec, WorkloadSpec,
 };
-use holdfast_proto::v1::{self, StepAction, secret_source::Source};
+use holdfast_proto::v1::{self, CheckFailureAction, StepAction, file_spec, secret_source::Source};
 use std::collections::BTreeMap;
 
 /// Has the values for the numbers that a check's message leaves at 0.
@@ -40,7 +41,8 @@ convert_struct! {
             Some(recovery) => RecoverySpec::from_wire(recovery)?,
             None => RecoverySpec::default_for(Kind::from_wire(&message.kind)?),
         },
-        checks,
+        files,
+        after,
         resources = or_default(message.resources.as_ref())?,
         placement = or_default(message.placement.as_ref())?,
         schedule,
@@ -53,12 +55,17 @@ convert_struct! {
     }
     read {
         driver = read_driver(message)?,
+        checks = read_checks(message, |action| action != CheckFailureAction::Alert)?,
+        alert_checks = read_checks(message, |action| action == CheckFailureAction::Alert)?,
+        reload = message.reload.as_ref().map(ReloadSpec::from_wire).transpose()?.map(Box::new),
         data = message.data.as_ref().filter(|data| data.backup.is_some() || data.copies.is_none()).map(read_snapshots).transpose()?,
         volume = message.data.as_ref().map(read_volume).transpose()?.flatten().map(Box::new),
         database = message.postgresql.as_ref().map(DatabaseSpec::from_wire).transpose()?.map(Box::new),
     }
     write {
         data = write_data(spec),
+        checks = write_checks(spec),
+        reload = spec.reload.as_deref().map(ToWire::to_wire),
         postgresql = spec.database.as_deref().filter(|_| !spec.is_volume()).map(ToWire::to_wire),
         systemd = match &spec.driver {
             Driver::Systemd { unit } => Some(v1::SystemdSpec { unit: unit.clone() }),
@@ -76,10 +83,10 @@ convert_struct! {
     DatabaseSpec(database) <=> PostgresqlSpec(message) { version, lose, strict, path, from, users, databases, allow, settings, image, backup }
     read { volume = None }
 }
-convert_oneof! { Secret <=> SecretSource.source: Source { File, Env } }
+convert_oneof! { Secret <=> SecretSource.source: Source { File, Env } renamed { Cluster <=> Secret } }
 convert_struct! { ExecSpec <=> ExecSpec { command, user, working_dir, env, secrets, group } }
 convert_struct! { Resources <=> ResourceSpec { cpu_millis, memory_bytes, tasks, open_files } }
-convert_struct! { PlacementSpec <=> PlacementSpec { require, spread } }
+convert_struct! { PlacementSpec <=> PlacementSpec { require, spread, with, apart } }
 convert_struct! { UpdateSpec <=> UpdateSpec { max_unavailable, healthy_within_ms, rollback } }
 convert_struct! { Hooks <=> HookSpecs { pre_start, post_start, pre_stop, post_stop } }
 convert_struct! { Hook <=> HookSpec { command, timeout_ms } }
@@ -177,7 +184,9 @@ convert_struct! {
         kind = check.probe.to_wire(),
         target = if matches!(check.probe, Probe::Exec(_)) { String::new() } else { check.probe.target() },
         command = if let Probe::Exec(command) = &check.probe { command.clone() } else { Vec::new() },
-        host = if let Probe::HttpHost { host, .. } = &check.probe { Some(host.clone()) } else { None },
+        host = check.probe.host().map(str::to_owned),
+        contains = check.probe.contains().map(str::to_owned),
+        on_failure = CheckFailureAction::Restart.into(),
     }
 }
 
@@ -214,6 +223,62 @@ convert_struct! {
     }
 }
 
+convert_struct! {
+    ReloadSpec(reload) <=> ReloadSpec(message) {
+        check,
+        signal,
+        command,
+        timeout_ms = if message.timeout_ms == 0 { ReloadSpec::default().timeout_ms } else { message.timeout_ms },
+    }
+}
+
+convert_struct! {
+    FileSpec(file) <=> FileSpec(message) { owner, group }
+    read {
+        source = read_file_source(message)?,
+        mode = message.mode.as_deref().map(super::files::mode).transpose()?,
+    }
+    write {
+        source = Some(match &file.source {
+            FileSource::Content(content) | FileSource::Substituted { content, .. } => {
+                file_spec::Source::Content(content.to_vec())
+            }
+            FileSource::Secret(name) => file_spec::Source::Secret(name.clone()),
+            FileSource::Download { url, .. } => file_spec::Source::Url(url.clone()),
+        }),
+        sha256 = file.sha256().map(str::to_owned),
+        substitute = matches!(file.source, FileSource::Substituted { .. }),
+        mode = file.mode.map(|mode| format!("{mode:04o}")),
+        hidden = false,
+    }
+}
+
+fn read_file_source(message: &v1::FileSpec) -> Result<FileSource, InvalidValue> {
+    use file_spec::Source::{Content, Secret, Url};
+    match (&message.source, &message.sha256, message.substitute) {
+        (Some(Content(content)), None, false) => Ok(FileSource::Content(content.as_slice().into())),
+        (Some(Content(content)), None, true) => Ok(FileSource::substituted(content.as_slice().into())),
+        (Some(Secret(name)), None, false) => Ok(FileSource::Secret(name.clone())),
+        (Some(Url(url)), Some(sum), false) => {
+            Ok(FileSource::Download { url: url.clone(), sha256: sum.to_ascii_lowercase() })
+        }
+        _ => Err(InvalidValue::FileSource),
+    }
+}
+
+fn read_checks(
+    message: &v1::WorkloadSpec,
+    is_wanted: fn(CheckFailureAction) -> bool,
+) -> Result<Vec<CheckSpec>, InvalidValue> {
+    message.checks.iter().filter(|check| is_wanted(check.on_failure())).map(CheckSpec::from_wire).collect()
+}
+
+fn write_checks(spec: &WorkloadSpec) -> Vec<v1::CheckSpec> {
+    let alerting =
+        |check: &CheckSpec| v1::CheckSpec { on_failure: CheckFailureAction::Alert.into(), ..check.to_wire() };
+    spec.checks.iter().map(ToWire::to_wire).chain(spec.alert_checks.iter().map(alerting)).collect()
+}
+
 fn read_driver(message: &v1::WorkloadSpec) -> Result<Driver, InvalidValue> {
     match (&message.systemd, &message.docker) {
         (None, None) => Ok(Driver::Exec),
@@ -241,7 +306,7 @@ fn read_ports(ports: &BTreeMap<String, u32>) -> Result<BTreeMap<String, u16>, In
 fn read_probe(message: &v1::CheckSpec) -> Result<Probe, InvalidValue> {
     let target = message.target.clone();
     match message.kind() {
-        v1::CheckKind::Http => Ok(Probe::http(target, message.host.clone())),
+        v1::CheckKind::Http => Ok(Probe::http(target, message.host.clone(), message.contains.clone())),
         v1::CheckKind::Tcp => Ok(Probe::Tcp(target)),
         v1::CheckKind::Grpc => Ok(Probe::Grpc(target)),
         v1::CheckKind::Exec => Ok(Probe::Exec(message.command.clone())),
@@ -265,7 +330,7 @@ impl FromWire<String> for StopSignal {
 impl ToWire<i32> for Probe {
     fn to_wire(&self) -> i32 {
         match self {
-            Self::Http(_) | Self::HttpHost { .. } => v1::CheckKind::Http.into(),
+            Self::Http(_) | Self::HttpHost { .. } | Self::HttpPage { .. } => v1::CheckKind::Http.into(),
             Self::Tcp(_) => v1::CheckKind::Tcp.into(),
             Self::Grpc(_) => v1::CheckKind::Grpc.into(),
             Self::Exec(_) => v1::CheckKind::Exec.into(),

@@ -7,6 +7,7 @@ mod address;
 mod check;
 mod database;
 mod driver;
+mod files;
 mod hooks;
 pub mod message;
 mod recovery;
@@ -31,14 +32,14 @@ use holdfast_proto::v1;
 use hooks::{data, hooks};
 use message::to_wire;
 use recovery::{RecoveryContext, recovery};
-use scheduling::{placement, resources, schedule, update};
-use std::collections::BTreeMap;
+use scheduling::{placement, resources, schedule, update, workload_names};
+use std::{collections::BTreeMap, path::Path};
 
 const MOST_REPLICAS: u32 = 1_000;
 const DEFAULT_PRIORITY: u32 = 50;
 pub(super) const LONGEST_WAIT_MS: u64 = 31 * 86_400_000;
 
-/// All workloads of one file, in its order, as a message has them.
+/// All workloads of one file, in its order, as a message has them. `file` is its path, to which `from` is relative.
 ///
 /// # Errors
 /// The first mistake that is found.
@@ -80,7 +81,7 @@ fn read(file: &str, text: &str) -> Result<Vec<WorkloadSpec>, Vec<FileError>> {
             if !is_name(name) || name.starts_with('-') {
                 mistakes.add(workloads.bad(name, not_a_name(name)));
             }
-            specs.push(workload(name, &section, &mut mistakes));
+            specs.push(workload(name, &section, Path::new(file), &mut mistakes));
         }
     }
     if mistakes.count() == 0 { Ok(specs) } else { Err(mistakes.all()) }
@@ -132,7 +133,7 @@ const KINDS: [(&str, Kind); 5] = [
     ("cron", Kind::Cron),
 ];
 
-pub(super) const KEYS: [&str; 23] = [
+pub(super) const KEYS: [&str; 26] = [
     "kind",
     "replicas",
     "priority",
@@ -155,18 +156,27 @@ pub(super) const KEYS: [&str; 23] = [
     "data",
     "hooks",
     "metrics",
+    "files",
+    "reload",
+    "after",
     database::KEY,
 ];
 
 /// After a mistake the result is of no use.
-fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> WorkloadSpec {
+fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mistakes) -> WorkloadSpec {
     for unknown in section.unknown(&KEYS) {
         mistakes.add(unknown);
     }
+    let files = files::files(section, file, mistakes);
+    let after = mistakes.or_default(workload_names(section, "after"));
     if section.has(database::KEY) {
+        let checks = checks(section, mistakes);
         let mut spec = WorkloadSpec {
             priority: mistakes.or_default(priority(section)),
-            checks: checks(section, mistakes),
+            checks: checks.restarting,
+            alert_checks: checks.alerting,
+            files,
+            after,
             resources: resources(section, mistakes),
             placement: placement(section, mistakes),
             update: update(section, mistakes),
@@ -192,7 +202,7 @@ fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> Workl
     }
     let (data, volume) = data(section, mistakes);
     let checks = checks(section, mistakes);
-    if let Some(job @ (Kind::Once | Kind::Cron)) = kind.filter(|_| !checks.is_empty()) {
+    if let Some(job @ (Kind::Once | Kind::Cron)) = kind.filter(|_| checks.all().next().is_some()) {
         let what = format!("a {} workload runs to its end, and isn't checked; take it out", job.word());
         mistakes.add(section.bad("check", what));
     }
@@ -213,7 +223,11 @@ fn workload(name: &str, section: &Section<'_>, mistakes: &mut Mistakes) -> Workl
         ports,
         exec,
         recovery: recovery(&RecoveryContext { kind, driver: &driver, has_data }, section, mistakes),
-        checks,
+        checks: checks.restarting,
+        alert_checks: checks.alerting,
+        reload: files::reload(section, kind, &driver, mistakes),
+        files,
+        after,
         driver,
         resources: limits,
         placement: placement(section, mistakes),

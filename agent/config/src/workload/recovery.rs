@@ -58,7 +58,7 @@ pub(crate) fn recovery(
         spec.stop_timeout_ms = ms;
         spec.stop_timeout_is_set = ms == STOP_TIMEOUT_MS && *driver != Driver::Exec;
     }
-    spec.stop_signal = mistakes.or_default(stop_signal(&recovery));
+    spec.stop_signal = mistakes.or_default(signal(&recovery, "stop_signal"));
     spec.stop_all = mistakes.or_default(recovery.boolean("stop_all"));
     if spec.stop_all == Some(true) && matches!(driver, Driver::Docker(_)) {
         let what = "an engine signals only the main process of a container; take it out";
@@ -91,11 +91,11 @@ fn keep_on_isolation(kind: Option<Kind>, recovery: &Section<'_>) -> Result<Optio
     Ok(keep)
 }
 
-fn stop_signal(recovery: &Section<'_>) -> Result<Option<StopSignal>, FileError> {
-    let Some(name) = recovery.text("stop_signal")? else { return Ok(None) };
+pub(super) fn signal(section: &Section<'_>, key: &str) -> Result<Option<StopSignal>, FileError> {
+    let Some(name) = section.text(key)? else { return Ok(None) };
     let unknown = || {
         let known = StopSignal::ALL.map(StopSignal::name).join(", ");
-        recovery.bad("stop_signal", format!("\"{}\" isn't known; write one of {known}", name.escape_debug()))
+        section.bad(key, format!("\"{}\" isn't known; write one of {known}", name.escape_debug()))
     };
     StopSignal::from_name(name.trim()).map(Some).ok_or_else(unknown)
 }

@@ -54,7 +54,7 @@ fn memory_bytes(section: &Section<'_>) -> Result<u64, FileError> {
 }
 
 pub(super) fn placement(workload: &Section<'_>, mistakes: &mut Mistakes) -> PlacementSpec {
-    let Some(section) = mistakes.table(workload, "placement", &["require", "spread"]) else {
+    let Some(section) = mistakes.table(workload, "placement", &["require", "spread", "with", "apart"]) else {
         return PlacementSpec::default();
     };
     let require = mistakes.or_default(section.text("require"));
@@ -66,7 +66,21 @@ pub(super) fn placement(workload: &Section<'_>, mistakes: &mut Mistakes) -> Plac
     PlacementSpec {
         require: require.unwrap_or_default(),
         spread: mistakes.or_default(spread).unwrap_or_default(),
+        with: mistakes.or_default(section.text("with")),
+        apart: mistakes.or_default(workload_names(&section, "apart")),
     }
+}
+
+/// One name, or a list of them. The cluster checks that they exist.
+pub(super) fn workload_names(section: &Section<'_>, key: &str) -> Result<Vec<String>, FileError> {
+    let mut names = if section.is_text(key) {
+        Vec::from_iter(section.text(key)?)
+    } else {
+        section.texts(key)?.unwrap_or_default()
+    };
+    names.sort();
+    names.dedup();
+    Ok(names)
 }
 
 /// `schedule`, `timezone` and `missed`, which only cron workloads have. `kind` is `None` after a mistake in it.

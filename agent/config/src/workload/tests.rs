@@ -402,7 +402,6 @@ fn the_examples_of_volumes_are_valid() {
     for text in [
         include_str!("../../../../deploy/examples/mariadb.toml"),
         include_str!("../../../../deploy/examples/redis.toml"),
-        include_str!("../../../../deploy/examples/wordpress.toml"),
     ] {
         let [spec]: [WorkloadSpec; 1] = read("w.toml", text).unwrap().try_into().unwrap();
         assert_eq!(spec.volume.unwrap().copies, 3);

@@ -15,6 +15,7 @@ use holdfast_node::{LocalNode, raft::Actor};
 use holdfast_notify::ChannelTester;
 use holdfast_probes::ProbeContext;
 use holdfast_recording::Archive;
+use holdfast_secrets::Vault;
 use std::{ops::Deref, path::PathBuf, sync::Arc, time::Duration};
 use tokio::sync::broadcast;
 
@@ -31,6 +32,8 @@ pub struct Backend {
     pub drills: Arc<Drills>,
     /// The authority's key, if this node has it.
     pub signer: Arc<Signer>,
+    /// The keys for secrets.
+    pub vault: Arc<Vault>,
     /// The settings and the sessions of the dashboard.
     pub web: WebState,
     /// What this agent sends to log systems.

@@ -16,6 +16,7 @@ mod ledger;
 mod logs;
 mod raft;
 mod request;
+mod secret;
 pub mod testing;
 #[cfg(test)]
 mod tests;
@@ -32,7 +33,8 @@ use holdfast_proto::v1::{
     access_service_server::AccessServiceServer, alert_service_server::AlertServiceServer,
     cluster_service_server::ClusterServiceServer, diagnostics_service_server::DiagnosticsServiceServer,
     failure_service_server::FailureServiceServer, ledger_service_server::LedgerServiceServer,
-    raft_service_server::RaftServiceServer, workload_service_server::WorkloadServiceServer,
+    raft_service_server::RaftServiceServer, secret_service_server::SecretServiceServer,
+    workload_service_server::WorkloadServiceServer,
 };
 use lazy::Lazy;
 use request::leader::Api;
@@ -64,6 +66,7 @@ pub fn routes(backend: &Arc<Backend>) -> Routes {
         .add_service(bounded!(DiagnosticsServiceServer, diagnostics::Diagnostics(api.clone())))
         .add_service(bounded!(LedgerServiceServer, ledger::LedgerApi(api.clone())))
         .add_service(bounded!(AccessServiceServer, access::AccessApi(api.clone())))
+        .add_service(bounded!(SecretServiceServer, secret::SecretApi(api.clone())))
         .add_service(bounded!(RaftServiceServer, raft::RaftApi(api)))
         .add_service(bounded!(HealthServer, health::HealthService(Arc::clone(backend))))
         .add_service(Lazy::new(v1))

@@ -19,6 +19,7 @@ use holdfast_node::{
 use holdfast_notify::ChannelTester;
 use holdfast_probes::ProbeContext;
 use holdfast_recording::Archive;
+use holdfast_secrets::Vault;
 use holdfast_transport::{
     acceptor::{self, Security},
     admission::Connections,
@@ -92,6 +93,7 @@ impl Agents for SharedLedger {
             drills: Arc::default(),
             web: WebState::new(web_settings(), Arc::new(LocalRules::new(None))),
             signer: Arc::new(Signer::open(Path::new("/nowhere"), None).unwrap()),
+            vault: Arc::new(Vault::open(Path::new("/nowhere")).unwrap()),
             exports: Arc::default(),
             local_events: broadcast::channel(16).0,
             answers: Arc::default(),

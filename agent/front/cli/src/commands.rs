@@ -5,9 +5,9 @@ use super::{
     alert, analyze, availability, backup, data, doctor,
     drill::{self, simulate},
     error::CliError,
-    events, export, failure, fencing,
+    events, export, failure, fencing, maintenance,
     node::{self, leave},
-    plugin, raft,
+    plugin, raft, secret,
     session::Session,
     status, top, workload,
 };
@@ -48,6 +48,12 @@ client_commands! {
     /// The workloads that the cluster keeps running
     #[command(subcommand, arg_required_else_help = true)]
     Workload(workload::WorkloadCommand) => workload::run,
+    /// Passwords and keys that the cluster stores for workloads and channels
+    #[command(subcommand, arg_required_else_help = true)]
+    Secret(secret::SecretCommand) => secret::run,
+    /// Suspend restarts and failovers while you work on a service by hand
+    #[command(subcommand, arg_required_else_help = true)]
+    Maintenance(maintenance::MaintenanceCommand) => maintenance::run,
     /// Snapshots of workloads' data
     #[command(subcommand, arg_required_else_help = true)]
     Backup(backup::BackupCommand) => backup::run,

@@ -21,6 +21,7 @@ pub enum ExportCommand {
 
 pub async fn run(session: &Session, command: ExportCommand) -> Result<u8, CliError> {
     let ExportCommand::Test { name, config } = command;
+    holdfast_config::use_secrets_of(&config)?;
     let exports = holdfast_config::exports_in(&config)?;
     let Some(export) = exports.iter().find(|export| export.name == name) else {
         let known: Vec<&str> = exports.iter().map(|export| export.name.as_str()).collect();

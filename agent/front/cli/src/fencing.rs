@@ -44,6 +44,7 @@ struct Tested {
 
 pub async fn run(session: &Session, command: FencingCommand) -> Result<u8, CliError> {
     let FencingCommand::Test { nodes, config } = command;
+    holdfast_config::use_secrets_of(&config)?;
     let file = config.display();
     let Some(device) = holdfast_config::fencing_in(&config)?.device else {
         let what =

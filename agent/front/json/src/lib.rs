@@ -41,6 +41,7 @@ public! {
     TransferLeaderResponse SetVotersResponse
     RestoreLedgerResponse ListLedgerBackupsResponse
     RecoverClusterResponse
+    ClusterSecret SetSecretResponse GetSecretResponse SetMaintenanceResponse
     GetAccessResponse Token CreateTokenResponse ReplaceAuthorityResponse CreateWebLoginResponse
     ExamineNodeResponse SimulateResponse Drill StreamLogsResponse GetNodeRecordingResponse
 }

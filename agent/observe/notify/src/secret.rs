@@ -1,8 +1,11 @@
 //! Secrets of channels. The sending host reads them for each message, and they are never shown.
 
 use super::SendError;
-use cluster_core::{ledger::SecretRef, text::catalogue::delivery};
-use holdfast_common::text_file;
+use cluster_core::{
+    ledger::SecretRef,
+    text::catalogue::{delivery, secrets},
+};
+use holdfast_common::{private::secret_directory, text_file};
 use std::fmt;
 use tokio::io::AsyncReadExt as _;
 
@@ -29,6 +32,9 @@ impl SecretValue {
                 let text = delivery::SECRET_VARIABLE.with(&[&name, &cause.to_string()]);
                 SendError::permanent(text)
             })?,
+            SecretRef::Cluster(name) => read_file(&secret_directory::file_of(name))
+                .await
+                .map_err(|_| SendError::temporary(secrets::NOT_ON_HOST.with(&[name])))?,
             SecretRef::Inline(text) => text.clone(),
         };
         Ok(Self::new(&text))

@@ -4,7 +4,10 @@ use crate::{DataError, restic::repository::Repository};
 use cluster_core::{
     ids::{ClusterId, Generation},
     ledger::{BackupSpec, DataLink, Hook, Secret},
-    text::{ToText, catalogue::general},
+    text::{
+        ToText,
+        catalogue::{general, secrets},
+    },
     time::WallTime,
 };
 use holdfast_common::user::{User, find_group};
@@ -269,6 +272,8 @@ impl Settings {
                     .map_err(|error| failed(general::DETAIL.with(&[path, &error])))?;
                 (text.trim_end().to_owned(), format!("the file {path}"))
             }
+            // The agent passes the file of such a secret.
+            Some(Secret::Cluster(name)) => return Err(failed(secrets::NOT_ON_HOST.with(&[name]))),
             Some(Secret::Env(name)) => {
                 let text = env::var(name)
                     .map_err(|_| failed(format!("the agent's environment has no variable {name}").into()))?;

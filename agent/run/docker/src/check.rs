@@ -13,8 +13,13 @@ use bollard::{
     errors::Error,
     exec::StartExecResults,
     models::{ExecConfig, ExecInspectResponse},
+    query_parameters::KillContainerOptions,
 };
-use cluster_core::instance::Exit;
+use cluster_core::{
+    instance::Exit,
+    ledger::StopSignal,
+    text::{Text, ToText as _},
+};
 use futures::StreamExt as _;
 use holdfast_guard::guard::check::{Answer, Output, kill_command};
 use std::{path::PathBuf, time::Duration};
@@ -48,6 +53,13 @@ impl CheckedContainer {
             Err(error @ Error::DockerResponseServerError { .. }) => Answer::NotRun(reason(&error)),
             Err(_) => Answer::Unknown,
         }
+    }
+
+    /// Sends a signal to the container's main process.
+    pub async fn signal(&self, signal: StopSignal) -> Result<(), Text> {
+        let docker = connect(&self.socket).await.map_err(|error| error.to_text())?;
+        let options = KillContainerOptions { signal: signal.name().into() };
+        ask(docker.kill_container(&self.name, Some(options))).await.map_err(|error| reason(&error))
     }
 
     async fn run(&self, docker: &Docker, command: &[String], limit: Duration) -> Result<Answer, Error> {

@@ -24,6 +24,7 @@ const DIRECTORY: &str = "/run/holdfast/instances";
 const STOP: &str = "stop.json";
 const STATUS: &str = "status.json";
 const MESSAGE: &str = "message.json";
+const MAINTENANCE: &str = "maintenance";
 const COUNTS: &str = "readiness-counts";
 
 /// What the workload's file says about a stop. `None`: the unit or the image decides.
@@ -128,6 +129,16 @@ impl ClientFiles {
     #[must_use]
     pub fn readiness_counts(&self) -> bool {
         self.0.join(COUNTS).exists()
+    }
+
+    /// Written by the agent. The client of a unit then lets an operator stop and start it.
+    pub fn set_maintenance(&self, is_on: bool) -> io::Result<()> {
+        self.write(MAINTENANCE, &is_on)
+    }
+
+    #[must_use]
+    pub fn is_in_maintenance(&self) -> bool {
+        self.read(MAINTENANCE).unwrap_or_default()
     }
 
     /// Where the process around a database's server listens.

@@ -233,7 +233,7 @@ impl GuardSpec {
         let steps = [before_start, after_start, before_stop, after_stop].into_iter().flatten();
         let secrets = self.secrets.values().filter_map(|secret| match secret {
             Secret::Env(name) => Some(name),
-            Secret::File(_) => None,
+            Secret::File(_) | Secret::Cluster(_) => None,
         });
         secrets.chain(steps.flat_map(|step| &step.inherit))
     }

@@ -1,7 +1,8 @@
 //! `holdfast systemd-client`: the guard's child, which stands for a unit of systemd.
 //!
-//! It has systemd start the unit, tells the agent when the unit is ready, and ends when the unit has ended. On SIGTERM,
-//! it stops the unit. If it is killed, the guard or its successor kills the unit's control group.
+//! It has systemd start the unit, tells the agent when the unit is ready, and ends when the unit has ended, except
+//! during maintenance. On SIGTERM, it stops the unit. If it is killed, the guard or its successor kills the unit's control
+//! group.
 
 use crate::{
     drop_in,
@@ -17,7 +18,7 @@ use crate::{
 };
 use cluster_core::text::{
     Text, ToText,
-    catalogue::{checks, starts},
+    catalogue::{checks, maintenance, starts},
 };
 use futures::FutureExt as _;
 use holdfast_guard::client_files::{Readiness, Status, StatusWriter};
@@ -25,6 +26,7 @@ use std::{process::ExitCode, time::Duration};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 const FAILURE: u8 = 1;
+const MAINTENANCE_CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Runs the unit that the environment variable `HOLDFAST_DRIVER` names. Returns the exit code of its main process, 128
 /// and the number of the signal that ended it, or 1.
@@ -102,7 +104,18 @@ async fn run_permitted(
         state = follower.state() => state,
         _ = terminate.recv() => return stop_unit(settings, granted, follower, &status.of_unit).await,
     };
-    while !state.has_ended() {
+    while !state.has_ended() || settings.is_in_maintenance() {
+        if state.has_ended() {
+            let stopped = maintenance::UNIT_STOPPED.with(&[&unit]);
+            report::line(&stopped);
+            shown.clear();
+            status.write(Readiness::Starting, stopped);
+            state = tokio::select! {
+                state = await_start(settings, follower) => state?,
+                _ = terminate.recv() => return stop_unit(settings, granted, follower, &status.of_unit).await,
+            };
+            continue;
+        }
         let now = format!("{unit} is {} ({})", state.active, state.sub);
         if now != shown {
             report::line(&now);
@@ -127,6 +140,21 @@ async fn run_permitted(
     let end = follower.end(&state).await?;
     report::result(settings, &end.describe(unit));
     Ok(end.exit_code())
+}
+
+/// Waits until the operator starts the unit, which keeps its permission and its lease. If the maintenance ends first,
+/// starts it.
+async fn await_start(settings: &Settings, follower: &mut Follower) -> Result<State, SystemdError> {
+    while settings.is_in_maintenance() {
+        let state = follower.state().await;
+        if !state.has_ended() {
+            return Ok(state);
+        }
+        let _or_timeout = tokio::time::timeout(MAINTENANCE_CHECK_EVERY, follower.await_signal()).await;
+    }
+    report::line(format_args!("starting {}, as the maintenance is over", settings.unit));
+    follower.start().await?;
+    Ok(follower.state().await)
 }
 
 async fn stop_unit(

@@ -126,7 +126,7 @@ impl Follower {
         self.state().await
     }
 
-    async fn await_signal(&mut self) {
+    pub(crate) async fn await_signal(&mut self) {
         if let Some(link) = &mut self.link
             && let Ok(signal) = tokio::time::timeout(POLL_EVERY, link.signals.next()).await
         {

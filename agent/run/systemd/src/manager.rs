@@ -182,7 +182,16 @@ impl Manager {
     /// Sends SIGTERM to the main process of the unit.
     pub(crate) async fn terminate_main_process(&self, unit: &str) -> Result<(), SystemdError> {
         const SIGTERM: i32 = 15;
-        self.call(MANAGER_PATH, MANAGER, "KillUnit", &(unit, "main", SIGTERM)).await
+        self.signal_main_process(unit, SIGTERM).await
+    }
+
+    pub(crate) async fn signal_main_process(&self, unit: &str, signal: i32) -> Result<(), SystemdError> {
+        self.call(MANAGER_PATH, MANAGER, "KillUnit", &(unit, "main", signal)).await
+    }
+
+    /// Returns the job. It doesn't cancel a stop.
+    pub(crate) async fn reload_unit(&self, unit: &str) -> Result<OwnedObjectPath, SystemdError> {
+        self.call(MANAGER_PATH, MANAGER, "ReloadUnit", &(unit, "fail")).await
     }
 
     pub(crate) async fn unit_of_process(&self, pid: u32) -> Result<OwnedObjectPath, SystemdError> {

@@ -35,6 +35,10 @@ impl Settings {
             .map_err(|e| format!("{ENVIRONMENT} can't be read: {e}; run the agent's version of holdfast"))
     }
 
+    pub(crate) fn is_in_maintenance(&self) -> bool {
+        self.files.as_ref().is_some_and(ClientFiles::is_in_maintenance)
+    }
+
     /// The settings for a stop that are in force now.
     pub(crate) fn stop(&self) -> StopSettings {
         let current = self.files.as_ref().and_then(ClientFiles::stop_settings);

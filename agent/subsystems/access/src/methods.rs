@@ -110,6 +110,17 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
         ],
     ),
     (
+        "holdfast.v1.SecretService",
+        &[
+            ("ListSecrets", Needs::Role(Viewer)),
+            ("SetSecret", Needs::Role(Admin)),
+            ("GetSecret", Needs::Role(Admin)),
+            ("DeleteSecret", Needs::Role(Admin)),
+            ("ExportSecretKeys", Needs::Role(Admin)),
+            ("ImportSecretKeys", Needs::Role(Admin)),
+        ],
+    ),
+    (
         "holdfast.v1.WorkloadService",
         &[
             ("ApplyWorkloads", Needs::Role(Admin)),
@@ -119,6 +130,8 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("StartWorkload", Needs::Role(Operator)),
             ("DeleteWorkload", Needs::Role(Admin)),
             ("RestartWorkload", Needs::Role(Operator)),
+            ("ReloadWorkload", Needs::Role(Operator)),
+            ("SetMaintenance", Needs::Role(Operator)),
             // An admin has applied the earlier version.
             ("RollbackWorkload", Needs::Role(Operator)),
             ("MigrateWorkload", Needs::Role(Operator)),
@@ -166,6 +179,7 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             // A new node has no certificate yet. The request has a token.
             ("Enrol", Needs::Nothing),
             ("GetAuthority", Needs::Node),
+            ("GetSecretKeys", Needs::Node),
         ],
     ),
 ];

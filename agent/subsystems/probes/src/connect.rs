@@ -134,9 +134,11 @@ pub(crate) fn check_ports(spec: &WorkloadSpec, ip: IpAddr) -> impl Iterator<Item
 /// The host and the port that a health check connects to.
 fn target(probe: &Probe) -> Option<(String, u16)> {
     let text = match probe {
-        Probe::Http(text) | Probe::HttpHost { url: text, .. } | Probe::Tcp(text) | Probe::Grpc(text) => {
-            text.as_str()
-        }
+        Probe::Http(text)
+        | Probe::HttpHost { url: text, .. }
+        | Probe::HttpPage { url: text, .. }
+        | Probe::Tcp(text)
+        | Probe::Grpc(text) => text.as_str(),
         Probe::Exec(_) => return None,
     };
     let default = if text.starts_with("https:") { 443 } else { 80 };

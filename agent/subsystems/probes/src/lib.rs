@@ -22,6 +22,7 @@ mod next_start;
 mod process;
 mod resolution;
 mod secret_files;
+mod secrets;
 mod seeds;
 pub mod start_problems;
 mod thread;
@@ -152,6 +153,7 @@ pub const PROBES: &[NodeProbe] = &[
     process::PROBE,
     resolution::PROBE,
     secret_files::PROBE,
+    secrets::PROBE,
     seeds::PROBE,
     volumes::PROBE,
     workload_addresses::PROBE,

@@ -4,10 +4,14 @@
 use crate::thread;
 use cluster_core::{
     database::duty::Orders,
-    ledger::{AddressProblem, DATABASE_PORT, Driver, Probe, Secret, WorkloadSpec},
+    ledger::{AddressProblem, DATABASE_PORT, Driver, FileSpec, Probe, Secret, WorkloadSpec},
+    text::catalogue::secrets,
 };
 use holdfast_command_check::explain_missing;
-use holdfast_common::user::{DEFAULT_PATH, User, find_group};
+use holdfast_common::{
+    private::secret_directory,
+    user::{DEFAULT_PATH, User, find_group},
+};
 use holdfast_database::{postgresql, protocol::Settings};
 use std::{
     fs,
@@ -39,6 +43,20 @@ pub async fn find(specs: Vec<WorkloadSpec>, node: String) -> Result<Vec<Problem>
                 [problems_of(spec), problems_of_database(spec, &node), problems_of_volume(spec, &node)]
                     .concat()
             })
+            .collect()
+    })
+    .await
+}
+
+/// For each workload that certainly can't start here, the first reason. Quick enough to be repeated regularly.
+///
+/// # Errors
+/// Why the host couldn't be examined.
+pub async fn obstacles(specs: Vec<WorkloadSpec>) -> Result<Vec<Problem>, String> {
+    thread::run(move || {
+        specs
+            .iter()
+            .filter_map(|spec| Search::of_start(spec).found.into_iter().find(|problem| problem.certain))
             .collect()
     })
     .await
@@ -78,26 +96,17 @@ fn problems_of_database(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
 }
 
 fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
-    let mut search = Search { spec, user: None, dir: Path::new("/"), found: Vec::new() };
-    // The user, the directory and the program of a container or a unit are in the image or the unit.
-    if spec.driver == Driver::Exec {
-        search.check_identity();
-        search.check_working_dir();
-        if spec.database.is_none() {
-            search.check_program("exec.command", &spec.exec.command, true);
-        }
-    }
-    search.check_secrets();
+    let mut search = Search::of_start(spec);
+    let users = spec.database.iter().flat_map(|database| &database.users);
+    users
+        .for_each(|(name, secret)| search.check_secret(&format!("postgresql.users.{name}.password"), secret));
     search.check_addresses();
     let hooks = &spec.hooks;
-    for (name, hook) in [
-        ("pre_start", &hooks.pre_start),
-        ("post_start", &hooks.post_start),
-        ("pre_stop", &hooks.pre_stop),
-        ("post_stop", &hooks.post_stop),
-    ] {
+    for (name, hook) in
+        [("post_start", &hooks.post_start), ("pre_stop", &hooks.pre_stop), ("post_stop", &hooks.post_stop)]
+    {
         if let Some(hook) = hook {
-            search.check_program(&format!("hooks.{name}.command"), &hook.command, name == "pre_start");
+            search.check_program(&format!("hooks.{name}.command"), &hook.command, false);
         }
     }
     for check in spec.checks.iter().filter(|_| spec.driver == Driver::Exec) {
@@ -131,7 +140,55 @@ struct Search<'s> {
     found: Vec<Problem>,
 }
 
-impl Search<'_> {
+impl<'s> Search<'s> {
+    /// Looks for everything without which the start itself fails.
+    fn of_start(spec: &'s WorkloadSpec) -> Self {
+        let mut search = Self { spec, user: None, dir: Path::new("/"), found: Vec::new() };
+        // The user, the directory and the program of a container or a unit are in the image or the unit.
+        if spec.driver == Driver::Exec {
+            search.check_identity();
+            search.check_working_dir();
+            if spec.database.is_none() {
+                search.check_program("exec.command", &spec.exec.command, true);
+            }
+        }
+        let section = if spec.driver == Driver::Exec { "exec" } else { "docker" };
+        spec.exec
+            .secrets
+            .iter()
+            .for_each(|(name, secret)| search.check_secret(&format!("{section}.env.{name}"), secret));
+        spec.files.iter().for_each(|(path, file)| search.check_file(path, file));
+        if let Some(reload) = spec.reload.as_ref().filter(|_| !matches!(spec.driver, Driver::Docker(_))) {
+            search.check_program("reload.check", &reload.check, !spec.files.is_empty());
+        }
+        if let Some(hook) = &spec.hooks.pre_start {
+            search.check_program("hooks.pre_start.command", &hook.command, true);
+        }
+        search
+    }
+
+    fn check_file(&mut self, path: &str, file: &FileSpec) {
+        let key = format!("files.\"{path}\"");
+        let is_named = |name: &&str| name.parse::<u32>().is_err();
+        if let Some(name) = file.owner.as_deref().filter(is_named).filter(|name| User::find(name).is_none()) {
+            self.add(&key, &format!("there is no user \"{name}\""), true);
+        }
+        if let Some(name) = file.group.as_deref().filter(is_named).filter(|name| find_group(name).is_none()) {
+            self.add(&key, &format!("there is no group \"{name}\""), true);
+        }
+        if fs::symlink_metadata(path).is_ok_and(|about| about.is_dir()) {
+            self.add(&key, "it is a directory", true);
+        }
+        file.secret_names()
+            .into_iter()
+            .for_each(|name| self.check_secret(&key, &Secret::Cluster(name.to_owned())));
+    }
+
+    /// Whether the workload's own files bring this file or directory.
+    fn is_installed(&self, path: &Path) -> bool {
+        self.spec.files.keys().any(|file| Path::new(file).starts_with(path))
+    }
+
     fn add(&mut self, key: &str, what: &str, certain: bool) {
         self.found.push(Problem {
             workload: self.spec.name.clone(),
@@ -256,6 +313,9 @@ impl Search<'_> {
 
     /// `paths`: the files of which one could correct the fault.
     fn add_fault(&mut self, key: &str, fault: Fault, paths: &[PathBuf], is_for_start: bool) {
+        if paths.iter().any(|path| self.is_installed(path)) {
+            return;
+        }
         let Fault { what, certain } = fault;
         let is_restored = self.spec.data_directory().is_some_and(|directory| {
             // A link that leads nowhere may lead into the data.
@@ -274,28 +334,26 @@ impl Search<'_> {
         }
     }
 
-    /// The guard reads them before any hook runs.
-    fn check_secrets(&mut self) {
-        let section = if self.spec.driver == Driver::Exec { "exec" } else { "docker" };
-        let of_program =
-            self.spec.exec.secrets.iter().map(|(name, secret)| (format!("{section}.env.{name}"), secret));
-        let users = self.spec.database.iter().flat_map(|database| &database.users);
-        for (key, secret) in of_program
-            .chain(users.map(|(name, secret)| (format!("postgresql.users.{name}.password"), secret)))
-        {
-            let fault = match secret {
-                Secret::File(path) => {
-                    fs::metadata(path).err().map(|error| unreadable(Path::new(path), &error))
-                }
-                Secret::Env(variable) => {
-                    std::env::vars_os().all(|(set, _)| set != variable.as_str()).then(|| {
-                        Fault::certain(format!("the agent has no variable \"{}\"", variable.escape_debug()))
-                    })
-                }
-            };
-            if let Some(Fault { what, certain }) = fault {
-                self.add(&key, &what, certain);
+    /// The guard reads it before any hook runs.
+    fn check_secret(&mut self, key: &str, secret: &Secret) {
+        let is_in_data = |path: &str| {
+            self.spec.volume.as_ref().is_some_and(|volume| Path::new(path).starts_with(&volume.path))
+        };
+        let fault = match secret {
+            Secret::Cluster(name) => {
+                let is_missing = !Path::new(&secret_directory::file_of(name)).exists();
+                is_missing.then(|| Fault::certain(secrets::NOT_ON_HOST.with(&[name]).into()))
             }
+            Secret::File(path) if self.is_installed(Path::new(path)) || is_in_data(path) => None,
+            Secret::File(path) => fs::metadata(path).err().map(|error| unreadable(Path::new(path), &error)),
+            Secret::Env(variable) => {
+                std::env::vars_os().all(|(set, _)| set != variable.as_str()).then(|| {
+                    Fault::certain(format!("the agent has no variable \"{}\"", variable.escape_debug()))
+                })
+            }
+        };
+        if let Some(Fault { what, certain }) = fault {
+            self.add(key, &what, certain);
         }
     }
 }

@@ -22,7 +22,7 @@ use tokio::{sync::watch, task::JoinSet, time::Instant};
 const EXAMINE_EVERY: Duration = Duration::from_secs(30);
 /// How often the workloads are searched for units that weren't examined yet.
 const SEARCH_EVERY: Duration = Duration::from_secs(1);
-/// How often the host is examined while a unit runs without a lease: its workload waits for a decision.
+/// How often the host is examined while a unit runs without a lease or isn't installed: its workload may be waiting.
 const UNDECIDED_EVERY: Duration = Duration::from_secs(5);
 /// How long the first examination waits for the container engine. A slower one is added when it answers.
 const ENGINE_AWAITED_FOR: Duration = Duration::from_millis(1_500);
@@ -108,7 +108,10 @@ async fn examine(
         if !stops_first && !abilities.lacks.contains_key("systemd") {
             stops_first = units::stop_agent_first().await;
         }
-        let pause = if abilities.running.is_empty() { EXAMINE_EVERY } else { UNDECIDED_EVERY };
+        let has_all_units =
+            units.keys().all(|unit| !abilities.lacks.contains_key(&format!("systemd:{unit}")));
+        let pause =
+            if abilities.running.is_empty() && has_all_units { EXAMINE_EVERY } else { UNDECIDED_EVERY };
         found.send_if_modified(|known| {
             let changed = *known != abilities;
             *known = abilities;

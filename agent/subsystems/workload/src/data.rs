@@ -9,6 +9,7 @@ use cluster_core::{
     },
 };
 use holdfast_backup::{DatabaseFiles, Known, KnownSnapshot, Settings};
+use holdfast_common::private::secret_directory;
 use holdfast_database::protocol;
 use holdfast_guard::sys::OWN_PROGRAM;
 use holdfast_node::Identity;
@@ -113,7 +114,7 @@ fn of_store(ledger: &Ledger, name: &str, backup: &BackupSpec, here: Here<'_>) ->
         cluster: ledger.cluster.as_ref().map(|cluster| cluster.id).unwrap_or_default(),
         node: here.name.to_owned(),
         repository: backup.to.clone(),
-        password: backup.password.clone(),
+        password: backup.password.as_ref().map(secret_directory::resolved),
         keep: backup.keep,
         keep_hourly: backup.keep_longer.hourly,
         keep_daily: backup.keep_longer.daily,

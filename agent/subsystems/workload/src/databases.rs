@@ -8,6 +8,7 @@ use cluster_core::{
     text::catalogue::checks,
 };
 use holdfast_backup::Settings;
+use holdfast_common::private::secret_directory;
 use holdfast_database::protocol::{DOWNLOAD, Message};
 use holdfast_guard::{
     client_files::{ClientFiles, Readiness, Status},
@@ -156,7 +157,15 @@ async fn send(mut server: OwnedWriteHalf, orders: &mut watch::Receiver<Latest>) 
     let (mut sent, mut reading) = (None::<Message>, None);
     loop {
         let (newest, download) = orders.borrow_and_update().clone();
-        if let Some(orders) = newest {
+        if let Some(mut orders) = newest {
+            // A server of an earlier release knows only files and variables.
+            let of_backup = orders.spec.backup.iter_mut().filter_map(|backup| backup.password.as_mut());
+            orders
+                .spec
+                .users
+                .values_mut()
+                .chain(of_backup)
+                .for_each(|secret| *secret = secret_directory::resolved(secret));
             let users = orders.spec.users.clone();
             let read = move || {
                 users

@@ -40,6 +40,8 @@ pub struct DriverHost {
     pub certificate: Option<holdfast_volume::Certificate>,
     /// The cluster's domain, and where this host asks for it. `None`: the agent answers no DNS.
     pub names: Option<(String, SocketAddr)>,
+    /// Files of the workload were just replaced, so a unit that runs already has old ones.
+    pub has_new_files: bool,
 }
 
 /// Whether it is known by now if this host has what the workload needs.
@@ -224,7 +226,7 @@ fn systemd(guard: &mut GuardSpec, spec: &WorkloadSpec, unit: &str, host: &Driver
             unleased: (guard.epoch == LeaseEpoch::NONE).then_some(guard.instance),
             pauses: guard.pauses_without().map(|_| guard.instance),
         },
-        adopt: units::may_adopt(spec),
+        adopt: units::may_adopt(spec) && !host.has_new_files,
         bus: None,
     };
     let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
@@ -325,7 +327,7 @@ pub fn store_variables(spec: &WorkloadSpec) -> Vec<String> {
 pub fn backup_variables(password: Option<&cluster_core::ledger::Secret>) -> Vec<String> {
     let password = password.and_then(|secret| match secret {
         cluster_core::ledger::Secret::Env(name) => Some(name.clone()),
-        cluster_core::ledger::Secret::File(_) => None,
+        cluster_core::ledger::Secret::File(_) | cluster_core::ledger::Secret::Cluster(_) => None,
     });
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     names.filter(|name| holdfast_backup::is_store_variable(name)).chain(password).collect()

@@ -136,7 +136,12 @@ impl ExecCheck {
 }
 
 impl Target {
-    async fn run(&self, command: &[String], env: &BTreeMap<String, String>, limit: Duration) -> Reply {
+    pub(crate) async fn run(
+        &self,
+        command: &[String],
+        env: &BTreeMap<String, String>,
+        limit: Duration,
+    ) -> Reply {
         let spec = &self.state.spec;
         let cgroup = spec.outside.first().cloned().unwrap_or_default();
         let service = match self.runner {
@@ -158,7 +163,7 @@ impl Target {
         };
         let variable = |secret: &Secret| match secret {
             Secret::Env(name) => Some((name.clone(), std::env::var_os(name)?)),
-            Secret::File(_) => None,
+            Secret::File(_) | Secret::Cluster(_) => None,
         };
         let inherited = spec.secrets.values().filter_map(variable).collect();
         let timeout_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
@@ -172,7 +177,7 @@ impl Target {
         }
     }
 
-    fn container(&self, cgroup: String) -> Option<CheckedContainer> {
+    pub(crate) fn container(&self, cgroup: String) -> Option<CheckedContainer> {
         let spec = &self.state.spec;
         let settings: holdfast_docker::Settings =
             serde_json::from_str(spec.env.get(holdfast_docker::VARIABLE)?).ok()?;
@@ -228,7 +233,7 @@ async fn run_on_host(command: &[String], process: &Process, limit: Duration) -> 
 }
 
 /// Reads a stream to its end, and returns the last part of it.
-async fn read_end(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
+pub(crate) async fn read_end(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
     const PART_BYTES: usize = 4 << 10;
     let (mut end, mut part) = (Vec::new(), vec![0; PART_BYTES]);
     let Some(mut stream) = stream else { return end };

@@ -75,7 +75,7 @@ pub struct HealthChecks {
 #[derive(Clone)]
 pub struct CheckSubject<'s> {
     pub started_at: WallTime,
-    pub checks: &'s [CheckSpec],
+    pub checks: Vec<CheckSpec>,
     pub process: &'s Process,
     pub target: Option<Target>,
 }
@@ -99,6 +99,11 @@ impl HealthChecks {
         Self { latencies, prober: Arc::new(CheckProber::new()), results, watched: BTreeMap::new() }
     }
 
+    /// Forgets the results of this instance. After the next `set`, each of its checks reports again.
+    pub fn reset(&mut self, instance: InstanceId) {
+        self.watched.remove(&instance);
+    }
+
     /// Checks exactly these instances from now on. An instance whose checks are unchanged keeps its tasks.
     pub fn set(&mut self, wanted: &BTreeMap<InstanceId, CheckSubject<'_>>) {
         self.watched.retain(|instance, watched| {
@@ -110,14 +115,14 @@ impl HealthChecks {
                 continue;
             }
             let mut tasks = JoinSet::new();
-            for check in *checks {
+            for check in checks {
                 let (prober, results) = (self.prober.clone(), self.results.clone());
                 let latencies = self.latencies.clone();
                 let age = Duration::from_millis(clock::wall().since_ms(*started_at));
                 let exec = ExecCheck::new((*process).clone(), target.clone());
                 tasks.spawn(follow(prober, *instance, age, check.clone(), exec, results, latencies));
             }
-            self.watched.insert(*instance, Watched { checks: checks.to_vec(), _tasks: tasks });
+            self.watched.insert(*instance, Watched { checks: checks.clone(), _tasks: tasks });
         }
     }
 }
@@ -199,8 +204,12 @@ mod tests {
         let mut checks = HealthChecks::new(sender, latencies.clone());
         let wanted = [check(&url)];
         let process = Process::default();
-        let subject =
-            CheckSubject { started_at: clock::wall(), checks: &wanted, process: &process, target: None };
+        let subject = CheckSubject {
+            started_at: clock::wall(),
+            checks: wanted.to_vec(),
+            process: &process,
+            target: None,
+        };
         checks.set(&BTreeMap::from([(InstanceId(1), subject)]));
         let first = results.recv().await.unwrap();
         assert_eq!((first.instance, first.passing, first.output.as_str()), (InstanceId(1), true, "200 OK"));

@@ -13,6 +13,7 @@ pub mod deleted_logs;
 pub mod drivers;
 pub mod exec_check;
 pub mod exported;
+pub mod files;
 pub mod health_checks;
 pub mod known_messages;
 pub mod last_words;

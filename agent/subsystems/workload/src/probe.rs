@@ -5,7 +5,7 @@ use cluster_core::{
     text::{Text, ToText, catalogue::checks},
 };
 use holdfast_notify::network::http::{root_cause, shown};
-use reqwest::{Client, redirect::Policy};
+use reqwest::{Client, Response, redirect::Policy};
 use std::{sync::LazyLock, time::Duration};
 use tokio::net::TcpStream;
 use tonic::transport::Endpoint;
@@ -15,6 +15,8 @@ use tonic_health::pb::{
 
 /// How much of an error page is read.
 const PAGE_BYTES: usize = 1_024;
+/// How much of a page is searched for `contains`.
+const SEARCHED_BYTES: usize = 1 << 20;
 
 /// Makes each probe with a new connection, as a client of the service would.
 pub struct CheckProber {
@@ -35,8 +37,9 @@ impl CheckProber {
     pub async fn probe(&self, probe: &Probe, limit: Duration) -> Result<Text, Text> {
         let attempt = async {
             match probe {
-                Probe::Http(url) => self.http(url, None).await,
-                Probe::HttpHost { url, host } => self.http(url, Some(host)).await,
+                Probe::Http(url) | Probe::HttpHost { url, .. } | Probe::HttpPage { url, .. } => {
+                    self.http(url, probe.host(), probe.contains()).await
+                }
                 Probe::Tcp(address) => tcp(address).await,
                 Probe::Grpc(target) => grpc(target).await,
                 Probe::Exec(_) => unreachable!("`ExecCheck` runs commands"),
@@ -46,7 +49,7 @@ impl CheckProber {
         tokio::time::timeout(limit, attempt).await.unwrap_or_else(late)
     }
 
-    async fn http(&self, url: &str, host: Option<&str>) -> Result<Text, Text> {
+    async fn http(&self, url: &str, host: Option<&str>, contains: Option<&str>) -> Result<Text, Text> {
         let client = self.http.as_ref().map_err(Clone::clone)?;
         let request = host.into_iter().fold(client.get(url), |request, host| request.header("host", host));
         let answer = request.send().await;
@@ -55,14 +58,18 @@ impl CheckProber {
         let status = checks::HTTP_STATUS
             .with(&[&code.as_u16(), &code.canonical_reason().unwrap_or("<unknown status code>")]);
         if code.as_u16() < 400 {
-            return Ok(status);
+            return match contains {
+                Some(text) if !page_contains(answer, text.as_bytes()).await => {
+                    Err(checks::TEXT_MISSING.with(&[&status]))
+                }
+                _ => Ok(status),
+            };
         }
         let mut page = Vec::new();
-        while let Ok(Some(chunk)) = answer.chunk().await {
+        while page.len() < PAGE_BYTES
+            && let Ok(Some(chunk)) = answer.chunk().await
+        {
             page.extend_from_slice(&chunk[..chunk.len().min(PAGE_BYTES - page.len())]);
-            if page.len() == PAGE_BYTES {
-                break;
-            }
         }
         match shown(&String::from_utf8_lossy(&page)) {
             // A page for browsers says no more than the status.
@@ -70,6 +77,23 @@ impl CheckProber {
             text => Err(status.with_detail(&text)),
         }
     }
+}
+
+/// Reads only until the text is found, and keeps no more of the page than a text across two chunks needs.
+async fn page_contains(mut answer: Response, text: &[u8]) -> bool {
+    let mut window = Vec::new();
+    let mut searched = 0;
+    while searched < SEARCHED_BYTES
+        && let Ok(Some(chunk)) = answer.chunk().await
+    {
+        searched += chunk.len();
+        window.drain(..window.len().saturating_sub(text.len()));
+        window.extend_from_slice(&chunk);
+        if window.windows(text.len().max(1)).any(|part| part == text) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Certificates aren't verified: the target is a service of this host, whose certificate names its public address.
@@ -146,6 +170,18 @@ mod tests {
         assert_eq!(probe(busy).await, Err("503 Service Unavailable: no  db".into()));
         let page = "HTTP/1.1 404 Not Found\r\ncontent-length: 13\r\n\r\n<html></html>";
         assert_eq!(probe(page).await, Err("404 Not Found".into()));
+    }
+
+    #[tokio::test]
+    async fn a_page_must_contain_the_text_also_across_chunks() {
+        let answer =
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n4\r\n>Wel\r\n5\r\ncome<\r\n0\r\n\r\n";
+        let url = format!("http://{}/", server(answer).await);
+        let page = |text: &str| Probe::http(url.clone(), None, Some(text.to_owned()));
+        assert_eq!(CheckProber::new().probe(&page("Welcome"), LIMIT).await.as_deref(), Ok("200 OK"));
+        assert!(
+            CheckProber::new().probe(&page("welcome"), LIMIT).await.unwrap_err().has(checks::TEXT_MISSING)
+        );
     }
 
     #[tokio::test]

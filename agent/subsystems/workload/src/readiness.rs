@@ -61,6 +61,7 @@ pub struct Clients {
 struct Client {
     files: ClientFiles,
     stop: Option<StopSettings>,
+    in_maintenance: bool,
     read_at: Option<Instant>,
     /// What was last returned as news.
     readiness: Option<Readiness>,
@@ -84,6 +85,7 @@ impl Clients {
             let files = Some(files()).filter(ClientFiles::exist)?;
             Some(Client {
                 stop: files.stop_settings(),
+                in_maintenance: files.is_in_maintenance(),
                 files,
                 read_at: None,
                 readiness: None,
@@ -96,6 +98,18 @@ impl Clients {
             match client.files.write_stop_settings(stop) {
                 Ok(()) => client.stop = Some(stop),
                 Err(error) => tracing::debug!(%instance, %error, "can't change the settings for a stop yet"),
+            }
+        }
+    }
+
+    /// Tells the client whether its workload is in maintenance.
+    pub fn set_maintenance(&mut self, instance: InstanceId, is_on: bool) {
+        if let Some(Some(client)) = self.known.get_mut(&instance)
+            && client.in_maintenance != is_on
+        {
+            match client.files.set_maintenance(is_on) {
+                Ok(()) => client.in_maintenance = is_on,
+                Err(error) => tracing::debug!(%instance, %error, "can't tell a client about maintenance yet"),
             }
         }
     }

@@ -1,5 +1,6 @@
-//! Suppression: why an alert isn't sent now. The reason is an inhibition, a silence or a maintenance: the first one
-//! that applies, in this order. A channel that was told that an alert fires is always told that it ended.
+//! Suppression: why an alert isn't sent now. The reason is an inhibition, a silence, a maintenance window or
+//! maintenance mode: the first one that applies, in this order. A channel that was told that an alert fires is always
+//! told that it ended.
 //!
 //! Not here: schedules of routes (`groups`), which suppress alerts on some channels only.
 
@@ -7,7 +8,10 @@ use crate::{
     alerting::{config::Compiled, matching::value},
     ledger::{Alert, Ledger},
     limits::SENTENCE_BYTES,
-    text::{Text, catalogue::delivery},
+    text::{
+        Text,
+        catalogue::{delivery, maintenance},
+    },
     time::WallTime,
 };
 use std::collections::BTreeMap;
@@ -45,7 +49,14 @@ impl<'a> Suppression<'a> {
     #[must_use]
     pub fn why(&self, id: u64, alert: &Alert) -> Option<Text> {
         let why = self.inhibited(id, alert).or_else(|| self.silenced(alert)).or_else(|| self.maintained(id));
-        why.map(|why| why.clipped(SENTENCE_BYTES))
+        why.or_else(|| self.in_maintenance_mode(alert)).map(|why| why.clipped(SENTENCE_BYTES))
+    }
+
+    fn in_maintenance_mode(&self, alert: &Alert) -> Option<Text> {
+        let workload = alert.labels.get("workload")?;
+        let is_muted =
+            self.ledger.maintenance.covers(workload) && self.ledger.workloads.contains_key(workload);
+        is_muted.then(|| maintenance::MUTED.with(&[workload]))
     }
 
     fn inhibited(&self, id: u64, alert: &Alert) -> Option<Text> {

@@ -4,10 +4,9 @@ use super::seconds;
 use crate::{
     alerting::{common_alerts, rules::SLOW_STOP},
     ledger::{Alert, CHANNEL_FAILING, Failure, Ledger, NodeState, Subject},
-    text::catalogue::volumes,
     text::{
         Template, Text,
-        catalogue::{alerts, ends},
+        catalogue::{alerts, checks, ends, volumes},
     },
 };
 
@@ -66,6 +65,7 @@ pub(in crate::alerting) fn ended(ledger: &Ledger, alert: &Alert) -> Text {
         {
             ends::JOB_WAITS_NO_LONGER.with(&[&label("workload")])
         }
+        "CheckFailing" => checks::ALERT_RESOLVED.with(&[&label("workload")]),
         "AddressTrouble" => ends::ADDRESS_WORKS.with(&[&label("address"), &label("workload")]),
         "DatabaseDown" => ends::DATABASE_WRITES.with(&[&label("workload")]),
         "NoStandby" | "StandbyBehind" | "DatabaseLogKept" | "DatabaseTrouble" => {

@@ -4,7 +4,7 @@ use super::Volume;
 use crate::{
     ids::NodeId,
     ledger::{DataPlace, InstanceState, MountState, Placement, Workload},
-    recovery::{node_loads::NodeLoads, placement::needs, places::fulfils},
+    recovery::{node_loads::NodeLoads, obstacles, placement::needs, places::fulfils},
     text::{Text, catalogue::volumes},
 };
 
@@ -48,7 +48,10 @@ impl Volume<'_> {
         }
         if uses_volume != service.spec.volume.is_some() {
             let is_copied = self.report_of(placement.node).is_some_and(|report| report.is_copied);
-            return if is_copied && !self.is_unfit_for_service(placement.node) {
+            return if is_copied
+                && !self.copies.is_in_maintenance()
+                && !self.is_unfit_for_service(placement.node)
+            {
                 Demand::Stop(volumes::LAST_PASS.text())
             } else {
                 Demand::Stay
@@ -63,7 +66,7 @@ impl Volume<'_> {
     }
 
     /// Promotions and placements take their generations from one counter, so a later promotion means another mount.
-    fn stays_mounted_for(&self, placement: &Placement) -> bool {
+    pub(crate) fn stays_mounted_for(&self, placement: &Placement) -> bool {
         let server_stops =
             self.copies.server(placement.node).is_some_and(|server| server.placement.evicted.is_some());
         self.copies.primary().is_some_and(|primary| {
@@ -74,7 +77,8 @@ impl Volume<'_> {
     /// The standby that should take over, because the service is moved or can't run with the present primary.
     #[must_use]
     pub fn wanted_switch(&self) -> Option<NodeId> {
-        let (service, slot) = self.service().zip(self.service_slot())?;
+        let (service, slot) =
+            self.service().zip(self.service_slot()).filter(|_| !self.copies.is_in_maintenance())?;
         let from = self.copies.leading()?.0.node;
         let order = slot.moving.filter(|order| order.from == from);
         let gave_up =
@@ -100,7 +104,7 @@ impl Volume<'_> {
         let has_room = move |id: &NodeId| {
             self.service()
                 .zip(copies.ledger.nodes.get(id))
-                .is_some_and(|(service, node)| loads.why_unfit(service, *id, node).is_none())
+                .is_some_and(|(service, node)| loads.why_unfit(copies.ledger, service, *id, node).is_none())
         };
         copies
             .nodes()
@@ -110,11 +114,12 @@ impl Volume<'_> {
 
     /// Whether the node lacks something that the service needs, such as its unit.
     #[must_use]
-    pub fn is_unfit_for_service(&self, node: NodeId) -> bool {
-        let Some((service, node)) = self.service().zip(self.copies.ledger.nodes.get(&node)) else {
+    pub fn is_unfit_for_service(&self, id: NodeId) -> bool {
+        let Some((service, node)) = self.service().zip(self.copies.ledger.nodes.get(&id)) else {
             return false;
         };
         needs(&service.spec).iter().any(|need| node.profile.lacks.contains_key(need))
             || !fulfils(&service.spec.placement.require, node)
+            || obstacles::missing(self.copies.ledger, service, id).is_some()
     }
 }

@@ -33,10 +33,6 @@ impl Placement {
 }
 
 impl Workload {
-    fn placed(&self) -> impl Iterator<Item = &Placement> {
-        self.slots.values().filter_map(|slot| slot.placement.as_ref())
-    }
-
     /// The hosts that report to have the address, each once. There are two for a moment while it is handed over.
     #[must_use]
     pub fn address_holders(&self, ip: IpAddr) -> BTreeSet<NodeId> {

@@ -46,13 +46,14 @@ impl AlertingConfig {
     /// The lowest feature level at which agents support the whole configuration.
     #[must_use]
     pub fn needed_level(&self) -> u16 {
+        let of_secrets = self.secret_uses().map(|_| 4);
         let channels = self.channels.values().filter_map(|channel| channel.traits.as_ref());
         let newer = self.watchdog.as_ref().is_some_and(|watchdog| watchdog.proxy.is_some())
             || self.schedules.values().any(|schedule| !schedule.has_only_hours())
             || self.false_alarms_per_week.is_some();
         let selects = self.rules.iter().any(|rule| crate::alerting::selector::has_labels(&rule.condition));
         let least = if selects { 3 } else { 1 + u16::from(newer) };
-        channels.map(|traits| traits.level.max(2)).fold(least, u16::max)
+        channels.map(|traits| traits.level.max(2)).chain(of_secrets).fold(least, u16::max)
     }
 }
 
@@ -208,6 +209,8 @@ pub enum SecretRef {
     Env(String),
     /// The secret itself, from the applied file. It is stored in the ledger, but never printed.
     Inline(String),
+    /// The secret of this name that the cluster stores. From feature level 4 on.
+    Cluster(String),
 }
 
 impl core::fmt::Debug for SecretRef {
@@ -215,6 +218,7 @@ impl core::fmt::Debug for SecretRef {
         match self {
             Self::File(path) => write!(f, "file {path}"),
             Self::Env(name) => write!(f, "env {name}"),
+            Self::Cluster(name) => write!(f, "secret {name}"),
             Self::Inline(_) => f.write_str("inline (hidden)"),
         }
     }

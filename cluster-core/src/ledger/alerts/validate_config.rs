@@ -6,7 +6,10 @@ use super::{
     state::Silence,
 };
 use crate::{
-    ledger::validate::{Checked, ensure, labels},
+    ledger::{
+        is_secret_name,
+        validate::{Checked, ensure, labels},
+    },
     limits::{
         ACK_URL_BYTES, ALERTING_PARTS_MAX, ALERTING_WAIT_MAX_MS, CHANNEL_TEXTS_MAX, CHANNELS_MAX,
         COMPARED_LABELS_MAX, CONDITION_BYTES, DESCRIPTION_BYTES, ESCALATIONS_MAX, MATCHERS_MAX, NAME_BYTES,
@@ -90,6 +93,7 @@ fn setting_fits(setting: &Setting) -> bool {
         }
         Setting::Pairs(pairs) => labels(pairs).is_ok(),
         Setting::Secret(SecretRef::File(text) | SecretRef::Env(text) | SecretRef::Inline(text)) => fits(text),
+        Setting::Secret(SecretRef::Cluster(name)) => is_secret_name(name),
         Setting::Flag(_) | Setting::Number(_) => true,
     }
 }

@@ -29,6 +29,15 @@ impl Ledger {
         let spec = placed
             .filter(|_| self.has(Feature::KeptInstances))
             .map_or(&workload.spec, |p| workload.spec_of(p));
+        if spec.has_alert_check(check) {
+            let result = CheckResult {
+                passing,
+                starting,
+                since: entry.now,
+                output: output.clipped(CHECK_OUTPUT_BYTES),
+            };
+            return self.apply_alert_check(reported, check, result);
+        }
         let is_readiness = check == READY_CHECK && self.has(Feature::Readiness);
         let Some(failed_ms) = spec.check(check).map(failed_for_ms).or(is_readiness.then_some(0)) else {
             return;

@@ -46,22 +46,41 @@ pub enum Probe {
     Exec(Vec<String>),
     /// As `Http`, with this `Host` header. From feature level 3 on.
     HttpHost { url: String, host: String },
+    /// As `Http`, and the page has this text. From feature level 4 on.
+    HttpPage { url: String, host: Option<String>, contains: String },
 }
 
 impl Probe {
     #[must_use]
-    pub fn http(url: String, host: Option<String>) -> Self {
-        match host {
-            Some(host) => Self::HttpHost { url, host },
-            None => Self::Http(url),
+    pub fn http(url: String, host: Option<String>, contains: Option<String>) -> Self {
+        match (host, contains) {
+            (host, Some(contains)) => Self::HttpPage { url, host, contains },
+            (Some(host), None) => Self::HttpHost { url, host },
+            (None, None) => Self::Http(url),
         }
+    }
+
+    /// The `Host` header.
+    #[must_use]
+    pub fn host(&self) -> Option<&str> {
+        match self {
+            Self::HttpHost { host, .. } => Some(host),
+            Self::HttpPage { host, .. } => host.as_deref(),
+            Self::Http(_) | Self::Tcp(_) | Self::Grpc(_) | Self::Exec(_) => None,
+        }
+    }
+
+    /// The text that the page must have.
+    #[must_use]
+    pub fn contains(&self) -> Option<&str> {
+        if let Self::HttpPage { contains, .. } = self { Some(contains) } else { None }
     }
 
     /// The kind, as workload files write it.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
-            Self::Http(_) | Self::HttpHost { .. } => "http",
+            Self::Http(_) | Self::HttpHost { .. } | Self::HttpPage { .. } => "http",
             Self::Tcp(_) => "tcp",
             Self::Grpc(_) => "grpc",
             Self::Exec(_) => "exec",
@@ -74,7 +93,7 @@ impl Probe {
         match self {
             Self::Http(target) | Self::Tcp(target) | Self::Grpc(target) => target.clone(),
             Self::Exec(command) => command.join(" "),
-            Self::HttpHost { url, .. } => url.clone(),
+            Self::HttpHost { url, .. } | Self::HttpPage { url, .. } => url.clone(),
         }
     }
 }
@@ -82,7 +101,10 @@ impl Probe {
 impl fmt::Display for Probe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.kind(), self.target())?;
-        if let Self::HttpHost { host, .. } = self { write!(f, " (Host: {host})") } else { Ok(()) }
+        if let Some(host) = self.host() {
+            write!(f, " (Host: {host})")?;
+        }
+        self.contains().map_or(Ok(()), |text| write!(f, " (contains \"{text}\")"))
     }
 }
 
@@ -96,4 +118,11 @@ pub struct CheckResult {
     pub since: WallTime,
     /// What the service answered, or why there was no answer.
     pub output: Text,
+}
+
+impl CheckResult {
+    #[must_use]
+    pub const fn fails(&self) -> bool {
+        !self.passing && !self.starting
+    }
 }

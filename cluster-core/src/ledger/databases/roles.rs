@@ -71,6 +71,7 @@ impl Ledger {
                 node.is_none().then(|| events::NO_CONFIRMING_STANDBY.with(&[&name, &on]))
             }
             RoleChange::SwitchOrdered { to } => {
+                self.check_no_maintenance(name)?;
                 let to = switch_target(&database, to)?;
                 roles.switch = Some(Switch { to, since: entry.now });
                 Some(events::SWITCH_ORDERED.with(&[&name, &self.node_name(to)]))

@@ -130,7 +130,9 @@ impl Ledger {
         };
         let has_ended = match report {
             Report::GaveUp { .. } | Report::Ended { .. } | Report::Completed => true,
-            Report::Restarting { .. } | Report::Finished => reported.instance == primary.instance,
+            Report::Restarting { .. } | Report::Finished | Report::Halted { .. } => {
+                reported.instance == primary.instance
+            }
             Report::Starting | Report::Running { .. } => {
                 ![primary.instance, InstanceId(0)].contains(&reported.instance)
             }

@@ -5,8 +5,8 @@ use super::report::Report;
 use crate::{
     ids::{Generation, InstanceId, NodeId},
     ledger::{
-        Action, EventType, Exit, Feature, InstanceState, Ledger, Method, Placement, RejectionReason, Reply,
-        Revocation, Slot,
+        Action, EventType, Exit, Feature, InstanceState, Ledger, LoadedSecrets, Method, Placement,
+        RejectionReason, Reply, Revocation, Slot,
         apply::{Entry, Outcome, reject},
         voters::disaster_recovery::NO_NODE,
     },
@@ -32,7 +32,7 @@ pub(in crate::ledger) struct ReportedInstance<'a> {
     pub instance: InstanceId,
 }
 
-fn describe_exit(exit: Exit) -> Text {
+pub(in crate::ledger) fn describe_exit(exit: Exit) -> Text {
     match exit {
         Exit::Code(code) => records::EXITED.with(&[&code]),
         Exit::Signal(signal) => records::KILLED.with(&[&signal]),
@@ -108,6 +108,12 @@ impl Ledger {
             Report::PortsChosen { ports } => self.apply_ports_chosen(reported, ports),
             Report::Finished => self.apply_finished(entry, reported),
             Report::Addresses { statuses } => self.apply_addresses(entry, reported, statuses),
+            Report::SecretsLoaded { through } => {
+                let loaded = LoadedSecrets { in_variables: *through, in_files: *through };
+                self.placement_mut(reported).into_iter().for_each(|placement| placement.secrets = loaded);
+            }
+            Report::Reloaded { order, result } => self.apply_reloaded(entry, reported, *order, result),
+            Report::Halted { exit, version } => self.apply_halted(entry, reported, *exit, *version),
             Report::Server(report) => return self.apply_server(entry, reported, report),
         }
         Ok(Reply::Done)
@@ -115,7 +121,7 @@ impl Ledger {
 
     /// Updates the placement from a report. An instance that is being stopped stays `Stopping`. Returns whether it is
     /// still wanted: it is placed, and not being stopped.
-    fn update_placement(
+    pub(in crate::ledger) fn update_placement(
         &mut self,
         reported: ReportedInstance<'_>,
         change: impl FnOnce(&mut Placement),
@@ -146,6 +152,7 @@ impl Ledger {
             placement.pid = 0;
             placement.checks.clear();
             placement.state = InstanceState::Starting;
+            placement.halted_version = None;
         });
     }
 

@@ -35,8 +35,9 @@ impl Ledger {
         let placement = workload.slots.get(&index).and_then(|slot| slot.placement.as_ref());
         let old =
             placement.filter(|placement| placement.generation == generation).map(|p| workload.spec_of(p));
-        let Some(old) = old.filter(|old| workload.version == version && !old.changes_process(&workload.spec))
-        else {
+        let needs_nothing =
+            |old: &WorkloadSpec| !old.changes_process(&workload.spec) && old.files == workload.spec.files;
+        let Some(old) = old.filter(|old| workload.version == version && needs_nothing(old)) else {
             let message =
                 format!("generation {generation} of {name} {index} can't take on version {version}");
             return Err(reject(RejectionReason::Stale, message));
@@ -72,6 +73,7 @@ impl Workload {
         for placement in slots.values_mut().filter_map(|slot| slot.placement.as_mut()) {
             let spec = self.spec_of(placement);
             placement.checks.retain(|check, _| spec.has_check(check));
+            placement.alert_checks.retain(|check, _| spec.has_alert_check(check));
         }
         self.slots = slots;
     }

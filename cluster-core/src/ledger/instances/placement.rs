@@ -6,8 +6,8 @@ use crate::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     lease::LeaseKind,
     ledger::{
-        Body, DataRole, Driver, Feature, InstanceState, Kind, Ledger, Move, NodeState, Placement, Rejection,
-        RejectionReason, Reply, Restoring, Role, Scheduling, Slot,
+        Body, DataRole, Driver, Feature, InstanceState, Kind, Ledger, LoadedSecrets, Move, NodeState,
+        Placement, Rejection, RejectionReason, Reply, Restoring, Role, Scheduling, Slot,
         apply::{Entry, Outcome, reject},
         data::place::DataPlace,
     },
@@ -74,11 +74,18 @@ impl Ledger {
         self.generation = generation;
         let runs_there = self.unit_runs(name, node);
         let is_database = self.workloads[name].spec.database.is_some();
+        let spec = &self.workloads[name].spec;
+        let may_have_waited =
+            spec.has_relations() || !spec.files.is_empty() || spec.secret_names().next().is_some();
         self.count_attempt(entry, name, index);
         let slot = self.workloads.get_mut(name).and_then(|w| w.slots.get_mut(&index));
         let slot = slot.expect("check_slot found it");
         (slot.moving, slot.preparation, slot.was_killed) = (None, None, false);
         slot.restored |= restore;
+        if may_have_waited && slot.failure.is_none() {
+            // That time must not fail an update.
+            slot.ordered_at = entry.now;
+        }
         if is_database {
             slot.pinned = Some(node);
         }
@@ -108,6 +115,10 @@ impl Ledger {
             finished_at: None,
             addresses: Vec::new(),
             server: None,
+            alert_checks: Default::default(),
+            reload: None,
+            secrets: LoadedSecrets::default(),
+            halted_version: None,
         });
         if let Some(drained) = self.nodes.get_mut(&node).filter(|node| node.scheduling == Scheduling::Drained)
         {
@@ -254,6 +265,7 @@ impl Ledger {
         index: Option<u32>,
         to: Option<NodeId>,
     ) -> Outcome {
+        self.check_no_maintenance(name)?;
         if let Some(to) = to {
             self.check_node(to, self.listed(to)?.epoch, false)?;
         }

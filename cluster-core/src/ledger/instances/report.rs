@@ -108,4 +108,19 @@ pub enum Report {
     },
     /// What the server of a database says of itself. Replaces the last such report. Feature level 3.
     Server(Box<ServerReport>),
+    /// The instance has started with the values of all secrets up to this version. Feature level 4.
+    SecretsLoaded {
+        through: u64,
+    },
+    /// The result of `Reload::Ordered`: the same version for the new files, or why the instance keeps its old ones. Feature
+    /// level 4.
+    Reloaded {
+        order: u64,
+        result: Result<u64, Text>,
+    },
+    /// The instance of this version has exited during maintenance, and isn't restarted meanwhile. Feature level 4.
+    Halted {
+        exit: Exit,
+        version: u64,
+    },
 }

@@ -3,8 +3,8 @@
 use crate::{
     ids::{FailureId, NodeId},
     ledger::{
-        Feature, InstanceState, Kind, Ledger, Node, NodeState, Role, Run, Slot, Workload, apply::Entry,
-        workloads::index::Mark,
+        Feature, InstanceState, Kind, Ledger, Node, NodeState, Placement, Role, Run, Slot, Workload,
+        apply::Entry, workloads::index::Mark,
     },
     text::{Text, catalogue::records},
     time::WallTime,
@@ -75,6 +75,10 @@ impl Ledger {
 }
 
 impl Workload {
+    pub(in crate::ledger) fn placed_mut(&mut self) -> impl Iterator<Item = &mut Placement> {
+        self.slots.values_mut().filter_map(|slot| slot.placement.as_mut())
+    }
+
     /// Gives each of these nodes a slot, and takes it from all others.
     fn pin_slots(&mut self, mut nodes: BTreeSet<NodeId>, new: &Slot) {
         for slot in self.slots.values_mut() {

@@ -68,6 +68,7 @@ impl Ledger {
                 fence_failure: None,
                 stops: false,
                 job_limit: None,
+                examination: None,
             };
             self.nodes.insert(*node, node_record);
             self.view_epoch = ViewEpoch(self.view_epoch.0 + 1);

@@ -2,6 +2,7 @@
 
 pub(super) mod agent_process;
 mod apply;
+pub(super) mod examination;
 mod health;
 #[cfg(test)]
 mod health_tests;

@@ -2,12 +2,16 @@
 
 use crate::{
     ledger::{
-        BackupSpec, BackupStatus, Ledger, LedgerBackup, Rejection, RejectionReason, Reply, Snapshot,
+        BackupSpec, BackupStatus, Ledger, LedgerBackup, Rejection, RejectionReason, Reply, Secret, Snapshot,
         apply::{Entry, Outcome, reject},
+        validate::ensure,
         workloads::validate_runtime,
     },
     limits::SENTENCE_BYTES,
-    text::{Text, catalogue::events},
+    text::{
+        Text,
+        catalogue::{events, secrets},
+    },
 };
 
 impl Ledger {
@@ -19,6 +23,7 @@ impl Ledger {
     ) -> Outcome {
         if let Some(spec) = spec {
             validate_runtime::backup("the ledger's backup", spec)?;
+            ensure(!matches!(spec.password, Some(Secret::Cluster(_))), || secrets::NOT_FOR_LEDGER.text())?;
         }
         if self.backup.as_ref().map(|backup| &backup.spec) == spec {
             return Ok(Reply::Done);

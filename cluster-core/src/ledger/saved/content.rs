@@ -44,6 +44,7 @@ impl Ledger {
             alerting: (self.alerting != AlertingConfig::default()).then(|| Box::new(self.alerting)),
             backup: self.backup.map(|backup| Box::new(backup.spec)),
             access: self.access.into_saved().map(Box::new),
+            secrets: self.secrets.values.into_inner(),
             ..SavedContent::default()
         };
         content.failures.values_mut().for_each(|failure| failure.end_with_cluster(saved_at));
@@ -187,8 +188,19 @@ impl SavedContent {
 
     /// Adds a part.
     pub fn add(&mut self, part: Self) {
-        let Self { workloads, earlier, failures, folded, alerts, silences, events, alerting, backup, access } =
-            part;
+        let Self {
+            workloads,
+            earlier,
+            failures,
+            folded,
+            alerts,
+            silences,
+            events,
+            alerting,
+            backup,
+            access,
+            secrets,
+        } = part;
         self.workloads.extend(workloads);
         self.earlier.extend(earlier);
         self.failures.extend(failures);
@@ -196,6 +208,7 @@ impl SavedContent {
         self.alerts.extend(alerts);
         self.silences.extend(silences);
         self.events.extend(events);
+        self.secrets.extend(secrets);
         self.alerting = alerting.or_else(|| self.alerting.take());
         self.backup = backup.or_else(|| self.backup.take());
         self.access = access.or_else(|| self.access.take());
@@ -203,8 +216,19 @@ impl SavedContent {
 
     /// Splits it into the smallest possible parts, one for each object.
     pub fn into_items(self) -> impl Iterator<Item = Self> {
-        let Self { workloads, earlier, failures, folded, alerts, silences, events, alerting, backup, access } =
-            self;
+        let Self {
+            workloads,
+            earlier,
+            failures,
+            folded,
+            alerts,
+            silences,
+            events,
+            alerting,
+            backup,
+            access,
+            secrets,
+        } = self;
         let none = Self::default;
         let alerting = alerting.into_iter().map(move |of| Self { alerting: Some(of), ..none() });
         let backup = backup.into_iter().map(move |of| Self { backup: Some(of), ..none() });
@@ -216,7 +240,8 @@ impl SavedContent {
         let alerts = alerts.into_iter().map(move |of| Self { alerts: [of].into(), ..none() });
         let silences = silences.into_iter().map(move |of| Self { silences: [of].into(), ..none() });
         let events = events.into_iter().map(move |of| Self { events: vec![of], ..none() });
+        let secrets = secrets.into_iter().map(move |of| Self { secrets: [of].into(), ..none() });
         let history = failures.chain(folded).chain(alerts).chain(silences).chain(events);
-        alerting.chain(backup).chain(access).chain(workloads).chain(earlier).chain(history)
+        alerting.chain(backup).chain(access).chain(secrets).chain(workloads).chain(earlier).chain(history)
     }
 }

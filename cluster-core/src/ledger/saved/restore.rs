@@ -10,12 +10,13 @@ use crate::{
         access::apply,
         alerts::validate_config,
         apply::{Entry, Outcome, reject},
+        is_secret_name,
         shared::Shared,
         validate,
         workloads::validate_runtime,
     },
     limits::{ALERTS_MAX, EVENTS_MAX, NUMBER_MAX},
-    text::catalogue::{events, rejections},
+    text::catalogue::{events, rejections, secrets},
 };
 
 /// After a restore, ids begin at a multiple of this. A cluster writes fewer entries between the last save of its ledger
@@ -64,6 +65,9 @@ impl Ledger {
         }
         if let Some(access) = &content.access {
             apply::check_saved(access)?;
+        }
+        for name in content.secrets.keys() {
+            validate::ensure(is_secret_name(name), || secrets::INVALID_NAME.with(&[name]))?;
         }
         if let Some(restore) = &mut self.restore {
             restore.content.add(content.clone());
@@ -194,6 +198,9 @@ impl Ledger {
         self.folded.extend(content.folded);
         self.failures.extend(content.failures);
         self.fold_failures();
+        for (name, secret) in content.secrets {
+            self.restore_secret(entry, &name, secret);
+        }
         if let Some(alerting) = &content.alerting {
             // Its part was accepted, so this is, too.
             let _accepted = self.alerting_applied(entry, alerting, link_key);

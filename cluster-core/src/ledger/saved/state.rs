@@ -4,8 +4,8 @@
 use crate::{
     ids::{ClusterId, FailureId},
     ledger::{
-        AccessRight, Alert, AlertingConfig, BackupSpec, Event, Failure, FailureTotals, Silence, Subject,
-        Version, Workload, is_default,
+        AccessRight, Alert, AlertingConfig, BackupSpec, Event, Failure, FailureTotals, Silence, StoredSecret,
+        Subject, Version, Workload, is_default,
     },
     time::WallTime,
 };
@@ -62,6 +62,9 @@ pub struct SavedContent {
     /// From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub access: Option<Box<SavedAccess>>,
+    /// From feature level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub secrets: BTreeMap<String, StoredSecret>,
 }
 
 /// What a saved cluster refused to certificates. See `Access::restore`.

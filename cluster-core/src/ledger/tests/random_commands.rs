@@ -73,6 +73,13 @@ pub(super) enum RandomCommand {
     Stop {
         name: &'static str,
     },
+    Reload {
+        name: &'static str,
+    },
+    Maintain {
+        name: &'static str,
+        is_on: bool,
+    },
     Start {
         name: &'static str,
     },
@@ -214,6 +221,8 @@ pub(super) fn random_command() -> impl Strategy<Value = RandomCommand> {
             |(names, kind, replicas, keep, priority)| RandomCommand::Apply { names, kind, replicas, keep, priority }
         ),
         1 => name().prop_map(|name| RandomCommand::Stop { name }),
+        1 => name().prop_map(|name| RandomCommand::Reload { name }),
+        1 => (name(), any::<bool>()).prop_map(|(name, is_on)| RandomCommand::Maintain { name, is_on }),
         1 => name().prop_map(|name| RandomCommand::Start { name }),
         1 => name().prop_map(|name| RandomCommand::Delete { name }),
         6 => (name(), 0u32..3, node.clone(), prop::bool::weighted(0.9))
@@ -324,6 +333,13 @@ pub(super) fn proposal(ledger: &Ledger, random_command: &RandomCommand) -> Body 
             Body::WorkloadsApplied { specs: names.iter().map(spec).collect(), if_version: None }
         }
         RandomCommand::Stop { name } => Body::WorkloadStopped { name: (*name).to_owned() },
+        RandomCommand::Reload { name } => Body::WorkloadReloaded { name: (*name).to_owned() },
+        RandomCommand::Maintain { name, is_on: true } => {
+            Body::MaintenanceBegun { workload: Some((*name).to_owned()), for_ms: 60_000 }
+        }
+        RandomCommand::Maintain { name, is_on: false } => {
+            Body::MaintenanceEnded { workload: Some((*name).to_owned()), expired: None }
+        }
         RandomCommand::Start { name } => Body::WorkloadStarted { name: (*name).to_owned() },
         RandomCommand::Delete { name } => Body::WorkloadDeleted { name: (*name).to_owned() },
         RandomCommand::Place { name, index, node, honest } => Body::Placed {

@@ -39,7 +39,8 @@ impl Ledger {
         let mut spec = WorkloadSpec::new(&volume_name(name), Kind::Replicas, &[]);
         spec.replicas = volume.copies;
         spec.priority = service.spec.priority;
-        spec.placement = service.spec.placement.clone();
+        spec.placement.require.clone_from(&service.spec.placement.require);
+        spec.placement.spread = service.spec.placement.spread;
         spec.ports.insert(VOLUME_PORT.to_owned(), volume.port);
         spec.recovery.stop_timeout_ms = SERVER_STOP_TIMEOUT_MS;
         spec.update.rollback = false;

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     ids::FailureId,
     ledger::{
-        FailureState, Feature, Ledger, Probe, Rejection, RejectionReason, Reply,
+        CheckSpec, FailureState, Feature, FileSpec, Ledger, Rejection, RejectionReason, Reply,
         apply::{Entry, Outcome, reject},
         validate, volume_name,
     },
@@ -53,6 +53,8 @@ impl Ledger {
             }
         }
         self.check_addresses(specs)?;
+        self.check_relations(specs)?;
+        self.check_shared_files(specs)?;
         let new = names.iter().filter(|name| !self.workloads.contains_key(name)).count();
         let adds_volume = |spec: &&WorkloadSpec| {
             spec.volume.is_some() && !self.workloads.contains_key(&volume_name(&spec.name))
@@ -191,9 +193,14 @@ impl Ledger {
                 Some(p)
                     if p.state == InstanceState::Failed
                         && p.evicted.is_none()
-                        && !outdated.contains(index) =>
+                        && (!outdated.contains(index) || p.halted_version.is_some()) =>
                 {
-                    p.version = entry.id;
+                    if outdated.contains(index) {
+                        // The present version may need other ports, so it is placed again.
+                        p.evict(&records::RESTARTED_BY_OPERATOR.text());
+                    } else {
+                        p.version = entry.id;
+                    }
                 }
                 Some(_) => continue,
                 None => {}
@@ -261,6 +268,7 @@ impl Ledger {
     /// Restarts a workload. The leader replaces running instances one at a time; those that don't run are started at
     /// once.
     pub(in crate::ledger) fn workload_restarted(&mut self, entry: &Entry<'_>, name: &str) -> Outcome {
+        self.check_no_maintenance(name)?;
         let (newest, counts_attempts) = (self.generation, self.has(Feature::JobAttempts));
         let workload = self.workload_mut(name)?;
         if workload.stopped {
@@ -285,6 +293,7 @@ impl Ledger {
         self.workload_mut(name)?;
         self.mark_deleted(entry, name);
         self.retire_copies(name);
+        self.maintenance.workloads.remove(name);
         self.operator_event(entry, name, events::WORKLOAD_DELETED.with(&[&name]));
         self.remove_free_slots(entry, name);
         Ok(Reply::Done)
@@ -332,7 +341,7 @@ impl WorkloadSpec {
         texts.extend(commands.flat_map(|hook| &hook.command));
         let secrets = self.exec.secrets.values();
         texts.extend(secrets.map(|secret| match secret {
-            Secret::File(text) | Secret::Env(text) => text,
+            Secret::File(text) | Secret::Env(text) | Secret::Cluster(text) => text,
         }));
         if let Some(data) = &self.data {
             texts.extend([&data.path, &data.backup.to]);
@@ -340,6 +349,12 @@ impl WorkloadSpec {
             texts.extend(hooks.flat_map(|hook| &hook.command));
         }
         texts
+    }
+
+    fn texts_of_level_4(&self) -> impl Iterator<Item = &String> {
+        let commands = self.reload.iter().flat_map(|reload| reload.check.iter().chain(&reload.command));
+        let related = self.after.iter().chain(&self.placement.with).chain(&self.placement.apart);
+        self.files.keys().chain(commands).chain(related)
     }
 
     /// Approximate size in a snapshot.
@@ -355,16 +370,20 @@ impl WorkloadSpec {
         let exec = &self.exec;
         let texts = exec.command.iter().chain(&exec.user).chain(&exec.group).chain(&exec.working_dir);
         let texts = texts.chain(exec.env.keys()).chain(exec.env.values()).chain(self.ports.keys());
-        let texts = texts.chain(exec.secrets.keys()).chain(self.texts_of_level_2());
+        let texts =
+            texts.chain(exec.secrets.keys()).chain(self.texts_of_level_2()).chain(self.texts_of_level_4());
         let texts: usize = texts.map(|text| text.len() + AROUND_BYTES).sum();
-        let checks = self.checks.iter().map(|check| {
-            let host = if let Probe::HttpHost { host, .. } = &check.probe { host.len() } else { 0 };
-            CHECK_BYTES + check.probe.target().len() + host
+        let checks = self.all_checks().map(|CheckSpec { probe, .. }| {
+            CHECK_BYTES
+                + probe.target().len()
+                + probe.host().map_or(0, str::len)
+                + probe.contains().map_or(0, str::len)
         });
         FIXED_BYTES
             + 2 * self.name.len()
             + texts
             + checks.sum::<usize>()
+            + self.files.values().map(FileSpec::bytes).sum::<usize>()
             + self.addresses.len() * ADDRESS_BYTES
             + self.volume.as_ref().map_or(0, |volume| volume.path.len())
             + self.database.as_ref().map_or(0, |database| database.bytes())

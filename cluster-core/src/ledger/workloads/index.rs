@@ -39,10 +39,14 @@ pub enum Mark {
     Addressed,
     /// Its replicas are the servers of a database.
     Database,
+    /// It has `after`, `placement.with` or `placement.apart`.
+    Related,
+    /// A check with `on_failure = "alert"` fails.
+    FailingCheck,
 }
 
 impl Mark {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 10] = [
         Self::Unsettled,
         Self::Scheduled,
         Self::Data,
@@ -51,6 +55,8 @@ impl Mark {
         Self::Daemon,
         Self::Addressed,
         Self::Database,
+        Self::Related,
+        Self::FailingCheck,
     ];
 
     fn is_of(self, workload: &Workload) -> bool {
@@ -63,6 +69,8 @@ impl Mark {
             Self::Daemon => workload.spec.kind == Kind::Daemon,
             Self::Addressed => !workload.spec.addresses.is_empty(),
             Self::Database => workload.spec.database.is_some(),
+            Self::Related => workload.spec.has_relations(),
+            Self::FailingCheck => workload.failing_checks().next().is_some(),
         }
     }
 }
@@ -373,6 +381,7 @@ impl Workload {
                     && placement.evicted.is_none()
                     && placement.state == InstanceState::Running
                     && placement.generation > self.restart_through
+                    && placement.reload.is_none()
                     && self.spec.deadline_ms.is_none()
                     && placement.server.as_ref().is_none_or(|server| !server.needs_restart)
                     && (self.spec.kind == Kind::Cron || !self.is_outdated(placement))

@@ -6,7 +6,7 @@
 use super::recovery_spec::{MoveAfter, RecoverySpec, Restore};
 use crate::{
     lease::{LONG_LEASE, LeaseKind},
-    ledger::{AddressSpec, CheckSpec, DatabaseSpec, Probe, VolumeSpec, is_default},
+    ledger::{AddressSpec, CheckSpec, DatabaseSpec, FileSpec, Probe, ReloadSpec, VolumeSpec, is_default},
 };
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -86,6 +86,18 @@ pub struct WorkloadSpec {
     /// Set if its data directory is replicated. `data` then only describes snapshots. From feature level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volume: Option<Box<VolumeSpec>>,
+    /// By their paths on the host. From feature level 4 on, as what follows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub files: BTreeMap<String, FileSpec>,
+    /// Without it, a changed file restarts the instance.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reload: Option<Box<ReloadSpec>>,
+    /// The workloads that start before it, and stop after it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub after: Vec<String>,
+    /// The checks that only raise an alert.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub alert_checks: Vec<CheckSpec>,
 }
 
 /// How long a host must be lost before an instance with data starts elsewhere. Servers take minutes to boot.
@@ -130,6 +142,10 @@ impl WorkloadSpec {
             drain_wait_ms: None,
             database: None,
             volume: None,
+            files: BTreeMap::new(),
+            reload: None,
+            after: Vec::new(),
+            alert_checks: Vec::new(),
         }
     }
 
@@ -164,6 +180,22 @@ impl WorkloadSpec {
             && !self.checks.iter().any(|check| matches!(check.probe, Probe::HttpHost { .. }))
             && !matches!(&self.driver, Driver::Docker(docker) if docker.ignore_healthcheck)
             && data.is_none_or(|data| data.may_lose_ms.is_none() && is_default(&data.backup.keep_longer))
+    }
+
+    /// Whether feature level 3 has all settings that this specification uses.
+    pub(in crate::ledger) fn is_of_level_3(&self) -> bool {
+        self.volume.is_none()
+            && !self.is_volume()
+            && self.files.is_empty()
+            && self.reload.is_none()
+            && self.alert_checks.is_empty()
+            && !self.has_relations()
+            && self.secret_names().next().is_none()
+    }
+
+    /// The checks that restart an instance, and then those that only raise an alert.
+    pub fn all_checks(&self) -> impl Iterator<Item = &CheckSpec> {
+        self.checks.iter().chain(&self.alert_checks)
     }
 
     /// Whether it has a single instance, which must never run twice.
@@ -223,8 +255,7 @@ impl WorkloadSpec {
         self.needs_new_place(new)
             || self.server() != new.server()
             || self.exec != new.exec
-            || self.hooks != new.hooks
-            || self.data_directory() != new.data_directory()
+            || self.hooks != new.hooks || self.files != new.files || self.data_directory() != new.data_directory()
             || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms
             // A wrong check would end all replicas at the same time.
             || (self.kind == Kind::Replicas && self.checks != new.checks)
@@ -253,7 +284,10 @@ impl WorkloadSpec {
             }
             (old, new) => old == new,
         };
-        !is_same_driver || self.exec != new.exec || self.hooks != new.hooks
+        !is_same_driver
+            || self.exec != new.exec
+            || self.hooks != new.hooks
+            || (new.reload.is_none() && self.files != new.files)
     }
 
     /// Whether a process that was started by this specification can't take on `new`.
@@ -366,6 +400,8 @@ pub enum Secret {
     File(String),
     /// A variable in the agent's environment.
     Env(String),
+    /// The secret of this name that the cluster stores. From feature level 4 on.
+    Cluster(String),
 }
 
 /// What runs an instance.
@@ -422,6 +458,12 @@ pub struct PlacementSpec {
     /// A CEL condition over the node's `labels`, `zone` and `name`. Empty: every node.
     pub require: String,
     pub spread: Spread,
+    /// The workload on whose host it runs. From feature level 4 on, as what follows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub with: Option<String>,
+    /// The workloads with which it shares no host.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub apart: Vec<String>,
 }
 
 /// What several instances are spread over first.

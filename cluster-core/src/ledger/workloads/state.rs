@@ -5,7 +5,8 @@ use crate::{
     ids::{FailureId, Generation, InstanceId, LeaseEpoch, NodeId},
     ledger::{
         AddressStatus, BackupStatus, CheckResult, DataRole, DeathRecord, LastHolder, LastWords, LeftData,
-        LossAccepted, NewestData, OverdueRun, Restoring, Roles, Run, ServerReport, is_default,
+        LoadedSecrets, LossAccepted, NewestData, OverdueRun, Reload, Restoring, Roles, Run, ServerReport,
+        is_default,
     },
     text::Text,
     time::WallTime,
@@ -291,6 +292,16 @@ pub struct Placement {
     /// What the server of a database has reported since its start.
     #[serde(default, skip_serializing_if = "is_default")]
     pub server: Option<Box<ServerReport>>,
+    /// As `checks`, for those that only raise an alert. From feature level 4 on, as what follows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub alert_checks: BTreeMap<String, CheckResult>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reload: Option<Reload>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub secrets: LoadedSecrets,
+    /// The value of `version` with which the instance has exited during maintenance, until it starts again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub halted_version: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,17 +4,18 @@
 use super::spec::{BackupSpec, DockerSpec, Driver, Hook, KeepLonger, Kind, Secret, WorkloadSpec};
 use crate::{
     ledger::{
-        CheckSpec, Probe,
+        CheckSpec, is_secret_name,
         validate::{Checked, ensure},
     },
     limits::{COMMAND_BYTES, CONDITION_BYTES, PORTS_MAX, REPLICAS_MAX, VALUE_BYTES, VOLUMES_MAX},
+    text::catalogue::{general, secrets},
 };
 
 const DAY_MS: u64 = 86_400_000;
 const KEPT_MAX: u32 = 10_000;
 
 /// A text that fits into a command line, a path or a request.
-fn is_text(text: &str) -> bool {
+pub(in crate::ledger) fn is_text(text: &str) -> bool {
     !text.is_empty() && text.len() <= VALUE_BYTES && !text.contains(char::is_control)
 }
 
@@ -43,11 +44,18 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
         || says("a deadline belongs to the kinds once and cron, and is 1 s to 31 days"),
     )?;
     ensure(spec.exec.group.as_deref().is_none_or(is_text), || says("its group is empty or too long"))?;
-    let has_usable_host = |check: &CheckSpec| match &check.probe {
-        Probe::HttpHost { host, .. } => is_text(host) && host.bytes().all(|byte| byte.is_ascii_graphic()),
-        _ => true,
-    };
-    ensure(spec.checks.iter().all(has_usable_host), || says("the host of a check isn't a name"))?;
+    let is_host = |host: &str| is_text(host) && host.bytes().all(|byte| byte.is_ascii_graphic());
+    for CheckSpec { probe, .. } in spec.all_checks() {
+        ensure(probe.host().is_none_or(is_host), || says("the host of a check isn't a name"))?;
+        ensure(probe.contains().is_none_or(is_text), || {
+            says("`contains` of a check must be one line of text")
+        })?;
+    }
+    for secret in spec.secret_names() {
+        ensure(is_secret_name(secret), || {
+            general::OF_WORKLOAD.with(&[name, &secrets::INVALID_NAME.with(&[&secret])])
+        })?;
+    }
     let update = &spec.update;
     ensure((1..=REPLICAS_MAX).contains(&update.max_unavailable), || {
         says("update.max_unavailable is out of range")
@@ -93,6 +101,7 @@ fn is_secret(secret: &Secret) -> bool {
     match secret {
         Secret::File(path) => is_text(path) && path.starts_with('/'),
         Secret::Env(name) => is_text(name) && !name.contains('='),
+        Secret::Cluster(name) => is_secret_name(name),
     }
 }
 

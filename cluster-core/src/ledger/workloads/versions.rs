@@ -6,7 +6,7 @@
 
 use super::{
     spec::{Kind, WorkloadSpec},
-    state::{InstanceState, RolledBack, Update, Version, Workload},
+    state::{InstanceState, Placement, RolledBack, Update, Version, Workload},
 };
 use crate::{
     ledger::{
@@ -23,6 +23,7 @@ use crate::{
 impl Ledger {
     pub(in crate::ledger) fn apply_spec(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec) -> u64 {
         let name = &spec.name;
+        let in_maintenance = self.maintenance.covers(name);
         match self.workloads.get_mut(name) {
             Some(known) if known.spec == *spec && !known.deleted => {
                 // The operator has the version that runs in the file again.
@@ -34,7 +35,7 @@ impl Ledger {
             }
             Some(known) => {
                 known.rolled_back = None;
-                known.replace_spec(entry, spec, &Text::default());
+                known.replace_spec(entry, spec, &Text::default(), in_maintenance);
             }
             None => {
                 let version = entry.id;
@@ -119,7 +120,9 @@ impl Ledger {
         self.check_volume(&spec)?;
         if failed.is_none() {
             self.check_addresses(core::slice::from_ref(&spec))?;
+            self.check_relations(core::slice::from_ref(&spec))?;
         }
+        let in_maintenance = self.maintenance.covers(name);
         let workload = self.workload_mut(name)?;
         let note = match failed {
             Some(failed) => {
@@ -127,7 +130,7 @@ impl Ledger {
             }
             None => records::ROLLED_BACK.with(&[&version]),
         };
-        workload.replace_spec(entry, &spec, &note);
+        workload.replace_spec(entry, &spec, &note, in_maintenance);
         if let Some(failed) = failed
             && let Some(known) = workload.versions.iter_mut().find(|known| known.version == failed.version)
         {
@@ -197,7 +200,7 @@ impl Workload {
         });
     }
 
-    fn replace_spec(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec, note: &Text) {
+    fn replace_spec(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec, note: &Text, in_maintenance: bool) {
         let (version, keeps_instances) = (entry.id, Feature::KeptInstances.is_in(entry.level));
         if keeps_instances && self.deleted {
             (self.gaps, self.overdue) = Default::default();
@@ -228,6 +231,7 @@ impl Workload {
         }
         self.version = version;
         self.begin_version(entry, note);
+        self.placed_mut().for_each(Placement::forget_failed_reload);
         if old.schedule != spec.schedule {
             (self.scheduled_through, self.overdue) = (entry.now, None);
         }
@@ -247,7 +251,9 @@ impl Workload {
         match spec.kind {
             Kind::Once if old.changes_program(spec) => self.run_new_program(entry),
             Kind::Once | Kind::Cron => {}
-            Kind::Singleton if old.changes_process(spec) => self.restart_in_place(entry, &old),
+            Kind::Singleton if old.changes_process(spec) && !in_maintenance => {
+                self.restart_in_place(entry, &old)
+            }
             _ if old.changes_process(spec) || !spec.completes() => {
                 self.slots.values_mut().filter(|slot| slot.idle).for_each(|slot| slot.begin_run(entry.now));
             }
@@ -277,7 +283,15 @@ impl Workload {
         let mut placements = self.slots.values().filter_map(|slot| slot.placement.as_ref());
         let keeps_volume =
             placements.all(|placed| self.spec_of(placed).volume.is_some() == self.spec.volume.is_some());
-        let stays = keeps_path && keeps_volume && !old.needs_new_place(&self.spec);
+        // The leader stops the instance only once the host has the new files and secrets, and it is the workload's turn.
+        let is_prepared = |placed: &Placement| {
+            let running = self.spec_of(placed);
+            running.files == self.spec.files
+                && running.secret_names().eq(self.spec.secret_names())
+                && !placed.is_reloading()
+        };
+        let must_wait = !self.spec.after.is_empty() || !self.placed().all(is_prepared);
+        let stays = keeps_path && keeps_volume && !must_wait && !old.needs_new_place(&self.spec);
         for slot in self.slots.values_mut() {
             if core::mem::take(&mut slot.idle) {
                 slot.last = InstanceState::Pending;

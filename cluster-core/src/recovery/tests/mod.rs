@@ -10,10 +10,15 @@ pub(crate) mod data_moves;
 mod deadlines;
 mod jobs;
 mod keep;
+mod maintenance;
 pub(crate) mod newest_data;
+mod obstacles;
 mod orders;
 mod placements;
 mod quarantine;
+mod relations;
+mod reloads;
+mod secrets;
 mod updates;
 
 use super::{

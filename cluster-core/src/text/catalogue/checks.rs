@@ -24,4 +24,9 @@ templates! {
     3320 SIGNAL "signal {0}"
     3321 WAITS_FOR_ROLE "the server doesn't lead or follow yet"
     3322 SERVER_HAS_ROLE "the server has its role"
+    3323 TEXT_MISSING "{0}, but the page doesn't contain the expected text"
+    3324 FAILS_ON "{0} fails its check {1} on {2}: {3}"
+    3326 ALERT_ADVICE "This check restarts nothing. See `holdfast workload show {0}` and `holdfast workload \
+        logs {0}`."
+    3327 ALERT_RESOLVED "no check of {0} fails any more"
 }

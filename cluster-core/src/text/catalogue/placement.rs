@@ -50,4 +50,11 @@ templates! {
     2745 COUNT_UNABLE "{0} without what it needs"
     2746 COUNT_CPU "{0} without enough free CPU"
     2747 COUNT_MEMORY "{0} without enough free memory"
+    2748 COUNT_MISSING "{0} without something that it needs"
+    2749 COUNT_PREPARING "{0} still preparing for it"
+    2750 COUNT_WITH "{0} ruled out by placement.with"
+    2751 COUNT_APART "{0} ruled out by placement.apart"
+    2752 COUNT_MAINTENANCE "{0} ruled out during maintenance"
+    2753 NEW_HOST "it is new, and still checks what it can run"
+    2754 DOWNLOADING "it is downloading {0}"
 }

@@ -190,4 +190,5 @@ templates! {
     2147 DATABASE_PROBLEM "{0}."
     2148 ADDRESS_PROBLEM "{0}."
     2149 DRILL_RUNNING "A drill is under way, for {0} at most: `holdfast drill --undo` ends it."
+    2150 CANNOT_TAKE_OVER "{0} couldn't start {1}: {2}."
 }

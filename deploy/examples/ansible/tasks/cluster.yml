@@ -33,6 +33,32 @@
       diff: false
       changed_when: false
 
+    - name: Add the files that the workloads install
+      ansible.builtin.copy:
+        content: "{{ item.value }}"
+        dest: "{{ temporary.path }}/workloads/{{ item.key }}"
+        mode: "0600"
+      vars:
+        contents:
+          app.py: "{{ lookup('ansible.builtin.file', '../shop/app.py', rstrip=false) }}"
+          nginx.conf: "{{ lookup('ansible.builtin.template', 'nginx.conf.j2') }}"
+          hosts: "{{ groups.holdfast | map('extract', hostvars, 'holdfast_address') | join(',') }}"
+      loop: "{{ contents | dict2items }}"
+      loop_control:
+        label: "{{ item.key }}"
+      diff: false
+      changed_when: false
+
+    - name: Store the database's password
+      ansible.builtin.command:
+        cmd: holdfast --json secret set db --restart
+        stdin: "{{ shop_password }}"
+        stdin_add_newline: false
+      register: secret
+      changed_when: secret.rc == 0 and (secret.stdout | from_json).action != 'unchanged'
+      no_log: true
+      when: not ansible_check_mode
+
     - name: Apply the alerting file
       ansible.builtin.command:
         cmd: holdfast --json alert apply alerts.toml {{ dry_run }}
@@ -56,7 +82,7 @@
 
     - name: Show what changes in the workloads
       ansible.builtin.debug:
-        msg: "{{ item.notes }}"
+        msg: "{{ item.notes + item.diff }}"
       loop: "{{ (plan.stdout | from_json).changes | rejectattr('action', 'eq', 'unchanged') }}"
       loop_control:
         label: "{{ item.action }} {{ item.workload }}"
@@ -79,12 +105,3 @@
         state: absent
       changed_when: false
       when: temporary.path is defined
-
-- name: Restart the workloads whose files have changed
-  ansible.builtin.command:
-    cmd: holdfast workload restart {{ item }}
-    removes: /usr/bin/holdfast
-  loop: "{{ groups.holdfast | map('extract', hostvars) | map(attribute='outdated', default=[]) | flatten | unique }}"
-  when:
-    - certificate.stat.exists
-    - (plan.stdout | from_json).changes | selectattr('workload', 'eq', item) | rejectattr('action', 'eq', 'create') | list | length > 0

@@ -313,6 +313,15 @@ pub const ALL: &[Scenario] = &[
         run: workloads::jobs::run,
     },
     Scenario {
+        name: "site",
+        about: "secrets and files reach the hosts that can start a service; reloads and maintenance restart nothing",
+        short: 1,
+        usual: 3,
+        namespaces: true,
+        peer: None,
+        run: workloads::site::run,
+    },
+    Scenario {
         name: "data",
         about: "no write is lost by a cut cable or a drain, and what a lost host took along is named and comes back",
         short: 1,

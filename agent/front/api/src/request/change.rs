@@ -13,12 +13,17 @@ pub trait ChangeRequest: Message + Clone {
 
     /// The field for the id that the client chooses. `None`: the message has none, and the metadata has the id.
     fn request_id(&mut self) -> Option<&mut String>;
+
+    /// What the fingerprint in the ledger is made of.
+    fn fingerprinted(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
 }
 
 macro_rules! changes {
     (with a field: $($identified:ident)* ; without: $($other:ident)* ;) => {
         #[cfg(test)]
-        pub const NAMES: &[&str] = &[$(stringify!($identified),)* $(stringify!($other),)*];
+        pub const NAMES: &[&str] = &[$(stringify!($identified),)* $(stringify!($other),)* v1::SetSecretRequest::NAME];
 
         $(impl ChangeRequest for v1::$identified {
             const NAME: &'static str = stringify!($identified);
@@ -47,7 +52,21 @@ changes! {
         DiscardDataRequest DrainNodeRequest EndSilenceRequest MigrateWorkloadRequest RemoveNodeRequest
         ReplaceAuthorityRequest RestartWorkloadRequest RestoreWorkloadRequest RollbackWorkloadRequest
         StartWorkloadRequest StopWorkloadRequest TakeOverSnapshotsRequest UnacknowledgeFailureRequest
-        UndrainNodeRequest SwitchPrimaryRequest RebuildStandbyRequest PromoteStandbyRequest VerifyDataRequest;
+        UndrainNodeRequest SwitchPrimaryRequest RebuildStandbyRequest PromoteStandbyRequest VerifyDataRequest
+        ReloadWorkloadRequest SetMaintenanceRequest DeleteSecretRequest;
+}
+
+impl ChangeRequest for v1::SetSecretRequest {
+    const NAME: &'static str = "SetSecretRequest";
+
+    fn request_id(&mut self) -> Option<&mut String> {
+        None
+    }
+
+    /// With a hash of the value, a saved ledger would let people guess it.
+    fn fingerprinted(&self) -> Vec<u8> {
+        Self { value: Vec::new(), ..self.clone() }.encode_to_vec()
+    }
 }
 
 /// Gives the call and the message the same id, and notes what the message asks for. The message's own id is preferred.
@@ -71,7 +90,7 @@ pub fn identify<Q: ChangeRequest>(call: &mut Call, message: &mut Q) -> Result<()
 
 /// A fingerprint of the message (FNV-1a). All builds must get the same one, as it is in the ledger.
 fn content_of<Q: ChangeRequest>(message: &Q) -> u64 {
-    let encoded = message.encode_to_vec();
+    let encoded = message.fingerprinted();
     let hash = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
     Q::NAME.as_bytes().iter().chain(&encoded).fold(0xcbf2_9ce4_8422_2325, hash).max(1)
 }

@@ -284,6 +284,15 @@ impl Api {
         accepted(reply)
     }
 
+    /// Refuses a request that an older leader wouldn't understand. It would drop the fields that it doesn't know.
+    pub fn check_upgraded(&self, body: &Body) -> Result<(), Status> {
+        self.backend.read(|ledger| {
+            let leader = self.live().leader.and_then(|id| ledger.nodes.get(&id));
+            let is_older = leader.is_some_and(|node| node.profile.feature_level < body.needed_level());
+            if is_older { ledger.check_writable(body).map_err(|why| errors::rejection(&why)) } else { Ok(()) }
+        })
+    }
+
     /// Puts an action into the audit trail that has written no entry.
     pub async fn record(&self, call: &Call, subject: &str, summary: Text) {
         audit::record(self.backend.raft.clone(), &call.sender, subject, summary).await;

@@ -36,8 +36,13 @@ fn of_instance(
     let readiness = placement.checks.get(READY_CHECK);
     let readiness =
         readiness.map(|result| (v1::CheckKind::Unspecified.into(), READY_CHECK.to_owned(), Some(result)));
-    let declared = workload.spec_of(placement).checks.iter().map(|check| {
-        (check.probe.to_wire(), check.probe.target(), placement.checks.get(&check.probe.to_string()))
+    let declared = workload.spec_of(placement).all_checks().map(|check| {
+        let name = check.probe.to_string();
+        (
+            check.probe.to_wire(),
+            check.probe.target(),
+            placement.checks.get(&name).or(placement.alert_checks.get(&name)),
+        )
     });
     readiness.into_iter().chain(declared).map(move |(kind, target, result)| {
         let state = match result {

@@ -59,7 +59,7 @@ impl ApiView<'_> {
 
     pub(super) fn database_reasons(&self) -> Vec<(v1::Health, Text)> {
         let mut reasons = Vec::new();
-        for database in Database::all(self.ledger) {
+        for database in Database::all(self.ledger).filter(|database| !database.is_in_maintenance()) {
             for trouble in database.troubles() {
                 let is_new = database.roles.system.is_none();
                 let health = if trouble.kind == Kind::Down && !is_new {

@@ -18,6 +18,7 @@ mod nodes;
 mod recordings;
 mod status;
 mod status_of_nodes;
+mod status_of_workloads;
 #[cfg(test)]
 mod status_tests;
 mod versions;

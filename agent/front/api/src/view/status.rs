@@ -100,6 +100,12 @@ impl ApiView<'_> {
             open_failures: count(self.ledger.unended_failures().count()),
             alerts_firing: count(self.alerts_firing()),
             notifications_failed: count(self.notifications_failed().len()),
+            maintenance_until: self
+                .ledger
+                .maintenance
+                .cluster
+                .as_ref()
+                .map(|period| super::timestamp(period.until)),
         }
     }
 
@@ -116,7 +122,9 @@ impl ApiView<'_> {
         self.live.mismatches.iter().for_each(|sentence| verdict.add(mismatch, sentence.clone()));
         self.check_leader(&mut verdict);
         self.check_voters(&mut verdict);
+        self.check_maintenance(&mut verdict);
         self.check_workloads(workloads, &mut verdict);
+        self.check_running_instances(&mut verdict);
         self.check_addresses(&mut verdict);
         self.database_reasons().into_iter().for_each(|(health, text)| verdict.add(health, text));
         self.check_stops(workloads, &mut verdict);
@@ -144,6 +152,7 @@ impl ApiView<'_> {
             verdict.add(v1::Health::Degraded, unreached.why.clone());
         }
         verdict.reasons.extend(self.live.notes.iter().cloned());
+        self.check_equipment(&mut verdict);
         verdict.reasons.extend(self.address_notes());
         verdict.reasons.extend(self.link_warnings());
         verdict.finish()
@@ -252,7 +261,7 @@ impl ApiView<'_> {
             // Otherwise the verdict would change with each restart.
             let running = workload.steadily_running();
             let (name, desired) = (&workload.name, workload.desired);
-            if running >= desired {
+            if running >= desired || self.ledger.maintenance.covers(name) {
                 continue;
             }
             let known = self.ledger.workloads.get(name);

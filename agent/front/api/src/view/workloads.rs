@@ -19,12 +19,12 @@ use cluster_core::{
     },
     text::{
         Text, ToText,
-        catalogue::{general, instances, placement, records},
+        catalogue::{general, instances, maintenance, placement, records, relations},
     },
 };
 use holdfast_config::{convert::ToWire as _, workload::message::to_wire};
 use holdfast_language::facts;
-use holdfast_proto::v1;
+use holdfast_proto::v1::{self, file_spec::Source};
 
 /// Replaces values that may be secret.
 const HIDDEN: &str = "***";
@@ -109,6 +109,7 @@ impl ApiView<'_> {
             addresses: self.addresses(workload),
             database: self.database(workload),
             volume: self.volume(name),
+            maintenance_until: self.ledger.maintenance.until(name).map(timestamp),
             ..v1::Workload::default()
         };
         shown.set_condition(shown.assess());
@@ -188,8 +189,8 @@ impl ApiView<'_> {
     fn why_it_stays(&self, workload: &Workload, index: u32, slot: &Slot) -> Option<Text> {
         // An order may be left from a move that isn't wanted any more.
         let need = need(self.ledger, workload, index);
-        if matches!(need, Need::AwaitJob { .. }) {
-            return Some(instances::DRAIN_WAITS.text());
+        if let Some(why) = what_it_awaits(&need) {
+            return Some(why);
         }
         let is_to_move = matches!(need, Need::Evict { .. });
         if let Some(why) = why_it_cant_leave(self.ledger, workload, index).filter(|_| is_to_move) {
@@ -235,6 +236,7 @@ impl ApiView<'_> {
             .or(unhealthy)
             .or(reported)
             .or_else(|| checks::why_not_ready(placement))
+            .or_else(|| placement.reload_error().cloned())
             .or_else(|| self.why_it_stays(workload, index, slot))
             .or_else(before);
         v1::Instance {
@@ -259,6 +261,9 @@ impl ApiView<'_> {
                 .collect(),
             completed_at: slot.completed_at.map(timestamp),
             keeps_failing: self.keeps_failing(slot),
+            awaits_restart: placement.generation <= workload.restart_through,
+            awaits_reload: placement.reload.is_some() && placement.reload_error().is_none(),
+            reload_error: placement.reload_error().map(ToString::to_string),
             ..v1::Instance::default()
         }
     }
@@ -336,6 +341,10 @@ impl ApiView<'_> {
                 (v1::InstanceState::Lost, Some(detail))
             }
             (waits, last) => {
+                let waits = waits.or_else(|| what_it_awaits(&need(self.ledger, workload, index)));
+                let waits = waits.or_else(|| {
+                    self.ledger.maintenance.covers(&workload.spec.name).then(|| maintenance::WAITS.text())
+                });
                 let text = waits.unwrap_or_else(|| self.next_try(workload, slot));
                 (instance_state(last), Some(text))
             }
@@ -384,10 +393,36 @@ impl ApiView<'_> {
     }
 }
 
-/// A specification as it was applied, except that the values of its environment are hidden.
+fn what_it_awaits(need: &Need) -> Option<Text> {
+    match need {
+        Need::AwaitJob { .. } => Some(instances::DRAIN_WAITS.text()),
+        Need::AwaitWorkload(other) => Some(relations::WAITS_FOR.with(&[other])),
+        Need::AwaitMaintenance => Some(maintenance::WAITS.text()),
+        _ => None,
+    }
+}
+
+fn hide_content(file: &mut v1::FileSpec) {
+    match &mut file.source {
+        Some(Source::Content(content)) => *content = Vec::new(),
+        Some(Source::Url(url)) => *url = without_credentials(url),
+        Some(Source::Secret(_)) | None => return,
+    }
+    file.hidden = true;
+}
+
+fn without_credentials(url: &str) -> String {
+    let (scheme, rest) =
+        url.split(['?', '#']).next().unwrap_or_default().split_once("://").unwrap_or_default();
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    format!("{scheme}://{}/{path}", authority.rsplit('@').next().unwrap_or_default())
+}
+
+/// A specification as it was applied, except that the values of its environment and the contents of its files are hidden.
 #[must_use]
 pub fn spec(spec: &ledger::WorkloadSpec) -> v1::WorkloadSpec {
     let mut shown = to_wire(spec);
+    shown.files.values_mut().for_each(hide_content);
     if let Some(exec) = &mut shown.exec {
         exec.env.values_mut().for_each(|value| HIDDEN.clone_into(value));
     }

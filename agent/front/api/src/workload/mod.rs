@@ -3,8 +3,10 @@
 mod backups;
 mod data_paths;
 mod databases;
+mod maintenance;
 pub mod moves;
 pub(super) mod plan;
+mod plan_files;
 mod plan_hosts;
 mod plan_links;
 mod specs;
@@ -22,6 +24,7 @@ use crate::{
 };
 use cluster_core::ledger::{Body, Ledger, LossScope, Reply, Workload};
 use futures::stream::BoxStream;
+use holdfast_config::workload::message::from_wire;
 use holdfast_proto::v1::{
     self, workload_service_client::WorkloadServiceClient, workload_service_server::WorkloadService,
 };
@@ -39,6 +42,9 @@ impl WorkloadService for WorkloadApi {
         &self,
         request: Request<v1::ApplyWorkloadsRequest>,
     ) -> Result<Response<v1::ApplyWorkloadsResponse>, Status> {
+        let readable = request.get_ref().specs.iter().filter_map(|spec| from_wire(spec).ok());
+        let specs = readable.filter(|spec| spec.needed_level() >= 4).take(1).collect();
+        self.0.check_upgraded(&Body::WorkloadsApplied { specs, if_version: None })?;
         let handle = async |call: Call, message: v1::ApplyWorkloadsRequest| self.apply(&call, message).await;
         let forward = |channel, request| async move { at(channel).apply_workloads(request).await };
         self.0.change(request, forward, handle).await
@@ -115,6 +121,29 @@ impl WorkloadService for WorkloadApi {
             Ok(v1::RestartWorkloadResponse { workload: Some(self.show(&name)?) })
         };
         let forward = |channel, request| async move { at(channel).restart_workload(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn reload_workload(
+        &self,
+        request: Request<v1::ReloadWorkloadRequest>,
+    ) -> Result<Response<v1::ReloadWorkloadResponse>, Status> {
+        self.0.check_upgraded(&Body::WorkloadReloaded { name: String::new() })?;
+        let handle = async |call: Call, v1::ReloadWorkloadRequest { name }| {
+            self.write_command(&call, &name, Body::WorkloadReloaded { name: name.clone() }).await?;
+            Ok(v1::ReloadWorkloadResponse { workload: Some(self.show(&name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).reload_workload(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn set_maintenance(
+        &self,
+        request: Request<v1::SetMaintenanceRequest>,
+    ) -> Result<Response<v1::SetMaintenanceResponse>, Status> {
+        self.0.check_upgraded(&maintenance::entry(request.get_ref()))?;
+        let handle = async |call: Call, message| maintenance::set(&self.0, &call, &message).await;
+        let forward = |channel, request| async move { at(channel).set_maintenance(request).await };
         self.0.change(request, forward, handle).await
     }
 
@@ -370,6 +399,7 @@ impl WorkloadApi {
                 .0
                 .backend
                 .read(|ledger| plan::dry_run(ledger, &live, actor, specs.clone(), if_version))?;
+            plan_files::add_diffs(&self.0, &specs, &mut changes);
             plan_hosts::add_problems(&self.0, call, &specs, &mut changes).await;
             return Ok(v1::ApplyWorkloadsResponse { changes });
         }

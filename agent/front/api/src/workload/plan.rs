@@ -5,8 +5,8 @@ use cluster_core::{
     database::volume::Volume,
     ids::{LogId, NodeId, RequestId},
     ledger::{
-        Body, Command, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, VolumeSpec, WorkloadSpec,
-        service_of_volume,
+        Body, Command, Driver, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, VolumeSpec,
+        WorkloadSpec, service_of_volume,
     },
     recovery::{
         self, Heard, LiveView, RecoveryView,
@@ -14,12 +14,12 @@ use cluster_core::{
         places::fulfils,
         slot_needs::may_keep,
     },
-    text::ToText,
+    text::{ToText, catalogue::secrets},
 };
 use holdfast_common::clock;
 use holdfast_node::snapshot::{ClusterSnapshot, LiveState};
 use holdfast_proto::v1;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tonic::{Code, Status};
 
 /// Nodes whose reason is named for each instance that would wait.
@@ -45,6 +45,7 @@ pub fn changes(before: &BTreeMap<String, u64>, after: &[(String, u64)]) -> Vec<v
         notes: Vec::new(),
         cannot_start: false,
         stopped: false,
+        diff: Vec::new(),
     };
     after.iter().map(change).collect()
 }
@@ -71,6 +72,12 @@ pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
                 .notes
                 .push(format!("it is stopped, and stays stopped until `holdfast workload start {name}`"));
         }
+        if ledger.maintenance.covers(&change.workload) && change.action() != v1::PlanAction::Unchanged {
+            change.notes.push("it is in maintenance, so the change waits until that ends".to_owned());
+        }
+        let missing: BTreeSet<&str> =
+            workload.spec.secret_names().filter(|name| !ledger.secrets.values.contains_key(*name)).collect();
+        change.notes.extend(missing.into_iter().map(|name| secrets::NOT_FOUND.with(&[&name]).into()));
         let require = &workload.spec.placement.require;
         let may_run = |node: &&Node| node.state != NodeState::Left && node.profile.role == Role::Member;
         if !ledger.nodes.values().filter(may_run).any(|node| fulfils(require, node)) {
@@ -194,8 +201,13 @@ fn add_nodes(view: &RecoveryView<'_>, places: &mut Places, change: &mut v1::Plan
             None => change.nodes.push(String::new()),
             Some(Ok(node)) => change.nodes.push(ledger.node_name(node)),
             Some(Err(why)) if why.is_unexamined() => {
+                let awaited = if matches!(workload.spec.driver, Driver::Systemd { .. }) {
+                    "looked for its unit"
+                } else {
+                    "its files"
+                };
                 change.nodes.push(String::new());
-                change.notes.push(format!("index {index} starts once the nodes have looked for its unit"));
+                change.notes.push(format!("index {index} starts once the nodes have {awaited}"));
             }
             Some(Err(why)) => {
                 change.nodes.push(String::new());
@@ -215,6 +227,15 @@ fn add_nodes(view: &RecoveryView<'_>, places: &mut Places, change: &mut v1::Plan
     if outdated > 0 && !ledger.counts_attempts(workload) {
         let most = workload.spec.update.max_unavailable;
         change.notes.push(format!("{outdated} of its instances would be replaced, {most} at a time"));
+    }
+    let is_reloaded = |placement: &&Placement| {
+        may_keep(ledger, workload, placement) && workload.spec_of(placement).files != workload.spec.files
+    };
+    if let reloaded @ 1.. = workload.placed().filter(is_reloaded).count() {
+        change.notes.push(format!(
+            "{reloaded} of its instances would be reloaded, {} at a time",
+            workload.spec.update.max_unavailable
+        ));
     }
     let is_surplus = |(index, slot): &(&u32, &Slot)| !workload.wants(**index) && slot.placement.is_some();
     let surplus = workload.slots.iter().filter(is_surplus).count();

@@ -136,6 +136,7 @@ fn needs_host(spec: &WorkloadSpec) -> bool {
     spec.driver == Driver::Exec
         || spec.hooks != Hooks::default()
         || !spec.exec.secrets.is_empty()
+        || !spec.files.is_empty()
         || spec.data_directory().is_some()
 }
 

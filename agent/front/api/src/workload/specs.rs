@@ -30,6 +30,11 @@ pub fn workloads(specs: Vec<v1::WorkloadSpec>) -> Result<Vec<WorkloadSpec>, Stat
 fn workload(spec: v1::WorkloadSpec) -> Result<WorkloadSpec, Status> {
     let name = &spec.name;
     let wrong = |why: String| invalid("INVALID_SPEC", format!("workload {name}: {why}"));
+    if let Some((path, _)) = spec.files.iter().find(|(_, file)| file.hidden) {
+        return Err(wrong(format!(
+            "file {path} is from an answer, which hides its content; give the content"
+        )));
+    }
     let spec = from_wire(&spec).map_err(|why| wrong(why.to_string()))?;
     check_texts(&spec).map_err(wrong)?;
     Ok(spec)

@@ -11,7 +11,7 @@ use holdfast_config::{duration::milliseconds, local_agent, names::check_name, pa
 use holdfast_proto::v1::{GetAccessRequest, ReplaceAuthorityRequest, ReplaceAuthorityResponse};
 use std::path::{Path, PathBuf};
 
-pub const DEFAULT_DATA_DIR: &str = "/var/lib/holdfast";
+pub use holdfast_config::DEFAULT_DATA_DIR;
 
 #[derive(Clone, Debug, Subcommand, PartialEq, Eq)]
 pub enum CaCommand {

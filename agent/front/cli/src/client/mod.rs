@@ -15,7 +15,8 @@ use holdfast_proto::{
         self, access_service_client::AccessServiceClient, alert_service_client::AlertServiceClient,
         cluster_service_client::ClusterServiceClient, diagnostics_service_client::DiagnosticsServiceClient,
         failure_service_client::FailureServiceClient, ledger_service_client::LedgerServiceClient,
-        raft_service_client::RaftServiceClient, workload_service_client::WorkloadServiceClient,
+        raft_service_client::RaftServiceClient, secret_service_client::SecretServiceClient,
+        workload_service_client::WorkloadServiceClient,
     },
 };
 use holdfast_transport::{
@@ -261,6 +262,10 @@ impl CliClient {
         renew_certificate(RenewCertificateRequest) -> RenewCertificateResponse by AccessServiceClient within REQUEST_LIMIT;
         create_web_login(CreateWebLoginRequest) -> CreateWebLoginResponse by AccessServiceClient within REQUEST_LIMIT;
         recover_cluster(RecoverClusterRequest) -> RecoverClusterResponse by RaftServiceClient within SIMULATION_LIMIT;
+        list_secrets(ListSecretsRequest) -> ListSecretsResponse by SecretServiceClient within REQUEST_LIMIT;
+        get_secret(GetSecretRequest) -> GetSecretResponse by SecretServiceClient within REQUEST_LIMIT;
+        export_secret_keys(ExportSecretKeysRequest) -> ExportSecretKeysResponse by SecretServiceClient within REQUEST_LIMIT;
+        import_secret_keys(ImportSecretKeysRequest) -> ImportSecretKeysResponse by SecretServiceClient within REQUEST_LIMIT;
     }
 
     changes! {
@@ -298,6 +303,10 @@ impl CliClient {
         grant_role(GrantRoleRequest) -> GrantRoleResponse by AccessServiceClient within REQUEST_LIMIT;
         enforce_access(EnforceAccessRequest) -> EnforceAccessResponse by AccessServiceClient within REQUEST_LIMIT;
         replace_authority(ReplaceAuthorityRequest) -> ReplaceAuthorityResponse by AccessServiceClient within REQUEST_LIMIT;
+        reload_workload(ReloadWorkloadRequest) -> ReloadWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        set_maintenance(SetMaintenanceRequest) -> SetMaintenanceResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        set_secret(SetSecretRequest) -> SetSecretResponse by SecretServiceClient within REQUEST_LIMIT;
+        delete_secret(DeleteSecretRequest) -> DeleteSecretResponse by SecretServiceClient within REQUEST_LIMIT;
     }
 
     /// A workload that a command follows. Asks again for a while if the agent is started again or the leader changes.

@@ -11,7 +11,9 @@ pub struct LeaveArgs {
 }
 
 pub async fn run(session: &Session, args: LeaveArgs) -> Result<u8, CliError> {
-    let left = session.connect().await?.leave(args.accept_loss).await?;
+    let client = session.connect().await?;
+    let secrets = crate::secret::known_to_host(&client).await;
+    let left = client.leave(args.accept_loss).await?;
     let mut text = "This node has left the cluster, and its agent ends. Disable its service, or it joins again when the \
                     host starts."
         .to_owned();
@@ -20,6 +22,6 @@ pub async fn run(session: &Session, args: LeaveArgs) -> Result<u8, CliError> {
                  To undo this:";
         left.enable_again.iter().for_each(|command| text += &format!("\n  {command}"));
     }
-    session.done(&text)?;
+    session.done(&(text + &secrets))?;
     Ok(0)
 }

@@ -126,13 +126,14 @@ async fn remove(client: &CliClient, node: &str, yes: bool) -> Result<String, Cli
             return Err(CliError::Declined(format!("{} was not removed", or_dash(&found.name))));
         }
     }
+    let secrets = crate::secret::known_to_host(client).await;
     // By id, so that exactly the node that was checked is removed.
     let removed = client.remove_node(RemoveNodeRequest { node: found.id, accept_loss }).await?;
     let units = match removed.units.as_slice() {
         [] => String::new(),
         units => format!(" Its agent keeps these units from starting with the host: {}.", units.join(", ")),
     };
-    Ok(format!("{} was removed.{units}", or_dash(node)))
+    Ok(format!("{} was removed.{units}{secrets}", or_dash(node)))
 }
 
 /// Whether workloads may go on without data that only the removed node has. Only a person at a terminal decides

@@ -6,6 +6,8 @@ use crate::{
     client::{error::ClientError, request_ids},
     confirm,
     error::CliError,
+    input_files,
+    secret::keys,
     session::{Session, print_bytes},
     text::{RenderContext, Tone, count, or_dash, span},
 };
@@ -91,6 +93,9 @@ pub struct RestoreArgs {
     /// The id of a backup, from `list`; the newest one if it's left out
     #[arg(long, value_name = "ID", requires = "from")]
     pub id: Option<String>,
+    /// The file from `holdfast secret export-key`; without it, workloads wait for the values of their secrets
+    #[arg(long, value_name = "FILE")]
+    pub secret_key: Option<PathBuf>,
     /// Only check whether it can be restored
     #[arg(long)]
     pub dry_run: bool,
@@ -169,6 +174,10 @@ async fn restore(session: &Session, args: RestoreArgs) -> Result<(), CliError> {
     let (saved, name) = read(session, args.file, args.store, args.id).await?;
     let summary = Summary::of(&saved, &name)?;
     let client = session.connect().await?;
+    let secret_keys = args.secret_key.as_deref().map(input_files::read).transpose()?;
+    if let Some(text) = &secret_keys {
+        keys::check(&client, text.clone()).await?;
+    }
     // A restore that is refused needs no confirmation.
     let planned = client.restore_ledger(&saved, true).await?;
     if args.dry_run {
@@ -203,7 +212,12 @@ async fn restore(session: &Session, args: RestoreArgs) -> Result<(), CliError> {
             or_dash(&restored.saved_cluster),
             or_dash(&restored.cluster)
         )
-    })
+    })?;
+    match secret_keys {
+        Some(text) => keys::import(&client, text).await?,
+        None => keys::warn_of_unreadable(&client).await,
+    }
+    Ok(())
 }
 
 /// What a restore will do, in a sentence.

@@ -178,6 +178,7 @@ impl Store {
         let source = self.password.clone().map(|password| match password {
             Secret::File(path) => Source::File(path),
             Secret::Env(name) => Source::Env(name),
+            Secret::Cluster(name) => Source::Secret(name),
         });
         let password = source.map(|source| SecretSource { source: Some(source) });
         LedgerStore { to: self.to.clone(), cluster: self.cluster.clone(), password }

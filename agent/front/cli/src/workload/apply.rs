@@ -1,11 +1,11 @@
 //! `holdfast workload apply`: makes the cluster's workloads those of the files.
 
-use super::{all, changes, files, prune::Prune, stop, wait};
+use super::{all, changes, files, order, prune::Prune, stop, wait};
 use crate::{
     client::{CliClient, request_ids},
     error::CliError,
     session::{Session, print},
-    text::or_dash,
+    text::{clean, or_dash},
 };
 use clap::Args;
 use holdfast_proto::v1::{
@@ -52,6 +52,7 @@ pub async fn apply(session: &Session, args: ApplyArgs) -> Result<u8, CliError> {
     }
     files::warn_of_commands(&specs);
     let client = session.connect().await?;
+    files::check_agent(&client, &specs).await?;
     let prune = if pruning.prune { Prune::new(all(&client).await?, &specs) } else { Prune::default() };
     if !prune.is_empty() {
         if let Some(skipped) = files::skipped(&files) {
@@ -87,7 +88,11 @@ pub async fn apply(session: &Session, args: ApplyArgs) -> Result<u8, CliError> {
     }
 
     let mut deleted = Vec::new();
-    let waited = if wait { wait::wait(&client, &answer.changes).await } else { Ok(()) };
+    // The time limit of a workload must not run while it waits for an earlier one.
+    let ranks = order::ranks(&specs);
+    let mut in_order = answer.changes.clone();
+    in_order.sort_by_key(|change| ranks.get(&change.workload).copied());
+    let waited = if wait { wait::wait(&client, &in_order).await } else { Ok(()) };
     if waited.is_err() && !prune.is_empty() {
         eprintln!("holdfast: --prune has deleted nothing, because --wait has failed");
     }
@@ -182,6 +187,9 @@ fn planned(change: &PlannedChange, dry_run: bool) -> String {
     };
     for note in &change.notes {
         out.push_str(&format!("  {}\n", or_dash(note)));
+    }
+    for line in &change.diff {
+        out.push_str(&format!("  {}\n", clean(&line.replace('\t', "    "))));
     }
     out
 }

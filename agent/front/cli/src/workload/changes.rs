@@ -122,11 +122,11 @@ fn checks(spec: &WorkloadSpec) -> Vec<String> {
             Probe::Exec(command) => Value::from(command.clone()),
             probe => probe.target().into(),
         };
-        let host =
-            if let Probe::HttpHost { host, .. } = &check.probe { host.as_str().into() } else { Value::Null };
+
         [
             (check.probe.kind(), target),
-            ("host", host),
+            ("host", check.probe.host().into()),
+            ("contains", check.probe.contains().into()),
             ("interval", duration::to_text(check.interval_ms).into()),
             ("timeout", duration::to_text(check.timeout_ms).into()),
             ("failures", check.failures.into()),
@@ -134,20 +134,29 @@ fn checks(spec: &WorkloadSpec) -> Vec<String> {
         ]
     };
     let usual = keys(&CheckSpec::new(Probe::Exec(Vec::new())));
-    let table = |check: &CheckSpec| {
-        let set = keys(check).into_iter().filter(|pair| !usual.contains(pair));
+    let table = |check: &CheckSpec, only_alerts: bool| {
+        let set = keys(check)
+            .into_iter()
+            .filter(|pair| !usual.contains(pair))
+            .chain(only_alerts.then(|| ("on_failure", "alert".into())));
         format!("{{ {} }}", set.map(|(key, value)| format!("{key} = {value}")).collect::<Vec<_>>().join(", "))
     };
-    from_wire(spec).map(|spec| spec.checks.iter().map(table).collect()).unwrap_or_default()
+    let Ok(spec) = from_wire(spec) else { return Vec::new() };
+    spec.all_checks().map(|check| table(check, spec.alert_checks.contains(check))).collect()
 }
 
-/// The settings other than checks and addresses by key, such as `exec.command`. New fields of the message appear by
-/// themselves.
+/// The settings other than checks, addresses and files by key, such as `exec.command`. New fields of the message appear
+/// by themselves.
 fn settings(spec: &WorkloadSpec) -> Settings {
     // This fills in the defaults that a message leaves out.
     let spec = from_wire(spec).map_or_else(|_| spec.clone(), |spec| to_wire(&spec));
     let workload = Workload {
-        spec: Some(WorkloadSpec { checks: Vec::new(), addresses: Vec::new(), ..spec.clone() }),
+        spec: Some(WorkloadSpec {
+            checks: Vec::new(),
+            addresses: Vec::new(),
+            files: BTreeMap::new(),
+            ..spec.clone()
+        }),
         ..Workload::default()
     };
     let printed = serde_json::from_str::<Value>(&json::line(&workload)).unwrap_or_default();

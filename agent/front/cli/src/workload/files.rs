@@ -4,7 +4,7 @@ use super::warnings;
 use crate::{
     client::CliClient,
     error::CliError,
-    input_files,
+    error_json, input_files,
     text::{clean, or_dash},
 };
 use holdfast_common::limits::SPECS_PER_APPLY;
@@ -17,6 +17,22 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 /// The most mistakes that are shown.
 const SHOWN_MAX: usize = 20;
+
+/// Refuses to send the settings of feature level 4 to an older agent. It would start a workload without its files, or
+/// restart it for a check that should only alert.
+pub async fn check_agent(client: &CliClient, specs: &[WorkloadSpec]) -> Result<(), CliError> {
+    let Some(new) = specs.iter().find(|spec| from_wire(spec).is_ok_and(|spec| spec.needed_level() >= 4))
+    else {
+        return Ok(());
+    };
+    match crate::secret::all(client).await {
+        Err(error) if error_json::code(&error) == "unimplemented" => Err(CliError::Failed(format!(
+            "nothing was applied: {} has settings that an older agent would ignore; upgrade all hosts first",
+            or_dash(&new.name)
+        ))),
+        _ => Ok(()),
+    }
+}
 
 /// Warns if an agent of an older release has stored these workloads: it drops the settings that it doesn't know.
 pub async fn warn_of_dropped_settings(client: &CliClient, specs: &[WorkloadSpec]) {

@@ -7,7 +7,9 @@ pub(super) mod database;
 mod files;
 mod logs;
 mod migrate;
+mod order;
 mod prune;
+pub(super) mod refresh;
 pub(super) mod show;
 mod spec_text;
 pub(super) mod state;
@@ -27,8 +29,8 @@ use apply::ApplyArgs;
 use clap::Subcommand;
 use database::{PromoteArgs, RebuildArgs, SwitchArgs};
 use holdfast_proto::v1::{
-    DeleteWorkloadRequest, GetWorkloadRequest, ListWorkloadsRequest, PlanAction, RestartWorkloadRequest,
-    RollbackWorkloadRequest, StartWorkloadRequest, Workload, WorkloadKind,
+    DeleteWorkloadRequest, GetWorkloadRequest, ListWorkloadsRequest, PlanAction, RollbackWorkloadRequest,
+    StartWorkloadRequest, Workload,
 };
 use logs::LogsArgs;
 use migrate::MigrateArgs;
@@ -58,7 +60,19 @@ pub enum WorkloadCommand {
         wait: bool,
     },
     /// Replace the instances one at a time, which also spreads them over the nodes again
-    Restart { workload: String },
+    Restart {
+        workload: String,
+        /// Wait until all instances are replaced and healthy
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Have the instances install their files and secrets again and reload them, one at a time, and wait for that
+    Reload {
+        workload: String,
+        /// It always waits. Accepted, because the other commands have it.
+        #[arg(long, hide = true)]
+        wait: bool,
+    },
     /// Move the instances to other nodes, one at a time
     Migrate(MigrateArgs),
     /// Make a standby of a database its primary, without a loss, and wait until it accepts writes
@@ -106,27 +120,10 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
                 wait::wait_for_start(&client, &workload).await?;
             }
         }
-        WorkloadCommand::Restart { workload } => {
-            let answer = client.restart_workload(RestartWorkloadRequest { name: workload }).await?;
-            let nodes = state::nodes(&client).await;
-            let text = |w: &Workload| {
-                if let Some(text) = state::not_restarted(w) {
-                    return text;
-                }
-                let missing = state::missing(w, &nodes).map_or_else(String::new, |text| text + "\n");
-                let place = match w.kind() {
-                    WorkloadKind::Daemon => "each stays on its node",
-                    _ if w.database.is_some() => "the primary is switched before its turn",
-                    _ => "each may move to another node",
-                };
-                format!("{} is restarting, one instance at a time; {place}.\n{missing}", or_dash(&w.name))
-            };
-            answer.workload.iter().for_each(stop::warn_of_lost_nodes);
-            let workload = answer.workload.unwrap_or_default();
-            let action =
-                state::not_restarted(&workload).map_or(PlanAction::Update, |_| PlanAction::Unchanged);
-            session.changed(&workload, action, text)?;
+        WorkloadCommand::Restart { workload, wait } => {
+            refresh::restart(session, &client, workload, wait).await?
         }
+        WorkloadCommand::Reload { workload, .. } => refresh::reload(session, &client, workload).await?,
         WorkloadCommand::Migrate(args) => return migrate::migrate(session, &client, args).await,
         WorkloadCommand::Switch(args) => database::switch(session, &client, args).await?,
         WorkloadCommand::Rebuild(args) => database::rebuild(session, &client, args).await?,

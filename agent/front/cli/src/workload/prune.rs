@@ -10,6 +10,7 @@ use crate::{
     workload,
 };
 use holdfast_proto::v1::{DeleteWorkloadRequest, PlanAction, PlannedChange, Workload, WorkloadSpec};
+use std::cmp::Reverse;
 
 /// The workloads to delete, as they were when they were shown.
 #[derive(Debug, Default)]
@@ -24,6 +25,9 @@ impl Prune {
         known.retain(|workload| !workload.deleted);
         let total = known.len();
         known.retain(|workload| specs.iter().all(|spec| spec.name != workload.name));
+        // Stops go in the reverse order of `after`.
+        let ranks = super::order::ranks(known.iter().flat_map(|workload| &workload.spec));
+        known.sort_by_key(|workload| Reverse(ranks.get(&workload.name).copied()));
         Self { surplus: known, total }
     }
 

@@ -121,6 +121,9 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         let local = schedule.and_then(|schedule| json::time_in_zone(at.seconds, &schedule.timezone));
         lines.push(("Next run", local.unwrap_or_else(|| absolute(at))));
     }
+    lines.extend(
+        workload.maintenance_until.iter().map(|until| ("Maintenance", format!("until {}", absolute(until)))),
+    );
     addresses::describe(workload, &mut lines);
     if let Some(spec) = &workload.spec {
         describe(spec, &mut lines);

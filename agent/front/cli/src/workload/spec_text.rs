@@ -6,7 +6,8 @@ use cluster_core::{
     ledger::{self, Driver},
 };
 use holdfast_proto::v1::{
-    AddressSpec, RecoverySpec, StepAction, WorkloadKind, WorkloadSpec, secret_source::Source,
+    AddressSpec, CheckFailureAction, RecoverySpec, StepAction, WorkloadKind, WorkloadSpec, file_spec,
+    secret_source::Source,
 };
 
 pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
@@ -37,6 +38,7 @@ pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
         let secrets = exec.secrets.iter().map(|(name, from)| match &from.source {
             Some(Source::File(path)) => format!("{name} (from {path})"),
             Some(Source::Env(variable)) => format!("{name} (from ${variable})"),
+            Some(Source::Secret(secret)) => format!("{name} (secret {secret})"),
             None => name.clone(),
         });
         let mut env: Vec<String> = exec.env.keys().cloned().chain(secrets).collect();
@@ -51,16 +53,23 @@ pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
         }
     }
     limits(spec, lines);
+    files_and_relations(spec, lines);
     for check in &spec.checks {
         let start = match check.start_period_ms {
             0 => String::new(),
             ms => format!("; a start may take {}", span(ms)),
         };
         let host = check.host.as_ref().map(|host| format!(" (Host: {host})")).unwrap_or_default();
+        let contains = check
+            .contains
+            .as_ref()
+            .map(|text| format!(" (contains \"{}\")", or_dash(text)))
+            .unwrap_or_default();
+        let result = if check.on_failure() == CheckFailureAction::Alert { "an alert" } else { "unhealthy" };
         lines.push((
             "Check",
             format!(
-                "{} {}{host}, every {}; unhealthy after {} in a row{start}",
+                "{} {}{host}{contains}, every {}; {result} after {} in a row{start}",
                 word(check.kind().as_str_name(), "CHECK_KIND"),
                 or_dash(
                     if check.command.is_empty() { check.target.clone() } else { check.command.join(" ") }
@@ -90,6 +99,34 @@ pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
         lines.extend(drain_wait(&spec).map(|text| ("Drain wait", text)));
         lines.push(("Stop", how_it_stops(&spec)));
         lines.push(("Cut off", when_cut_off(&spec)));
+    }
+}
+
+fn files_and_relations(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
+    let placement = spec.placement.clone().unwrap_or_default();
+    for (label, names) in
+        [("After", &spec.after[..]), ("With", placement.with.as_slice()), ("Apart from", &placement.apart)]
+    {
+        lines.extend((!names.is_empty()).then(|| (label, or_dash(&names.join(", ")))));
+    }
+    for (path, file) in &spec.files {
+        let source = match &file.source {
+            Some(file_spec::Source::Secret(name)) => format!(" (secret {name})"),
+            Some(file_spec::Source::Url(url)) => format!(" (from {url})"),
+            _ if file.substitute => " (with secrets)".to_owned(),
+            _ => String::new(),
+        };
+        lines.push(("File", or_dash(&format!("{path}{source}"))));
+    }
+    if let Some(reload) = &spec.reload {
+        let command = Some(reload.command.join(" ")).filter(|command| !command.is_empty());
+        let how = reload.signal.clone().or(command).unwrap_or_else(|| "by systemd".to_owned());
+        let check = if reload.check.is_empty() {
+            String::new()
+        } else {
+            format!(", after {}", reload.check.join(" "))
+        };
+        lines.push(("Reload", or_dash(&format!("{how}{check}"))));
     }
 }
 

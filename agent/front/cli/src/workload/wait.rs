@@ -13,9 +13,9 @@ use holdfast_proto::v1::{
 };
 use std::time::{Duration, Instant};
 
-const POLL: Duration = Duration::from_millis(500);
+pub(super) const POLL: Duration = Duration::from_millis(500);
 /// After this time, a person should know what it waits for.
-const TOLD_AFTER: Duration = Duration::from_secs(5);
+pub(super) const TOLD_AFTER: Duration = Duration::from_secs(5);
 /// The longest time without a word.
 const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(30);
 /// The most nodes that are named then.
@@ -44,7 +44,7 @@ pub async fn wait(client: &CliClient, changes: &[PlannedChange]) -> Result<(), C
 
 enum End {
     Done,
-    /// The change can't take effect before an operator starts the workload.
+    /// The change can't take effect before an operator starts the workload, or ends its maintenance.
     Stopped(String),
 }
 
@@ -93,6 +93,15 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             Some(Err(why)) => return Err(CliError::Failed(format!("{name}: {why}"))),
             None => {}
         }
+        if workload.maintenance_until.is_some()
+            && change.action() != PlanAction::Unchanged
+            && is_updating(&workload)
+        {
+            return Ok(End::Stopped(format!(
+                "{name} is in maintenance; version {} takes effect when that ends",
+                change.version
+            )));
+        }
         waited = true;
         last_obstacle = why.clone().or(last_obstacle);
         let elapsed = span(began.elapsed().as_secs() * 1_000);
@@ -111,6 +120,10 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
         }
         tokio::time::sleep(POLL).await;
     }
+}
+
+fn is_updating(workload: &Workload) -> bool {
+    workload.versions.last().is_some_and(|version| version.state() == VersionState::Updating)
 }
 
 /// Waits until a host has each address of a workload that serves.
@@ -235,7 +248,7 @@ fn progress(workload: &Workload, version: u64) -> String {
 }
 
 /// Why an instance isn't healthy yet. `None` if nothing is known to be wrong.
-fn obstacle(workload: &Workload) -> Option<String> {
+pub(super) fn obstacle(workload: &Workload) -> Option<String> {
     if !workload.placement.is_empty() {
         return Some(no_node(workload));
     }
@@ -264,7 +277,7 @@ fn no_node(workload: &Workload) -> String {
     format!("no node can run {} ({})", or_dash(&workload.name), reasons.join("; "))
 }
 
-fn limit(workload: &Workload) -> Duration {
+pub(super) fn limit(workload: &Workload) -> Duration {
     let update = workload.spec.as_ref().and_then(|spec| spec.update);
     let has_failed = !workload.placement.is_empty() || workload.instances.iter().any(|i| i.keeps_failing);
     let grace = if has_failed && update.is_some() { GRACE_AFTER_FAILURE } else { GRACE };

@@ -108,7 +108,10 @@ fn scheme_by_name(port: &str) -> Option<&'static str> {
 fn scheme_by_check(workload: &Workload, port: &str) -> Option<&'static str> {
     let number = *workload.spec.ports.get(port)?;
     workload.spec.checks.iter().find_map(|check| {
-        let (Probe::Http(url) | Probe::HttpHost { url, .. }) = &check.probe else { return None };
+        let (Probe::Http(url) | Probe::HttpHost { url, .. } | Probe::HttpPage { url, .. }) = &check.probe
+        else {
+            return None;
+        };
         let url = url.parse::<Uri>().ok().filter(|url| port_of(url) == number)?;
         Some(if url.scheme_str() == Some("https") { "https" } else { "http" })
     })

@@ -9,6 +9,7 @@ use cluster_core::{
         catalogue::{general, starts},
     },
 };
+use holdfast_common::private::secret_directory;
 use std::{
     collections::BTreeMap,
     fs,
@@ -36,6 +37,7 @@ pub fn read_one(secret: &Secret) -> Result<String, Text> {
     match secret {
         Secret::File(path) => read_file(path).map_err(|why| general::SUBJECT.with(&[&path, &why])),
         Secret::Env(variable) => read_variable(variable),
+        Secret::Cluster(_) => read_one(&secret_directory::resolved(secret)),
     }
 }
 

@@ -8,5 +8,6 @@ pub(super) mod orders;
 pub(super) mod rungs;
 pub(super) mod service_address;
 pub(super) mod shop;
+pub(super) mod site;
 pub(super) mod stores;
 pub(super) mod update;

@@ -29,6 +29,8 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             lab.install_postgresql()?;
             install(lab)?;
             lab.found()?;
+            lab.enforce_roles(0)?;
+            lab.ask(0, &["secret", "set", "db", "--generate"])?;
             let file = lab.directory().join("shop/shop.toml");
             lab.ask(0, &["workload", "apply", &file.to_string_lossy()])?;
             report.add(lose_the_database(lab)?);
@@ -47,9 +49,8 @@ fn install(lab: &Lab) -> Result<(), LabError> {
         ("10.0.0.100", SHOP.to_owned()),
         ("10.0.0.101", "10.77.9.101".to_owned()),
         (".shop.internal", ".lab.internal".to_owned()),
-        ("/srv/shop", path("shop")),
+        ("/srv/shop", path("disk/shop")),
         ("/mnt/backup", path("backup")),
-        ("/etc/shop-password", path("password")),
         ("/run/shop-web.pid", path("web.pid")),
         ("version = 15", format!("version = {}\npath = {:?}", database::installation()?.1, path("disk/db"))),
     ];

@@ -4,6 +4,8 @@
 //! Only what Holdfast itself puts there is changed. A data directory that also holds other directories may have other
 //! users. Its own mode stays as it is then, and only Holdfast's files in it are restricted.
 
+pub mod secret_directory;
+
 use super::{StorageError, disaster_recovery_files, files};
 use std::{
     fs,
@@ -12,11 +14,12 @@ use std::{
 };
 
 /// What belongs to one node in its data directory. Its identity comes last: without the others it doesn't start.
-pub const OF_THE_NODE: [&str; 16] = [
+pub const OF_THE_NODE: [&str; 17] = [
     "raft",
     "raft.new",
     "guards",
     "certificate",
+    "secrets",
     "local_access",
     disaster_recovery_files::DIR,
     "ledger-backup",
@@ -45,7 +48,7 @@ const DEPTH_MAX: u32 = 8;
 
 /// Users' directories may have these names, too. Those of Holdfast are private from the start.
 fn is_own_store(entry: &fs::DirEntry) -> bool {
-    ["data", "volumes"].iter().any(|name| entry.file_name() == *name)
+    ["data", "files", "volumes"].iter().any(|name| entry.file_name() == *name)
         && entry.metadata().is_ok_and(|about| {
             about.permissions().mode() & OTHERS == 0 && about.uid() == rustix::process::geteuid().as_raw()
         })

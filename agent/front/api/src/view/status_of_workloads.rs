@@ -1,0 +1,117 @@
+//! Reasons in the status that no count of instances shows: maintenance, checks that only alert, failed reloads, broken
+//! placement rules, and hosts that couldn't take a workload over.
+
+use super::{
+    ApiView,
+    status::{Verdict, listed},
+};
+use cluster_core::{
+    ids::NodeId,
+    ledger::{Mark, Node, Workload},
+    recovery::{
+        obstacles,
+        placement::{is_candidate, needs},
+        places::fulfils,
+        relations::why_misplaced,
+    },
+    text::{
+        Text,
+        catalogue::{files, general, maintenance, relations, status},
+    },
+};
+use holdfast_proto::v1::Health;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most workloads for which unequipped hosts are named. Each costs a look at all nodes.
+const WORKLOADS_EXAMINED: usize = 64;
+
+impl ApiView<'_> {
+    /// An operator has planned it, so it doesn't lower the health.
+    pub(super) fn check_maintenance(&self, verdict: &mut Verdict) {
+        for (workload, period) in self.ledger.maintenance.all() {
+            let left = Text::duration(period.until.since_ms(self.now).next_multiple_of(1_000));
+            verdict.reasons.push(match workload {
+                Some(name) => maintenance::OF_WORKLOAD.with(&[&name, &left, &period.actor]),
+                None => maintenance::OF_CLUSTER.with(&[&left, &period.actor]),
+            });
+        }
+    }
+
+    fn outside_maintenance(&self, mark: Mark) -> impl Iterator<Item = (&str, &Workload)> {
+        self.ledger.workloads.marked(mark).filter(|(name, _)| !self.ledger.maintenance.covers(name))
+    }
+
+    pub(super) fn check_running_instances(&self, verdict: &mut Verdict) {
+        for (name, workload) in self.outside_maintenance(Mark::FailingCheck) {
+            let Some(failing) = workload.failing_checks().next() else { continue };
+            let fails_everywhere = workload.failing_checks().count() == workload.placed().count();
+            let text = general::FULL_STOP.with(&[&failing.describe(self.ledger, name)]);
+            verdict.add(if fails_everywhere { Health::Critical } else { Health::Degraded }, text);
+        }
+        for (name, workload) in self.outside_maintenance(Mark::Unsettled) {
+            if let Some((node, why)) =
+                workload.placed().find_map(|placed| Some((placed.node, placed.reload_error()?)))
+            {
+                let failed = files::RELOAD_FAILED.with(&[&name, &self.name(node), why]);
+                verdict.add(Health::Degraded, files::RELOAD_ADVICE.with(&[&failed, &name]).capitalized());
+            }
+        }
+        for (name, workload) in
+            self.outside_maintenance(Mark::Related).filter(|(_, workload)| workload.spec.is_service())
+        {
+            let mut staying = workload.placed().filter(|placed| placed.evicted.is_none());
+            if let Some((node, why)) =
+                staying.find_map(|placed| Some((placed.node, why_misplaced(self.ledger, workload, placed)?)))
+            {
+                verdict.add(Health::Degraded, relations::MISPLACED.with(&[&name, &self.name(node), &why]));
+            }
+        }
+    }
+
+    /// Says which hosts couldn't take over which workload, before a failure shows it.
+    pub(super) fn check_equipment(&self, verdict: &mut Verdict) {
+        let ledger = self.ledger;
+        let hosts: Vec<(&NodeId, &Node)> =
+            ledger.nodes.iter().filter(|(_, node)| is_candidate(node)).collect();
+        let lacked: BTreeSet<&String> =
+            hosts.iter().flat_map(|(_, node)| node.profile.lacks.keys()).collect();
+        let blocked: BTreeSet<&String> = hosts
+            .iter()
+            .flat_map(|(_, node)| &node.examination)
+            .flat_map(|found| found.obstacles.keys())
+            .collect();
+        let is_concerned = |workload: &Workload| {
+            let spec = &workload.spec;
+            let lacks_key =
+                |name| ledger.secrets.key_of(name).is_none_or(|key| key.holders.len() < hosts.len());
+            blocked.contains(&spec.name)
+                || needs(spec).iter().any(|need| lacked.contains(need))
+                || spec.secret_names().any(lacks_key)
+        };
+        let concerned = ledger
+            .listed_workloads()
+            .filter(|(_, workload)| workload.desired() > 0 && is_concerned(workload));
+        for (name, workload) in concerned.take(WORKLOADS_EXAMINED) {
+            let mut by_cause: BTreeMap<String, (Text, Vec<&String>)> = BTreeMap::new();
+            for (id, node) in &hosts {
+                if let Some(why) = self
+                    .what_it_lacks(workload, **id, node)
+                    .filter(|_| fulfils(&workload.spec.placement.require, node))
+                {
+                    by_cause.entry(why.to_string()).or_insert((why, Vec::new())).1.push(&node.profile.name);
+                }
+            }
+            for (why, mut names) in by_cause.into_values() {
+                names.sort();
+                verdict.reasons.push(status::CANNOT_TAKE_OVER.with(&[&listed(&names), name, &why]));
+            }
+        }
+    }
+
+    fn what_it_lacks(&self, workload: &Workload, id: NodeId, node: &Node) -> Option<Text> {
+        let ability = needs(&workload.spec).iter().find_map(|need| node.profile.lacks.get(need)).cloned();
+        ability
+            .or_else(|| obstacles::missing(self.ledger, workload, id))
+            .or_else(|| Some(obstacles::obstacle(workload, node)?.text.clone()))
+    }
+}

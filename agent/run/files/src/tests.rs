@@ -1,0 +1,151 @@
+use super::*;
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt as _, symlink},
+    path::PathBuf,
+    sync::Arc,
+};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpListener,
+};
+
+struct Host(tempfile::TempDir);
+
+impl Host {
+    /// `etc/old` exists, and `etc/link` points to it.
+    fn new() -> Self {
+        let host = Self(tempfile::tempdir().unwrap());
+        fs::create_dir(host.at("")).unwrap();
+        fs::write(host.at("old"), "original").unwrap();
+        fs::set_permissions(host.at("old"), fs::Permissions::from_mode(0o640)).unwrap();
+        symlink("old", host.at("link")).unwrap();
+        host
+    }
+
+    fn at(&self, name: &str) -> PathBuf {
+        self.0.path().join("etc").join(name)
+    }
+
+    fn file(&self, name: &str, content: Content) -> WantedFile {
+        WantedFile {
+            path: self.at(name).display().to_string(),
+            content,
+            owner: None,
+            group: None,
+            mode: None,
+        }
+    }
+
+    fn plain<const N: usize>(&self, names: [&str; N], content: &[u8]) -> [WantedFile; N] {
+        names.map(|name| self.file(name, Content::Plain(content.to_vec())))
+    }
+
+    /// Each call stands for a new agent.
+    fn store(&self) -> Arc<Store> {
+        Arc::new(Store::open(self.0.path()))
+    }
+
+    fn install(&self, workload: &str, files: &[WantedFile]) -> bool {
+        let mut transaction = Transaction::stage(self.store(), workload, files).unwrap();
+        let changes = transaction.changes_files();
+        transaction.apply().unwrap();
+        transaction.commit();
+        changes
+    }
+
+    fn mode(&self, name: &str) -> u32 {
+        fs::metadata(self.at(name)).unwrap().permissions().mode() & 0o777
+    }
+
+    fn assert_untouched(&self) {
+        assert_eq!((fs::read(self.at("old")).unwrap(), self.mode("old")), (b"original".to_vec(), 0o640));
+        assert!(self.at("link").is_symlink());
+        assert_eq!(fs::read_dir(self.at("")).unwrap().count(), 2);
+        assert!(self.store().paths_of("web").is_empty());
+    }
+}
+
+#[test]
+fn files_arrive_byte_for_byte_and_the_originals_return_with_the_last_workload() {
+    let host = Host::new();
+    let content = b"\xef\xbb\xbfa\r\n\0\xff";
+    let files = host.plain(["old", "link", "new"], content);
+    assert!(host.install("web", &files) && !host.install("php", &files) && !host.install("web", &[]));
+    assert!(files.iter().all(|file| fs::read(&file.path).unwrap() == content));
+    assert_eq!(["old", "new"].map(|name| host.mode(name)), [0o640, 0o644]);
+    host.install("php", &[]);
+    host.assert_untouched();
+}
+
+#[test]
+fn a_transaction_is_undone_at_each_stage() {
+    let host = Host::new();
+    let files = host.plain(["old", "link", "new"], b"new");
+    for applies in [false, true] {
+        let mut transaction = Transaction::stage(host.store(), "web", &files).unwrap();
+        transaction.preview().unwrap();
+        if applies {
+            transaction.apply().unwrap();
+        }
+        drop(transaction);
+        host.assert_untouched();
+    }
+    assert!(Transaction::stage(host.store(), "web", &host.plain(["new", "old/inside"], b"new")).is_err());
+    host.assert_untouched();
+}
+
+#[test]
+fn a_killed_agent_does_not_lose_the_original() {
+    let host = Host::new();
+    let mut transaction =
+        Transaction::stage(host.store(), "web", &host.plain(["old", "new"], b"new")).unwrap();
+    transaction.apply().unwrap();
+    std::mem::forget(transaction);
+    host.install("web", &[]);
+    host.assert_untouched();
+}
+
+#[test]
+fn an_edit_is_kept_and_a_secret_is_not() {
+    let host = Host::new();
+    let files = [
+        host.file("a/b", Content::Plain(b"new".to_vec())),
+        host.file("old", Content::Secret(b"original".to_vec())),
+    ];
+    host.install("web", &files);
+    fs::write(host.at("a/b"), "by hand").unwrap();
+    host.install("web", &files);
+    assert_eq!(fs::read(host.store().path_in(store::EDITED, &files[0].path)).unwrap(), b"by hand");
+    assert!(!host.store().path_in(store::ORIGINALS, &files[1].path).exists());
+    assert_eq!(["a", "old"].map(|name| host.mode(name)), [0o755, 0o600]);
+}
+
+#[test]
+fn a_record_of_format_1_is_read() {
+    let host = Host::new();
+    let record = r#"{"format":1,"path":"/a","workloads":["web"],"original":{"file":{"uid":0,"gid":0,"mode":420}},"installed":null}"#;
+    fs::write(host.store().prepare("records", "a.json").unwrap(), record).unwrap();
+    assert_eq!(serde_json::to_string(&host.store().record("/a")).unwrap(), record);
+}
+
+#[tokio::test]
+async fn only_a_download_with_the_right_checksum_is_kept() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let _request = client.read(&mut [0; 1_024]).await;
+            let _gone = client.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\njar").await;
+        }
+    });
+    let host = Host::new();
+    let (right, wrong) = (digest::of_bytes(b"jar"), digest::of_bytes(b"war"));
+    assert!(
+        matches!(host.store().download(&url, &wrong).await, Err(DownloadError::Checksum(found)) if found == right)
+    );
+    host.store().download(&url, &right).await.unwrap();
+    assert_eq!(host.store().retain_downloads(&[right.clone(), wrong].into()), [right.clone()].into());
+    host.install("app", &[host.file("app.jar", Content::Download(right))]);
+    assert_eq!(fs::read(host.at("app.jar")).unwrap(), b"jar");
+}

@@ -1,0 +1,13 @@
+//! The cluster's secrets on this host. The ledger has their ciphertexts, and `data_dir` the keys. The values exist only in
+//! memory.
+
+mod key_ring;
+#[cfg(test)]
+mod tests;
+pub mod upkeep;
+mod values;
+mod vault;
+
+pub use key_ring::{InvalidKeys, KeyRing};
+pub use values::Values;
+pub use vault::Vault;

@@ -1,0 +1,65 @@
+//! The decrypted secrets, as this host has them at one moment.
+
+use cluster_core::{
+    ledger::{Bytes, Piece, pieces},
+    text::{Text, catalogue::secrets},
+};
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// Shorter lines of a value aren't masked, because they would match ordinary text.
+const MASKED_BYTES_MIN: usize = 4;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Value {
+    pub version: u64,
+    pub content: Bytes,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Values(pub(crate) BTreeMap<String, Value>);
+
+impl Values {
+    pub fn get(&self, name: &str) -> Result<&Bytes, Text> {
+        self.0.get(name).map(|value| &value.content).ok_or_else(|| secrets::NOT_ON_HOST.with(&[&name]))
+    }
+
+    /// The highest version of these secrets. Zero if the host has none of them.
+    pub fn newest_of<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> u64 {
+        names
+            .into_iter()
+            .filter_map(|name| self.0.get(name))
+            .map(|value| value.version)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Replaces the placeholders. A value loses the byte order mark and the line end that an editor or `echo` has added.
+    pub fn substitute(&self, content: &[u8]) -> Result<Vec<u8>, Text> {
+        let mut result = Vec::with_capacity(content.len());
+        for piece in pieces(content)? {
+            result.extend_from_slice(match piece {
+                Piece::Literal(bytes) => bytes,
+                Piece::Secret(name) => without_mark(self.get(name)?).trim_ascii_end(),
+            });
+        }
+        Ok(result)
+    }
+
+    /// Masks these secrets in what a program has said, before that goes into the ledger.
+    pub fn mask<'n>(&self, names: impl IntoIterator<Item = &'n str>, said: &str) -> String {
+        let values = names
+            .into_iter()
+            .filter_map(|name| str::from_utf8(without_mark(&self.0.get(name)?.content)).ok());
+        let mut lines: Vec<&str> = values
+            .flat_map(str::lines)
+            .map(str::trim)
+            .filter(|line| line.len() >= MASKED_BYTES_MIN)
+            .collect();
+        lines.sort_by_key(|line| Reverse(line.len()));
+        lines.into_iter().fold(said.to_owned(), |said, line| said.replace(line, "***"))
+    }
+}
+
+fn without_mark(value: &[u8]) -> &[u8] {
+    value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value)
+}

@@ -1,0 +1,161 @@
+//! Installs the files of a workload before its start, and for a reload.
+
+mod command;
+mod reload;
+
+use crate::{health_checks::Process, units::unit_of};
+use cluster_core::{
+    ledger::{Driver, FileSource, FileSpec, ReloadSpec, WorkloadSpec},
+    text::{Text, ToText as _, catalogue::files},
+};
+use command::HostCommand;
+use holdfast_files::{Content, FileError, Store, Transaction, WantedFile};
+use holdfast_secrets::Values;
+use std::{path::Path, sync::Arc, time::Duration};
+use tokio::sync::OwnedMutexGuard;
+
+/// The files of one version of a workload, with the values that its secrets have now.
+#[derive(Clone)]
+pub struct Installation {
+    pub store: Arc<Store>,
+    pub values: Arc<Values>,
+    pub spec: WorkloadSpec,
+    pub process: Process,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Installed {
+    pub has_changed_files: bool,
+    /// The highest version of the secrets that were used.
+    pub secrets_through: u64,
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, FileError> + Send + 'static,
+) -> Result<T, Text> {
+    let done = tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?;
+    done.map_err(|error| error.to_text())
+}
+
+async fn apply(mut staged: Transaction) -> Result<Transaction, Text> {
+    blocking(move || staged.apply().map(|()| staged)).await
+}
+
+async fn commit(applied: Transaction) {
+    let _agent_stops = tokio::task::spawn_blocking(move || applied.commit()).await;
+}
+
+/// Undoes the transaction because of `why`. Returns the whole story.
+async fn undo(mut transaction: Transaction, why: Text) -> Text {
+    match blocking(move || transaction.undo()).await {
+        Ok(()) => why,
+        Err(error) => files::NOT_UNDONE.with(&[&why, &error]),
+    }
+}
+
+impl Installation {
+    /// Installs the files for a start. The check runs only if a file changes, so that it can't hold up a plain restart.
+    pub async fn before_start(self) -> Result<Installed, Text> {
+        let _locks = self.lock().await;
+        let staged = self.stage().await?;
+        let has_changed_files = staged.changes_files();
+        // The check of a container runs inside it, so only a reload has one.
+        let is_checked = has_changed_files && !matches!(self.spec.driver, Driver::Docker(_));
+        let applied = match self.spec.reload.as_deref().filter(|_| is_checked) {
+            Some(reload) => self.check_and_apply(staged, reload).await?,
+            None => apply(staged).await?,
+        };
+        commit(applied).await;
+        Ok(Installed {
+            has_changed_files,
+            secrets_through: self.values.newest_of(self.spec.loaded_secrets()),
+        })
+    }
+
+    /// Installs the file of the workload's unit, if that is one of its files and the host has none. A host without the
+    /// unit would never get the workload.
+    pub async fn provide_unit(self) -> Result<(), Text> {
+        let Some((path, file)) = unit_file(&self.spec) else { return Ok(()) };
+        if tokio::fs::symlink_metadata(path).await.is_ok() {
+            return Ok(());
+        }
+        let _locks = self.lock().await;
+        let wanted = [self.wanted(path, file)?];
+        let staged =
+            blocking(move || Transaction::stage_additions(self.store, &self.spec.name, &wanted)).await?;
+        commit(apply(staged).await?).await;
+        Ok(())
+    }
+
+    async fn lock(&self) -> Vec<OwnedMutexGuard<()>> {
+        let mut paths = self.store.paths_of(&self.spec.name);
+        paths.extend(self.spec.files.keys().cloned());
+        // Stands for the files that another version of the workload adds meanwhile.
+        paths.insert(self.spec.name.clone());
+        self.store.lock(paths).await
+    }
+
+    async fn stage(&self) -> Result<Transaction, Text> {
+        let wanted: Vec<WantedFile> =
+            self.spec.files.iter().map(|(path, file)| self.wanted(path, file)).collect::<Result<_, _>>()?;
+        let (store, name) = (self.store.clone(), self.spec.name.clone());
+        blocking(move || Transaction::stage(store, &name, &wanted)).await
+    }
+
+    fn wanted(&self, path: &str, file: &FileSpec) -> Result<WantedFile, Text> {
+        let content = match &file.source {
+            FileSource::Content(content) => Content::Plain(content.to_vec()),
+            FileSource::Substituted { content, .. } => Content::Secret(self.values.substitute(content)?),
+            FileSource::Secret(name) => Content::Secret(self.values.get(name)?.to_vec()),
+            FileSource::Download { sha256, .. } => Content::Download(sha256.clone()),
+        };
+        let is_secret = matches!(content, Content::Secret(_));
+        let process = Some(&self.spec.exec).filter(|_| self.spec.driver == Driver::Exec);
+        let reader = process.filter(|_| is_secret).and_then(|exec| exec.user.clone());
+        let is_program = process.and_then(|exec| exec.command.first()).is_some_and(|program| program == path);
+        let executable = is_program.then_some(if is_secret { 0o700 } else { 0o755 });
+        Ok(WantedFile {
+            path: path.to_owned(),
+            content,
+            owner: file.owner.clone().or(reader),
+            group: file.group.clone(),
+            mode: file.mode.or(executable),
+        })
+    }
+
+    /// Where no preview is possible, the check sees the files in place, and they are put back if it fails.
+    async fn check_and_apply(
+        &self,
+        mut staged: Transaction,
+        reload: &ReloadSpec,
+    ) -> Result<Transaction, Text> {
+        if reload.check.is_empty() {
+            return apply(staged).await;
+        }
+        let check =
+            HostCommand { of: self, words: &reload.check, limit: Duration::from_millis(reload.timeout_ms) };
+        let refused = |why: Text| files::CHECK_FAILED.with(&[&why]);
+        let (preview, staged) = blocking(move || Ok((staged.preview()?, staged))).await?;
+        if let Ok(process) = check.start(Some(preview)).await {
+            return match check.finish(process).await {
+                Ok(()) => apply(staged).await,
+                Err(why) => Err(undo(staged, refused(why)).await),
+            };
+        }
+        let applied = apply(staged).await?;
+        match check.run().await {
+            Ok(()) => Ok(applied),
+            Err(why) => Err(undo(applied, refused(why)).await),
+        }
+    }
+}
+
+/// The file of the workload that defines its unit.
+#[must_use]
+pub fn unit_file(spec: &WorkloadSpec) -> Option<(&String, &FileSpec)> {
+    let unit = unit_of(spec)?;
+    let template = unit.split_once('@').map(|(name, _)| format!("{name}@.service"));
+    spec.files.iter().find(|(path, _)| {
+        template.as_deref().into_iter().chain([unit]).any(|name| Path::new(path).ends_with(name))
+    })
+}

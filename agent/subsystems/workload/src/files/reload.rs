@@ -1,0 +1,212 @@
+//! Gives a running instance new files. It gets the old ones back if the check or the reload fails, or if a health check
+//! that passed before doesn't pass afterwards.
+
+use super::{Installation, apply, command::HostCommand, commit, undo};
+use crate::{
+    exec_check::{ExecCheck, Target},
+    probe::CheckProber,
+};
+use cluster_core::{
+    ledger::{CheckSpec, Driver, Probe, ReloadSpec, StopSignal, WorkloadSpec},
+    text::{
+        Text, ToText as _,
+        catalogue::{checks, files, records},
+    },
+};
+use futures::future::join_all;
+use holdfast_files::Transaction;
+use holdfast_guard::{guard::check::Answer, spec::StopMethod, state::Phase, sys::ProcessId};
+use rustix::process::{Pid, Signal, kill_process};
+use std::{io, time::Duration};
+use tokio::time::{Instant, sleep, timeout};
+
+/// A signal has no answer, so the service gets this time before each look at it.
+const TAKES_EFFECT_WITHIN: Duration = Duration::from_secs(1);
+
+struct Reloading {
+    new: Installation,
+    /// The specification by which the instance runs.
+    running: WorkloadSpec,
+    method: ReloadSpec,
+    target: Target,
+    prober: CheckProber,
+}
+
+impl Installation {
+    /// Returns the highest version of the secrets that the instance has in its files now.
+    pub async fn reload(self, running: WorkloadSpec, target: Target) -> Result<u64, Text> {
+        let method = self.spec.reload_method().ok_or_else(|| files::NO_RELOAD.with(&[&self.spec.name]))?;
+        let _locks = self.lock().await;
+        let reloading = Reloading { new: self, running, method, target, prober: CheckProber::new() };
+        let Installation { values, spec, .. } = &reloading.new;
+        reloading.run().await.map_err(|why| why.filtered(|said| values.mask(spec.secret_names(), said)))?;
+        Ok(values.newest_of(spec.loaded_secrets()))
+    }
+}
+
+impl Reloading {
+    async fn run(&self) -> Result<(), Text> {
+        let passing = self.passing_checks().await;
+        let staged = self.new.stage().await?;
+        let was_installed = !staged.changes_files();
+        let outcome = self.try_files(staged, &passing).await;
+        if let Err(why) = &outcome
+            && was_installed
+            && self.running.files != self.new.spec.files
+        {
+            // An agent that was killed, or another instance on this host, has installed the new files.
+            self.reinstall_old_files().await.map_err(|error| files::NOT_UNDONE.with(&[why, &error]))?;
+        }
+        outcome
+    }
+
+    async fn try_files(&self, staged: Transaction, passing: &[&CheckSpec]) -> Result<(), Text> {
+        let changes_files = staged.changes_files();
+        let applied = self.check_and_apply(staged).await?;
+        let outcome = match self.notify().await {
+            Ok(()) => self.verify(passing).await,
+            failed => failed,
+        };
+        let Err(why) = outcome else {
+            commit(applied).await;
+            return Ok(());
+        };
+        let why = undo(applied, why).await;
+        if changes_files
+            && self.main_process().is_ok()
+            && let Err(error) = self.notify().await
+            && error != why
+        {
+            return Err(files::NOT_UNDONE.with(&[&why, &error]));
+        }
+        Err(why)
+    }
+
+    async fn reinstall_old_files(&self) -> Result<(), Text> {
+        let old = Installation { spec: self.running.clone(), ..self.new.clone() };
+        commit(apply(old.stage().await?).await?).await;
+        self.notify().await
+    }
+
+    async fn check_and_apply(&self, staged: Transaction) -> Result<Transaction, Text> {
+        if !matches!(self.new.spec.driver, Driver::Docker(_)) || self.method.check.is_empty() {
+            return self.new.check_and_apply(staged, &self.method).await;
+        }
+        let applied = apply(staged).await?;
+        match self.run_inside(&self.method.check).await {
+            Ok(()) => Ok(applied),
+            Err(why) => {
+                let why = files::CHECK_FAILED.with(&[&why]);
+                Err(undo(applied, why).await)
+            }
+        }
+    }
+
+    const fn limit(&self) -> Duration {
+        Duration::from_millis(self.method.timeout_ms)
+    }
+
+    /// Tells the service to read its files.
+    async fn notify(&self) -> Result<(), Text> {
+        let words = &self.method.command;
+        match (&self.new.spec.driver, self.method.signal) {
+            (Driver::Systemd { .. }, _) if !words.is_empty() => {
+                HostCommand { of: &self.new, words, limit: self.limit() }.run().await
+            }
+            (Driver::Systemd { unit }, signal) => {
+                let reloaded =
+                    timeout(self.limit(), holdfast_systemd::reload(unit, signal.map(signal_number))).await;
+                reloaded
+                    .map_err(|_| checks::NO_ANSWER.with(&[&self.limit()]))?
+                    .map_err(|error| error.to_text())
+            }
+            (Driver::Exec | Driver::Docker(_), None) => self.run_inside(words).await,
+            (Driver::Exec, Some(signal)) => self.signal_process(signal),
+            (Driver::Docker(_), Some(signal)) => {
+                self.target
+                    .container(String::new())
+                    .ok_or(checks::CONTAINER_UNKNOWN.text())?
+                    .signal(signal)
+                    .await
+            }
+        }
+    }
+
+    fn signal_process(&self, signal: StopSignal) -> Result<(), Text> {
+        let pid = Pid::from_raw(self.main_process()?.pid.cast_signed());
+        let (pid, signal) =
+            pid.zip(Signal::from_named_raw(signal_number(signal))).ok_or(files::EXITED.text())?;
+        kill_process(pid, signal).map_err(|error| io::Error::from(error).to_text())
+    }
+
+    /// In the service's namespaces, where the number in its PID file is valid.
+    async fn run_inside(&self, command: &[String]) -> Result<(), Text> {
+        result_of(self.target.run(command, &self.new.process.env, self.limit()).await.answer)
+    }
+
+    /// The guard's child, which lives as long as the service.
+    fn main_process(&self) -> Result<ProcessId, Text> {
+        match self.target.state.phase {
+            Phase::Running { workload, .. } if workload.is_alive().unwrap_or(true) => Ok(workload),
+            _ => Err(files::EXITED.text()),
+        }
+    }
+
+    /// The checks of both versions that pass now.
+    async fn passing_checks(&self) -> Vec<&CheckSpec> {
+        let common: Vec<&CheckSpec> = self
+            .new
+            .spec
+            .all_checks()
+            .filter(|check| self.running.all_checks().any(|old| old.probe == check.probe))
+            .collect();
+        let results = join_all(common.iter().map(|check| self.probe(check))).await;
+        common
+            .into_iter()
+            .zip(results)
+            .filter_map(|(check, result)| result.is_ok().then_some(check))
+            .collect()
+    }
+
+    /// Each check has the time in which it would otherwise declare the instance unhealthy.
+    async fn verify(&self, passing: &[&CheckSpec]) -> Result<(), Text> {
+        let began = Instant::now();
+        sleep(TAKES_EFFECT_WITHIN).await;
+        for check in passing {
+            let patience =
+                Duration::from_millis(check.interval_ms * u64::from(check.failures - 1)).min(self.limit());
+            while let Err(why) = self.probe(check).await {
+                self.main_process()?;
+                if began.elapsed() >= patience {
+                    return Err(records::CHECK_FAILED.with(&[&check.probe.to_string(), &why]));
+                }
+                sleep(TAKES_EFFECT_WITHIN).await;
+            }
+        }
+        self.main_process().map(drop)
+    }
+
+    async fn probe(&self, check: &CheckSpec) -> Result<(), Text> {
+        let limit = Duration::from_millis(check.timeout_ms);
+        let Probe::Exec(command) = &check.probe else {
+            return self.prober.probe(&check.probe, limit).await.map(drop);
+        };
+        result_of(
+            ExecCheck::new(self.new.process.clone(), Some(self.target.clone()))
+                .run(command, limit, true)
+                .await,
+        )
+    }
+}
+
+const fn signal_number(signal: StopSignal) -> i32 {
+    StopMethod { signal, all: false }.signal_number()
+}
+
+fn result_of(answer: Answer) -> Result<(), Text> {
+    match answer {
+        Answer::Passed(_) => Ok(()),
+        Answer::Failed(why) | Answer::NotRun(why) => Err(why),
+        Answer::Unknown => Err(files::EXITED.text()),
+    }
+}

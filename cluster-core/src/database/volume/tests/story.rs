@@ -1,0 +1,226 @@
+//! A cluster whose volume servers are played.
+
+use super::*;
+
+/// The work that a server doesn't finish.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Stuck {
+    Starting,
+    FirstPass,
+    LastPass,
+    Mounting,
+    CatchingUp,
+    Growing,
+}
+
+#[derive(Default)]
+pub struct Host {
+    pub directory: DirectorySummary,
+    pub image: Option<DataMark>,
+    /// The last generation whose primary it was.
+    pub led: Generation,
+    pub capacity_bytes: u64,
+    pub usage: Option<VolumeUsage>,
+    pub stuck: Option<Stuck>,
+}
+
+impl Host {
+    /// Carries out the duty of its server. `None`: there is nothing new to report.
+    fn step(&mut self, volume: &Volume<'_>, node: NodeId, duty: Duty) -> Option<ServerReport> {
+        let orders = volume.orders(node);
+        let mut report = VolumeReport { usage: self.usage, ..VolumeReport::default() };
+        let state = match duty {
+            _ if self.stuck == Some(Stuck::Starting) => ServerState::Starting,
+            Duty::Wait => ServerState::Waits,
+            Duty::Hold { after } => {
+                let has_led = self.image.is_some_and(|image| image.generation == self.led);
+                let rank = if has_led { ImageRank::Led } else { ImageRank::Followed };
+                ServerState::Holds { after, position: rank as u64 }
+            }
+            Duty::Follow(_) if self.stuck == Some(Stuck::CatchingUp) => ServerState::Copies { percent: 50 },
+            Duty::Follow(source) => {
+                self.image = Some(DataMark { system: source.system, generation: source.generation });
+                ServerState::Follows { generation: source.generation, streams: true }
+            }
+            Duty::Lead(lead) => self.lead(volume, &lead, &orders, &mut report),
+            Duty::StepDown { .. } if !orders.service_is_stopped => return None,
+            Duty::StepDown { generation } => ServerState::SteppedDown { generation, stopped_at: None },
+        };
+        if self.image.is_some() && self.stuck != Some(Stuck::Growing) {
+            // An image never shrinks.
+            self.capacity_bytes = self.capacity_bytes.max(orders.allocate_bytes).max(GIB);
+        }
+        report.capacity_bytes = self.capacity_bytes;
+        report.directory = orders.system.is_none().then_some(self.directory);
+        Some(ServerReport {
+            state,
+            data: self.image,
+            copy: self.image.map(|_| CopyId(node.0)),
+            version: volume.copies.workload.version,
+            volume: Some(report),
+            ..ServerReport::default()
+        })
+    }
+
+    fn lead(
+        &mut self,
+        volume: &Volume<'_>,
+        lead: &Lead,
+        orders: &VolumeOrders,
+        report: &mut VolumeReport,
+    ) -> ServerState {
+        let generation = lead.generation;
+        let adopts = orders.adopts && orders.system.is_none();
+        report.is_copied = (adopts || orders.task == Task::GiveBack) && self.stuck != Some(Stuck::FirstPass);
+        let is_last_pass_done =
+            report.is_copied && orders.service_is_stopped && self.stuck != Some(Stuck::LastPass);
+        if adopts && !is_last_pass_done {
+            return ServerState::Starting;
+        }
+        let system = if adopts { generation.0 } else { self.image.expect("a primary has an image").system };
+        self.image = Some(DataMark { system, generation });
+        self.led = generation;
+        if adopts {
+            self.directory = DirectorySummary::default();
+        } else if is_last_pass_done {
+            self.directory = FILES;
+            report.mount = MountState::GivenBack;
+        } else if self.stuck != Some(Stuck::Mounting) {
+            report.mount = MountState::Mounted;
+        }
+        let follows =
+            |report: &ServerReport| report.state == ServerState::Follows { generation, streams: true };
+        let standbys = volume.copies.servers().filter(|server| server.report().is_some_and(follows));
+        let leading = Leading {
+            round: lead.round,
+            is_prepared: true,
+            standbys: standbys
+                .map(|server| (server.node, Standby { streams: true, ..Standby::default() }))
+                .collect(),
+            ..Leading::default()
+        };
+        ServerState::Leads { generation, leading }
+    }
+}
+
+/// A cluster of three nodes.
+pub struct Story {
+    pub play: Play,
+    pub hosts: BTreeMap<NodeId, Host>,
+}
+
+impl Story {
+    pub fn new() -> Self {
+        Self { play: Play::new(&[""; 3]), hosts: BTreeMap::new() }
+    }
+
+    /// The service runs on n2 with a plain directory.
+    pub fn plain() -> Self {
+        let mut story = Self::new();
+        story.order(without_copies());
+        if story.service_node() != Some(N2) {
+            story.order(moved(Some(N2)));
+        }
+        assert_eq!(story.service_node(), Some(N2));
+        story
+    }
+
+    /// The service runs on n2 with its volume, and n3 confirms.
+    pub fn replicated() -> Self {
+        let mut story = Self::new();
+        story.host(N2).directory = FILES;
+        story.host(N1).stuck = Some(Stuck::CatchingUp);
+        story.order(with_copies());
+        story.finish_work(N1);
+        story.assert_serves_on(N2);
+        assert_eq!(story.volume().copies.roles.confirming, Confirming::Standby(N3));
+        story
+    }
+
+    pub fn host(&mut self, node: NodeId) -> &mut Host {
+        self.hosts.entry(node).or_default()
+    }
+
+    pub fn volume(&self) -> Volume<'_> {
+        Volume::of_service(&self.play.ledger, SERVICE).unwrap()
+    }
+
+    pub fn has_servers(&self) -> bool {
+        self.play.ledger.workloads.contains_key(SERVERS)
+    }
+
+    pub fn system(&self) -> Option<u64> {
+        self.volume().copies.roles.system
+    }
+
+    pub fn service_node(&self) -> Option<NodeId> {
+        self.play.node_of(SERVICE, 0)
+    }
+
+    /// Changes whenever the service is placed again.
+    pub fn service_generation(&self) -> Option<Generation> {
+        Some(self.play.ledger.slot(SERVICE, 0)?.placement.as_ref()?.generation)
+    }
+
+    pub fn step_servers(&mut self) {
+        let Some(volume) = Volume::of_service(&self.play.ledger, SERVICE) else { return };
+        let mut reports = Vec::new();
+        for server in volume.copies.servers() {
+            if server.placement.started_at.is_some() && self.play.live.heard[&server.node] == Heard::Alive {
+                let duty = volume.copies.duty(server.node, server.placement.instance);
+                let report = self.hosts.entry(server.node).or_default().step(&volume, server.node, duty);
+                let changed = report.filter(|report| server.placement.server.as_deref() != Some(report));
+                reports.extend(changed.map(|report| (server.index, report)));
+            }
+        }
+        for (index, report) in reports {
+            self.play.report(SERVERS, index, Report::Server(Box::new(report)));
+        }
+    }
+
+    /// Lets three simulated seconds pass.
+    pub fn settle(&mut self) {
+        for _ in 0..150 {
+            self.step_servers();
+            self.play.run(20);
+        }
+    }
+
+    pub fn finish_work(&mut self, node: NodeId) {
+        self.host(node).stuck = None;
+        self.settle();
+    }
+
+    #[track_caller]
+    pub fn order(&mut self, body: Body) {
+        let reply = self.play.commit(body);
+        assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+        self.settle();
+    }
+
+    #[track_caller]
+    pub fn refusal(&mut self, body: Body) -> Text {
+        let Reply::Rejected(rejection) = self.play.commit(body) else { panic!("the entry was accepted") };
+        rejection.message
+    }
+
+    /// What a leader would propose that ignores the volume.
+    pub fn placed_on(&self, node: NodeId) -> Body {
+        let version = self.play.ledger.workloads[SERVICE].version;
+        let epoch = self.play.ledger.nodes[&node].epoch;
+        Body::Placed { workload: SERVICE.to_owned(), index: 0, version, node, epoch, restore: false }
+    }
+
+    #[track_caller]
+    pub fn assert_serves_on(&self, node: NodeId) {
+        let primary = self.volume().copies.primary().map(|primary| primary.node);
+        assert_eq!((self.service_node(), primary), (Some(node), Some(node)), "{:#?}", self.play.trace);
+        assert!(self.service_generation() > Some(self.volume().copies.generation()), "it uses an old mount");
+    }
+
+    #[track_caller]
+    pub fn assert_waits_with(&self, origin: Origin) {
+        assert_eq!((self.volume().origin(), self.service_node()), (Some(origin), None));
+        assert_eq!(self.volume().copies.primary(), None);
+    }
+}

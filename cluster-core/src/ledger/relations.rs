@@ -1,0 +1,116 @@
+//! Checks what workloads say of each other: `after`, `placement.with` and `placement.apart`. `recovery::relations` keeps
+//! these rules.
+
+use super::{
+    Kind, Ledger, Rejection, RejectionReason, WorkloadSpec,
+    apply::reject,
+    validate::{Checked, ensure},
+};
+use crate::{
+    limits::RELATIONS_MAX,
+    text::{Text, catalogue::relations},
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl WorkloadSpec {
+    #[must_use]
+    pub fn has_relations(&self) -> bool {
+        !self.after.is_empty() || self.placement.with.is_some() || !self.placement.apart.is_empty()
+    }
+
+    /// The workloads that its first start waits for.
+    pub fn predecessors(&self) -> impl Iterator<Item = &str> {
+        self.after.iter().chain(&self.placement.with).map(String::as_str)
+    }
+}
+
+/// The specifications as they would be after a change.
+struct Planned<'l> {
+    ledger: &'l Ledger,
+    changed: BTreeMap<&'l str, &'l WorkloadSpec>,
+}
+
+impl Ledger {
+    pub(super) fn check_relations(&self, specs: &[WorkloadSpec]) -> Checked {
+        let planned =
+            Planned { ledger: self, changed: specs.iter().map(|spec| (spec.name.as_str(), spec)).collect() };
+        let mut acyclic = BTreeSet::new();
+        for spec in specs.iter().filter(|spec| spec.has_relations()) {
+            planned.check(spec)?;
+            planned.check_no_cycle(spec, &mut acyclic)?;
+        }
+        Ok(())
+    }
+}
+
+impl<'l> Planned<'l> {
+    fn get(&self, name: &str) -> Option<&'l WorkloadSpec> {
+        let known =
+            || self.ledger.workloads.get(name).filter(|known| !known.deleted && !known.spec.is_volume());
+        self.changed.get(name).copied().or_else(|| Some(&known()?.spec))
+    }
+
+    fn named(&self, by: &WorkloadSpec, key: &str, name: &str) -> Result<&'l WorkloadSpec, Rejection> {
+        self.get(name).ok_or_else(|| {
+            reject(RejectionReason::Invalid, relations::UNKNOWN.with(&[&by.name, &key, &name]))
+        })
+    }
+
+    fn check(&self, spec: &WorkloadSpec) -> Checked {
+        let (name, placement) = (&spec.name, &spec.placement);
+        ensure(spec.after.len().max(placement.apart.len()) <= RELATIONS_MAX, || {
+            relations::TOO_MANY.with(&[name, &RELATIONS_MAX])
+        })?;
+        for other in &spec.after {
+            ensure(self.named(spec, "after", other)?.kind != Kind::Cron, || {
+                relations::AFTER_CRON.with(&[name, other])
+            })?;
+        }
+        for other in &placement.apart {
+            let other = self.named(spec, "placement.apart", other)?;
+            ensure(spec.kind != Kind::Daemon && other.kind != Kind::Daemon, || {
+                relations::APART_FROM_DAEMON.with(&[name])
+            })?;
+            ensure(other.placement.with.as_ref() != Some(name), || {
+                relations::WITH_AND_APART.with(&[name, &other.name])
+            })?;
+        }
+        let Some(other) = &placement.with else { return Ok(()) };
+        let partner = self.named(spec, "placement.with", other)?;
+        ensure(spec.runs_once() && spec.data_directory().is_none(), || {
+            relations::CANNOT_FOLLOW.with(&[name])
+        })?;
+        ensure(partner.kind == Kind::Singleton || partner.database.is_some(), || {
+            relations::CANNOT_LEAD.with(&[name, other])
+        })?;
+        ensure(!placement.apart.contains(other) && !partner.placement.apart.contains(name), || {
+            relations::WITH_AND_APART.with(&[name, other])
+        })
+    }
+
+    /// A depth-first search without recursion, because a chain may have thousands of workloads. `acyclic` has the
+    /// workloads from which no cycle can be reached.
+    fn check_no_cycle(&self, start: &'l WorkloadSpec, acyclic: &mut BTreeSet<&'l str>) -> Checked {
+        let mut path = vec![start];
+        let mut entered = BTreeSet::from([start.name.as_str()]);
+        while let Some(&last) = path.last() {
+            let mut open = last.predecessors().filter(|name| !acyclic.contains(name));
+            match open.find_map(|name| self.get(name)) {
+                None => {
+                    acyclic.insert(&last.name);
+                    path.pop();
+                }
+                Some(next) if entered.insert(&next.name) => path.push(next),
+                Some(next) => {
+                    let cycle: Vec<&String> =
+                        path.iter().map(|spec| &spec.name).skip_while(|name| **name != next.name).collect();
+                    return Err(reject(
+                        RejectionReason::Invalid,
+                        relations::CYCLE.with(&[&Text::names(&cycle)]),
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,5 @@
+//! Secrets. The ledger has their ciphertexts, and knows which nodes hold each key. It never has a key.
+
+mod apply;
+pub(super) mod state;
+mod users;

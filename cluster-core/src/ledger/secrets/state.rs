@@ -1,0 +1,122 @@
+//! Secrets in the replicated state.
+
+use crate::{
+    ids::NodeId,
+    ledger::{Bytes, Ledger, NodeState, Shared, is_default},
+    limits::NAME_BYTES,
+    time::WallTime,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The beginning of the SHA-256 of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct KeyId(pub u64);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Secrets {
+    /// The last one encrypts new values.
+    pub keys: Vec<SecretKey>,
+    pub values: Shared<BTreeMap<String, StoredSecret>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretKey {
+    pub id: KeyId,
+    /// The nodes that have it on their disks.
+    pub holders: BTreeSet<NodeId>,
+    /// A holder has left the cluster, and was taken out of `holders`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_former_holder: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_exported: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredSecret {
+    pub key: KeyId,
+    pub sealed: Bytes,
+    /// The id of the entry that set this value.
+    pub version: u64,
+    pub set_at: WallTime,
+    pub set_by: String,
+}
+
+/// An instance has the values of all secrets up to these versions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadedSecrets {
+    pub in_variables: u64,
+    pub in_files: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SecretChange {
+    /// `holder` has stored a new key, which encrypts all values from now on.
+    KeyAdded {
+        id: KeyId,
+        holder: NodeId,
+    },
+    /// The node has exactly these of the listed keys.
+    KeysHeld {
+        node: NodeId,
+        ids: BTreeSet<KeyId>,
+    },
+    KeysExported {
+        ids: BTreeSet<KeyId>,
+    },
+    /// `refresh`: as `UsersRefreshed`, in the same entry.
+    Set {
+        name: String,
+        key: KeyId,
+        sealed: Bytes,
+        refresh: bool,
+    },
+    /// Reloads or restarts the instances that have an older value.
+    UsersRefreshed {
+        name: String,
+    },
+    Deleted {
+        name: String,
+    },
+}
+
+/// Such a name is safe as the name of a file.
+#[must_use]
+pub fn is_secret_name(name: &str) -> bool {
+    name.len() <= NAME_BYTES
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+}
+
+impl Secrets {
+    #[must_use]
+    pub fn key(&self, id: KeyId) -> Option<&SecretKey> {
+        self.keys.iter().find(|key| key.id == id)
+    }
+
+    /// The key that encrypts this secret.
+    #[must_use]
+    pub fn key_of(&self, name: &str) -> Option<&SecretKey> {
+        self.key(self.values.get(name)?.key)
+    }
+}
+
+impl Ledger {
+    /// The holders of the key that still belong to the cluster.
+    pub fn holders_of<'l>(&'l self, key: &'l SecretKey) -> impl Iterator<Item = NodeId> + 'l {
+        let is_member = |id: &NodeId| self.nodes.get(id).is_some_and(|node| node.state != NodeState::Left);
+        key.holders.iter().copied().filter(is_member)
+    }
+
+    /// Whether a host that has left the cluster has this key. It must not encrypt new values then.
+    #[must_use]
+    pub fn is_exposed(&self, key: &SecretKey) -> bool {
+        key.has_former_holder || self.holders_of(key).count() < key.holders.len()
+    }
+
+    /// The key for new values, unless a new one is needed.
+    #[must_use]
+    pub fn current_key(&self) -> Option<&SecretKey> {
+        self.secrets.keys.last().filter(|key| !self.is_exposed(key))
+    }
+}

@@ -1,0 +1,129 @@
+//! Which workloads and channels use a secret, and which instances have an old value of it.
+
+use crate::{
+    ledger::{
+        AlertingConfig, FileSpec, Ledger, Placement, Reload, Secret, SecretRef, Setting, Workload,
+        WorkloadSpec, apply::Entry,
+    },
+    text::catalogue::secrets,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Secret {
+    /// Its name, if the cluster stores it.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        match self {
+            Self::Cluster(name) => Some(name),
+            Self::File(_) | Self::Env(_) => None,
+        }
+    }
+}
+
+impl WorkloadSpec {
+    /// The cluster's secrets that it uses. A name may come twice.
+    pub fn secret_names(&self) -> impl Iterator<Item = &str> {
+        let of_users =
+            self.database.iter().flat_map(|database| database.users.values()).filter_map(Secret::name);
+        self.loaded_secrets().chain(of_users).chain(self.backup_secret())
+    }
+
+    /// Those that an instance gets at its start. The others are read whenever they are needed.
+    pub fn loaded_secrets(&self) -> impl Iterator<Item = &str> {
+        self.secrets_in_variables().chain(self.secrets_in_files())
+    }
+
+    #[must_use]
+    pub fn backup_secret(&self) -> Option<&str> {
+        self.backup()?.password.as_ref()?.name()
+    }
+
+    fn secrets_in_variables(&self) -> impl Iterator<Item = &str> {
+        self.exec.secrets.values().filter_map(Secret::name)
+    }
+
+    fn secrets_in_files(&self) -> impl Iterator<Item = &str> {
+        self.files.values().flat_map(FileSpec::secret_names)
+    }
+}
+
+impl AlertingConfig {
+    /// Each use of one of the cluster's secrets: who uses it, and the secret's name.
+    pub fn secret_uses(&self) -> impl Iterator<Item = (String, &str)> {
+        let of_channels = self.channels.iter().flat_map(|(channel, found)| {
+            found.settings.values().filter_map(move |setting| match setting {
+                Setting::Secret(secret) => Some((format!("channel.{channel}"), secret)),
+                _ => None,
+            })
+        });
+        let of_watchdog =
+            self.watchdog.iter().flat_map(|watchdog| watchdog.proxy.iter().chain([&watchdog.url]));
+        let all = of_channels.chain(of_watchdog.map(|secret| ("watchdog".to_owned(), secret)));
+        all.filter_map(|(user, secret)| match secret {
+            SecretRef::Cluster(name) => Some((user, name.as_str())),
+            SecretRef::File(_) | SecretRef::Env(_) | SecretRef::Inline(_) => None,
+        })
+    }
+
+    #[must_use]
+    pub fn users_of_secret(&self, name: &str) -> BTreeSet<String> {
+        self.secret_uses().filter(|(_, used)| *used == name).map(|(user, _)| user).collect()
+    }
+}
+
+impl Ledger {
+    /// By the name of a secret. A workload also uses those of the versions that still run, or to which it may roll back
+    /// by itself.
+    #[must_use]
+    pub fn users_of_secrets(&self) -> BTreeMap<&str, Vec<&Workload>> {
+        let mut users: BTreeMap<&str, Vec<&Workload>> = BTreeMap::new();
+        for workload in self.workloads.values() {
+            let running = workload.placed().map(|placement| workload.spec_of(placement));
+            let may_roll_back = workload.update.is_some() && workload.good_version != 0;
+            let good = may_roll_back.then(|| workload.spec_at(workload.good_version));
+            let names: BTreeSet<&str> =
+                running.chain(good).chain([&workload.spec]).flat_map(WorkloadSpec::secret_names).collect();
+            for name in names {
+                users.entry(name).or_default().push(workload);
+            }
+        }
+        users
+    }
+
+    /// Whether the instance may have got the secret before it was last set.
+    #[must_use]
+    pub fn has_old_value(&self, workload: &Workload, placement: &Placement, name: &str) -> bool {
+        let Some(secret) = self.secrets.values.get(name) else { return false };
+        let (spec, loaded) = (workload.spec_of(placement), placement.secrets);
+        (loaded.in_variables < secret.version && spec.secrets_in_variables().any(|used| used == name))
+            || (loaded.in_files < secret.version && spec.secrets_in_files().any(|used| used == name))
+    }
+
+    /// Gives the newest value to the instances of services. A job that runs isn't interrupted.
+    pub(super) fn refresh_users(&mut self, entry: &Entry<'_>, name: &str) {
+        let is_behind = |workload: &&Workload| {
+            workload.spec.is_service()
+                && workload.desired() > 0
+                && workload.slots.values().any(|slot| match &slot.placement {
+                    Some(placement) => self.has_old_value(workload, placement, name),
+                    None => slot.failure.is_some(),
+                })
+        };
+        let users = self.users_of_secrets().remove(name).unwrap_or_default();
+        let behind: Vec<String> =
+            users.into_iter().filter(is_behind).map(|workload| workload.spec.name.clone()).collect();
+        for user in &behind {
+            let Some(workload) = self.workloads.get_mut(user) else { continue };
+            let spec = &workload.spec;
+            if spec.reload.is_some() && spec.secrets_in_variables().all(|used| used != name) {
+                workload.placed_mut().for_each(|placement| placement.reload = Some(Reload::Wanted));
+            } else if spec.loaded_secrets().any(|used| used == name) {
+                workload.restart_through = self.generation;
+            }
+            self.retry_unrecoverable(user);
+        }
+        if !behind.is_empty() {
+            self.operator_event(entry, name, secrets::USERS_REFRESHED.with(&[&name]));
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Keeps `after`, `placement.with` and `placement.apart`. A rule about a workload that was deleted has no effect.
+
+use super::{obstacles, placement::needs, places::fulfils};
+use crate::{
+    database::{Database, volume::Volume},
+    ids::NodeId,
+    ledger::{InstanceState, Kind, Ledger, Mark, Node, Placement, Slot, Workload},
+    text::{Text, catalogue::relations},
+};
+
+fn existing<'l>(ledger: &'l Ledger, name: &str) -> Option<&'l Workload> {
+    ledger.workloads.get(name).filter(|workload| !workload.deleted)
+}
+
+/// The workload that `placement.with` names.
+#[must_use]
+pub fn partner<'l>(ledger: &'l Ledger, workload: &Workload) -> Option<&'l Workload> {
+    existing(ledger, workload.spec.placement.with.as_ref()?)
+}
+
+/// The host of a singleton, or that of a database's primary.
+#[must_use]
+pub fn host_of(ledger: &Ledger, partner: &Workload) -> Option<NodeId> {
+    match Database::of(ledger, partner) {
+        Some(database) => database.primary().map(|primary| primary.node),
+        None => {
+            partner.placed().find(|placement| placement.evicted.is_none()).map(|placement| placement.node)
+        }
+    }
+}
+
+/// The workload for which the start of this slot waits. `after` never delays a recovery or a move.
+#[must_use]
+pub fn awaited_by_start<'l>(ledger: &'l Ledger, workload: &Workload, slot: &Slot) -> Option<&'l Workload> {
+    let is_ordered = slot.last == InstanceState::Pending && slot.failure.is_none() && slot.lost.is_none();
+    let mut earlier = workload.spec.after.iter().filter_map(|name| existing(ledger, name));
+    let unready = earlier.find(|other| is_ordered && !is_ready(ledger, other));
+    unready.or_else(|| partner(ledger, workload).filter(|partner| host_of(ledger, partner).is_none()))
+}
+
+/// The workload whose own change must be finished before this one's instances are replaced.
+#[must_use]
+pub fn awaited_by_update<'l>(ledger: &'l Ledger, workload: &Workload) -> Option<&'l Workload> {
+    // An automatic rollback has no update, and must not wait.
+    workload.update?;
+    let mut earlier = workload.spec.after.iter().filter_map(|name| existing(ledger, name));
+    earlier.find(|other| {
+        !other.stopped
+            && (other.update.is_some() || (other.spec.kind == Kind::Once && !is_ready(ledger, other)))
+    })
+}
+
+fn is_ready(ledger: &Ledger, workload: &Workload) -> bool {
+    let has_completed = |slot: &Slot| slot.idle && slot.completed_at.is_some() && !slot.run.has_failed;
+    workload.slots.values().any(has_completed)
+        || (workload.spec.is_service() && !ledger.serving(workload).is_empty())
+}
+
+/// The workloads that start after this one, and stop before it.
+pub fn successors<'l>(ledger: &'l Ledger, name: &'l str) -> impl Iterator<Item = &'l Workload> {
+    let related = ledger.workloads.marked(Mark::Related).map(|(_, other)| other);
+    related.filter(move |other| other.spec.after.iter().any(|earlier| earlier == name))
+}
+
+/// The rule that this instance breaks where it runs.
+#[must_use]
+pub fn why_misplaced(ledger: &Ledger, workload: &Workload, placement: &Placement) -> Option<Text> {
+    if let Some(partner) = partner(ledger, workload)
+        && host_of(ledger, partner).is_some_and(|host| host != placement.node)
+    {
+        return Some(relations::MUST_BE_WITH.with(&[&partner.spec.name]));
+    }
+    let is_in_the_way = |other: &&Workload| {
+        // If both name each other, only the later one leaves.
+        let is_mutual = other.spec.placement.apart.contains(&workload.spec.name);
+        let mut beside =
+            other.placed().filter(|theirs| theirs.node == placement.node && theirs.evicted.is_none());
+        beside.any(|theirs| !is_mutual || theirs.generation < placement.generation)
+    };
+    let other =
+        workload.spec.placement.apart.iter().filter_map(|name| existing(ledger, name)).find(is_in_the_way)?;
+    Some(relations::MUST_BE_APART.with(&[&other.spec.name]))
+}
+
+/// Whether the volume of its partner is being unmounted. The instance may use it, so it stops with the partner.
+pub(super) fn loses_volume(ledger: &Ledger, workload: &Workload, placement: &Placement) -> bool {
+    let volume = partner(ledger, workload).and_then(|partner| Volume::of_service(ledger, &partner.spec.name));
+    volume.is_some_and(|volume| volume.is_adopted() && !volume.stays_mounted_for(placement))
+}
+
+/// Whether a workload that must follow its partner couldn't run on this node.
+pub(super) fn would_be_stranded(ledger: &Ledger, follower: &Workload, id: NodeId, node: &Node) -> bool {
+    !fulfils(&follower.spec.placement.require, node)
+        || needs(&follower.spec).iter().any(|need| node.profile.lacks.contains_key(need))
+        || obstacles::missing(ledger, follower, id).is_some()
+}

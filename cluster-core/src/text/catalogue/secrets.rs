@@ -1,0 +1,34 @@
+//! Secrets that the cluster stores.
+
+templates! {
+    4500 INVALID_NAME "\"{0}\" can't be a secret's name: use 1 to 63 letters, digits, \"-\", \"_\" and \
+        \".\", and begin with a letter or digit"
+    4501 INVALID_SIZE "the value of a secret must have 1 byte to {0} KiB"
+    4502 TOO_MANY "a cluster has at most {0} secrets, with {1} MiB together; delete some first"
+    4503 NOT_FOUND "there is no secret {0}; `holdfast secret set {0}` creates it"
+    4504 IN_USE "secret {0} is used by {1}; remove it there first"
+    4505 KEY_CHANGED "the key for secrets has changed meanwhile; run the command again"
+    4506 KEY_MISSING "this host doesn't have the key of secret {0} yet"
+    4507 KEY_LOST "no host has the key of secret {0}; run `holdfast secret import-key FILE`, or set the \
+        secret again"
+    4508 NOT_FOR_LEDGER "the password of the ledger's backup can't be a cluster secret, because it is needed \
+        when the cluster is lost"
+    4509 SET "secret {0} was set"
+    4510 DELETED "secret {0} was deleted"
+    4511 READ "secret {0} was read"
+    4512 KEY_ADDED "a new key for secrets was added"
+    4513 KEYS_EXPORTED "the keys for secrets were exported"
+    4514 KEYS_IMPORTED "keys for secrets were imported"
+    4515 USERS_REFRESHED "the workloads that use secret {0} are reloaded or restarted"
+    4516 RENAMED "secret {0} exists already, so its restored value is named {1}"
+    4517 NOT_ON_HOST "secret {0} isn't available on this host; see `holdfast secret list` and `holdfast \
+        doctor`"
+    4518 ROLES_NEEDED "with certificates of another authority, every client could read secrets; run \
+        `holdfast access enforce` first"
+    4519 KEY_NOT_COPIED "the secret wasn't set, because too few hosts have stored its key; see `holdfast \
+        status`, and try again"
+    4520 OPENS_BACKUPS "secret {0} is the password of the snapshots of {1}, and another value can't open \
+        them; add the new password to the repository with `restic key add`, then use --force"
+    4521 NO_KEYS "the cluster has no secrets, and so no key"
+    4522 INVALID_KEYS "the keys can't be imported: {0}"
+}
