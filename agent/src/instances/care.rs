@@ -104,7 +104,7 @@ impl Instances {
 
     /// Cares for the instances that run and aren't being stopped, as their workloads ask for it now.
     pub(super) fn update_care(&mut self) {
-        let Self { of_instance, wanted, running, paused, checks, supervisor, .. } = self;
+        let Self { of_instance, wanted, running, paused, unchecked, checks, supervisor, .. } = self;
         let checks_of = |(instance, started_at): (&InstanceId, &WallTime)| {
             let Wanted { spec, process, .. } = wanted.get(of_instance.get(instance)?)?;
             let runner = Runner::of(&spec.driver);
@@ -120,7 +120,9 @@ impl Instances {
                 },
             ))
         };
-        let active = running.iter().filter(|(instance, _)| !paused.contains_key(instance));
+        let active = running
+            .iter()
+            .filter(|(instance, _)| !paused.contains_key(instance) && !unchecked.contains(instance));
         checks.set(&active.filter_map(checks_of).collect());
         let data = self.running.keys().filter_map(|id| Some((*id, self.data_of(*id)?))).collect();
         self.backups.set(data);

@@ -3,6 +3,7 @@
 use super::{Instances, Key, Wanted};
 use cluster_core::{ids::InstanceId, instance::Event, time::Instant};
 use holdfast_common::clock;
+use holdfast_workload::units;
 
 impl Instances {
     /// An instance may exit before a new agent knows the ledger. Then what the earlier agent stored applies.
@@ -26,6 +27,21 @@ impl Instances {
         })
     }
 
+    /// A probe could start a unit by its socket after the operator has stopped it. A new instance is checked until it is
+    /// healthy, because it gets no clients before.
+    fn suspend_checks_of_units(&mut self) {
+        let is_suspended = |(instance, key): &(&InstanceId, &Key)| {
+            self.is_in_maintenance(key)
+                && self.wanted.get(*key).is_some_and(|wanted| units::unit_of(&wanted.spec).is_some())
+                && (self.unchecked.contains(instance) || self.serving.is_healthy(**instance))
+        };
+        let unchecked = self.of_instance.iter().filter(is_suspended).map(|(instance, _)| *instance).collect();
+        if self.unchecked != unchecked {
+            self.unchecked = unchecked;
+            self.update_care();
+        }
+    }
+
     pub(super) fn follow_maintenance(&mut self, now: Instant) {
         let changed =
             self.slots.iter().filter(|(key, slot)| slot.is_in_maintenance() != self.is_in_maintenance(key));
@@ -35,6 +51,7 @@ impl Instances {
         for (instance, key) in &self.of_instance {
             self.clients.set_maintenance(*instance, self.is_in_maintenance(key));
         }
+        self.suspend_checks_of_units();
         // A check reports only changes, so one that still fails must begin again.
         let judged: Vec<InstanceId> =
             self.excused.iter().copied().filter(|instance| !self.is_excused(*instance)).collect();

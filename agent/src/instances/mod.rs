@@ -234,6 +234,8 @@ pub struct Instances {
     maintenance: ledger::MaintenanceMode,
     /// The instances that have failed a check during maintenance or a reload.
     excused: BTreeSet<InstanceId>,
+    /// Units in maintenance, whose checks are suspended.
+    unchecked: BTreeSet<InstanceId>,
 }
 
 impl Instances {
@@ -302,6 +304,7 @@ impl Instances {
             findings: parts.findings,
             maintenance: ledger::MaintenanceMode::default(),
             excused: BTreeSet::new(),
+            unchecked: BTreeSet::new(),
         };
         for found in adopted {
             this.adopt(now, found);

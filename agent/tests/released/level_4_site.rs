@@ -49,7 +49,8 @@ pub fn bodies(version: u64, generation: Generation) -> Vec<Body> {
             refresh: false,
         })
     };
-    let obstacles = [("report".to_owned(), Obstacle { version, text: "no user".into() })].into();
+    let obstacles =
+        [("report".to_owned(), Obstacle { version, text: "no user".into(), lacks_secret: false })].into();
     vec![
         Body::WorkloadsApplied { specs, if_version: None },
         Body::Placed { workload: web(), index: 0, version, node, epoch: LeaseEpoch::NONE, restore: false },

@@ -126,12 +126,14 @@ features! {
         DatabaseCopies,
         /// The ledger has the symbolic links out of data directories.
         DataLinks,
-/// Hosts report which workloads they couldn't start.
-HostExaminations,
+        /// Hosts report which workloads they couldn't start.
+        HostExaminations,
         /// A change or a start of a workload resets its retry counters, also while an attempt is under way.
         RetryReset,
-/// The cluster stores secrets.
-Secrets,
+        /// The cluster stores secrets.
+        Secrets,
+        /// A singleton isn't restarted for the rollback of a change that hasn't reached it.
+        SparedInstances,
         /// Snapshots of databases are tar archives.
         StreamedSnapshots,
         /// All texts are stored with their ids, not only those of alerts and diagnoses.

@@ -42,7 +42,9 @@ pub fn hindrance(ledger: &Ledger, workload: &Workload, id: NodeId) -> Option<Hin
     }
     let download = missing_download(workload, node);
     match obstacle(workload, node) {
-        Some(obstacle) if download.is_some() || !is_missing_everywhere(ledger, workload) => {
+        Some(obstacle)
+            if download.is_some() || obstacle.lacks_secret || !is_missing_everywhere(ledger, workload) =>
+        {
             Some(Hindrance::Missing(obstacle.text.clone()))
         }
         _ => download.map(|path| Hindrance::Preparing(placement::DOWNLOADING.with(&[&path]))),

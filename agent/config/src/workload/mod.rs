@@ -372,3 +372,6 @@ mod tests;
 
 #[cfg(test)]
 mod mistakes_tests;
+
+#[cfg(test)]
+mod files_tests;

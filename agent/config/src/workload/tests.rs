@@ -485,3 +485,9 @@ fn the_other_keys_of_a_volume_need_copies() {
         assert!(error.ends_with("only a replicated directory has this setting; add copies = 3"), "{error}");
     }
 }
+
+#[test]
+fn a_version_in_the_name_of_a_unit_is_no_type() {
+    assert_eq!(one("systemd.unit = 'php8.2-fpm'"), one("systemd.unit = 'php8.2-fpm.service'"));
+    assert!(error_text("systemd.unit = 'php8.2-fpm.socket'").contains("only a service"));
+}

@@ -95,6 +95,9 @@ fn every_method_beyond_a_viewer_is_audited_or_only_reads() {
     // They write their entries themselves, or call `Api::record`.
     let recorded = [
         "EndDrill",
+        "ExportSecretKeys",
+        "GetSecret",
+        "ImportSecretKeys",
         "ReadStoredLedger",
         "RecoverCluster",
         "RestoreLedger",

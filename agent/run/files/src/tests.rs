@@ -73,7 +73,7 @@ fn files_arrive_byte_for_byte_and_the_originals_return_with_the_last_workload() 
     let files = host.plain(["old", "link", "new"], content);
     assert!(host.install("web", &files) && !host.install("php", &files) && !host.install("web", &[]));
     assert!(files.iter().all(|file| fs::read(&file.path).unwrap() == content));
-    assert_eq!(["old", "new"].map(|name| host.mode(name)), [0o640, 0o644]);
+    assert_eq!(["old", "link", "new"].map(|name| host.mode(name)), [0o640, 0o640, 0o644]);
     host.install("php", &[]);
     host.assert_untouched();
 }

@@ -167,7 +167,8 @@ impl Change {
         store.set_record(&wanted.path, Some(&record))?;
         let attributes = wanted.attributes(match record.original {
             Original::File(attributes) | Original::SameSecret(attributes) => Some(attributes),
-            Original::Absent | Original::Link(_) => None,
+            Original::Link(ref target) => Attributes::of_linked(&wanted.path, target),
+            Original::Absent => None,
         })?;
         self.after = Some(Record { installed: (!wanted.is_secret()).then_some(sum), ..record });
         if has_content && matches!(&present, Present::File { attributes: found, .. } if *found == attributes)

@@ -2,7 +2,7 @@
 
 use holdfast_common::user::{User, find_group};
 use serde::{Deserialize, Serialize};
-use std::io;
+use std::{fs, io, os::unix::fs::MetadataExt as _, path::Path};
 
 const PUBLIC_MODE: u32 = 0o644;
 const SECRET_MODE: u32 = 0o600;
@@ -31,6 +31,12 @@ pub struct Attributes {
 }
 
 impl Attributes {
+    /// Those of the regular file to which a link at `path` led, so that what was private stays private.
+    pub(crate) fn of_linked(path: &str, target: &Path) -> Option<Self> {
+        let found = fs::metadata(Path::new(path).parent()?.join(target)).ok()?;
+        found.is_file().then(|| Self { uid: found.uid(), gid: found.gid(), mode: found.mode() & 0o777 })
+    }
+
     /// Those of a new file of the agent.
     pub fn usual() -> Self {
         Self {

@@ -195,9 +195,11 @@ impl Examiner {
                 due.iter().filter_map(unchanged).map(|workload| workload.spec.clone()).collect()
             });
             self.await_secrets(&specs).await;
+            let values = self.secrets.borrow().clone();
             let mut problems = self.search(&specs).await;
             for spec in specs {
                 let (name, version) = (spec.name.clone(), self.known[&spec.name].version);
+                let lacks_secret = spec.secret_names().any(|secret| values.get(secret).is_err());
                 let of_download = self.downloads.start_missing(&spec, &self.found.downloads);
                 let of_unit = self.provide_unit(spec).await;
                 self.found.obstacles.remove(&name);
@@ -209,7 +211,7 @@ impl Examiner {
                 {
                     self.found
                         .obstacles
-                        .insert(name, Obstacle { version, text: text.clipped(SENTENCE_BYTES) });
+                        .insert(name, Obstacle { version, text: text.clipped(SENTENCE_BYTES), lacks_secret });
                 }
             }
         }

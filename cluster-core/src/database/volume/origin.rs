@@ -81,6 +81,10 @@ impl Volume<'_> {
             _ => match self.nodes_with_running_unit().as_slice() {
                 [] => choose_directory(&filled).unwrap_or(Origin::Directory(directories[0].0)),
                 [only] => Origin::Directory(*only),
+                // A package starts its unit on each host, with data in another directory.
+                several if filled.is_empty() && several.iter().all(|node| directory(*node).is_some()) => {
+                    Origin::Directory(several[0])
+                }
                 several => Origin::Ambiguous(several.to_vec()),
             },
         }

@@ -23,6 +23,8 @@ pub struct Obstacle {
     /// The version of the workload that was examined.
     pub version: u64,
     pub text: Text,
+    /// The host hadn't decrypted all of the workload's secrets.
+    pub lacks_secret: bool,
 }
 
 impl Ledger {

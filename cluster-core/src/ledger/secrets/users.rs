@@ -38,7 +38,7 @@ impl WorkloadSpec {
         self.backup()?.password.as_ref()?.name()
     }
 
-    fn secrets_in_variables(&self) -> impl Iterator<Item = &str> {
+    pub fn secrets_in_variables(&self) -> impl Iterator<Item = &str> {
         self.exec.secrets.values().filter_map(Secret::name)
     }
 

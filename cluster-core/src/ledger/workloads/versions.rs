@@ -291,7 +291,10 @@ impl Workload {
                 && !placed.is_reloading()
         };
         let must_wait = !self.spec.after.is_empty() || !self.placed().all(is_prepared);
-        let stays = keeps_path && keeps_volume && !must_wait && !old.needs_new_place(&self.spec);
+        let is_spared = Feature::SparedInstances.is_in(entry.level)
+            && self.placed().all(|placed| !self.spec_of(placed).changes_process(&self.spec));
+        let stays =
+            keeps_path && keeps_volume && !must_wait && !is_spared && !old.needs_new_place(&self.spec);
         for slot in self.slots.values_mut() {
             if core::mem::take(&mut slot.idle) {
                 slot.last = InstanceState::Pending;

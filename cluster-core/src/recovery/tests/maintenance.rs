@@ -23,10 +23,10 @@ fn a_lost_host_is_reported_and_its_workload_moves_only_after_the_expiry() {
         assert!(fencing::wanted(&play.ledger).is_empty());
         play.run(200_000);
         assert_eq!(play.node_of("db", 0), None);
-        let told = play.told_to("chat").concat();
+        let told = play.told_to("chat");
         assert!(
-            told.contains("NodeDead") && !told.contains("WorkloadDown") && !told.contains("Unplaceable"),
-            "{told}"
+            matches!(told[..], [host, voters] if host.contains("is dead") && voters.contains("voters")),
+            "{told:?}"
         );
         play.run(120_000);
         assert!(!play.ledger.maintenance.covers("db") && play.node_of("db", 0).is_some());

@@ -8,7 +8,11 @@ use crate::{
 
 /// All three hosts report, and these lack the program of `app`.
 fn examine(play: &mut Play, lacking: &[u64]) {
-    let obstacle = Obstacle { version: play.ledger.workloads["app"].version, text: "no java".into() };
+    let obstacle = Obstacle {
+        version: play.ledger.workloads["app"].version,
+        text: "no java".into(),
+        lacks_secret: false,
+    };
     for node in 1..=3 {
         let obstacles =
             lacking.contains(&node).then(|| ("app".to_owned(), obstacle.clone())).into_iter().collect();

@@ -87,7 +87,7 @@ fn without_reload_a_changed_file_restarts_and_two_workloads_cannot_fight_over_it
     let mut play = running();
     play.apply(vec![WorkloadSpec { reload: None, ..web("two") }]);
     play.run(60_000);
-    assert_eq!(play.count("placed"), 6);
+    assert_eq!(play.count("placed web"), 6);
     let specs = vec![WorkloadSpec { name: "other".into(), ..web("three") }];
     let reply = play.commit(Body::WorkloadsApplied { specs, if_version: None });
     assert!(matches!(reply, Reply::Rejected(why) if why.message.has(files::CONFLICT)));

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     ids::NodeId,
-    ledger::{Body, FileSource, KeyId, Reply, Secret, SecretChange, WorkloadSpec},
+    ledger::{Body, Examination, FileSource, KeyId, Obstacle, Reply, Secret, SecretChange, WorkloadSpec},
 };
 
 const KEY: KeyId = KeyId(7);
@@ -84,4 +84,40 @@ fn a_restore_keeps_both_values_of_one_name() {
         [KEY, KeyId(8)]
     );
     assert_eq!(play.ledger.current_key().unwrap().id, KEY);
+}
+
+fn report_missing_secret(play: &mut Play) {
+    let version = play.ledger.workloads["app"].version;
+    let obstacle = Obstacle { version, text: "no secret".into(), lacks_secret: true };
+    let found = Examination { obstacles: [("app".to_owned(), obstacle)].into(), ..Examination::default() };
+    for node in [1, 2, 3].map(NodeId) {
+        play.commit(Body::HostExamined { node, found: found.clone() });
+    }
+}
+
+#[test]
+fn the_rollback_of_a_change_with_a_missing_secret_restarts_nothing() {
+    let mut play = Play::new(&[""; 3]);
+    play.apply(vec![singleton("app")]);
+    play.run(10_000);
+    let before = play.ledger.workloads["app"].placed().next().unwrap().clone();
+    play.apply(vec![app()]);
+    report_missing_secret(&mut play);
+    play.run(10_000);
+    let workload = &play.ledger.workloads["app"];
+    let after = workload.placed().next().unwrap();
+    assert!(workload.rolled_back.is_some());
+    assert_eq!((after.generation, after.version), (before.generation, before.version));
+}
+
+#[test]
+fn a_start_waits_until_a_host_has_decrypted_the_secret() {
+    let mut play = with_secret(KEY);
+    play.apply(vec![app()]);
+    report_missing_secret(&mut play);
+    play.run(5_000);
+    assert_eq!(play.count("placed"), 0);
+    play.commit(Body::HostExamined { node: NodeId(2), found: Examination::default() });
+    play.run(5_000);
+    assert_eq!(play.count("placed"), 1);
 }

@@ -31,4 +31,5 @@ templates! {
         them; add the new password to the repository with `restic key add`, then use --force"
     4521 NO_KEYS "the cluster has no secrets, and so no key"
     4522 INVALID_KEYS "the keys can't be imported: {0}"
+    4523 NOT_TEXT "{1} has secret {0} in a variable, so its value must be UTF-8 text without a zero byte"
 }

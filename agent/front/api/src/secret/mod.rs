@@ -122,6 +122,7 @@ impl SecretApi {
         let action = self.action_of(&message).await?;
         let shown_action = self.0.action(call, |_| action);
         if action != PlanAction::Unchanged {
+            self.check_variables(name, value)?;
             let key = self.key_for_new_values(call).await?;
             let sealed = backend
                 .vault
@@ -141,6 +142,20 @@ impl SecretApi {
             key_needs_export: ledger.secrets.key_of(name).is_some_and(|key| !key.is_exported),
             insecure: backend.peers.tls().is_none(),
         }))
+    }
+
+    /// Refuses a value with which a workload couldn't start again.
+    fn check_variables(&self, name: &str, value: &[u8]) -> Result<(), Status> {
+        if str::from_utf8(value).is_ok() && !value.contains(&0) {
+            return Ok(());
+        }
+        self.0.backend.read(|ledger| {
+            let mut specs = ledger.workloads.values().map(|workload| &workload.spec);
+            match specs.find(|spec| spec.secrets_in_variables().any(|used| used == name)) {
+                Some(spec) => Err(errors::invalid("INVALID", secrets::NOT_TEXT.with(&[&name, &spec.name]))),
+                None => Ok(()),
+            }
+        })
     }
 
     async fn action_of(&self, message: &v1::SetSecretRequest) -> Result<PlanAction, Status> {

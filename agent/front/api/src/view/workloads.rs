@@ -343,7 +343,9 @@ impl ApiView<'_> {
             (waits, last) => {
                 let waits = waits.or_else(|| what_it_awaits(&need(self.ledger, workload, index)));
                 let waits = waits.or_else(|| {
-                    self.ledger.maintenance.covers(&workload.spec.name).then(|| maintenance::WAITS.text())
+                    let is_held =
+                        last != InstanceState::Pending && self.ledger.maintenance.covers(&workload.spec.name);
+                    is_held.then(|| maintenance::WAITS.text())
                 });
                 let text = waits.unwrap_or_else(|| self.next_try(workload, slot));
                 (instance_state(last), Some(text))

@@ -150,9 +150,11 @@ fn describe(answer: &SetSecretResponse, restart: bool) -> String {
     let outdated = or_dash(&secret.outdated_instances.join(", "));
     let users = match (secret.outdated_instances.is_empty(), restart) {
         (true, _) => String::new(),
-        (false, true) => format!(" Reloading or restarting {outdated}."),
+        (false, true) => format!(" A reload or restart is ordered for {outdated}."),
         (false, false) => {
-            format!(" These instances keep the old value until their next start or reload: {outdated}.")
+            format!(
+                " These instances keep the old value until they restart, or reload the file that has it: {outdated}."
+            )
         }
     };
     format!("Secret {} {done}.{users}\n", or_dash(&secret.name))

@@ -11,7 +11,8 @@ use crate::{
     text::{or_dash, span},
 };
 use holdfast_proto::v1::{
-    Instance, PlanAction, ReloadWorkloadRequest, RestartWorkloadRequest, Workload, WorkloadKind,
+    Instance, InstanceState, PlanAction, ReloadWorkloadRequest, RestartWorkloadRequest, Workload,
+    WorkloadKind,
 };
 use std::time::Instant;
 
@@ -83,7 +84,7 @@ pub async fn wait(client: &CliClient, name: &str) -> Result<(), CliError> {
             eprintln!("{shown} is healthy");
             return Ok(());
         }
-        if workload.maintenance_until.is_some() {
+        if due > 0 && workload.maintenance_until.is_some() {
             return Err(CliError::Failed(format!("{shown} is in maintenance, and continues when that ends")));
         }
         let why = obstacle(&workload).unwrap_or_else(|| {
@@ -96,7 +97,9 @@ pub async fn wait(client: &CliClient, name: &str) -> Result<(), CliError> {
         let keeps_failing = workload.instances.iter().any(|instance| {
             instance.keeps_failing && instance.restarts >= RESTARTS_AWAITED && !instance.awaits_restart
         });
-        if keeps_failing || began.elapsed() > limit(&workload) {
+        let is_halted = workload.maintenance_until.is_some()
+            && workload.instances.iter().any(|instance| instance.state() == InstanceState::Failed);
+        if keeps_failing || is_halted || began.elapsed() > limit(&workload) {
             return Err(CliError::Failed(format!("{shown} isn't healthy after {elapsed}: {why}")));
         }
         if began.elapsed() >= TOLD_AFTER && told.as_ref() != Some(&why) {

@@ -220,7 +220,11 @@ pub async fn wait_for_start(client: &CliClient, workload: &Workload) -> Result<(
     let action = PlanAction::Update.into();
     let change =
         PlannedChange { workload: workload.name.clone(), version, action, ..PlannedChange::default() };
-    follow(client, &change, true).await.map(drop)
+    match follow(client, &change, true).await? {
+        End::Done => Ok(()),
+        // The leader doesn't finish an update during maintenance, so only the instances can tell.
+        End::Stopped(_) => super::refresh::wait(client, &workload.name).await,
+    }
 }
 
 /// How far it is, while nothing is wrong.

@@ -272,11 +272,13 @@ fn the_operator_chooses_between_different_directories() {
 #[test]
 fn the_directory_of_a_running_unit_is_adopted() {
     const UNIT: &str = "mariadb.service";
-    for (running, origin) in
-        [(vec![N3], Origin::Directory(N3)), (vec![N2, N3], Origin::Ambiguous(vec![N2, N3]))]
-    {
+    for (found, running, origin) in [
+        (FILES, vec![N3], Origin::Directory(N3)),
+        (FILES, vec![N2, N3], Origin::Ambiguous(vec![N2, N3])),
+        (DirectorySummary::default(), vec![N2, N3], Origin::Directory(N2)),
+    ] {
         let mut story = Story::new();
-        story.host(N1).directory = FILES;
+        story.host(N1).directory = found;
         for node in [N1, N2, N3] {
             let profile = &mut story.play.ledger.nodes.get_mut(&node).unwrap().profile;
             profile.units.insert(UNIT.to_owned(), running.contains(&node));
