@@ -91,7 +91,7 @@ impl Files {
         self.secrets.borrow().newest_of(spec.secret_names()) >= through
     }
 
-    /// What a start without files has.
+    /// The result of the installation for a workload without files.
     pub(super) fn nothing_installed(&self, spec: &WorkloadSpec) -> Installed {
         Installed {
             has_changed_files: false,
@@ -179,7 +179,7 @@ impl Instances {
         )))
     }
 
-    /// Masks the secrets of the instance in what it has said.
+    /// Masks the instance's secrets in its output.
     pub(super) fn mask_secrets(&self, instance: InstanceId, said: &mut Text) {
         let wanted = self.of_instance.get(&instance).and_then(|key| self.wanted_or_stored(key));
         if let Some(wanted) = wanted {

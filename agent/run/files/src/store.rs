@@ -16,7 +16,7 @@ const FORMAT: u32 = 1;
 const RECORDS: &str = "records";
 /// The file that was at each path before Holdfast first replaced it.
 pub(crate) const ORIGINALS: &str = "originals";
-/// The last file at each path that somebody else had changed.
+/// The last manually edited version of each file.
 pub(crate) const EDITED: &str = "edited";
 
 /// What is known about one path.
@@ -58,7 +58,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Store {
-    /// Blocks on the disk. Without its record, a file counts as one that somebody else has written, and is kept.
+    /// Blocks on the disk. A file without a record is treated as an original, and is kept.
     #[must_use]
     pub fn open(data_dir: &Path) -> Self {
         let directory = data_dir.join("files");

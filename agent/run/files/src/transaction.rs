@@ -204,7 +204,7 @@ impl Change {
                 symlink(target, self.location.staged())
             }
             (Original::File(attributes), _) => match File::open(store.path_in(ORIGINALS, &record.path)) {
-                // Somebody has deleted the copy, so the present file is all that there is.
+                // The copy of the original was deleted, so the current file stays.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                 original => {
                     self.displace(store, &present)?;
@@ -226,7 +226,7 @@ impl Change {
         })
     }
 
-    /// Notes that what is present will be replaced, and keeps it if somebody has edited it.
+    /// Marks the current file for replacement, and keeps a copy if it was edited manually.
     fn displace(&mut self, store: &Store, present: &Present) -> io::Result<()> {
         self.action = if matches!(present, Present::Nothing) { Action::Create } else { Action::Replace };
         let installed = self.before.as_ref().and_then(|record| record.installed.as_ref());
