@@ -160,6 +160,11 @@ impl Host {
         Ok(source)
     }
 
+    /// Mounts an empty tmpfs for each agent that starts from now on.
+    pub fn add_tmpfs(&mut self, at: &str) {
+        self.mounts.push(Mount { option: "-ttmpfs", source: "tmpfs".into(), at: at.into() });
+    }
+
     /// Mounts an image with a file system for the agents that start from now on. No other host sees it.
     pub fn add_image(&mut self, image: PathBuf, at: PathBuf) {
         self.mounts.push(Mount { option: "-oloop,errors=remount-ro", source: image, at });

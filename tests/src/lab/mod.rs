@@ -240,9 +240,7 @@ impl Lab {
 
     /// The command that follows this host's events. The caller starts it.
     pub fn follow_events(&self, host: usize) -> Result<Command, LabError> {
-        let mut command = self.client_as(&self.client_files, host, &["events", "-f", "--json"]);
-        self.network.as_ref().map_or(Ok(()), |n| command::enter(&mut command, &n.hub()))?;
-        Ok(command)
+        self.client_command(host, &["events", "-f", "--json"])
     }
 
     fn client_as(&self, files: &Files, host: usize, arguments: &[&str]) -> Command {
@@ -410,10 +408,11 @@ impl Lab {
         self.ask(host, &["alert", "apply", &path.to_string_lossy()]).map(drop)
     }
 
-    /// The command that runs `holdfast` against this host's agent. The caller starts it; only for a lab on loopback.
-    #[must_use]
-    pub fn client_command(&self, host: usize, arguments: &[&str]) -> Command {
-        self.client_as(&self.client_files, host, arguments)
+    /// The command that runs `holdfast` against this host's agent. The caller starts it, and it runs in the lab's network.
+    pub fn client_command(&self, host: usize, arguments: &[&str]) -> Result<Command, LabError> {
+        let mut command = self.client_as(&self.client_files, host, arguments);
+        self.network.as_ref().map_or(Ok(()), |network| command::enter(&mut command, &network.hub()))?;
+        Ok(command)
     }
 
     pub fn write(&self, file: &str, text: &str) -> Result<PathBuf, LabError> {

@@ -108,7 +108,7 @@ fn interrupted(lab: &mut Lab, round: usize, workloads: &[String]) -> Result<Run,
     let file = lab.write("drill.txt", &format!("node {name} lost\n"))?;
     for undo in [false, true] {
         let mut client =
-            lab.client_command(asked, &["drill", "--yes", "--for", "10m", &file.to_string_lossy()]);
+            lab.client_command(asked, &["drill", "--yes", "--for", "10m", &file.to_string_lossy()])?;
         let client = client.stdin(Stdio::null()).stdout(Stdio::null()).spawn();
         let mut client = client.map_err(LabError::io("start a drill"))?;
         lab.until(asked, &format!("{name} to be dead"), SETTLES, |status| {

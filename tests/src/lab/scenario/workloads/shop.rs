@@ -27,6 +27,8 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     for _ in 0..count {
         in_empty_lab(of(HOSTS), |lab| {
             lab.install_postgresql()?;
+            // Agents decrypt secrets only into memory, and the lab has given PostgreSQL a directory on disk there.
+            lab.hosts.iter_mut().for_each(|host| host.add_tmpfs("/dev/shm"));
             install(lab)?;
             lab.found()?;
             lab.enforce_roles(0)?;

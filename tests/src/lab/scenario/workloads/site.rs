@@ -47,7 +47,7 @@ fn apply(lab: &Lab, setting: &str) -> Result<Output, LabError> {
         "#
     );
     let file = lab.write("site.toml", &text)?;
-    output(lab.client_command(0, &["workload", "apply", "--wait", &file.to_string_lossy()]), None, SETTLES)
+    output(lab.client_command(0, &["workload", "apply", "--wait", &file.to_string_lossy()])?, None, SETTLES)
 }
 
 fn read(lab: &Lab, name: &str) -> String {
@@ -75,7 +75,9 @@ fn starts_where_it_can(lab: &Lab) -> Result<Run, LabError> {
     lab.enforce_roles(0)?;
     lab.ask(0, &["secret", "set", "db", "--generate"])?;
     let applied = apply(lab, "first")?;
-    run.check(applied.code == Some(0), || format!("{applied:?}"));
+    if applied.code != Some(0) {
+        return Err(LabError::Failed(format!("the first version failed: {applied:?}")));
+    }
     await_loaded(lab, "first")?;
     lab.until(0, "the hosts to be named", SETTLES, |status| {
         status.reasons.iter().any(|reason| reason.contains("couldn't start app"))
