@@ -60,6 +60,12 @@ impl Cluster {
     }
 
     #[track_caller]
+    fn succeeds(&self, line: &str, input: &str) {
+        let ended = self.run(line, input);
+        assert_eq!(ended.code, 0, "{line}: {ended:?}");
+    }
+
+    #[track_caller]
     fn fails(&self, line: &str, input: &str, exit_code: i32, code: &str) {
         let ended = self.run(line, input);
         assert!(ended.code == exit_code && ended.json["error"]["code"] == code, "{line}: {ended:?}");
@@ -139,4 +145,33 @@ fn a_script_learns_what_its_commands_did() {
     cluster.fails("node remove n1", "n\n", 1, "declined");
     cluster.fails("node remove", "", 64, "usage");
     cluster.fails("alert apply -", "", 1, "invalid_file");
+}
+
+#[test]
+fn a_failed_start_in_maintenance_names_its_cause() {
+    let cluster = Cluster::start();
+    cluster.apply("--wait -", &sleeper("w", 100));
+    cluster.apply("--wait -", &sleeper("w", 101));
+    let back = cluster.run("workload rollback w --wait", "");
+    assert!(back.code == 0 && back.stderr.contains("w is healthy"), "{back:?}");
+    for line in ["maintenance on w", "workload stop w", "workload start w --wait", "workload stop w"] {
+        cluster.succeeds(line, "");
+    }
+    cluster
+        .apply("-", "[workload.w]\nexec.command = ['/bin/sh', '-c', 'echo error: no licence >&2; exit 3']");
+    let started = cluster.run("workload start w --wait", "");
+    assert!(started.code == 1 && started.stderr.contains("no licence"), "{started:?}");
+}
+
+#[test]
+fn a_binary_secret_doesnt_reach_a_variable() {
+    let cluster = Cluster::start();
+    let file = sleeper("w", 100) + "exec.env.KEY = { secret = 'key' }";
+    cluster.succeeds("secret set key", "a\0b");
+    let planned = cluster.run("workload apply --dry-run -", &file);
+    assert!(planned.code == 1 && format!("{planned:?}").contains("zero byte"), "{planned:?}");
+    cluster.succeeds("secret set key", "text");
+    cluster.apply("--wait -", &file);
+    let refused = cluster.run("secret set key", "a\0b");
+    assert!(refused.code == 1 && refused.stderr.contains("UTF-8"), "{refused:?}");
 }

@@ -50,7 +50,8 @@ impl Instances {
                 self.report(workload, index, generation, instance, report);
             }
             Report::Halted { instance, placement, outcome } => {
-                let report = ledger::Report::Halted { exit: exit_of(outcome).0, version: placement.version };
+                let (exit, detail) = self.exit_of(outcome);
+                let report = ledger::Report::Halted { exit, detail, version: placement.version };
                 self.report(workload, index, placement.generation, instance, report);
             }
             Report::GaveUp { instance, generation, outcome } => {

@@ -75,7 +75,7 @@ pub fn bodies(version: u64, generation: Generation) -> Vec<Body> {
         Body::SecretChanged(SecretChange::UsersRefreshed { name: "db".to_owned() }),
         Body::MaintenanceBegun { workload: None, for_ms: 60_000 },
         Body::MaintenanceBegun { workload: Some(web()), for_ms: 60_000 },
-        reported(Report::Halted { exit: Exit::Code(0), version }),
+        reported(Report::Halted { exit: Exit::Code(0), detail: "stopped".into(), version }),
         Body::MaintenanceEnded { workload: None, expired: None },
     ]
 }

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 /// The highest feature level that this build can apply. An entry of a higher level stops the node.
 ///
 /// A level is a set of rules for [`Ledger::apply`](super::Ledger::apply). Level 1 is that of the first release. See
-/// `ledger/level.rs` for when a level comes into force, and docs/adr/0012-feature-levels.md for how to add one.
+/// `ledger/level.rs` for when a level comes into force, and docs/internals/adr/0012-feature-levels.md for how to add one.
 pub const FEATURE_LEVEL: u16 = 4;
 
 /// One entry of the log.

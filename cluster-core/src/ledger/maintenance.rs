@@ -5,7 +5,7 @@ use super::{
     Exit, InstanceState, Ledger, Mark, RejectionReason, Reply,
     apply::{Entry, Outcome, reject},
     databases::roles::stale,
-    instances::apply::{ReportedInstance, describe_exit},
+    instances::apply::{ReportedInstance, describe_failure},
     service_of_volume,
     validate::{Checked, ensure},
 };
@@ -133,9 +133,10 @@ impl Ledger {
         entry: &Entry<'_>,
         reported: ReportedInstance<'_>,
         exit: Exit,
+        cause: &Text,
         version: u64,
     ) {
-        let detail = maintenance::HALTED.with(&[&describe_exit(exit)]);
+        let detail = maintenance::HALTED.with(&[&describe_failure(exit, cause)]);
         self.update_placement(reported, |placement| {
             placement.state = InstanceState::Failed;
             placement.halted_version = Some(version);

@@ -210,7 +210,11 @@ impl Runner {
             Report::Halted { instance, placement, outcome } => (
                 instance,
                 placement.generation,
-                ledger::Report::Halted { exit: exit_of(&outcome), version: placement.version },
+                ledger::Report::Halted {
+                    exit: exit_of(&outcome),
+                    detail: "".into(),
+                    version: placement.version,
+                },
             ),
             Report::Exited { instance, generation, outcome, .. } => {
                 let exit = exit_of(&outcome);

@@ -98,8 +98,9 @@ fn problems_of_database(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
 fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
     let mut search = Search::of_start(spec);
     let users = spec.database.iter().flat_map(|database| &database.users);
-    users
-        .for_each(|(name, secret)| search.check_secret(&format!("postgresql.users.{name}.password"), secret));
+    users.for_each(|(name, secret)| {
+        search.check_text_secret(&format!("postgresql.users.{name}.password"), secret)
+    });
     search.check_addresses();
     let hooks = &spec.hooks;
     for (name, hook) in
@@ -156,7 +157,7 @@ impl<'s> Search<'s> {
         spec.exec
             .secrets
             .iter()
-            .for_each(|(name, secret)| search.check_secret(&format!("{section}.env.{name}"), secret));
+            .for_each(|(name, secret)| search.check_text_secret(&format!("{section}.env.{name}"), secret));
         spec.files.iter().for_each(|(path, file)| search.check_file(path, file));
         if let Some(reload) = spec.reload.as_ref().filter(|_| !matches!(spec.driver, Driver::Docker(_))) {
             search.check_program("reload.check", &reload.check, !spec.files.is_empty());
@@ -331,6 +332,16 @@ impl<'s> Search<'s> {
             self.add(key, &format!("{what}, unless the pre_start hook changes that"), false);
         } else {
             self.add(key, &what, certain && is_for_start);
+        }
+    }
+
+    /// A variable or a password can't hold binary data.
+    fn check_text_secret(&mut self, key: &str, secret: &Secret) {
+        let is_here = secret.name().is_some_and(|name| Path::new(&secret_directory::file_of(name)).exists());
+        if !is_here {
+            self.check_secret(key, secret);
+        } else if let Err(why) = holdfast_guard::guard::read_secret(secret) {
+            self.add(key, &why.to_string(), true);
         }
     }
 

@@ -32,7 +32,7 @@ pub(in crate::ledger) struct ReportedInstance<'a> {
     pub instance: InstanceId,
 }
 
-pub(in crate::ledger) fn describe_exit(exit: Exit) -> Text {
+fn describe_exit(exit: Exit) -> Text {
     match exit {
         Exit::Code(code) => records::EXITED.with(&[&code]),
         Exit::Signal(signal) => records::KILLED.with(&[&signal]),
@@ -41,7 +41,7 @@ pub(in crate::ledger) fn describe_exit(exit: Exit) -> Text {
 }
 
 /// How the instance ended, followed by the detail if there is one.
-fn describe_failure(exit: Exit, detail: &Text) -> Text {
+pub(in crate::ledger) fn describe_failure(exit: Exit, detail: &Text) -> Text {
     describe_exit(exit).with_detail(&detail.clipped(SENTENCE_BYTES))
 }
 
@@ -113,7 +113,9 @@ impl Ledger {
                 self.placement_mut(reported).into_iter().for_each(|placement| placement.secrets = loaded);
             }
             Report::Reloaded { order, result } => self.apply_reloaded(entry, reported, *order, result),
-            Report::Halted { exit, version } => self.apply_halted(entry, reported, *exit, *version),
+            Report::Halted { exit, detail, version } => {
+                self.apply_halted(entry, reported, *exit, detail, *version)
+            }
             Report::Server(report) => return self.apply_server(entry, reported, report),
         }
         Ok(Reply::Done)

@@ -121,6 +121,7 @@ pub enum Report {
     /// The instance of this version has exited during maintenance, and isn't restarted meanwhile. Feature level 4.
     Halted {
         exit: Exit,
+        detail: Text,
         version: u64,
     },
 }

@@ -48,7 +48,7 @@ fn an_instance_returns_with_its_host() {
 fn a_change_and_a_drain_wait_and_an_exit_is_no_failure() {
     let mut play = in_maintenance(Some("db"));
     let (node, version) = (play.node_of("db", 0).unwrap(), play.ledger.workloads["db"].version);
-    play.report("db", 0, Report::Halted { exit: Exit::Code(0), version });
+    play.report("db", 0, Report::Halted { exit: Exit::Code(0), detail: "stopped".into(), version });
     let mut changed = singleton("db");
     changed.exec.command.push("--new".into());
     play.apply(vec![changed.clone()]);

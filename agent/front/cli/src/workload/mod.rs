@@ -89,6 +89,9 @@ pub enum WorkloadCommand {
         /// The version to go back to; the last one that differs from the current one if it isn't given
         #[arg(long, value_name = "VERSION")]
         to: Option<u64>,
+        /// Wait until all instances are healthy in that version
+        #[arg(long)]
+        wait: bool,
     },
     /// Stop all instances and delete the workload
     Delete {
@@ -133,7 +136,7 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
             let versions = answer.workload.unwrap_or_default().versions;
             session.answer_list("versions", &versions, |versions| history(versions, session.view))?;
         }
-        WorkloadCommand::Rollback { workload, to } => {
+        WorkloadCommand::Rollback { workload, to, wait } => {
             let request = RollbackWorkloadRequest { name: workload, version: to };
             let answer = client.rollback_workload(request).await?;
             let text = |w: &Workload| {
@@ -142,7 +145,11 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
                 format!("{} goes {}, as version {}.\n{stopped}", or_dash(&w.name), or_dash(&note), w.version)
             };
             answer.workload.iter().for_each(stop::warn_of_lost_nodes);
-            session.changed(&answer.workload.unwrap_or_default(), PlanAction::Update, text)?;
+            let workload = answer.workload.unwrap_or_default();
+            session.changed(&workload, PlanAction::Update, text)?;
+            if wait {
+                wait::wait(&client, &[wait::latest_change(&workload)]).await?;
+            }
         }
         WorkloadCommand::Delete { workload, if_exists } => {
             delete(session, &client, &workload, if_exists).await?

@@ -109,7 +109,7 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         && version.state() == VersionState::RolledBack
     {
         let why = version.note.as_deref().unwrap_or_default();
-        lines.push(("Taken back", format!("version {}: {}", version.version, or_dash(why))));
+        lines.push(("Rolled back", format!("version {}: {}", version.version, or_dash(why))));
     }
     if let [_, .., last] = &workload.versions[..]
         && last.state() == VersionState::Updating

@@ -1,4 +1,4 @@
-//! `holdfast workload apply --wait`: follows changes until all instances are healthy, or the change is taken back. A
+//! `holdfast workload apply --wait`: follows changes until all instances are healthy, or the change is rolled back. A
 //! `once` workload must have completed; if it fails, the command ends with its exit code.
 
 use super::state;
@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 pub(super) const POLL: Duration = Duration::from_millis(500);
 /// After this time, a person should know what it waits for.
 pub(super) const TOLD_AFTER: Duration = Duration::from_secs(5);
+/// The same while nothing is wrong. An ordinary change takes more than 5 s.
+const PROGRESS_AFTER: Duration = Duration::from_secs(10);
 /// The longest time without a word.
 const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(30);
 /// The most nodes that are named then.
@@ -31,7 +33,7 @@ const HEALTHY: &str = "is healthy";
 /// Waits for each change, and says how it has ended. A stopped workload doesn't end the wait for the others.
 ///
 /// # Errors
-/// The first change that was taken back, failed, or isn't finished in time. Otherwise the workloads that are stopped.
+/// The first change that was rolled back, failed, or isn't finished in time. Otherwise the workloads that are stopped.
 pub async fn wait(client: &CliClient, changes: &[PlannedChange]) -> Result<(), CliError> {
     let mut stopped = Vec::new();
     for change in changes {
@@ -88,7 +90,7 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
                 }
                 return Ok(End::Done);
             }
-            // The last change was taken back, and the specification before it is unchanged.
+            // The last change was rolled back, and the specification before it is unchanged.
             Some(Err(_)) if !waited => return Ok(End::Done),
             Some(Err(why)) => return Err(CliError::Failed(format!("{name}: {why}"))),
             None => {}
@@ -112,9 +114,10 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             let why = last_obstacle.unwrap_or_else(|| progress(&workload, change.version));
             return Err(CliError::Failed(format!("{name} isn't healthy after {elapsed}: {why}")));
         }
+        let told_after = if why.is_some() { TOLD_AFTER } else { PROGRESS_AFTER };
         let why = why.unwrap_or_else(|| progress(&workload, change.version));
         let is_news = told.as_ref().is_none_or(|(last, at)| *last != why || at.elapsed() >= TOLD_AGAIN_AFTER);
-        if is_news && began.elapsed() >= TOLD_AFTER {
+        if is_news && began.elapsed() >= told_after {
             eprintln!("Still waiting after {elapsed}: {why}");
             told = Some((why, Instant::now()));
         }
@@ -151,7 +154,7 @@ fn missing_address(workload: &Workload) -> Option<String> {
     let mut sentences = vec![format!("{name} runs, but no host has its address {}.", or_dash(&missing.ip))];
     sentences.extend(missing.problems.first().map(|problem| or_dash(problem)));
     if workload.versions.len() > 1 {
-        sentences.push(format!("`holdfast workload rollback {name}` takes the change back."));
+        sentences.push(format!("`holdfast workload rollback {name}` undoes the change."));
     }
     Some(sentences.join(" "))
 }
@@ -216,15 +219,18 @@ fn is_stopped_job(workload: &Workload, is_new: bool) -> bool {
 /// # Errors
 /// It has failed, or isn't healthy in time.
 pub async fn wait_for_start(client: &CliClient, workload: &Workload) -> Result<(), CliError> {
-    let version = workload.versions.last().map_or(workload.version, |last| last.version);
-    let action = PlanAction::Update.into();
-    let change =
-        PlannedChange { workload: workload.name.clone(), version, action, ..PlannedChange::default() };
-    match follow(client, &change, true).await? {
+    match follow(client, &latest_change(workload), true).await? {
         End::Done => Ok(()),
         // The leader doesn't finish an update during maintenance, so only the instances can tell.
         End::Stopped(_) => super::refresh::wait(client, &workload.name).await,
     }
+}
+
+/// The change that made the workload's newest version.
+pub fn latest_change(workload: &Workload) -> PlannedChange {
+    let version = workload.versions.last().map_or(workload.version, |last| last.version);
+    let action = PlanAction::Update.into();
+    PlannedChange { workload: workload.name.clone(), version, action, ..PlannedChange::default() }
 }
 
 /// How far it is, while nothing is wrong.
@@ -300,7 +306,7 @@ fn outcome(workload: &Workload, version: u64) -> Option<Result<&'static str, Str
         VersionState::Updating => None,
         VersionState::RolledBack => {
             let why = or_dash(known.note.as_deref().unwrap_or_default());
-            Some(Err(format!("version {version} was taken back: {why}")))
+            Some(Err(format!("version {version} was rolled back: {why}")))
         }
         VersionState::Earlier => Some(Err("it was changed again".into())),
         VersionState::Current | VersionState::Unspecified => in_force(workload),
@@ -350,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_ends_healthy_or_taken_back() {
+    fn a_version_ends_healthy_or_rolled_back() {
         let workload = |state: VersionState| {
             let note = Some("it exits".to_owned());
             let version =
@@ -361,8 +367,8 @@ mod tests {
         assert_eq!(outcome(&workload(VersionState::Current), 7), Some(Ok("is healthy")));
         let missing = Workload { healthy: 1, ..workload(VersionState::Current) };
         assert_eq!(outcome(&missing, 7), None, "one instance isn't healthy");
-        let taken_back = outcome(&workload(VersionState::RolledBack), 7);
-        assert_eq!(taken_back, Some(Err("version 7 was taken back: it exits".to_owned())));
+        let rolled_back = outcome(&workload(VersionState::RolledBack), 7);
+        assert_eq!(rolled_back, Some(Err("version 7 was rolled back: it exits".to_owned())));
         assert!(outcome(&workload(VersionState::Current), 8).is_some_and(|outcome| outcome.is_err()));
     }
 
