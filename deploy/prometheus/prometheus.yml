@@ -1,4 +1,4 @@
-# How Prometheus finds and scrapes the agents of a cluster (docs/MONITORING.md). Copy what you need into your own
+# How Prometheus finds and scrapes the agents of a cluster (docs/guide/monitoring.md). Copy what you need into your own
 # prometheus.yml.
 rule_files:
   - holdfast-rules.yml

@@ -157,7 +157,7 @@ fn modules_of_the_agent_import_only_those_listed_before_them() {
 
 #[test]
 fn the_guides_for_developers_name_files_that_exist() {
-    for guide in ["docs/DEVELOPMENT.md", "docs/ARCHITECTURE.md"] {
+    for guide in ["docs/internals/development.md", "docs/internals/architecture.md"] {
         let text = read(guide);
         let quoted = text.split('`').skip(1).step_by(2);
         let tops = ["agent/", "cluster-core/", "proto/", "tests/src/", "tests/tests/", "deploy/"];

@@ -18,6 +18,8 @@ mod import;
 mod lane;
 #[path = "peers/link.rs"]
 mod link;
+#[path = "../../agent/run/systemd/tests/machine/mod.rs"]
+mod machine;
 #[path = "peers/mail.rs"]
 mod mail;
 #[path = "peers/monitoring.rs"]
@@ -34,6 +36,8 @@ mod prometheus;
 mod reflection;
 #[path = "peers/smpp.rs"]
 mod smpp;
+#[path = "peers/tutorial/mod.rs"]
+mod tutorial;
 #[path = "peers/zabbix.rs"]
 mod zabbix;
 #[path = "peers/zabbix_server.rs"]
@@ -226,6 +230,13 @@ static CASES: &[Case] = &[
         missing: package::missing,
         lane: &HEAVY,
         run: package::installs_upgrades_and_purges,
+    },
+    Case {
+        name: "the_tutorial_works_as_it_is_written",
+        needs: "root and debootstrap",
+        missing: package::missing,
+        lane: &HEAVY,
+        run: tutorial::follow,
     },
 ];
 

@@ -301,20 +301,20 @@ mod tests {
     use super::KEYS;
     use crate::{export, fencing};
 
-    const REFERENCE: &str = include_str!("../../../docs/SETTINGS.md");
+    const REFERENCE: &str = include_str!("../../../docs/reference/agent.md");
 
     /// The table row of the reference whose first cell is `name`.
     fn row(name: &str) -> &'static str {
         let start = format!("| `{name}` |");
         let found = REFERENCE.lines().find(|line| line.starts_with(start.as_str()));
-        found.unwrap_or_else(|| panic!("docs/SETTINGS.md has no row for {name}"))
+        found.unwrap_or_else(|| panic!("docs/reference/agent.md has no row for {name}"))
     }
 
     #[test]
     fn the_reference_lists_every_key() {
         for (key, _) in KEYS {
             let variable = format!("`HOLDFAST_{}`", key.replace('.', "_").to_uppercase());
-            assert!(row(key).contains(variable.as_str()), "docs/SETTINGS.md lacks {variable}");
+            assert!(row(key).contains(variable.as_str()), "docs/reference/agent.md lacks {variable}");
         }
         for key in fencing::KEYS {
             row(&format!("fencing.{key}"));
@@ -325,7 +325,7 @@ mod tests {
         for known in holdfast_export::TYPES {
             for field in known.fields {
                 let (name, key) = (known.name, format!("`{}`", field.name));
-                assert!(row(name).contains(key.as_str()), "docs/SETTINGS.md lacks {key} of {name}");
+                assert!(row(name).contains(key.as_str()), "docs/reference/agent.md lacks {key} of {name}");
             }
         }
     }

@@ -51,7 +51,7 @@ pub fn copy_error(name: &str, data_dir: &Path, original: &Original) -> AgentErro
     let address = if original.address.is_empty() { "another address" } else { &original.address };
     AgentError::Copied(format!(
         "another agent runs as node {name}, at {address}, and this host has a copy of its data_dir, so nothing runs here: \
-         run `holdfast join HOST --token TOKEN --name NAME` here, or delete {dir} on this host (INSTALL.md, \"Images\"). If this host is to replace that \
+         run `holdfast join HOST --token TOKEN --name NAME` here, or delete {dir} on this host (guide/install.md, \"Images\"). If this host is to replace that \
          one, switch that one off for good, and delete only {}",
         file.display()
     ))

@@ -22,7 +22,7 @@ pub fn words(over: Over, variable: &str) -> &'static [&'static str] {
         (Over::Nodes, "state") => &["alive", "suspect", "dead", "left"],
         (Over::Nodes, "scheduling") => &["eligible", "draining", "drained", "quarantined"],
         (Over::Nodes, "agent") => &["up", "stalled", "gone"],
-        (Over::Workloads, "kind") => &["singleton", "replicas"],
+        (Over::Workloads, "kind") => &["singleton", "replicas", "daemon", "once", "cron"],
         _ => &[],
     }
 }
@@ -120,7 +120,9 @@ mod tests {
         ] {
             assert!(can(Over::Nodes, possible), "{possible}");
         }
-        for possible in ["cpu_percent > 110", "running < desired", "metric('queue') > 100", "stopped"] {
+        for possible in
+            ["cpu_percent > 110", "running < desired", "metric('queue') > 100", "stopped", "kind == 'cron'"]
+        {
             assert!(can(Over::Workloads, possible), "{possible}");
         }
     }

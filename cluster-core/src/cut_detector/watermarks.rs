@@ -4,7 +4,7 @@
 //! From the high watermark on, its death is certain enough. Up to the low one, reports are noise. Between the two the
 //! state is unstable, and further reports will settle it (Rapid, Suresh et al., USENIX ATC 2018, section 4.2). The
 //! higher the high watermark, the more bad observers it takes to kill a healthy node, and the fewer good observers may
-//! fail before a dead node is missed. docs/adr/0008-cut.md explains the choice.
+//! fail before a dead node is missed. docs/internals/adr/0008-cut.md explains the choice.
 
 /// The watermarks of a subject with a given number of distinct observers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

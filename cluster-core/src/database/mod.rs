@@ -1,5 +1,5 @@
 //! Databases with standbys: one server is the primary, one standby confirms each commit, and only a server that has every
-//! confirmed commit is promoted. docs/adr/0020-databases.md has the argument.
+//! confirmed commit is promoted. docs/internals/adr/0020-databases.md has the argument.
 //!
 //! Everything here is computed from the ledger. `duty` says what each server does, `succession` who may be promoted,
 //! `copies` whether a host still has the data that the ledger relies on, `standbys` which standby is best, `steps` what

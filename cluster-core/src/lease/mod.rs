@@ -3,7 +3,7 @@
 //!
 //! No part relies on a leader's clock or memory. The holder sends renewals. Each voter's `Acknowledgements` remembers what the
 //! voter acknowledged. The leader collects promises once an epoch is revoked. A guard accepts only deadlines of its own
-//! epoch. docs/adr/0003-leases.md explains why this is safe, and under which assumptions.
+//! epoch. docs/internals/adr/0003-leases.md explains why this is safe, and under which assumptions.
 //!
 //! Deciding which nodes are dead, placement, the network and writing the deadline page are elsewhere.
 

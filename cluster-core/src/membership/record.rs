@@ -58,8 +58,7 @@ pub struct MemberRecord {
     pub name: String,
     /// Address of its gRPC port.
     pub address: String,
-    /// Address of its HTTP port, if it has one. It isn't in the ledger, so it is known only of joiners and of members
-    /// whose record changed lately.
+    /// Address of its HTTP port, if it has one.
     pub http: Option<String>,
     pub zone: String,
     pub role: Role,

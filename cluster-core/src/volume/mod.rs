@@ -1,4 +1,4 @@
-//! The protocol that mirrors the blocks of a volume to other hosts (`docs/adr/0021-volumes.md`).
+//! The protocol that mirrors the blocks of a volume to other hosts (`docs/internals/adr/0021-volumes.md`).
 //!
 //! Each copy of a volume has a [`Server`]. The ledger's roles reach it as [`Order`]s. It acts on its image by
 //! [`Operation`]s, and on other servers by messages. The type `D` is a buffer of whole blocks that is cheap to clone.

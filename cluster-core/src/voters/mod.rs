@@ -8,7 +8,7 @@
 //! its address and key in this time, and can ask it for their leases as soon as it votes.
 //!
 //! No change begins while the end of a lease isn't proven: the leader would have to collect the promises again. How a
-//! change is made, and why leases stay safe meanwhile, is elsewhere (`lease`, docs/adr/0003-leases.md).
+//! change is made, and why leases stay safe meanwhile, is elsewhere (`lease`, docs/internals/adr/0003-leases.md).
 
 mod standing;
 

@@ -19,7 +19,7 @@ fn main() -> ExitCode {
             println!(
                 "  --count N        number of runs\n  --agents 3,10    cluster sizes, for scenarios that have a choice\n  \
                  --minutes M      how long to observe, for scenarios that do\n  --parallel N     clusters side by side, for scenarios that can\n  --seed S         what determines random faults\n  --from COMMIT    the older build for upgrade, or \
-                 the path of one\n  --only TEXT      only some faults, for scenarios with several kinds\n  --markdown       tables for docs/BENCHMARKS.md"
+                 the path of one\n  --only TEXT      only some faults, for scenarios with several kinds\n  --markdown       tables for docs/internals/benchmarks.md"
             );
             ExitCode::SUCCESS
         }

@@ -18,7 +18,7 @@ pub struct ScenarioOptions {
     pub from: Option<PathBuf>,
     /// Only the faults whose kind contains this text, for scenarios that have several kinds.
     pub only: String,
-    /// A table for docs/BENCHMARKS.md at the end.
+    /// A table for docs/internals/benchmarks.md at the end.
     pub markdown: bool,
 }
 

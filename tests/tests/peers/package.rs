@@ -1,11 +1,8 @@
 //! The Debian package on a machine with a real systemd: first installation, upgrade, removal and purge.
 
-#[path = "../../../agent/run/systemd/tests/machine/mod.rs"]
-mod machine;
-
+use crate::machine::{self, Kind, Machine};
 use holdfast_tests::{lab, peers::installed};
 use libtest_mimic::Failed;
-use machine::{Kind, Machine};
 use std::{path::Path, process::Command};
 
 const BUILD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/debian/build");
@@ -198,7 +195,7 @@ pub fn installs_upgrades_and_purges() -> Result<(), Failed> {
     Ok(())
 }
 
-fn build(program: &Path, version: &str, directory: &Path) -> Result<(), Failed> {
+pub fn build(program: &Path, version: &str, directory: &Path) -> Result<(), Failed> {
     let mut build = Command::new(BUILD);
     build.args(["--version", version]).args([program, directory]);
     // Quick: the packages are installed once.

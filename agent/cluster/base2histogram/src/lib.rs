@@ -1,7 +1,7 @@
 //! A small histogram in the place of the crate `base2histogram`, with as much of its interface as openraft names.
 //!
 //! openraft counts its batches in histograms that Holdfast never reads. The published crate keeps 24 MB of tables for
-//! them, resident in every voter (docs/adr/0001-crates.md); this one has none. `[patch.crates-io]` in the workspace puts
+//! them, resident in every voter (docs/internals/adr/0001-crates.md); this one has none. `[patch.crates-io]` in the workspace puts
 //! it there. It can go when upstream builds one table a width, when that is asked for.
 //!
 //! Not here: slots, charts and everything else that only a reader of the counts would need. With its feature

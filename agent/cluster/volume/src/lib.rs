@@ -1,4 +1,4 @@
-//! One copy of a replicated data directory (`docs/adr/0021-volumes.md`). Two processes run it, and both outlive the agent:
+//! One copy of a replicated data directory (`docs/internals/adr/0021-volumes.md`). Two processes run it, and both outlive the agent:
 //!
 //! ```text
 //! agent ── orders, reports ── volume-server: mounts, syncs, adopts

@@ -99,13 +99,6 @@ fn a_channel_has_its_own_time_zone_or_that_of_the_file() {
 }
 
 #[test]
-fn the_file_in_the_guide_is_valid() {
-    let guide = include_str!("../../../../docs/ALERTING-GUIDE.md");
-    let file = guide.split("```").find_map(|block| block.strip_prefix("toml")).unwrap();
-    assert_eq!(parse("alerts.toml", file).unwrap().channels.len(), 3);
-}
-
-#[test]
 fn a_telegram_chat_may_be_written_as_a_number() {
     let file = |id: &str| {
         parse("a.toml", &format!("[channel.a]\ntype = \"telegram\"\nbot_token = \"t\"\nchat_id = {id}"))

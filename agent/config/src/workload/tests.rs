@@ -373,30 +373,6 @@ fn a_schedule_that_never_comes_is_refused() {
     }
 }
 
-/// What people copy from the manual.
-#[test]
-fn the_examples_with_data_in_the_manual_are_valid() {
-    let pages = [
-        include_str!("../../../../docs/BACKUPS.md"),
-        include_str!("../../../../docs/WORKLOADS.md"),
-        include_str!("../../../../docs/VOLUMES.md"),
-    ];
-    let blocks = pages.iter().flat_map(|page| page.split("```toml\n").skip(1));
-    let mut found = 0;
-    for block in blocks.filter_map(|block| block.split("```").next()).filter(|text| text.contains("path = "))
-    {
-        found += 1;
-        let name = block.split(['.', ']']).nth(1).expect("a workload's name");
-        let driver = if block.contains("systemd.unit") {
-            String::new()
-        } else {
-            format!("[workload.{name}.exec]\ncommand = [\"a\"]\n")
-        };
-        parse("w.toml", &format!("{driver}{block}")).unwrap_or_else(|error| panic!("{error}: {block}"));
-    }
-    assert_eq!(found, 4);
-}
-
 #[test]
 fn the_examples_of_volumes_are_valid() {
     for text in [

@@ -10,11 +10,14 @@ use clap::{Args, Parser, Subcommand};
 use holdfast_config::FlagValue;
 use std::path::PathBuf;
 
+const CONNECTION: &str = "Connection options";
+const AFTER_OWN_OPTIONS: usize = 100;
+
 #[derive(Debug, Parser)]
 #[command(
     name = "holdfast",
     version,
-    about = "Notices a lost host and runs its work elsewhere, never twice.",
+    about = "Keeps services running when hosts fail.",
     disable_help_subcommand = true,
     arg_required_else_help = true
 )]
@@ -29,25 +32,25 @@ pub struct Cli {
 #[derive(Clone, Debug, Default, Args, PartialEq, Eq)]
 pub struct ClientArgs {
     /// The agent to connect to (default: HOLDFAST_ADDR, the local agent's file, then 127.0.0.1:7400)
-    #[arg(long, global = true, value_name = "HOST[:PORT]")]
+    #[arg(long, global = true, help_heading = CONNECTION, value_name = "HOST[:PORT]")]
     pub addr: Option<String>,
     /// The authority that signed the agents' certificates (default: HOLDFAST_CA, then the local agent's file)
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = CONNECTION, value_name = "FILE")]
     pub ca: Option<PathBuf>,
     /// The client certificate (default: HOLDFAST_CERT, then the local agent's file)
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = CONNECTION, value_name = "FILE")]
     pub cert: Option<PathBuf>,
     /// The client certificate's private key (default: HOLDFAST_KEY, then the local agent's file)
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = CONNECTION, value_name = "FILE")]
     pub key: Option<PathBuf>,
     /// A token instead of a certificate (default: HOLDFAST_TOKEN), or - to read it from standard input; with `join` and `agent`, it lets a new host join
-    #[arg(long, global = true, value_name = "TOKEN")]
+    #[arg(long, global = true, help_heading = CONNECTION, value_name = "TOKEN")]
     pub token: Option<String>,
     /// Repeat a change whose result isn't known, with the id that the error named: it takes effect once
-    #[arg(long, global = true, value_name = "ID", value_parser = super::client::request_ids::parse)]
+    #[arg(long, global = true, help_heading = CONNECTION, value_name = "ID", value_parser = super::client::request_ids::parse)]
     pub request_id: Option<u64>,
     /// Print the answer as JSON
-    #[arg(long, global = true)]
+    #[arg(long, global = true, display_order = AFTER_OWN_OPTIONS)]
     pub json: bool,
 }
 

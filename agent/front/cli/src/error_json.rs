@@ -1,4 +1,4 @@
-//! What a command with `--json` prints when it fails. The codes are a public interface: docs/SCRIPTS.md lists them.
+//! What a command with `--json` prints when it fails. The codes are a public interface: docs/reference/api.md lists them.
 
 use super::{
     client::ClientError,

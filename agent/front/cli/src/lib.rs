@@ -23,6 +23,7 @@ mod events;
 mod export;
 mod failure;
 mod fencing;
+pub mod help;
 mod hidden_token;
 mod input_files;
 mod maintenance;

@@ -2,7 +2,7 @@
 //! sends it orders and passes its reports to the ledger.
 //!
 //! `role` carries out the orders, whatever the database is. `engine` is what it needs of a database, and `postgresql`
-//! provides that. docs/adr/0020-databases.md has the design.
+//! provides that. docs/internals/adr/0020-databases.md has the design.
 
 mod background;
 mod disk;

@@ -62,7 +62,7 @@ fn text(exe: &Path, agent: &str, limit: u64) -> String {
         "# Written by Holdfast. At a shutdown, it ends workloads before systemd stops the services that they need.\n\
          [Unit]\n\
          Description=Stop the workloads of Holdfast before a shutdown\n\
-         Documentation=file:///usr/share/doc/holdfast/SYSTEMD.md\n\
+         Documentation=file:///usr/share/doc/holdfast/reference/agent.md\n\
          After={agent} {ENGINES}\n\
          \n\
          [Service]\n\

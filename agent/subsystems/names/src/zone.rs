@@ -1,4 +1,4 @@
-//! The records of the cluster's domain. docs/NAMES.md lists them.
+//! The records of the cluster's domain. docs/reference/network.md lists them.
 
 use crate::{hosts::Hosts, node_names::NodeNames};
 use cluster_core::{

@@ -34,7 +34,7 @@ pub fn difference(node: &str) -> Option<(String, String)> {
             format!("This host is named {host}, but its node keeps the name {node}."),
             format!(
                 "To keep it so, write name = \"{node}\" at the top of agent.toml, and restart the agent. To take the new \
-                 name, run `holdfast leave`, delete the agent's data_dir, and join again with a token (INSTALL.md, \
+                 name, run `holdfast join HOST --token TOKEN --name NAME` (guide/install.md, \
                  \"Renaming a host\")."
             ),
         )

@@ -29,7 +29,7 @@ fn judge(is_set: bool, ledger: &Ledger) -> Option<Finding> {
         Finding::warning(
             NAME,
             "This host has no [last_resort], so it can't page anybody if the cluster loses its majority.",
-            "Set last_resort.command in agent.toml, and restart the agent. ALERTING.md has an example.",
+            "Set last_resort.command in agent.toml, and restart the agent. guide/alerting.md has an example.",
         )
     })
 }

@@ -81,7 +81,7 @@ pub async fn resolve(name: &str) -> Option<Vec<IpAddr>> {
 fn advice(domain: &str, server: SocketAddr, has_resolved: bool) -> String {
     if has_resolved {
         return "To use the names: the unit holdfast.service sets systemd-resolved up, and `resolvectl status \
-                holdfast-dns` shows the result. /etc/resolv.conf must have `nameserver 127.0.0.53`. See NAMES.md."
+                holdfast-dns` shows the result. /etc/resolv.conf must have `nameserver 127.0.0.53`. See reference/network.md."
             .to_owned();
     }
     let (ip, port) = (server.ip(), server.port());
@@ -90,7 +90,7 @@ fn advice(domain: &str, server: SocketAddr, has_resolved: bool) -> String {
         "To use the names, install systemd-resolved. Or, for dnsmasq, add `server=/{domain}/{ip}#{port}`. For unbound, \
          add `stub-zone: name: \"{domain}\" stub-addr: {ip}@{port}` and `server: domain-insecure: \"{domain}\" \
          do-not-query-localhost: no`. With /etc/resolv.conf alone, {first}put `nameserver {ip}` before its other \
-         servers. See NAMES.md."
+         servers. See reference/network.md."
     )
 }
 

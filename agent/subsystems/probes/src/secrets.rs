@@ -42,7 +42,11 @@ fn findings(context: &ProbeContext, ledger: &Ledger) -> Vec<Finding> {
     if context.peers.tls().is_none() {
         let found =
             "Without TLS, anyone who reaches an agent can read the secrets. Only backups are protected.";
-        findings.push(Finding::warning(NAME, found, "Give the cluster certificates; see ACCESS.md."));
+        findings.push(Finding::warning(
+            NAME,
+            found,
+            "Give the cluster certificates; see reference/cluster.md.",
+        ));
     }
     if findings.is_empty() {
         findings.push(Finding::ok(NAME, "This host has all secrets, and their key was exported."));

@@ -1,4 +1,4 @@
-//! Ties the roles of a volume's servers to the service that uses the volume (`docs/adr/0021-volumes.md`).
+//! Ties the roles of a volume's servers to the service that uses the volume (`docs/internals/adr/0021-volumes.md`).
 //!
 //! `origin` says which data a new volume begins with, `service` where and when the service runs, `orders` what the servers
 //! need to know beside their duty, and `troubles` what people are told.

@@ -226,7 +226,7 @@ impl Measured {
     }
 }
 
-/// Renders a table for docs/BENCHMARKS.md.
+/// Renders a table for docs/internals/benchmarks.md.
 fn table(all: &[Measured], count: usize) -> String {
     let mut text = format!(
         "A silent host (link down), profile `lan`, one network namespace a node, serf {}; seconds, median (max) of {count}. \

@@ -170,7 +170,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "update",
-        about: "nginx is updated under load, also with a mistake, which is taken back: no request fails",
+        about: "nginx is updated under load, also with a mistake, which is rolled back: no request fails",
         short: 1,
         usual: 3,
         namespaces: true,

@@ -59,7 +59,10 @@ pub fn steps(faults: &[v1::Fault], ledger: &Ledger) -> Result<Vec<Step>, Status>
         steps.extend(nodes.into_iter().map(|node| Step { after_ms: fault.after_ms, node, fault: kind }));
     }
     if steps.is_empty() {
-        return Err(errors::invalid("INVALID_FAULT", "nothing is lost or drained: see docs/DRILLS.md"));
+        return Err(errors::invalid(
+            "INVALID_FAULT",
+            "nothing is lost or drained: see docs/guide/operations.md",
+        ));
     }
     if steps.len() > STEPS_MAX {
         let text = format!("{} nodes are affected, and {STEPS_MAX} are allowed at once", steps.len());

@@ -169,7 +169,7 @@ fn advice(answer: &CreateTokenResponse, lasts: &str) -> String {
             role_name(role)
         ),
     };
-    format!("It counts for {lasts}, and isn't shown again. {how}\n")
+    format!("The token is valid for {lasts}, and isn't shown again. {how}\n")
 }
 
 fn listed(tokens: &[Token], view: RenderContext) -> String {

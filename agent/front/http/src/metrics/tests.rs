@@ -13,7 +13,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 const RULES: &str = include_str!("../../../../../deploy/prometheus/holdfast-rules.yml");
 const BOARD: &str = include_str!("../../../../../deploy/grafana/holdfast.json");
-const DOCS: &str = include_str!("../../../../../docs/MONITORING.md");
+const DOCS: &str = include_str!("../../../../../docs/reference/monitoring.md");
 
 fn page(stage: &TestCluster, recoveries: &Recoveries, scope: MetricsScope) -> String {
     let agent = SharedLedger::of(stage).agent(1, stage.live.clone());

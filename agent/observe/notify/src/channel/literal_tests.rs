@@ -86,7 +86,7 @@ fn shown(kind: &str, sender: &dyn Sender, message: &Message) -> String {
     }
 }
 
-/// The text without the changes that docs/CHANNELS.md lists for this type, and without white space.
+/// The text without the changes that docs/reference/alerting.md lists for this type, and without white space.
 fn comparable(kind: &str, text: &str) -> String {
     let text: String = text.replace('＠', "@").split_whitespace().collect();
     match kind {

@@ -1,6 +1,6 @@
 //! The variables of users' templates, and suggestions for misspelled ones.
 //!
-//! `words` sets their values, and docs/CHANNELS.md describes each.
+//! `words` sets their values, and docs/reference/alerting.md describes each.
 
 use holdfast_common::nearest::nearest;
 

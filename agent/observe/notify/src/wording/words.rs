@@ -210,7 +210,7 @@ fn environment_for(markup: Markup) -> Environment<'static> {
     environment
 }
 
-/// The variables of templates. docs/CHANNELS.md describes the supported ones. The others are kept for templates that
+/// The variables of templates. docs/reference/alerting.md describes the supported ones. The others are kept for templates that
 /// are older than this list.
 fn context(message: &Message, phrases: &'static Phrases, title: &str, brevity: Brevity) -> Value {
     let (count, alike) = (message.notices.len(), message.alike());

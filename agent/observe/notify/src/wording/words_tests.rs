@@ -403,7 +403,7 @@ fn error_of_an_unknown_variable_lists_the_known_ones() {
     let all = variables::OF_MESSAGE.map(|name| format!("{{{{ {name} }}}}")).concat()
         + &variables::OF_ALERT.map(|name| format!("{{{{ alerts[0].{name} }}}}")).concat();
     check(&all).unwrap();
-    let manual = include_str!("../../../../../docs/CHANNELS.md");
+    let manual = include_str!("../../../../../docs/reference/alerting.md");
     for name in variables::OF_MESSAGE.iter().chain(&variables::OF_ALERT) {
         assert!(manual.contains(&format!("`{name}`")), "{name} isn't documented");
     }

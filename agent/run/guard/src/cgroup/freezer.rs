@@ -2,7 +2,7 @@
 //!
 //! systemd thaws the groups that it knows, for example before a job. So their processes are also moved into a frozen inner
 //! group that it doesn't know: a *shelter*. They still count as processes of the unit, and a thaw of the unit doesn't reach
-//! them. `docs/adr/0003-leases.md` has the argument.
+//! them. `docs/internals/adr/0003-leases.md` has the argument.
 
 use super::{Cgroup, contents::CGROUPS_MAX};
 use std::{

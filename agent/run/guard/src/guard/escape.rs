@@ -2,7 +2,7 @@
 //!
 //! Once the freeze is ordered, no thread of the cgroup begins a system call. But a call in progress may still move a
 //! process to another cgroup, where it isn't frozen. Such a call needs a descriptor, which the caller can't close any
-//! more. `docs/adr/0003-leases.md` has the argument.
+//! more. `docs/internals/adr/0003-leases.md` has the argument.
 
 use super::members;
 use crate::cgroup::Cgroup;

@@ -6,7 +6,7 @@
 //! workload held.
 //!
 //! The guard doesn't depend on the kernel's report that all threads are frozen, because on an overloaded host that may
-//! take any time. `docs/adr/0003-leases.md` has the argument.
+//! take any time. `docs/internals/adr/0003-leases.md` has the argument.
 
 use super::{Run, harden::RealTime, lease::Verdict, reaper::Outside};
 use cluster_core::instance::Cause;

@@ -6,7 +6,7 @@
 //!                                        └─ deadline page ── guards
 //! ```
 //! `process` starts it, `keeper_loop` is its loop, and `renewer` handles the lease. `disk` is a second process, for work
-//! that may wait for the disk. `docs/adr/0003-leases.md` and `docs/adr/0006-keeper.md` say why a keeper doesn't weaken
+//! that may wait for the disk. `docs/internals/adr/0003-leases.md` and `docs/internals/adr/0006-keeper.md` say why a keeper doesn't weaken
 //! the lease.
 
 mod bytes;

@@ -31,11 +31,15 @@ pub enum Kind {
     /// Everything, until it ends. It has a network of its own.
     #[allow(dead_code, reason = "each of the tests uses one kind")]
     Whole,
+    /// The same for one of several hosts, `shop-N` at 10.0.0.N. Its changes outlive a boot, and it can have volumes.
+    #[allow(dead_code, reason = "each of the tests uses one kind")]
+    Host(u8),
 }
 
 pub struct Machine {
     kind: Kind,
-    root: PathBuf,
+    /// The files of a new machine.
+    pub root: PathBuf,
     state: PathBuf,
     cgroup: PathBuf,
     /// `unshare`. systemd dies with it.
@@ -81,7 +85,7 @@ impl Machine {
     /// The machine dies with the thread that boots it.
     pub fn boot(&mut self) {
         self.shut_down();
-        let network: &[&str] = if matches!(self.kind, Kind::Whole) { &["--net"] } else { &[] };
+        let network: &[&str] = if matches!(self.kind, Kind::Units) { &[] } else { &["--net"] };
         let process = Command::new("sh")
             .args(["-c", "echo $$ >\"$0/cgroup.procs\" && exec \"$@\""])
             .arg(&self.cgroup)
@@ -106,9 +110,14 @@ impl Machine {
         }
     }
 
+    /// A process in the machine's network namespace.
+    pub fn pid(&self) -> u32 {
+        self.process.as_ref().expect("the machine was booted").id()
+    }
+
     /// Runs a command in the machine.
     pub fn run(&self, command: &[&str]) -> Output {
-        let unshare = self.process.as_ref().expect("the machine was booted").id();
+        let unshare = self.pid();
         let children = fs::read_to_string(format!("/proc/{unshare}/task/{unshare}/children"));
         let systemd = children.unwrap_or_default().trim().to_owned();
         Command::new("timeout")
@@ -145,10 +154,11 @@ impl Machine {
 }
 
 impl Kind {
-    const fn name(self) -> &'static str {
+    fn name(self) -> String {
         match self {
-            Self::Units => "units",
-            Self::Whole => "whole",
+            Self::Units => "units".into(),
+            Self::Whole => "whole".into(),
+            Self::Host(number) => format!("host-{number}"),
         }
     }
 }

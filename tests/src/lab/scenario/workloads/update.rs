@@ -1,5 +1,5 @@
 //! nginx is updated while a client sends requests all the time. A good change replaces all instances, and a broken one
-//! is taken back. No request fails.
+//! is rolled back. No request fails.
 
 use crate::lab::{
     Lab, LabError, load,
@@ -33,7 +33,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             let began = Instant::now();
             let ((), seen) = load::during(lab, 0, "web", PORT, || {
                 apply(lab, "broken")?;
-                wait_until("the broken version to be taken back", UPDATED_WITHIN, || {
+                wait_until("the broken version to be rolled back", UPDATED_WITHIN, || {
                     let history = lab.ask(0, &["workload", "history", "web"]).map_err(|e| e.to_string())?;
                     let back = history.contains("rolled_back") || history.contains("rolled back");
                     if back { Ok(()) } else { Err(history) }
@@ -41,7 +41,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
                 all(&version)
             })?;
             let mut run = Run::new("a broken update");
-            run.took("taken back", Some(began.elapsed()));
+            run.took("rolled back", Some(began.elapsed()));
             check(&mut run, &seen);
             report.add(run);
         }
