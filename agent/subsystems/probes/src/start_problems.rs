@@ -341,7 +341,7 @@ impl<'s> Search<'s> {
         if !is_here {
             self.check_secret(key, secret);
         } else if let Err(why) = holdfast_guard::guard::read_secret(secret) {
-            self.add(key, &why.to_string(), true);
+            self.add(key, &why, true);
         }
     }
 
