@@ -544,6 +544,12 @@ pub struct WorkloadSpec {
     /// The workloads that start before it, and stop after it.
     #[prost(string, repeated, tag = "24")]
     pub after: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// By the names in `ports`. A port that isn't listed uses TCP.
+    #[prost(btree_map = "string, enumeration(PortProtocol)", tag = "25")]
+    pub port_protocols: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        i32,
+    >,
 }
 /// A file that is installed on the host before the workload starts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1725,6 +1731,39 @@ impl VersionState {
             "VERSION_STATE_UPDATING" => Some(Self::Updating),
             "VERSION_STATE_EARLIER" => Some(Self::Earlier),
             "VERSION_STATE_ROLLED_BACK" => Some(Self::RolledBack),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PortProtocol {
+    /// As `PORT_PROTOCOL_TCP`.
+    Unspecified = 0,
+    Tcp = 1,
+    Udp = 2,
+    TcpAndUdp = 3,
+}
+impl PortProtocol {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PORT_PROTOCOL_UNSPECIFIED",
+            Self::Tcp => "PORT_PROTOCOL_TCP",
+            Self::Udp => "PORT_PROTOCOL_UDP",
+            Self::TcpAndUdp => "PORT_PROTOCOL_TCP_AND_UDP",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PORT_PROTOCOL_UNSPECIFIED" => Some(Self::Unspecified),
+            "PORT_PROTOCOL_TCP" => Some(Self::Tcp),
+            "PORT_PROTOCOL_UDP" => Some(Self::Udp),
+            "PORT_PROTOCOL_TCP_AND_UDP" => Some(Self::TcpAndUdp),
             _ => None,
         }
     }

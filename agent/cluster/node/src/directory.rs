@@ -4,8 +4,9 @@
 use crate::snapshot::{ClusterSnapshot, LiveState};
 use cluster_core::{
     ids::NodeId,
-    ledger::{Ledger, NodeProfile, Serving, Workload},
+    ledger::{Kind, Ledger, NodeProfile, PortProtocol, Probe, Serving, Workload, WorkloadSpec},
 };
+use holdfast_common::addresses::{authority, host_of};
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
@@ -18,6 +19,39 @@ pub struct Endpoint<'a> {
     pub node: NodeId,
     pub host: &'a NodeProfile,
     pub ports: &'a BTreeMap<String, u16>,
+    /// The specification by which it runs. During an update, this may be an older one.
+    pub spec: &'a WorkloadSpec,
+}
+
+impl Endpoint<'_> {
+    /// The number of the port with this name, if it uses `protocol`.
+    #[must_use]
+    pub fn port(&self, name: &str, protocol: PortProtocol) -> Option<u16> {
+        self.ports.get(name).copied().filter(|number| *number != 0 && self.spec.port_uses(name, protocol))
+    }
+
+    /// The service address at which a check or `metrics.url` reaches this port. A singleton may listen only there.
+    #[must_use]
+    pub fn service_address(&self, port: u16) -> Option<IpAddr> {
+        if self.spec.kind != Kind::Singleton {
+            return None;
+        }
+        let probes =
+            self.spec.all_checks().map(|check| &check.probe).filter(|probe| !matches!(probe, Probe::Exec(_)));
+        let targets =
+            probes.map(Probe::target).chain(self.spec.metrics.iter().map(|metrics| metrics.url.clone()));
+        targets
+            .filter(|target| port_of(target) == port)
+            .filter_map(|target| host_of(&target)?.parse().ok())
+            .find(|ip| self.spec.addresses.iter().any(|address| address.ip == *ip))
+    }
+}
+
+/// The port of `HOST:PORT`, or of a URL of HTTP or HTTPS.
+#[must_use]
+pub fn port_of(target: &str) -> u16 {
+    let written = authority(target).rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+    written.unwrap_or(if target.starts_with("https:") { 443 } else { 80 })
 }
 
 /// The ledger of this agent, and what the agent knows beside it.
@@ -57,7 +91,13 @@ impl<'a> Directory<'a> {
             .filter(|one| is_up(one.placement.node, one.index))
             .filter_map(|one| {
                 let (node, ports) = (one.placement.node, workload.ports_of(one.placement));
-                Some(Endpoint { index: one.index, node, host: &self.ledger.nodes.get(&node)?.profile, ports })
+                Some(Endpoint {
+                    index: one.index,
+                    node,
+                    host: &self.ledger.nodes.get(&node)?.profile,
+                    ports,
+                    spec: workload.spec_of(one.placement),
+                })
             })
             .collect()
     }

@@ -1,6 +1,6 @@
 //! Parses what runs an instance: `[workload.NAME.exec]`, `.systemd` or `.docker`, with its environment.
 
-use super::{COMMAND_SHAPE, KEYS as WORKLOAD_KEYS, command, one_of};
+use super::{COMMAND_SHAPE, KEYS as WORKLOAD_KEYS, command, one_of, ports::with_protocol};
 use crate::{
     alerting::secret,
     document::{FileError, Section},
@@ -148,6 +148,12 @@ fn container_ports(
     for name in table.names() {
         if mistakes.is_full() {
             break;
+        }
+        if let Some((_, protocol)) = table.text(name).ok().flatten().as_deref().and_then(with_protocol) {
+            let host_port = format!("ports.{name} = \"PORT/{}\"", protocol.word());
+            mistakes
+                .add(table.bad(name, format!("write only the number here, and the protocol in {host_port}")));
+            continue;
         }
         let Some(port) = mistakes.or_default(table.number_in(name, 1..=65_535)) else { continue };
         if !may_have(name) {

@@ -5,9 +5,9 @@ use crate::convert::{
 };
 use cluster_core::ledger::{
     AddressSpec, BackupSpec, CheckSpec, CronSchedule, DataSpec, DatabaseSpec, DockerSpec, Driver, ExecSpec,
-    FileSource, FileSpec, Hook, Hooks, KeepLonger, Kind, Lose, MetricsSpec, MoveAfter, PlacementSpec, Probe,
-    Pull, RecoverySpec, ReloadSpec, Resources, Restore, Secret, Spread, StopSignal, SyncMode, UpdateSpec,
-    VolumeSpec, WorkloadSpec,
+    FileSource, FileSpec, Hook, Hooks, KeepLonger, Kind, Lose, MetricsSpec, MoveAfter, PlacementSpec,
+    PortProtocol, Probe, Pull, RecoverySpec, ReloadSpec, Resources, Restore, Secret, Spread, StopSignal,
+    SyncMode, UpdateSpec, VolumeSpec, WorkloadSpec,
 };
 use holdfast_proto::v1::{self, CheckFailureAction, StepAction, file_spec, secret_source::Source};
 use std::collections::BTreeMap;
@@ -52,6 +52,7 @@ convert_struct! {
         deadline_ms,
         addresses,
         drain_wait_ms,
+        port_protocols,
     }
     read {
         driver = read_driver(message)?,
@@ -77,6 +78,7 @@ convert_struct! {
 
 convert_enum! { Kind <=> WorkloadKind { Singleton, Replicas, Daemon, Once, Cron } else Err(InvalidValue::Kind) }
 convert_enum! { Pull <=> PullPolicy { Missing, Always, Never } else Ok(Self::Missing) }
+convert_enum! { PortProtocol <=> PortProtocol { Tcp, Udp, TcpAndUdp } else Ok(Self::Tcp) }
 convert_enum! { Spread <=> Spread { Node, Zone } else Ok(Self::Node) }
 convert_enum! { Lose <=> DatabaseLoss { Nothing, Seconds } else Ok(Self::Nothing) }
 convert_struct! {

@@ -467,3 +467,29 @@ fn a_version_in_the_name_of_a_unit_is_no_type() {
     assert_eq!(one("systemd.unit = 'php8.2-fpm'"), one("systemd.unit = 'php8.2-fpm.service'"));
     assert!(error_text("systemd.unit = 'php8.2-fpm.socket'").contains("only a service"));
 }
+
+#[test]
+fn a_port_may_name_its_protocols() {
+    use cluster_core::ledger::PortProtocol::{Tcp, Udp};
+    let container = |port: &str| one(&format!("docker.image = \"dns\"\nports.dns = {port}"));
+    let plain = container("53");
+    assert_eq!(container("'53/tcp'"), plain);
+    for (port, uses_tcp) in [("'53/udp'", false), ("'53/tcp+udp'", true)] {
+        let spec = container(port);
+        assert_eq!((spec.ports["dns"], spec.port_uses("dns", Tcp), spec.needed_level()), (53, uses_tcp, 4));
+        assert!(
+            spec.port_uses("dns", Udp) && plain.needs_new_instance(&spec) && plain.changes_process(&spec)
+        );
+        assert_eq!(from_wire(&to_wire(&spec)), Ok(spec));
+    }
+    let process = |port: &str| one(&format!("{EXEC}ports.dns = {port}"));
+    assert!(!process("53").changes_process(&process("'53/udp'")));
+    for (keys, advice) in [
+        ("ports.a = '53/sctp'", "like \"53/udp\""),
+        ("ports.a = '65536/udp'", "0 to 65535"),
+        ("ports = { a = 54, b = '54/udp' }", "one port as \"54/tcp+udp\""),
+        ("ports.a = 53\ndocker.ports.a = '53/udp'", "ports.a = \"PORT/udp\""),
+    ] {
+        assert!(error_text(&format!("docker.image = \"dns\"\n{keys}")).contains(advice), "{keys}");
+    }
+}

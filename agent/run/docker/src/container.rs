@@ -118,9 +118,11 @@ fn ports(settings: &Settings) -> PortMap {
     if matches!(network, "host" | "none") || network.starts_with("container:") {
         return map;
     }
-    for (host, container) in &settings.ports {
-        let binding = PortBinding { host_ip: None, host_port: Some(host.to_string()) };
-        map.entry(format!("{container}/tcp")).or_default().get_or_insert_default().push(binding);
+    for (protocol, ports) in [("tcp", &settings.ports), ("udp", &settings.udp_ports)] {
+        for (host, container) in ports {
+            let binding = PortBinding { host_ip: None, host_port: Some(host.to_string()) };
+            map.entry(format!("{container}/{protocol}")).or_default().get_or_insert_default().push(binding);
+        }
     }
     map
 }

@@ -18,6 +18,7 @@ fn converts_all_settings() {
         env: vec!["MODE".into(), "NOT_SET".into()],
         volumes: vec![format!("{host}:/data"), format!("{host}:/config:ro")],
         ports: [(8080, 80), (8081, 80)].into(),
+        udp_ports: [(8080, 80)].into(),
         resources: Resources { cpu_millis: 1500, memory_bytes: 64 << 20, tasks: 20, open_files: 100 },
         cgroup_parent: Some("/holdfast/17".into()),
         stop_timeout_ms: 1_001,
@@ -33,7 +34,7 @@ fn converts_all_settings() {
     assert_eq!(host_config["RestartPolicy"]["Name"], "no");
     assert_eq!(
         host_config["PortBindings"],
-        json!({ "80/tcp": [{ "HostPort": "8080" }, { "HostPort": "8081" }] })
+        json!({ "80/tcp": [{ "HostPort": "8080" }, { "HostPort": "8081" }], "80/udp": [{ "HostPort": "8080" }] })
     );
     assert_eq!((&host_config["CpuQuota"], &host_config["CpuPeriod"]), (&json!(150_000), &json!(100_000)));
     assert_eq!(host_config["Memory"], 64 << 20);

@@ -38,6 +38,8 @@ pub struct Settings {
     /// TCP ports of the container by ports of the host. Not used with networks that have no ports of their own, such as
     /// `host`.
     pub ports: BTreeMap<u16, u16>,
+    /// The same for UDP.
+    pub udp_ports: BTreeMap<u16, u16>,
     pub resources: Resources,
     /// The first part of what `cgroup` returns.
     pub cgroup_parent: Option<String>,

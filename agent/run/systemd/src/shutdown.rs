@@ -8,7 +8,7 @@ use crate::{
     SHUTDOWN_COMMAND,
     drop_in::{self, escape, program},
     manager::{Manager, SystemdError},
-    report,
+    report, slices,
 };
 use std::{
     path::{Path, PathBuf},
@@ -20,9 +20,9 @@ use zbus::OwnedObjectPath;
 /// The units of workloads have `Before=` with this name in their drop-in.
 pub(crate) const UNIT: &str = "holdfast-shutdown.service";
 /// In /run, so that there is none at a boot.
-const FILE: &str = "/run/systemd/system/holdfast-shutdown.service";
+const UNITS: &str = "/run/systemd/system";
 /// Other services that workloads need. They needn't be installed.
-const ENGINES: &str = "docker.service containerd.service";
+const ENGINES: &str = "docker.service containerd.service podman.service";
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// Makes systemd end this agent, and wait for it, before it stops the units of workloads at a shutdown. Does nothing if
@@ -32,7 +32,10 @@ pub async fn stop_agent_first() -> Result<(), SystemdError> {
     let Some((agent, loaded)) = own_service(&manager).await? else { return Ok(()) };
     let limit: u64 = manager.service_property(&loaded, "TimeoutStopUSec").await?;
     let exe = drop_in::current_exe()?;
-    if drop_in::write(Path::new(FILE), &text(&exe, &agent, limit))? {
+    let units = Path::new(UNITS);
+    let unit_changed = drop_in::write(&units.join(UNIT), &text(&exe, &agent, limit))?;
+    let slices_changed = slices::exempt_from_shutdown(units)?;
+    if unit_changed || slices_changed {
         manager.reload().await?;
     }
     let loaded = manager.load(UNIT).await?;
@@ -120,7 +123,7 @@ mod tests {
         let text = |limit| text(Path::new("/usr/bin/holdfast"), "holdfast.service", limit);
         let limited = text(600_000_000);
         for line in [
-            "After=holdfast.service docker.service containerd.service",
+            "After=holdfast.service docker.service containerd.service podman.service",
             "ExecStop=/usr/bin/holdfast stop-for-shutdown holdfast.service",
             "TimeoutStopSec=600000000us",
         ] {

@@ -62,6 +62,8 @@ pub fn reply(bytes: &[u8], transport: Transport, find: impl FnOnce(&Query, usize
     let mut metadata = Metadata::response_from_request(&asked);
     metadata.response_code = found.code;
     metadata.authoritative = matches!(found.code, ResponseCode::NoError | ResponseCode::NXDomain);
+    // Without this flag, nslookup discards the answer and asks the next server. That is right only for other domains.
+    metadata.recursion_available = metadata.authoritative;
     let edns = request.edns.as_ref().map(|theirs| {
         let mut ours = Edns::new();
         ours.set_max_payload(UNFRAGMENTED_BYTES).set_dnssec_ok(theirs.flags().dnssec_ok);

@@ -3,7 +3,7 @@
 use crate::{hosts::Hosts, node_names::NodeNames};
 use cluster_core::{
     ids::NodeId,
-    ledger::{NodeProfile, Workload},
+    ledger::{NodeProfile, PortProtocol, Workload},
 };
 use hickory_proto::{
     op::ResponseCode,
@@ -88,10 +88,11 @@ impl<'a> Lookup<'a> {
                 self.add_workload(workload);
                 true
             }
-            ["_tcp", name] => ledger.workloads.contains_key(name),
-            [port, "_tcp", name] => {
+            ["_tcp" | "_udp", name] => ledger.workloads.contains_key(name),
+            [port, label @ ("_tcp" | "_udp"), name] => {
+                let protocol = if label == "_udp" { PortProtocol::Udp } else { PortProtocol::Tcp };
                 let known = port.strip_prefix('_').zip(ledger.workloads.get(name));
-                known.is_some_and(|(port, workload)| self.add_service(workload, port))
+                known.is_some_and(|(port, workload)| self.add_service(workload, port, protocol))
             }
             [ref node @ .., NODES] => {
                 let labels = node.join(".");
@@ -159,22 +160,34 @@ impl<'a> Lookup<'a> {
     }
 
     /// Returns whether the workload has this port. During an update, only its older instances may have it.
-    fn add_service(&mut self, workload: &'a Workload, port: &str) -> bool {
-        let with_port = |one: Endpoint<'a>| Some((one, *one.ports.get(port).filter(|number| **number != 0)?));
+    fn add_service(&mut self, workload: &'a Workload, port: &str, protocol: PortProtocol) -> bool {
+        let with_port = |one: Endpoint<'a>| Some((one, one.port(port, protocol)?));
         let mut endpoints: Vec<_> =
             self.directory.endpoints(workload).into_iter().filter_map(with_port).collect();
-        let exists = !endpoints.is_empty() || workload.spec.ports.contains_key(port);
+        let exists = !endpoints.is_empty()
+            || (workload.spec.ports.contains_key(port) && workload.spec.port_uses(port, protocol));
         if self.asks_for(RecordType::SRV) {
             endpoints.shuffle(&mut rand::rng());
             let (mut nodes, mut services) = (BTreeSet::new(), BTreeSet::new());
             for (one, number) in endpoints.into_iter().take(self.records_max) {
                 if services.insert((one.node, number)) {
-                    let target = self.add_target(one.node, one.host, nodes.insert(one.node));
+                    let target = match one.service_address(number) {
+                        Some(ip) => self.add_address_target(workload, ip),
+                        None => self.add_target(one.node, one.host, nodes.insert(one.node)),
+                    };
                     self.add_answer(RData::SRV(SRV::new(1, 1, number, target)));
                 }
             }
         }
         exists
+    }
+
+    /// Returns the name of a workload. Its service address becomes an additional record.
+    fn add_address_target(&mut self, workload: &Workload, ip: IpAddr) -> Name {
+        let labels = [workload.spec.name.as_bytes()].into_iter().chain(self.domain.iter());
+        let name = Name::from_labels(labels).expect("the question has these labels");
+        self.found.additionals.push(Record::from_rdata(name.clone(), TTL, ip.into()));
+        name
     }
 
     /// Returns the name of a node. If it `is_new` in this answer, its addresses become additional records.

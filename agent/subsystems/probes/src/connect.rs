@@ -110,7 +110,7 @@ fn is_known(ledger: &Ledger, live: &ClusterSnapshot, address: &str) -> bool {
     })
 }
 
-/// The ports of an instance: those that it was given, and those that its health checks use on its own host.
+/// The TCP ports of an instance: those that it was given, and those that its health checks use on its own host.
 pub fn ports(
     ledger: &Ledger,
     workload: &str,
@@ -118,7 +118,7 @@ pub fn ports(
 ) -> impl Iterator<Item = u16> + use<> {
     let mut ports = BTreeSet::new();
     if let Some(workload) = ledger.workloads.get(workload) {
-        ports.extend(workload.ports_of(placement).values().copied());
+        ports.extend(workload.tcp_ports_of(placement));
         let checks = workload.spec_of(placement).checks.iter().filter_map(|check| target(&check.probe));
         ports.extend(checks.filter(|(host, _)| is_loopback(host)).map(|(_, port)| port));
     }

@@ -6,8 +6,8 @@ use crate::{abilities::Abilities, units};
 use cluster_core::{
     ids::{InstanceId, LeaseEpoch, NodeId},
     ledger::{
-        DATABASE_PORT, Driver, Hook, Resources, Restoring, STOP_TIMEOUT_MS, VOLUME_PORT, WorkloadSpec,
-        service_of_volume,
+        DATABASE_PORT, Driver, Hook, PortProtocol, Resources, Restoring, STOP_TIMEOUT_MS, VOLUME_PORT,
+        WorkloadSpec, service_of_volume,
     },
     text::{
         Text,
@@ -178,6 +178,8 @@ fn docker(
     let engine = host.abilities.docker.as_ref().ok_or(starts::ENGINE_NOT_FOUND_YET.text())?;
     let (parent, path) = holdfast_docker::cgroup(engine, &guard.instance.to_string());
     let inner = |(name, port): (&String, &u16)| (*port, docker.ports.get(name).copied().unwrap_or(*port));
+    let published =
+        |protocol| ports.iter().filter(|(name, _)| spec.port_uses(name, protocol)).map(inner).collect();
     let own = ["WORKLOAD", "INSTANCE", "INDEX", "NODE", "GENERATION", "ADDR"];
     let own = own.into_iter().map(|name| format!("HOLDFAST_{name}"));
     let files = client_files(guard.instance, spec);
@@ -190,7 +192,8 @@ fn docker(
         env: guard.env.keys().chain(guard.secrets.keys()).cloned().chain(own).collect(),
         volumes: docker.volumes.clone(),
         network: docker.network.clone(),
-        ports: ports.iter().map(inner).collect(),
+        ports: published(PortProtocol::Tcp),
+        udp_ports: published(PortProtocol::Udp),
         resources: spec.resources,
         cgroup_parent: Some(parent),
         stop_timeout_ms: if files.is_some() { STOP_TIMEOUT_MS } else { spec.recovery.stop_timeout_ms },

@@ -3,7 +3,7 @@
 use crate::{
     ids::{Generation, NodeId},
     ledger::{
-        InstanceState, Ledger, Placement, Rejection, RejectionReason, Workload, apply::reject,
+        InstanceState, Ledger, Placement, PortProtocol, Rejection, RejectionReason, Workload, apply::reject,
         instances::apply::ReportedInstance,
     },
     limits::ASSIGNED_PORTS,
@@ -16,6 +16,15 @@ impl Workload {
     pub fn ports_of<'w>(&'w self, placement: &'w Placement) -> &'w BTreeMap<String, u16> {
         // A placement of feature level 1 doesn't name them.
         if placement.ports.is_empty() { &self.spec.ports } else { &placement.ports }
+    }
+
+    /// The ports of this placement that accept TCP connections.
+    pub fn tcp_ports_of<'w>(&'w self, placement: &'w Placement) -> impl Iterator<Item = u16> {
+        let spec = self.spec_of(placement);
+        self.ports_of(placement)
+            .iter()
+            .filter(|(name, _)| spec.port_uses(name, PortProtocol::Tcp))
+            .map(|(_, port)| *port)
     }
 }
 

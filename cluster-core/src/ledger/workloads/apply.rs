@@ -354,7 +354,7 @@ impl WorkloadSpec {
     fn texts_of_level_4(&self) -> impl Iterator<Item = &String> {
         let commands = self.reload.iter().flat_map(|reload| reload.check.iter().chain(&reload.command));
         let related = self.after.iter().chain(&self.placement.with).chain(&self.placement.apart);
-        self.files.keys().chain(commands).chain(related)
+        self.files.keys().chain(commands).chain(related).chain(self.port_protocols.keys())
     }
 
     /// Approximate size in a snapshot.

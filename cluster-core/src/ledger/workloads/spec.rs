@@ -98,6 +98,29 @@ pub struct WorkloadSpec {
     /// The checks that only raise an alert.
     #[serde(default, skip_serializing_if = "is_default")]
     pub alert_checks: Vec<CheckSpec>,
+    /// By the names in `ports`. A port that isn't listed uses TCP.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub port_protocols: BTreeMap<String, PortProtocol>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PortProtocol {
+    #[default]
+    Tcp,
+    Udp,
+    TcpAndUdp,
+}
+
+impl PortProtocol {
+    /// As workload files write it.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Tcp => "tcp",
+            Self::Udp => "udp",
+            Self::TcpAndUdp => "tcp+udp",
+        }
+    }
 }
 
 /// How long a host must be lost before an instance with data starts elsewhere. Servers take minutes to boot.
@@ -146,6 +169,7 @@ impl WorkloadSpec {
             reload: None,
             after: Vec::new(),
             alert_checks: Vec::new(),
+            port_protocols: BTreeMap::new(),
         }
     }
 
@@ -189,8 +213,21 @@ impl WorkloadSpec {
             && self.files.is_empty()
             && self.reload.is_none()
             && self.alert_checks.is_empty()
+            && self.port_protocols.is_empty()
             && !self.has_relations()
             && self.secret_names().next().is_none()
+    }
+
+    /// Whether the port of this name uses `protocol`, alone or beside the other one.
+    #[must_use]
+    pub fn port_uses(&self, name: &str, protocol: PortProtocol) -> bool {
+        let declared = self.port_protocols.get(name).copied().unwrap_or_default();
+        declared == protocol || declared == PortProtocol::TcpAndUdp
+    }
+
+    /// Whether `new` publishes a container's ports for other protocols. Other drivers open their ports themselves.
+    fn changes_published_protocols(&self, new: &Self) -> bool {
+        matches!(self.driver, Driver::Docker(_)) && self.port_protocols != new.port_protocols
     }
 
     /// The checks that restart an instance, and then those that only raise an alert.
@@ -254,6 +291,7 @@ impl WorkloadSpec {
     pub fn needs_new_instance(&self, new: &Self) -> bool {
         self.needs_new_place(new)
             || self.server() != new.server()
+            || self.changes_published_protocols(new)
             || self.exec != new.exec
             || self.hooks != new.hooks || self.files != new.files || self.data_directory() != new.data_directory()
             || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms
@@ -299,6 +337,7 @@ impl WorkloadSpec {
             || self.volume.is_some() != new.volume.is_some()
             || self.server() != new.server()
             || self.ports != new.ports
+            || self.changes_published_protocols(new)
             || (has_limits && self.resources != new.resources)
             || self.data_directory() != new.data_directory()
             || self.recovery.isolation_grace_ms != new.recovery.isolation_grace_ms

@@ -8,7 +8,7 @@ use crate::{
         validate::{Checked, ensure},
     },
     limits::{COMMAND_BYTES, CONDITION_BYTES, PORTS_MAX, REPLICAS_MAX, VALUE_BYTES, VOLUMES_MAX},
-    text::catalogue::{general, secrets},
+    text::catalogue::{general, rejections, secrets},
 };
 
 const DAY_MS: u64 = 86_400_000;
@@ -56,6 +56,9 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
             general::OF_WORKLOAD.with(&[name, &secrets::INVALID_NAME.with(&[&secret])])
         })?;
     }
+    ensure(spec.port_protocols.keys().all(|port| spec.ports.contains_key(port)), || {
+        rejections::PROTOCOL_WITHOUT_PORT.with(&[name])
+    })?;
     let update = &spec.update;
     ensure((1..=REPLICAS_MAX).contains(&update.max_unavailable), || {
         says("update.max_unavailable is out of range")

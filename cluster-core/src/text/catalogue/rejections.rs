@@ -129,4 +129,5 @@ templates! {
     1611 NO_VERSION "{0} has no version {1}: `holdfast workload history {0}` lists them"
     1612 NO_EARLIER_VERSION "{0} has no earlier version"
     1613 SAME_VERSION "{0} is at version {1}, which is the same as version {2}"
+    1614 PROTOCOL_WITHOUT_PORT "workload {0}: port_protocols has a name that isn't in ports"
 }

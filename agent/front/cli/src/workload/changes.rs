@@ -179,6 +179,12 @@ fn merge_fields(spec: &WorkloadSpec, fields: &mut Settings) {
     if spec.kind() != WorkloadKind::Replicas {
         fields.remove("replicas");
     }
+    for (name, protocol) in from_wire(spec).map(|spec| spec.port_protocols).unwrap_or_default() {
+        fields.remove(&format!("port_protocols.{name}"));
+        if let Some(port) = fields.get_mut(&format!("ports.{name}")) {
+            *port = format!("{port}/{}", protocol.word()).into();
+        }
+    }
     let Some(recovery) = &spec.recovery else { return };
     for name in ["backoff_min_ms", "backoff_max_ms", "migrate", "move_after_confirmed", "stop_timeout_is_set"]
     {
@@ -262,6 +268,7 @@ mod tests {
             ("exec.env.EMPTY", r#""""#, "nothing"),
             ("exec.env.URL.file", r#""/etc/url""#, "nothing"),
             ("ports.http", "0", "nothing"),
+            ("ports.dns", r#""53/udp""#, "nothing"),
             ("exec.env.wait_ms", r#""0""#, "nothing"),
             ("address", r#""10.0.0.9""#, "nothing"),
             (

@@ -12,9 +12,16 @@ use holdfast_proto::v1::{
 
 pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
     lines.push(("Priority", spec.priority.to_string()));
-    let port = |(name, port): (&String, &u32)| match port {
-        0 => format!("{name} (assigned)"),
-        port => format!("{name} {port}"),
+    let protocols = holdfast_config::workload::message::from_wire(spec)
+        .map(|spec| spec.port_protocols)
+        .unwrap_or_default();
+    let port = |(name, port): (&String, &u32)| {
+        let protocol =
+            protocols.get(name).map(|protocol| format!("/{}", protocol.word())).unwrap_or_default();
+        match port {
+            0 => format!("{name} (assigned){protocol}"),
+            port => format!("{name} {port}{protocol}"),
+        }
     };
     let mut ports: Vec<String> = spec.ports.iter().map(port).collect();
     ports.sort();

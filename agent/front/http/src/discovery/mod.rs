@@ -4,6 +4,7 @@
 
 mod cache;
 mod prometheus;
+mod scheme;
 #[cfg(test)]
 mod tests;
 mod traefik;
@@ -16,9 +17,13 @@ use axum::{
     http::{StatusCode, Uri, header::CONTENT_TYPE},
     response::{IntoResponse, Response},
 };
-use cluster_core::ledger::Workload;
+use cluster_core::ledger::{Workload, WorkloadSpec};
+use holdfast_common::addresses::host_of;
 use holdfast_node::directory::{Directory, Endpoint};
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
 
 const NO_LEDGER: &str = "this agent has no copy of the ledger that it may use; see `holdfast status`\n";
 
@@ -103,7 +108,11 @@ fn render(directory: Directory<'_>, format: Format, selection: &Selection) -> Ve
 }
 
 /// `/v1/healthy/NAME`: whether clients may be sent to this host.
-pub async fn healthy(State(agent): State<Agent>, Path(name): Path<String>) -> Response {
+///
+/// With `?absent=404`, a balancer can tell "no instance here" from "unknown".
+pub async fn healthy(State(agent): State<Agent>, Path(name): Path<String>, uri: Uri) -> Response {
+    let asks_for_404 = uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "absent=404"));
+    let absent = if asks_for_404 { StatusCode::NOT_FOUND } else { StatusCode::SERVICE_UNAVAILABLE };
     let (backend, name) = (&agent.backend, name.to_ascii_lowercase());
     let (live, host) = (backend.live.borrow().clone(), &backend.identity.name);
     backend.read(|ledger| {
@@ -117,17 +126,21 @@ pub async fn healthy(State(agent): State<Agent>, Path(name): Path<String>) -> Re
         if directory.endpoints(workload).iter().any(|endpoint| endpoint.node == directory.me) {
             return text(StatusCode::OK, format!("{name} serves on {host}\n"));
         }
-        text(StatusCode::SERVICE_UNAVAILABLE, format!("no instance of {name} serves on {host}\n"))
+        text(absent, format!("no instance of {name} serves on {host}\n"))
     })
 }
 
-/// `HOST:PORT`, with the name or address that the instance's node announces. An IPv6 address is in brackets.
+/// `HOST:PORT`, with the service address, or what the instance's node announces. An IPv6 address is in brackets.
 fn target(endpoint: &Endpoint<'_>, port: u16) -> String {
+    if let Some(ip) = endpoint.service_address(port) {
+        return SocketAddr::new(ip, port).to_string();
+    }
     let announced = endpoint.host.address.as_str();
     format!("{}:{port}", announced.rsplit_once(':').map_or(announced, |(host, _)| host))
 }
 
-/// The port that a URL of HTTP or HTTPS leads to.
-fn port_of(url: &Uri) -> u16 {
-    url.port_u16().unwrap_or(if url.scheme_str() == Some("https") { 443 } else { 80 })
+/// Whether a URL or `HOST:PORT` in a workload's file leads to the workload's own host.
+fn is_local(spec: &WorkloadSpec, target: &str) -> bool {
+    let is_own = |ip: IpAddr| ip.is_loopback() || spec.addresses.iter().any(|address| address.ip == ip);
+    host_of(target).is_some_and(|host| host == "localhost" || host.parse().is_ok_and(is_own))
 }

@@ -1,10 +1,16 @@
-//! `/v1/discovery/prometheus`: a target for each port of each instance that serves, in the format of Prometheus's HTTP
-//! service discovery.
+//! `/v1/discovery/prometheus`: a target for each TCP port of each instance that serves, in the format of Prometheus's
+//! HTTP service discovery.
 
-use super::{Selection, port_of, target};
+use super::{Selection, is_local, scheme::Scheme, target};
 use axum::http::Uri;
-use holdfast_node::directory::Directory;
+use cluster_core::ledger::{PortProtocol, WorkloadSpec};
+use holdfast_node::directory::{Directory, Endpoint, port_of};
+use percent_encoding::percent_decode_str;
 use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// The name for the port of `metrics.url`, if `ports` doesn't list that port.
+const METRICS_PORT: &str = "metrics";
 
 #[derive(Serialize)]
 pub(super) struct Group<'a> {
@@ -22,10 +28,8 @@ struct Labels<'a> {
     node: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     zone: &'a str,
-    #[serde(rename = "__scheme__", skip_serializing_if = "Option::is_none")]
-    scheme: Option<String>,
-    #[serde(rename = "__metrics_path__", skip_serializing_if = "Option::is_none")]
-    path: Option<String>,
+    #[serde(flatten)]
+    request: BTreeMap<String, String>,
 }
 
 /// Ordered by workload, index and the name of the port.
@@ -33,10 +37,8 @@ pub(super) fn groups<'a>(directory: Directory<'a>, selection: &Selection) -> Vec
     let cluster = directory.ledger.cluster.as_ref().map_or("", |cluster| cluster.name.as_str());
     let mut groups = Vec::new();
     for workload in selection.workloads(directory) {
-        let metrics = workload.spec.metrics.as_ref().and_then(|metrics| metrics.url.parse::<Uri>().ok());
         for endpoint in directory.endpoints(workload) {
-            for (name, port) in endpoint.ports.iter().filter(|(name, _)| selection.has_port(name)) {
-                let metrics = metrics.as_ref().filter(|url| port_of(url) == *port);
+            for (name, port) in ports(&endpoint).into_iter().filter(|(name, _)| selection.has_port(name)) {
                 let labels = Labels {
                     cluster,
                     workload: &workload.spec.name,
@@ -44,12 +46,46 @@ pub(super) fn groups<'a>(directory: Directory<'a>, selection: &Selection) -> Vec
                     port: name,
                     node: &endpoint.host.name,
                     zone: &endpoint.host.zone,
-                    scheme: metrics.and_then(Uri::scheme_str).map(str::to_owned),
-                    path: metrics.map(|url| url.path().to_owned()),
+                    request: request_labels(endpoint.spec, name, port),
                 };
-                groups.push(Group { targets: [target(&endpoint, *port)], labels });
+                groups.push(Group { targets: [target(&endpoint, port)], labels });
             }
         }
     }
     groups
+}
+
+fn ports<'a>(endpoint: &Endpoint<'a>) -> BTreeMap<&'a str, u16> {
+    let with_number = |name: &'a String| Some((name.as_str(), endpoint.port(name, PortProtocol::Tcp)?));
+    let mut ports: BTreeMap<&str, u16> = endpoint.ports.keys().filter_map(with_number).collect();
+    if let Some(metrics) = &endpoint.spec.metrics
+        && is_local(endpoint.spec, &metrics.url)
+        && !ports.values().any(|port| *port == port_of(&metrics.url))
+    {
+        ports.entry(METRICS_PORT).or_insert(port_of(&metrics.url));
+    }
+    ports
+}
+
+/// The labels from which Prometheus builds the URL that it scrapes.
+fn request_labels(spec: &WorkloadSpec, name: &str, port: u16) -> BTreeMap<String, String> {
+    let mut labels = BTreeMap::new();
+    let metrics = spec.metrics.as_ref().filter(|metrics| port_of(&metrics.url) == port);
+    let Some(url) = metrics.and_then(|metrics| metrics.url.parse::<Uri>().ok()) else {
+        if Scheme::of_port(spec, name) == Some(Scheme::Https) {
+            labels.insert("__scheme__".into(), Scheme::Https.word().into());
+        }
+        return labels;
+    };
+    // Prometheus encodes the values again.
+    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    labels.insert("__scheme__".into(), url.scheme_str().unwrap_or("http").into());
+    labels.insert("__metrics_path__".into(), decode(url.path()));
+    for (key, value) in url.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('=')) {
+        // Prometheus 2 refuses the whole list if one label has another character in its name.
+        if key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+            labels.entry(format!("__param_{key}")).or_insert_with(|| decode(&value.replace('+', " ")));
+        }
+    }
+    labels
 }

@@ -5,7 +5,7 @@ use crate::{Client, HttpRules, router, serve};
 use axum::extract::Request;
 use cluster_core::{
     ids::NodeId,
-    ledger::{Body, CheckSpec, Kind, Ledger, MetricsSpec, Probe, WorkloadSpec},
+    ledger::{AddressSpec, Body, CheckSpec, Kind, Ledger, MetricsSpec, PortProtocol, Probe, WorkloadSpec},
 };
 use holdfast_api::testing::{Agents as _, TestAgent};
 use holdfast_node::{
@@ -102,6 +102,37 @@ fn a_port_speaks_http_by_its_name_or_by_a_check() {
 }
 
 #[test]
+fn the_lists_pass_on_protocols_addresses_and_parameters() {
+    let mut stage = shop();
+    let mut app = spec("app", &[("api", 81), ("dns", 53), ("http", 443)]);
+    app.port_protocols.insert("dns".into(), PortProtocol::Udp);
+    app.addresses.push(AddressSpec::new([10, 0, 0, 100].into()));
+    app.alert_checks.push(CheckSpec::new(Probe::Grpc("127.0.0.1:81/cart".into())));
+    app.alert_checks.push(CheckSpec::new(Probe::Http("https://10.0.0.100/".into())));
+    app.metrics = Some(MetricsSpec { url: "http://localhost:82/a%20b?format=x%2By+z&a.b=c".into() });
+    stage.play(Body::WorkloadsApplied { specs: vec![app], if_version: None });
+    stage.place("app", 1);
+    let expected = json!({
+        "http": {"services": {
+            "app": service("url", &["https://10.0.0.100:443"]),
+            "app_api": service("url", &["h2c://10.0.0.1:81"]),
+        }},
+        "tcp": {"services": {"app_api": service("address", &["10.0.0.1:81"])}},
+        "udp": {"services": {"app_dns": service("address", &["10.0.0.1:53"])}},
+    });
+    assert_eq!(listed(&stage, Format::Traefik, "workload=app"), expected);
+
+    let groups = |port: &str| listed(&stage, Format::Prometheus, &format!("workload=app&port={port}"));
+    assert_eq!(groups("dns"), json!([]));
+    assert_eq!(groups("http")[0]["labels"]["__scheme__"], "https");
+    let labels = json!({
+        "cluster": "shop", "workload": "app", "index": "0", "port": "metrics", "node": "n1", "zone": "a",
+        "__scheme__": "http", "__metrics_path__": "/a b", "__param_format": "x+y z",
+    });
+    assert_eq!(groups("metrics"), json!([{"targets": ["10.0.0.1:82"], "labels": labels}]));
+}
+
+#[test]
 fn an_empty_list_is_an_answer() {
     let empty = TestCluster::healthy();
     assert_eq!(listed(&empty, Format::Traefik, ""), json!({}));
@@ -142,7 +173,9 @@ async fn the_check_says_whether_an_instance_serves_on_this_host_also_without_a_l
     let live = ClusterSnapshot { leader: None, ..stage.live.clone() };
     let agent = SharedLedger::of(&stage).agent(1, live.clone());
     for method in ["GET", "HEAD", "OPTIONS"] {
-        for (name, status) in [("shop", 200), ("db", 503), ("shoq", 404)] {
+        for (name, status) in
+            [("shop", 200), ("db", 503), ("shoq", 404), ("shop?absent=404", 200), ("db?absent=404", 404)]
+        {
             assert_eq!(
                 ask(&agent, &format!("{method} /v1/healthy/{name}")).await.0,
                 status,
@@ -162,7 +195,12 @@ async fn an_agent_without_a_ledger_answers_with_an_error() {
     let stage = shop();
     let agent = SharedLedger::of(&stage).agent(1, stage.live.clone());
     *agent.backend.ledger.write().unwrap() = Ledger::default();
-    for path in ["/v1/discovery/traefik", "/v1/discovery/prometheus", "/v1/healthy/shop"] {
+    for path in [
+        "/v1/discovery/traefik",
+        "/v1/discovery/prometheus",
+        "/v1/healthy/shop",
+        "/v1/healthy/shop?absent=404",
+    ] {
         assert_eq!(ask(&agent, &format!("GET {path}")).await, (503, NO_LEDGER.into()), "{path}");
     }
 }

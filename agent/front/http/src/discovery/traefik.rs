@@ -3,16 +3,11 @@
 //!
 //! A service stays in the list without servers, so that its routers stay valid and answer 503.
 
-use super::{Selection, port_of, target};
-use axum::http::Uri;
-use cluster_core::ledger::{Probe, Workload};
+use super::{Selection, scheme::Scheme, target};
+use cluster_core::ledger::{PortProtocol, Workload};
 use holdfast_node::directory::{Directory, Endpoint};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Names of ports that speak HTTP, also before a dash, with the scheme of their URLs.
-const SCHEMES: [(&str, &str); 5] =
-    [("http", "http"), ("web", "http"), ("https", "https"), ("h2c", "h2c"), ("grpc", "h2c")];
 
 /// Traefik refuses the whole configuration if a section of it is empty.
 #[derive(Default, Serialize)]
@@ -21,6 +16,8 @@ pub(super) struct Configuration {
     http: Section,
     #[serde(skip_serializing_if = "Section::is_empty")]
     tcp: Section,
+    #[serde(skip_serializing_if = "Section::is_empty")]
+    udp: Section,
 }
 
 #[derive(Default, Serialize)]
@@ -76,15 +73,31 @@ pub(super) fn configuration(directory: Directory<'_>, selection: &Selection) -> 
 impl Configuration {
     fn add_port(&mut self, workload: &Workload, port: &str, endpoints: &[Endpoint<'_>]) {
         let names = service_names(workload, port);
-        let targets = || endpoints.iter().filter_map(|one| Some(target(one, *one.ports.get(port)?)));
-        let by_name = scheme_by_name(port);
-        if let Some(scheme) = by_name.or_else(|| scheme_by_check(workload, port)) {
-            let urls: Vec<Server> = targets().map(|to| Server::Url(format!("{scheme}://{to}"))).collect();
-            self.http.add(&names, &urls);
+        let addresses = |protocol| -> Vec<Server> {
+            endpoints
+                .iter()
+                .filter_map(|one| Some(Server::Address(target(one, one.port(port, protocol)?))))
+                .collect()
+        };
+        let specs = || [&workload.spec].into_iter().chain(endpoints.iter().map(|one| one.spec));
+        let uses =
+            |protocol| specs().any(|spec| spec.ports.contains_key(port) && spec.port_uses(port, protocol));
+        if uses(PortProtocol::Udp) {
+            self.udp.add(&names, &addresses(PortProtocol::Udp));
+        }
+        if !uses(PortProtocol::Tcp) {
+            return;
+        }
+        if let Some(newest) = specs().find_map(|spec| Scheme::of_port(spec, port)) {
+            let url = |one: &Endpoint<'_>| {
+                let scheme = Scheme::of_port(one.spec, port).unwrap_or(newest).word();
+                Some(Server::Url(format!("{scheme}://{}", target(one, one.port(port, PortProtocol::Tcp)?))))
+            };
+            self.http.add(&names, &endpoints.iter().filter_map(url).collect::<Vec<_>>());
         }
         // Routers may pass TLS through. And a new check must not take a service away from its routers.
-        if matches!(by_name, None | Some("https")) {
-            self.tcp.add(&names, &targets().map(Server::Address).collect::<Vec<_>>());
+        if matches!(Scheme::by_name(port), None | Some(Scheme::Https)) {
+            self.tcp.add(&names, &addresses(PortProtocol::Tcp));
         }
     }
 }
@@ -97,22 +110,4 @@ fn service_names(workload: &Workload, port: &str) -> Vec<String> {
     }
     let is_only = ports.len() == 1 && ports.contains_key(port);
     is_only.then(|| name.clone()).into_iter().chain([format!("{name}_{port}")]).collect()
-}
-
-fn scheme_by_name(port: &str) -> Option<&'static str> {
-    let first = port.split('-').next()?;
-    SCHEMES.iter().find(|(name, _)| *name == first).map(|(_, scheme)| *scheme)
-}
-
-/// The scheme with which a health check asks this port.
-fn scheme_by_check(workload: &Workload, port: &str) -> Option<&'static str> {
-    let number = *workload.spec.ports.get(port)?;
-    workload.spec.checks.iter().find_map(|check| {
-        let (Probe::Http(url) | Probe::HttpHost { url, .. } | Probe::HttpPage { url, .. }) = &check.probe
-        else {
-            return None;
-        };
-        let url = url.parse::<Uri>().ok().filter(|url| port_of(url) == number)?;
-        Some(if url.scheme_str() == Some("https") { "https" } else { "http" })
-    })
 }

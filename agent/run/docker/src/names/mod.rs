@@ -36,7 +36,7 @@ use std::{
     time::Duration,
 };
 use tokio::{select, time::sleep};
-use upstream::Upstream;
+use upstream::{Network, Upstream};
 
 /// The name server in the container's `resolv.conf`.
 pub const SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 74, 53);
@@ -61,12 +61,11 @@ impl NameService {
     pub async fn plan(docker: &Docker, settings: &Settings) -> Option<Self> {
         let ClusterNames { domain, server, is_podman } = settings.names.clone()?;
         let group = settings.cgroup_parent.as_deref().and_then(group_of)?;
-        if settings.ports.values().any(|port| *port == PORT) {
+        if settings.ports.values().chain(settings.udp_ports.values()).any(|port| *port == PORT) {
             return None;
         }
-        if let Some(network) =
-            settings.network.as_deref().filter(|name| !matches!(*name, "bridge" | "default"))
-        {
+        let named = settings.network.as_deref().filter(|name| !matches!(*name, "bridge" | "default"));
+        if let Some(network) = named {
             let found = docker.inspect_network(network, None).await.ok()?;
             // On networks of their own, Podman's containers ask a server of Podman, which uses the host's resolver.
             if is_podman || found.internal == Some(true) || found.driver.as_deref() != Some("bridge") {
@@ -76,7 +75,8 @@ impl NameService {
         // If the engine can't be seen from here, the container can't either.
         let processes = Processes::open().ok()?;
         let engine = processes.find(if is_podman { "podman" } else { "dockerd" })?;
-        let upstream = Upstream::of_engine(is_podman, &processes.read(engine, "cmdline"), &domain)?;
+        let network = if named.is_some() { Network::UserDefined } else { Network::Default };
+        let upstream = Upstream::of_engine(is_podman, network, &processes.read(engine, "cmdline"), &domain)?;
         let own = File::open(OWN_NAMESPACE).ok()?;
         inside(&own, || Ok(())).ok()?;
         let relay = Arc::new(Relay { domain, agent: server, upstream });

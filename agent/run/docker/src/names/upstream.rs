@@ -6,36 +6,48 @@ use std::{
 };
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
+/// The address of systemd-resolved, and the file in which it lists the servers that it asks.
+const STUB: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 53);
+const BEHIND_STUB: &str = "/run/systemd/resolve/resolv.conf";
 const DOCKER_SETTINGS: &str = "/etc/docker/daemon.json";
 const PODMAN_SETTINGS: &str = "/etc/containers/containers.conf";
 /// The C library asks only so many.
 const SERVERS_MAX: usize = 3;
 
+#[derive(Clone, Copy)]
+pub enum Network {
+    /// The container would ask the servers itself, so the engine leaves out those on the host's loopback interface.
+    Default,
+    /// Docker would forward the questions from the host, where it reaches every server.
+    UserDefined,
+}
+
 pub enum Upstream {
     /// Those of the host, as they are at each question.
-    Host,
+    Host(Network),
     /// Those in the engine's settings.
     Fixed(Vec<SocketAddr>),
 }
 
 impl Upstream {
     /// `None` if they aren't known, or if the host's network uses the cluster's domain itself.
-    pub fn of_engine(is_podman: bool, arguments: &str, domain: &str) -> Option<Self> {
+    pub fn of_engine(is_podman: bool, network: Network, arguments: &str, domain: &str) -> Option<Self> {
         if searches_in(&read(RESOLV_CONF), domain) {
             return None;
         }
         if is_podman {
             let has_own =
                 read(PODMAN_SETTINGS).lines().any(|line| line.trim_start().starts_with("dns_servers"));
-            return (!has_own).then_some(Self::Host);
+            return (!has_own).then_some(Self::Host(network));
         }
         let servers = of_docker(arguments, read);
-        Some(if servers.is_empty() { Self::Host } else { Self::Fixed(servers) })
+        Some(if servers.is_empty() { Self::Host(network) } else { Self::Fixed(servers) })
     }
 
     pub fn servers(&self) -> Vec<SocketAddr> {
         let mut servers = match self {
-            Self::Host => of_host(&read(RESOLV_CONF)),
+            Self::Host(Network::Default) => of_default_network(read),
+            Self::Host(Network::UserDefined) => of_host(&read(RESOLV_CONF)),
             Self::Fixed(servers) => servers.clone(),
         };
         servers.truncate(SERVERS_MAX);
@@ -66,6 +78,16 @@ fn of_host(file: &str) -> Vec<SocketAddr> {
     if servers.is_empty() { vec![(Ipv4Addr::LOCALHOST, super::PORT).into()] } else { servers }
 }
 
+/// A local resolver answers from the host's `/etc/hosts`, whose loopback addresses mean something else in a container.
+/// It is asked only if there is no other server. The engine would then send the site's names to public servers.
+fn of_default_network(read: impl Fn(&str) -> String) -> Vec<SocketAddr> {
+    let listed = of_host(&read(RESOLV_CONF));
+    let has_only_stub = listed.iter().all(|server| server.ip() == STUB);
+    let mut remote = if has_only_stub { of_host(&read(BEHIND_STUB)) } else { listed.clone() };
+    remote.retain(|server| !server.ip().is_loopback());
+    if remote.is_empty() { listed } else { remote }
+}
+
 /// `arguments`: those of dockerd, each followed by NUL.
 fn of_docker(arguments: &str, read: impl Fn(&str) -> String) -> Vec<SocketAddr> {
     let words: Vec<&str> = arguments.split(['\0', '=']).collect();
@@ -93,5 +115,19 @@ mod tests {
         assert!(searches_in("search a.example ec2.internal.", "ec2.internal"));
         assert!(!searches_in("search ec2.internal", "shop.internal"));
         assert_eq!(of_host(""), [at("127.0.0.1")]);
+    }
+
+    #[test]
+    fn the_default_network_asks_a_local_resolver_only_if_there_is_no_other() {
+        for (host, behind_stub, asked) in [
+            ("nameserver 127.0.0.53", "nameserver 10.0.0.1", "10.0.0.1"),
+            ("nameserver 127.0.0.53", "", "127.0.0.53"),
+            ("nameserver 127.0.0.1\nnameserver ::1\nnameserver 10.0.0.2", "", "10.0.0.2"),
+            ("nameserver 127.0.0.53\nnameserver 10.0.0.2", "nameserver 10.0.0.1", "10.0.0.2"),
+            ("nameserver 127.0.0.1", "nameserver 10.0.0.1", "127.0.0.1"),
+        ] {
+            let read = |path: &str| if path == RESOLV_CONF { host.into() } else { behind_stub.into() };
+            assert_eq!(of_default_network(read), [server(asked).unwrap()], "{host}");
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use RecordType::{A, AAAA, AXFR, NS, SOA, SRV, TXT};
-use cluster_core::ledger::{AddressSpec, Ledger};
+use cluster_core::ledger::{AddressSpec, CheckSpec, Ledger, PortProtocol, Probe};
 use hickory_proto::{op::ResponseCode, rr::RData};
 use holdfast_node::{snapshot::LiveState, testing::singleton};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -172,4 +172,30 @@ fn an_answer_takes_less_than_a_millisecond_among_ten_thousand_workloads() {
         println!("{kind} {name}: {:?}", times[50]);
         assert!(times[50].as_micros() < 1_000);
     }
+}
+
+#[test]
+fn nslookup_accepts_only_the_answers_for_the_clusters_domain() {
+    let server = server(&shop(3));
+    for (name, is_final) in [("web.shop.internal", true), ("no.shop.internal", true), ("example.org", false)]
+    {
+        assert_eq!(ask(&server, name, A).recursion_available, is_final, "{name}");
+    }
+}
+
+#[test]
+fn srv_follows_the_protocol_and_the_checked_address_of_a_port() {
+    let mut stage = shop(3);
+    let mut spec = singleton("vpn");
+    spec.ports = [("tunnel".into(), 1_194), ("admin".into(), 81)].into();
+    spec.port_protocols.insert("tunnel".into(), PortProtocol::Udp);
+    spec.addresses.push(AddressSpec::new([10, 0, 0, 100].into()));
+    spec.alert_checks.push(CheckSpec::new(Probe::Tcp("10.0.0.100:81".into())));
+    stage.play(Body::WorkloadsApplied { specs: vec![spec], if_version: None });
+    stage.place("vpn", 2);
+    let srv = |port: &str| ask(&server(&stage), &format!("{port}.vpn.shop.internal"), SRV);
+    assert_eq!(data(&srv("_tunnel._udp").answers), ["1 1 1194 n2.node.shop.internal."]);
+    assert_eq!(srv("_tunnel._tcp").response_code, ResponseCode::NXDomain);
+    assert_eq!(targets(&srv("_admin._tcp")), ["vpn.shop.internal."]);
+    assert_eq!(data(&srv("_admin._tcp").additionals), ["10.0.0.100"]);
 }
