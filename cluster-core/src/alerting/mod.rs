@@ -9,6 +9,7 @@
 mod common_alerts;
 pub(crate) mod condition;
 mod config;
+mod dead_nodes;
 pub mod delivery;
 mod expiry;
 mod expression;
@@ -23,6 +24,7 @@ mod recurrence;
 pub mod rule_check;
 pub mod rules;
 pub mod selector;
+mod serving;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -6,7 +6,7 @@
 use crate::{
     ids::{ClusterId, FailureId},
     ledger::{Alert, Ledger, Phase, Severity},
-    text::Text,
+    text::{Text, catalogue::alerts},
     time::WallTime,
 };
 use std::collections::BTreeMap;
@@ -92,6 +92,22 @@ impl Notice {
             (self.id, self.starts_at) = (id.to_string(), first.shown_start());
         }
         self
+    }
+
+    /// Whether it reports a lost node, and that a service is down for that reason.
+    #[must_use]
+    pub fn is_loss_with_outage(&self) -> bool {
+        self.texts.as_ref().is_some_and(|texts| {
+            texts.summary.has(alerts::NODE_DEAD) || texts.summary.has(alerts::LEASE_LOST)
+        })
+    }
+
+    /// Whether it reports a dead node that has left no service down.
+    #[must_use]
+    pub fn is_death_without_outage(&self) -> bool {
+        self.texts.as_ref().is_some_and(|texts| {
+            texts.summary.has(alerts::NODE_DEAD_SERVICES_UP) || texts.summary.has(alerts::NODE_DEAD_UNUSED)
+        })
     }
 
     /// The id of a message about this alert alone. It differs between firing and resolved, and is the same for every

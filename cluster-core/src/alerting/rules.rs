@@ -2,7 +2,7 @@
 //! condition no longer holds.
 //!
 //! A failure has one alert at a time. While the failure of a node is open, its alert covers the failures of the node's
-//! workloads. Of the alerts about one instance, only the first one fires.
+//! workloads. Of the alerts about one instance, only the first one fires, and one more if a crash loop is given up.
 //!
 //! Not here: the texts (`text` and `text_*`), users' rules (`user_rules`), routes, sending (`outbox`).
 
@@ -17,7 +17,7 @@ mod troubles;
 mod unplaceable;
 mod workloads;
 
-use super::{common_alerts, delivery::channels::Channels, text, upkeep};
+use super::{common_alerts, dead_nodes, delivery::channels::Channels, serving, text, upkeep};
 use crate::{
     diagnosis::VERDICT_WITHIN,
     ids::{FailureId, NodeId},
@@ -33,13 +33,16 @@ use crate::{
     time::{Instant, WallTime},
     timing::{LAN, Timing},
 };
-use core::time::Duration;
+use core::{cell::LazyCell, time::Duration};
 use std::collections::{BTreeMap, BTreeSet};
 use unplaceable::Unplaceable;
 
 /// A node's alert waits this long for the node's workloads to run elsewhere, so that its text can name their new nodes.
 /// It also waits for the workloads of other nodes that died meanwhile, so that an outage is reported in one message.
 pub const NODE_TEXT_WAIT: Duration = Duration::from_secs(3);
+/// As `NODE_TEXT_WAIT`, while a standby is promoted or a service starts on its new node. The result decides whether an
+/// operator is needed.
+pub const FAILOVER_TEXT_WAIT: Duration = Duration::from_secs(10);
 /// An alert waits this long for its cause: until the first verdict is written.
 pub const CAUSE_TEXT_WAIT: Duration = VERDICT_WITHIN.saturating_add(Duration::from_millis(200));
 /// An instance that doesn't run again within this time gets an alert of its own.
@@ -160,6 +163,8 @@ struct Evaluation<'a> {
     /// The keys of the conditions that hold, whether or not their alerts fire yet.
     holding: BTreeSet<String>,
     drafts: Vec<(String, Draft)>,
+    /// The nodes whose loss this evaluation reports.
+    reported_nodes: Vec<NodeId>,
     waits: bool,
 }
 
@@ -193,6 +198,7 @@ impl Rules {
             circuit_breaker: circuit_breaker::state(ledger),
             holding: BTreeSet::new(),
             drafts: Vec::new(),
+            reported_nodes: Vec::new(),
             waits: false,
         };
         evaluation.nodes();
@@ -217,6 +223,7 @@ impl Rules {
         evaluation.upkeep();
         evaluation.channels(self.channels.failing(ledger));
         let Evaluation { mut holding, drafts, waits, .. } = evaluation;
+        holding.extend(dead_nodes::earlier_alerts(ledger).into_iter().map(str::to_owned));
         let new = drafts.into_iter().filter(|(key, _)| !firing.contains_key(key.as_str())).collect();
         let new = common_alerts::merge(new, firing, &mut holding);
         let mut changes = Vec::new();
@@ -315,6 +322,7 @@ impl Evaluation<'_> {
     fn nodes(&mut self) {
         let ledger = self.view.ledger;
         let mut settled = !ledger.nodes.values().any(|node| node.death.is_some() && node.failure.is_none());
+        let is_failing_over = LazyCell::new(|| serving::is_failing_over(ledger));
         let (mut due, mut fresh) = (Vec::new(), Vec::new());
         for (id, failure) in &ledger.failures {
             let Subject::Node(node) = failure.subject else { continue };
@@ -345,12 +353,15 @@ impl Evaluation<'_> {
             {
                 continue;
             }
-            let late = self.holds_for(&key, NODE_TEXT_WAIT, age);
             if self.firing.contains_key(key.as_str()) {
+                self.holding.insert(key);
                 continue;
             }
+            let wait = if *is_failing_over { FAILOVER_TEXT_WAIT } else { NODE_TEXT_WAIT };
+            let late = self.holds_for(&key, wait, age);
             let has_cause = self.has_cause(&key, failure);
-            settled = settled && (late || (has_cause && consequences_settled(ledger, node, *id)));
+            settled = settled
+                && (late || (has_cause && !*is_failing_over && consequences_settled(ledger, node, *id)));
             if late { &mut due } else { &mut fresh }.push((key, name, node, id, failure));
         }
         // While the circuit breaker is engaged nothing is moved, so there is nothing to wait for, and its own alert
@@ -365,6 +376,7 @@ impl Evaluation<'_> {
                 draft.description.push(general::FULL_STOP.with(&[&text::risk(*voters, away)]));
             }
             self.drafts.push((key, draft));
+            self.reported_nodes.push(node);
         }
     }
 
@@ -415,9 +427,12 @@ impl Evaluation<'_> {
         self.voters.iter().any(at_risk).then_some((voters.len(), away))
     }
 
+    /// Whether the node's `NodeDead` fires, or only waits for its text.
     fn is_reported_dead(&self, node: NodeId) -> bool {
         let key = format!("NodeDead/{node}/");
-        self.firing.keys().any(|firing| firing.starts_with(&key))
+        let failure = self.view.ledger.nodes.get(&node).and_then(|node| node.failure);
+        let is_due = failure.is_some_and(|id| self.holding.contains(&format!("{key}{id}")));
+        is_due || self.firing.keys().any(|firing| firing.starts_with(&key))
     }
 
     fn quorum(&mut self) {

@@ -161,13 +161,23 @@ fn add_silence(
         return found.add(Cause::Partitioned, 70, seen, summary);
     }
     let signs = recording.map_or(&[][..], |recording| &recording.signs);
-    let hint = signs.iter().rev().find(|sign| sign.cause != Cause::Unknown && sign.precedes(seen));
+    let hint = signs.iter().rev().find(|sign| may_explain_silence(sign) && sign.precedes(seen));
     let (confidence, summary) = match (recording.is_some_and(|recording| recording.reaches(seen)), hint) {
         (true, None) => (75, causes::VANISHED_WHILE_WELL.text()),
         (true, Some(sign)) => (75, causes::VANISHED_AFTER_SIGN.with(&[&sign.text])),
         (false, _) => (60, causes::VANISHED.text()),
     };
     found.add(Cause::HostLost, confidence, seen, summary);
+}
+
+/// A workload's own errors, such as a refused login, say nothing about why its host vanished.
+fn may_explain_silence(sign: &Sign) -> bool {
+    let is_of_workload = is_instance(&sign.subject)
+        && matches!(
+            sign.cause,
+            Cause::BadConfiguration | Cause::DependencyDown | Cause::WorkloadCrashed | Cause::WorkloadHung
+        );
+    sign.cause != Cause::Unknown && !is_of_workload
 }
 
 /// Makes the diagnosis from the candidates and from what the node recorded until `failed_at`. `instance`: what it is

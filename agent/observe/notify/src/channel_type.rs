@@ -21,6 +21,8 @@ use std::{fmt::Debug, time::Duration};
 pub const TIMEOUT_MS: u64 = 5_000;
 /// The maximum length of texts in channels without a limit of their own.
 pub const ROOM_BYTES: usize = 16_000;
+/// The search for the longest text that a receiver accepts may leave this much room unused.
+const FIT_PRECISION_BYTES: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
 pub struct ChannelType {
@@ -213,11 +215,20 @@ impl<T: HttpSender> Sender for T {
     }
 
     fn fit(&self, message: &mut Message, style: &Style) {
-        let mut room = T::ROOM_BYTES;
-        while room > 0 && !self.fits(message) {
-            room = room * 3 / 4;
-            words::write(message, style, room);
+        if self.fits(message) {
+            return;
         }
+        let (mut fitting, mut too_large) = (0, T::ROOM_BYTES);
+        while too_large - fitting > FIT_PRECISION_BYTES {
+            let room = usize::midpoint(fitting, too_large);
+            words::write(message, style, room);
+            if self.fits(message) {
+                fitting = room;
+            } else {
+                too_large = room;
+            }
+        }
+        words::write(message, style, fitting);
     }
 
     fn target(&self) -> String {

@@ -109,11 +109,19 @@ impl Message {
         self.worst_first().into_iter().filter(|notice| notice.status == shown).collect()
     }
 
-    /// The firing notices before the resolved ones, and each by severity.
+    /// The firing notices before the resolved ones, and each by severity. Outages come first, so that good news
+    /// about one node doesn't hide bad news about another.
     #[must_use]
     pub fn worst_first(&self) -> Vec<&Notice> {
         let mut notices: Vec<&Notice> = self.notices.iter().collect();
-        notices.sort_by_key(|notice| (notice.status != Phase::Firing, Reverse(notice.severity)));
+        notices.sort_by_key(|notice| {
+            (
+                notice.status != Phase::Firing,
+                !notice.is_loss_with_outage(),
+                Reverse(notice.severity),
+                notice.is_death_without_outage(),
+            )
+        });
         notices
     }
 
@@ -157,7 +165,8 @@ impl Message {
 /// An example of a message about one alert.
 #[must_use]
 pub fn sample(status: Phase) -> Message {
-    let summary = alerts::NODE_DEAD.with(&[&"web-1", &alerts::MOVED.with(&[&"checkout", &"web-2"])]);
+    let summary =
+        alerts::NODE_DEAD_SERVICES_UP.with(&[&"web-1", &alerts::MOVED.with(&[&"checkout", &"web-2"])]);
     let description = alerts::LAST_SEEN.with(&[&"web-1", &general::SECONDS.with(&[&"1.1"])]);
     let notice = Notice {
         id: "1".to_owned(),

@@ -164,3 +164,10 @@ fn a_channel_needs_the_level_of_its_newest_setting() {
     slack.settings.insert("timezone".into(), Setting::Text("UTC".into()));
     assert_eq!(level(&mut slack), Some(3));
 }
+
+#[test]
+fn text_messages_have_no_room_for_links() {
+    for kind in ["aliyun_sms", "tencent_sms", "twilio", "smpp"] {
+        assert!(!Channel::new(kind, 1_000).has_room_for_links(), "{kind}");
+    }
+}

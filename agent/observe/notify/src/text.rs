@@ -22,6 +22,29 @@ pub fn cut(text: &str, bytes: usize) -> String {
     if cut.len() > bytes { String::new() } else { cut }
 }
 
+/// The most bytes of UTF-8 for one unit of UTF-16.
+pub const BYTES_PER_CHAR: usize = 3;
+
+/// The length of `text` for providers that count characters. Some count in UTF-16, where an emoji is two.
+#[must_use]
+pub fn utf16_len(text: &str) -> usize {
+    text.encode_utf16().count()
+}
+
+/// Cuts `text` to a `utf16_len` of at most `chars`. A cut text ends with "…".
+#[must_use]
+pub fn cut_utf16(text: &str, chars: usize) -> String {
+    if utf16_len(text) <= chars {
+        return text.to_owned();
+    }
+    let mut used = 0;
+    let start = text.chars().take_while(|character| {
+        used += character.len_utf16();
+        used < chars
+    });
+    start.chain(['…']).take(chars).collect()
+}
+
 /// Builds a body of at most `body_bytes` bytes, with as much of `text` as fits together with its escapes.
 #[must_use]
 pub fn fit(text: &str, body_bytes: usize, body: impl Fn(&str) -> serde_json::Value) -> String {

@@ -1,11 +1,11 @@
-//! Suppression: why an alert isn't sent now. The reason is an inhibition, a silence, a maintenance window or
-//! maintenance mode: the first one that applies, in this order. A channel that was told that an alert fires is always
-//! told that it ended.
+//! Suppression: why an alert isn't sent now. The reason is an inhibition, a silence, a maintenance window,
+//! maintenance mode or the death of its node: the first one that applies, in this order. A channel that was told that
+//! an alert fires is always told that it ended.
 //!
 //! Not here: schedules of routes (`groups`), which suppress alerts on some channels only.
 
 use crate::{
-    alerting::{config::Compiled, matching::value},
+    alerting::{config::Compiled, dead_nodes, matching::value},
     ledger::{Alert, Ledger},
     limits::SENTENCE_BYTES,
     text::{
@@ -14,7 +14,7 @@ use crate::{
     },
     time::WallTime,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An inhibition continues for this long after its source ended, since its targets often end a moment later.
 const INHIBITS_ON_MS: u64 = 10_000;
@@ -27,6 +27,8 @@ pub struct Suppression<'a> {
     sources: BTreeMap<usize, Vec<(u64, &'a Alert)>>,
     /// Silences in force.
     silences: Vec<u64>,
+    /// The keys of the alerts about nodes that have died since.
+    of_dead_nodes: BTreeSet<&'a str>,
 }
 
 impl<'a> Suppression<'a> {
@@ -42,14 +44,21 @@ impl<'a> Suppression<'a> {
         }
         let in_force = ledger.silences.iter().filter(|(_, s)| s.starts_at <= wall && wall < s.ends_at);
         let silences = in_force.map(|(id, _)| *id).collect();
-        Self { compiled, ledger, wall, sources, silences }
+        Self { compiled, ledger, wall, sources, silences, of_dead_nodes: dead_nodes::earlier_alerts(ledger) }
     }
 
     /// Why the alert is suppressed, if it is. The text is clipped as in the ledger, so that the two can be compared.
     #[must_use]
     pub fn why(&self, id: u64, alert: &Alert) -> Option<Text> {
         let why = self.inhibited(id, alert).or_else(|| self.silenced(alert)).or_else(|| self.maintained(id));
-        why.or_else(|| self.in_maintenance_mode(alert)).map(|why| why.clipped(SENTENCE_BYTES))
+        why.or_else(|| self.in_maintenance_mode(alert))
+            .or_else(|| self.of_dead_node(alert))
+            .map(|why| why.clipped(SENTENCE_BYTES))
+    }
+
+    fn of_dead_node(&self, alert: &Alert) -> Option<Text> {
+        let has_died = self.of_dead_nodes.contains(alert.dedup_key.as_str());
+        has_died.then(|| delivery::NODE_IS_DEAD.with(&[&value(alert, "node")]))
     }
 
     fn in_maintenance_mode(&self, alert: &Alert) -> Option<Text> {

@@ -54,6 +54,15 @@ impl Evaluation<'_> {
         }
     }
 
+    /// Without a primary the state of the other copies is unknown, so their alerts aren't resolved.
+    fn keep_alerts_about_copies(&mut self, workload: &str) {
+        for name in ["NoStandby", "StandbyBehind", "DatabaseLogKept", "VolumeUnprotected", "VolumeFilling"] {
+            let prefix = format!("{name}/{workload}/");
+            let keys = self.firing.keys().filter(|key| key.starts_with(&prefix));
+            self.holding.extend(keys.map(|key| (*key).to_owned()));
+        }
+    }
+
     pub(super) fn databases(&mut self) {
         let ledger = self.view.ledger;
         for database in Database::all(ledger) {
@@ -70,7 +79,15 @@ impl Evaluation<'_> {
                 };
                 let is_new =
                     kind == Kind::NoStandby && database.roles.round <= 1 && database.servers().any(copies);
-                if !is_new && self.holds_for(&key, Duration::from_secs(seconds), None) {
+                let mut wait = Duration::from_secs(seconds);
+                if kind == Kind::Down {
+                    self.keep_alerts_about_copies(workload);
+                    // The node's alert reports the outage, and the resolution of this alert will report its end.
+                    if self.reported_nodes.iter().any(|node| database.workload.has_copy_on(*node)) {
+                        wait = Duration::ZERO;
+                    }
+                }
+                if !is_new && self.holds_for(&key, wait, None) {
                     let labels = [("workload", Some(workload.to_owned())), ("node", node)].into_iter();
                     let labels =
                         labels.filter_map(|(label, value)| Some((label.to_owned(), value?))).collect();

@@ -6,7 +6,7 @@ use crate::{
     alerting::text,
     diagnosis::{Sign, SignKind},
     ids::NodeId,
-    ledger::{AgentState, Cause, NodeState},
+    ledger::{AgentState, Cause, NodeState, Subject},
     recovery::Heard,
 };
 use core::time::Duration;
@@ -15,9 +15,11 @@ use std::collections::BTreeMap;
 /// Trouble has lasted for some time when its node reports it. This is only long enough for the report of its end to
 /// overtake the alert.
 pub const TROUBLE_AFTER: Duration = Duration::from_secs(1);
-/// The same for lost packets of a node that was recently cut off. It still counts those of the cut, which `NodeDead`
-/// reported.
-const LOSS_AFTER_CUT: Duration = Duration::from_secs(30);
+/// The same for packet loss and a lack of CPU time. Bursts of them are common and pass by themselves. If something
+/// fails meanwhile, that has its own alert.
+const BURST_OVER_AFTER: Duration = Duration::from_secs(30);
+/// A network event this close to the loss or the return of its node is a part of that failure.
+const SAME_INCIDENT_MS: u64 = 15_000;
 
 impl Evaluation<'_> {
     /// One alert for each node and cause. The first of several signs of a cause is named.
@@ -32,7 +34,10 @@ impl Evaluation<'_> {
             }
             let mut lasting: BTreeMap<Cause, &Sign> = BTreeMap::new();
             for sign in signs {
-                if sign.is_present_trouble() && !self.is_covered(*node, sign.cause) {
+                if sign.is_present_trouble()
+                    && !self.is_covered(*node, sign.cause)
+                    && !self.is_part_of_loss(*node, sign)
+                {
                     lasting.entry(sign.cause).or_insert(sign);
                 } else if sign.kind == SignKind::Unusual && sign.until.is_none() {
                     self.unusual(*node, sign);
@@ -40,9 +45,10 @@ impl Evaluation<'_> {
             }
             for (cause, sign) in lasting {
                 let key = format!("NodeTrouble/{node}/{}", cause.word());
-                let was_cut = view.ledger.nodes.get(node).is_some_and(|n| !n.deaths.is_empty());
-                let after =
-                    if cause == Cause::NetworkLossy && was_cut { LOSS_AFTER_CUT } else { TROUBLE_AFTER };
+                let after = match cause {
+                    Cause::NetworkLossy | Cause::CpuStarved => BURST_OVER_AFTER,
+                    _ => TROUBLE_AFTER,
+                };
                 if self.holds_for(&key, after, None) {
                     self.drafts.push((key, text::nodes::trouble(view.ledger, *node, sign)));
                 }
@@ -54,6 +60,24 @@ impl Evaluation<'_> {
     fn is_covered(&self, node: NodeId, cause: Cause) -> bool {
         let is_sick = self.view.live.heard.get(&node) == Some(&Heard::Sick);
         is_sick && matches!(cause, Cause::DiskFull | Cause::DiskSlow | Cause::DiskFailing)
+    }
+
+    /// Whether the sign is a past network event, such as a link that went down or came up, of a loss of the node that
+    /// has an alert.
+    fn is_part_of_loss(&self, node: NodeId, sign: &Sign) -> bool {
+        if sign.until.is_none() || !matches!(sign.cause, Cause::Partitioned | Cause::NetworkLossy) {
+            return false;
+        }
+        let failures = self.view.ledger.failures.values().rev();
+        failures.filter(|failure| failure.subject == Subject::Node(node) && !failure.alerts.is_empty()).any(
+            |failure| {
+                let had_begun = failure.last_seen_at.since_ms(sign.at) <= SAME_INCIDENT_MS;
+                let had_not_ended = failure
+                    .recovered_at
+                    .map_or(failure.is_open(), |back| sign.at.since_ms(back) <= SAME_INCIDENT_MS);
+                had_begun && had_not_ended
+            },
+        )
     }
 
     fn unusual(&mut self, node: NodeId, sign: &Sign) {

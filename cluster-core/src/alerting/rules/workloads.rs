@@ -13,6 +13,11 @@ use crate::{
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+/// How long `CrashLoop` waits for the leader to move the instance or to give it up, so that it can say which.
+const DECIDED_WITHIN: Duration = Duration::from_secs(1);
+/// The end of the key of a `CrashLoop` alert that says that the instance is given up.
+const GIVEN_UP: &str = "/given-up";
+
 impl<'a> Evaluation<'a> {
     pub(super) fn instances(&mut self) {
         let ledger = self.view.ledger;
@@ -27,10 +32,13 @@ impl<'a> Evaluation<'a> {
                 if recovery::places::is_excluded(ledger, workload, slot) {
                     continue;
                 }
-                if let Some(key) = crash_loops.get(&(name, *index))
-                    && self.is_in_crash_loop(key, workload, *index, slot)
+                if let Some(keys) = crash_loops.get(&(name, *index))
+                    && self.is_in_crash_loop(keys[0], workload, *index, slot)
                 {
-                    self.holding.insert((*key).to_owned());
+                    self.holding.extend(keys.iter().map(|key| (*key).to_owned()));
+                    if !keys.iter().any(|key| key.ends_with(GIVEN_UP)) {
+                        self.follow_up_if_given_up(name, *index, slot);
+                    }
                     continue;
                 }
                 let Some(id) = slot.failure else { continue };
@@ -49,13 +57,31 @@ impl<'a> Evaluation<'a> {
     }
 
     /// The keys of the `CrashLoop` alerts that fire, by workload and index.
-    fn crash_loops(&self) -> BTreeMap<(&'a str, u32), &'a str> {
+    fn crash_loops(&self) -> BTreeMap<(&'a str, u32), Vec<&'a str>> {
         let firing = self.firing.iter().filter(|(key, _)| key.starts_with("CrashLoop/"));
         let by_instance = firing.filter_map(|(key, alert)| {
             let index = alert.labels.get("index")?.parse().ok()?;
             Some(((alert.labels.get("workload")?.as_str(), index), *key))
         });
-        by_instance.collect()
+        let mut keys: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (instance, key) in by_instance {
+            keys.entry(instance).or_default().push(key);
+        }
+        keys
+    }
+
+    /// The first alert of the crash loop said that other nodes would be tried. This one says that they didn't help.
+    fn follow_up_if_given_up(&mut self, workload: &str, index: u32, slot: &Slot) {
+        let ledger = self.view.ledger;
+        let Some((id, failure)) = slot.failure.and_then(|id| ledger.failures.get_key_value(&id)) else {
+            return;
+        };
+        if failure.state == FailureState::Unrecoverable {
+            let mut draft = text::instance(ledger, "CrashLoop", workload, index, slot, *id, failure);
+            // Alertmanager would merge two alerts with the same labels.
+            draft.labels.insert("follow_up".to_owned(), "given_up".to_owned());
+            self.drafts.push((format!("CrashLoop/{workload}/{index}/{id}{GIVEN_UP}"), draft));
+        }
     }
 
     /// Whether the instance whose alert `key` fires is still in its crash loop. Between two crashes its failure may
@@ -116,9 +142,14 @@ impl<'a> Evaluation<'a> {
             if !self.has_cause(&crash_loop, failure) {
                 return;
             }
-            self.holding.insert(crash_loop.clone());
-            self.drafts
-                .push((crash_loop, text::instance(ledger, "CrashLoop", workload, index, slot, id, failure)));
+            let is_given_up = failure.state == FailureState::Unrecoverable;
+            let is_undecided = !is_given_up && slot.placement.is_none();
+            if is_undecided && !self.holds_for(&format!("{crash_loop}/decision"), DECIDED_WITHIN, None) {
+                return;
+            }
+            let key = if is_given_up { format!("{crash_loop}{GIVEN_UP}") } else { crash_loop };
+            self.holding.insert(key.clone());
+            self.drafts.push((key, text::instance(ledger, "CrashLoop", workload, index, slot, id, failure)));
         } else if is_alone && late && ledger.runs_again_since(id).is_none() {
             self.drafts
                 .push((down, text::instance(ledger, "WorkloadDown", workload, index, slot, id, failure)));

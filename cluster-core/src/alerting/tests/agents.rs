@@ -79,7 +79,7 @@ fn a_dead_node_has_no_agent_alert() {
     play.run(11_000);
     play.lose(&[&host]);
     play.run(5_000);
-    assert_eq!(play.count(&format!("ended: {host} is dead: another alert reports that")), 1);
+    assert_eq!(play.count("ended"), 0, "a death resolves nothing");
 }
 
 /// Their hosts answer, but they can't vote.
@@ -203,4 +203,31 @@ fn the_alert_about_a_stopped_agent_announces_no_move() {
     let alert = play.ledger.alerts.values().next().expect("an alert");
     assert!(alert.description.contains("moved only if its host is lost"), "{}", alert.description);
     assert_eq!(alert.labels["cause"], "planned");
+}
+
+#[test]
+fn a_burst_causes_no_alert() {
+    for cause in [Cause::NetworkLossy, Cause::CpuStarved] {
+        let (mut play, host) = cluster();
+        play.live.signs.insert(play.id(&host), vec![sign(cause, 85, None)]);
+        play.run(25_000);
+        assert_eq!(play.count("alert"), 0);
+        play.run(6_000);
+        assert_eq!(play.count(&format!("alert NodeTrouble: {host} still runs counter, but ")), 1);
+    }
+}
+
+#[test]
+fn the_link_of_a_node_that_was_reported_dead_has_no_alert_of_its_own() {
+    let (mut play, host) = cluster();
+    play.lose(&[&host]);
+    play.run(5_000);
+    play.return_after_cut(&host);
+    // The second change is a new incident.
+    for alerts in [0, 1] {
+        let at = WallTime(crate::recovery::harness::WALL + play.now);
+        play.live.signs.insert(play.id(&host), vec![Sign { at, ..sign(Cause::Partitioned, 80, Some(at)) }]);
+        play.run(40_000);
+        assert_eq!(play.count("alert NodeTrouble"), alerts, "{:?}", play.trace);
+    }
 }

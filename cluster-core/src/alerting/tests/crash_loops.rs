@@ -24,17 +24,19 @@ fn the_alert_names_the_node_that_gave_up() {
     play.run(35_000);
     let now_on = play.where_is("payments", 0);
     assert_ne!(now_on, host, "it has moved before the alert fires");
-    let summary = format!("payments keeps failing on {host}: its restarts there are used up");
+    let summary = format!(
+        "payments keeps failing on {host}: its restarts there are used up; payments has 1 of 1 instances up"
+    );
     assert_eq!(play.told, [format!("hook firing {summary}")]);
     let alert = play.ledger.alerts.values().next().expect("an alert");
     assert_eq!(alert.labels["node"], host);
 }
 
 #[test]
-fn an_instance_that_crashes_now_and_then_has_one_alert() {
+fn an_instance_that_crashes_now_and_then_is_reported_at_first_and_when_given_up() {
     let mut play = play(15_000);
     play.run(600_000);
-    assert_eq!((play.count("alert"), play.count("ended")), (1, 0), "{:?}", play.trace);
+    assert_eq!((play.count("alert"), play.count("ended")), (2, 0), "{:?}", play.trace);
 }
 
 #[test]
@@ -111,4 +113,18 @@ fn crashes_on_the_next_node_belong_to_the_same_alert() {
     assert_eq!(play.count("ended"), 0, "{:?}", play.trace);
     play.run(4_000);
     assert_eq!(play.count("ended: payments serves again"), 1, "{:?}", play.trace);
+}
+
+#[test]
+fn giving_up_is_reported_once() {
+    let mut play = play(3_000);
+    play.run(120_000);
+    assert_eq!(play.told.len(), 2, "{:?}", play.trace);
+    assert!(play.told[1].ends_with("a person is needed; payments is down"), "{:?}", play.told);
+    play.new_leader();
+    play.run(60_000);
+    assert_eq!((play.count("alert"), play.count("ended")), (2, 0), "{:?}", play.trace);
+    play.commit(Body::WorkloadStopped { name: "payments".to_owned() });
+    play.run(1_000);
+    assert_eq!(play.count("ended"), 2);
 }

@@ -31,7 +31,10 @@ fn an_instance_that_waits_for_its_lost_host_has_no_alert_of_its_own() {
     play.lose(&[&host]);
     play.run(4 * MINUTE);
     assert_eq!(play.where_is("db", 0), "nowhere");
-    assert_eq!(play.count(&format!("alert NodeDead: {host} is dead: db waits for its host")), 1);
+    assert_eq!(play.count(&format!("alert NodeDead: {host} is dead: db is down for up to 5 min")), 1);
+    let alert = play.ledger.alerts.values().next().expect("an alert");
+    assert!(alert.summary.contains(" UTC without its last "), "{}", alert.summary);
+    assert!(alert.description.starts_with("To start db now: `holdfast workload start db --accept-loss`"));
     play.return_after_cut(&host);
     play.run(MINUTE);
     assert_eq!(play.where_is("db", 0), host);

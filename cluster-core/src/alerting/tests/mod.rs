@@ -7,6 +7,7 @@ mod crashes;
 mod data;
 mod delays;
 mod final_state;
+mod impact;
 mod incidents;
 mod many;
 mod nodes;
@@ -56,7 +57,7 @@ fn a_lost_host_causes_one_firing_and_one_resolved_message() {
     let (mut play, host) = after_loss();
     play.run(60_000);
     let now_on = play.where_is("counter", 0);
-    let summary = format!("{host} is dead: counter moved to {now_on}");
+    let summary = format!("{host} is dead, but its services are up: counter moved to {now_on}");
     assert_eq!(play.told, [format!("hook firing {summary}")]);
     play.return_of(&host);
     let back = play.now;
@@ -80,7 +81,7 @@ fn the_alert_waits_for_the_move_for_a_limited_time() {
     play.mute_voters = (1..=5).map(NodeId).collect();
     play.run(5_000);
     assert!((declared + 3_000..declared + 3_100).contains(&play.time_of("alert NodeDead")));
-    assert_eq!(play.told, [format!("hook firing {host} is dead: counter waits to be moved")]);
+    assert_eq!(play.told, [format!("hook firing {host} is dead: counter is down and has no new host yet")]);
 }
 
 #[test]
@@ -132,16 +133,11 @@ fn a_node_that_dies_after_it_lost_its_lease_has_the_alert_of_a_dead_node() {
     play.lose(&[&host]);
     play.run(5_000);
     assert_eq!((play.count("alert LeaseLost"), play.count("alert NodeDead")), (1, 1), "{:?}", play.trace);
-    assert_eq!(
-        play.count(&format!("ended: {host} is dead: another alert reports that")),
-        1,
-        "{:?}",
-        play.trace
-    );
+    assert_eq!(play.count("ended"), 0, "a death resolves nothing: {:?}", play.trace);
     play.return_of(&host);
     play.run(5_000);
     assert_eq!(play.count(&format!("ended: {host} is back")), 1, "{:?}", play.trace);
-    assert_eq!(play.count("alert LeaseLost"), 1, "{:?}", play.trace);
+    assert_eq!((play.count("alert LeaseLost"), play.count("ended")), (1, 2), "{:?}", play.trace);
 }
 
 #[test]

@@ -68,7 +68,7 @@ fn a_suspect_that_is_declared_dead_causes_a_node_dead_alert() {
     play.lose(&["n6"]);
     play.run(5_000);
     assert_eq!((play.count("alert NodeDead"), play.count("alert NodeSuspect")), (1, 1));
-    assert_eq!(play.count("ended: n6 is declared dead or has left"), 1);
+    assert_eq!(play.count("ended: n6"), 0, "a death resolves nothing");
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn a_new_leader_keeps_the_alert_of_a_disk_until_it_has_vitals() {
     assert_eq!((play.count("alert DiskFilling"), play.count("ended")), (1, 0));
     play.lose(&["n3"]);
     play.run(4_000);
-    assert_eq!(play.count("ended: n3 is declared dead or has left"), 1);
+    assert_eq!(play.count("ended: n3"), 0, "a death resolves nothing");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The summaries with which built-in alerts end. For the texts while they fire see `text`.
 
-use super::seconds;
+use super::{impact::Impact, seconds};
 use crate::{
     alerting::{common_alerts, rules::SLOW_STOP},
     ledger::{Alert, CHANNEL_FAILING, Failure, Ledger, NodeState, Subject},
@@ -10,8 +10,23 @@ use crate::{
     },
 };
 
-/// The summary of the end of an alert.
+/// The summary of the end of an alert. A node's return or removal isn't the end of an outage, so the services that are
+/// still down are named.
 pub(in crate::alerting) fn ended(ledger: &Ledger, alert: &Alert) -> Text {
+    let summary = resolution(ledger, alert);
+    match still_down(ledger, alert) {
+        Some(names) => ends::NOT_UP_YET.with(&[&summary, &names]),
+        None => summary,
+    }
+}
+
+fn still_down(ledger: &Ledger, alert: &Alert) -> Option<Text> {
+    let (id, failure) = ledger.failures.get_key_value(&alert.failure?)?;
+    let Subject::Node(node) = failure.subject else { return None };
+    Impact::of(ledger, node, *id, failure).down_names()
+}
+
+fn resolution(ledger: &Ledger, alert: &Alert) -> Text {
     let label = |key: &str| alert.labels.get(key).map_or("it", String::as_str);
     let failure = alert.failure.and_then(|id| ledger.failures.get(&id));
     let is_wanted = match failure.map(|failure| &failure.subject) {
@@ -39,9 +54,6 @@ pub(in crate::alerting) fn ended(ledger: &Ledger, alert: &Alert) -> Text {
         _ if common_alerts::is_common(alert) => ends::LAST_ENDED.with(&[&alert.summary]),
         "NodeDead" if !known => ends::REMOVED.with(&[&label("node")]),
         "NodeDead" => recovered(label("node"), &ends::BACK, &ends::BACK_AFTER),
-        "LeaseLost" | "AgentDown" if node.is_some_and(|node| node.state == NodeState::Dead) => {
-            ends::REPORTED_DEAD.with(&[&label("node")])
-        }
         "LeaseLost" if !known => ends::REMOVED.with(&[&label("node")]),
         "LeaseLost" => recovered(label("node"), &ends::HAS_LEASE, &ends::HAS_LEASE_AFTER),
         "AgentDown" if !known => ends::REMOVED.with(&[&label("node")]),
@@ -102,7 +114,7 @@ pub(in crate::alerting) fn ended(ledger: &Ledger, alert: &Alert) -> Text {
         "NodeSuspect" | "DiskFilling" | "CertificateExpiring" | "NodeTrouble" | "Unusual"
             if node.is_some_and(|node| node.state != NodeState::Alive) =>
         {
-            ends::DEAD_OR_LEFT.with(&[&label("node")])
+            ends::LEFT.with(&[&label("node")])
         }
         "NodeSuspect" => ends::HEARD.with(&[&label("node")]),
         "DiskFilling" => ends::DISKS_HAVE_ROOM.with(&[&label("node")]),

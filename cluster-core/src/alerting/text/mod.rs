@@ -6,12 +6,12 @@
 
 pub(super) mod data;
 pub(super) mod ends;
+mod impact;
 pub(super) mod jobs;
 pub(super) mod nodes;
 
 use super::rules::Draft;
 use crate::{
-    database::Database,
     ids::{FailureId, NodeId},
     ledger::{
         Action, BackupStatus, CHANNEL_FAILING, Cause, DataPlace, Failure, FailureState, Kind, Ledger,
@@ -30,6 +30,7 @@ use crate::{
     time::WallTime,
 };
 use core::time::Duration;
+use impact::Impact;
 use std::collections::BTreeMap;
 
 /// Instances that a summary names; the rest are counted. The description has more.
@@ -44,16 +45,8 @@ pub(super) fn node(
     failure: &Failure,
 ) -> Draft {
     let lost: Vec<&Failure> = consequences(ledger, id).map(|(_, failure)| failure).collect();
-    let databases =
-        Database::all(ledger).filter_map(|database| database.after_loss_of(node, failure.last_seen_at));
-    let items: Vec<Text> = databases.chain(lost.iter().map(|failure| outcome(ledger, failure))).collect();
-    let went = if items.is_empty() { alerts::NOTHING_MOVED.text() } else { first_items(&CLAUSES, &items) };
-    let summary = match (rule, cause(failure)) {
-        ("LeaseLost", Some(cause)) => alerts::LEASE_LOST_OF.with(&[&failure.name, cause, &went]),
-        ("LeaseLost", None) => alerts::LEASE_LOST.with(&[&failure.name, &went]),
-        (_, Some(cause)) => alerts::NODE_DEAD_OF.with(&[&failure.name, cause, &went]),
-        (_, None) => alerts::NODE_DEAD.with(&[&failure.name, &went]),
-    };
+    let impact = Impact::of(ledger, node, id, failure);
+    let summary = impact.summary(rule, &failure.name);
     let mut lines = vec![
         alerts::LAST_SEEN
             .with(&[&failure.name, &seconds(failure.declared_at.since_ms(failure.last_seen_at))]),
@@ -65,6 +58,8 @@ pub(super) fn node(
         labels.insert("zone".to_owned(), node.profile.zone.clone());
     }
     add_cause(failure, &mut labels, &mut lines);
+    let cause = cause(failure).map(|cause| alerts::PROBABLE_CAUSE.with(&[&failure.name, cause]));
+    let lines = impact.advice.into_iter().take(MAX_DESCRIBED).chain(cause).chain(lines).collect();
     Draft {
         name: rule,
         severity: if rule == "LeaseLost" { Severity::Warning } else { Severity::Critical },
@@ -143,18 +138,23 @@ pub(super) fn instance(
 ) -> Draft {
     let subject = instance_name(ledger, workload, index);
     let node = failed_on(rule, slot).map(|id| ledger.node_name(id));
-    let at = match (&node, cause(failure)) {
-        (Some(node), Some(cause)) => general::ON_NODE_WITH_CAUSE.with(&[node, cause]),
-        (Some(node), None) => general::ON_NODE.with(&[node]),
-        (None, Some(cause)) => general::WITH_CAUSE.with(&[cause]),
-        (None, None) => Text::default(),
-    };
+    let at = node.as_ref().map(|node| general::ON_NODE.with(&[node])).unwrap_or_default();
     let summary = match (rule, failure.state) {
         ("CrashLoop", FailureState::Unrecoverable) => &alerts::GIVEN_UP,
         ("CrashLoop", _) => &alerts::CRASH_LOOP,
         _ => &alerts::WORKLOAD_DOWN,
     };
-    let summary = summary.with(&[&subject, &at]);
+    let mut summary = summary.with(&[&subject, &at]);
+    // `WorkloadDown` about the only instance says already that the service is down.
+    if let Some(service) =
+        ledger.workloads.get(workload).filter(|found| rule == "CrashLoop" || found.desired() > 1)
+    {
+        summary = general::STATEMENTS.join(&[summary, impact::service_state(service)]);
+    }
+    // The cause comes last: it may be long, and telephones cut the line.
+    if let Some(cause) = cause(failure) {
+        summary = general::REMARK.with(&[&summary, cause]);
+    }
     let mut lines = if rule == "CrashLoop" {
         // This text isn't updated later, so it only says what happens in general.
         vec![alerts::CRASH_LOOP_ADVICE.with(&[&workload, &id])]

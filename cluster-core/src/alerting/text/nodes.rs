@@ -97,9 +97,13 @@ pub(in crate::alerting) fn trouble(ledger: &Ledger, id: NodeId, sign: &Sign) -> 
     let name = ledger.node_name(id);
     let mut lines = vec![words::for_node(sign.cause, &name)];
     lines.extend(placed(ledger, id));
-    let summary = match sign.cause {
-        Cause::Unknown => alerts::NODE_TROUBLE.with(&[&name, &sign.text]),
-        cause => general::SUBJECT.with(&[&name, &words::of_node(cause, &sign.text)]),
+    let problem = match sign.cause {
+        Cause::Unknown => alerts::HAS_PROBLEM.with(&[&sign.text]),
+        cause => words::of_node(cause, &sign.text),
+    };
+    let summary = match placed_names(ledger, id) {
+        Some(instances) => alerts::STILL_RUNS.with(&[&name, &instances, &problem]),
+        None => alerts::RUNS_NOTHING.with(&[&name, &problem]),
     };
     let mut draft = draft(ledger, "NodeTrouble", id, summary, lines);
     draft.labels.insert("cause".to_owned(), sign.cause.word().to_owned());
@@ -152,9 +156,13 @@ pub(in crate::alerting) fn certificate(ledger: &Ledger, id: NodeId, ends: u64) -
 
 /// A line that names the instances placed on a node, if there are any.
 fn placed(ledger: &Ledger, id: NodeId) -> Option<Text> {
+    placed_names(ledger, id).map(|names| alerts::PLACED.with(&[&names]))
+}
+
+fn placed_names(ledger: &Ledger, id: NodeId) -> Option<Text> {
     let placed: Vec<String> =
         ledger.placements_on(id).map(|(workload, index, _)| instance_name(ledger, workload, index)).collect();
-    (!placed.is_empty()).then(|| alerts::PLACED.with(&[&first_names(&placed)]))
+    (!placed.is_empty()).then(|| first_names(&placed))
 }
 
 fn draft(ledger: &Ledger, name: &'static str, id: NodeId, summary: Text, lines: Vec<Text>) -> Draft {

@@ -123,7 +123,7 @@ impl ChannelTraits {
         Self {
             keyed: ["webhook", "alertmanager", "opsgenie", "victorops", "pagerduty"].contains(&kind),
             grouped: !["webhook", "file", "console", "exec", "zabbix", "alertmanager"].contains(&kind),
-            links: !["aliyun_sms", "tencent_sms", "twilio"].contains(&kind),
+            links: !["aliyun_sms", "tencent_sms", "twilio", "smpp"].contains(&kind),
             rates: match kind {
                 "dingtalk" | "wecom" => vec![rate(18, MINUTE_MS)],
                 "feishu" => vec![rate(5, 1_000), rate(100, MINUTE_MS)],

@@ -94,7 +94,7 @@ fn the_steps_of_a_recovery_are_in_this_order() {
              placed web/{index} on {web_on}
              safe
              placed counter/0 on {now_on}
-             alert NodeDead: {host} is dead: {moved}
+             alert NodeDead: {host} is dead, but its services are up: {moved}
              send hook firing #1
              {host} is back
              ended: {host} is back, 4.10 s after it was last healthy

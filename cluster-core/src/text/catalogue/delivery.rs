@@ -61,4 +61,5 @@ templates! {
     1857 NO_RECORDS_TAKEN "it takes no records: {0} {1}"
     1858 NOT_REACHED "can't be reached: {0}"
     1859 NOTHING_SENT "{0}; nothing was sent"
+    1870 NODE_IS_DEAD "{0} is dead"
 }

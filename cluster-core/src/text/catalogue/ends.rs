@@ -45,4 +45,5 @@ templates! {
     341 ADDRESS_WORKS "the address {0} of {1} needs no attention any more"
     342 DATABASE_WRITES "the database {0} accepts writes again, or isn't to run"
     343 SERVERS_WELL "the servers of the database {0} need no attention any more"
+    344 NOT_UP_YET "{0}; not up yet: {1}"
 }

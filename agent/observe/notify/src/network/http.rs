@@ -14,6 +14,8 @@ use reqwest::{
 use std::{fmt, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
+/// Web application firewalls refuse requests without this header. A request's own header replaces it.
+const USER_AGENT: &str = concat!("holdfast/", env!("CARGO_PKG_VERSION"));
 /// The maximum length of an answer. The rest isn't read. A status for each telephone number of a channel fits.
 const ANSWER_BYTES: usize = 64 * 1024;
 /// How long an answer's body is read after its status. Some receivers never end an answer.
@@ -270,7 +272,7 @@ pub async fn send(request: &Request, ca: Option<&str>) -> Result<Answer, SendErr
 /// # Errors
 /// TLS can't be set up on this host, or the proxy can't be used.
 pub async fn client(url: &Url, ca: Option<&str>, proxy: Option<Url>) -> Result<Client, SendError> {
-    let mut builder = Client::builder().redirect(Policy::none()).no_proxy();
+    let mut builder = Client::builder().user_agent(USER_AGENT).redirect(Policy::none()).no_proxy();
     let encrypts = |url: &Url| url.scheme() == "https";
     let encrypted = encrypts(url) || proxy.as_ref().is_some_and(encrypts);
     if let Some(proxy) = proxy {

@@ -18,7 +18,7 @@ const ROOMS: [usize; 6] = [
     dingtalk::ROOM_BYTES,
     feishu::ROOM_BYTES,
     wecom::ROOM_BYTES,
-    slack::ROOM_BYTES,
+    slack::TEXT_CHARS,
     twilio::ROOM_BYTES,
     short_text::ROOM_BYTES,
 ];
@@ -59,7 +59,7 @@ fn long_description_hides_no_other_alert() {
                 assert!(text.len() > room * 3 / 4, "{} bytes of {room} are used: {text}", text.len());
             }
         }
-        assert!(of(group.clone(), slack::ROOM_BYTES).text.contains("the queue is full\n"));
+        assert!(of(group.clone(), slack::TEXT_CHARS).text.contains("the queue is full\n"));
     }
 }
 
@@ -71,7 +71,7 @@ fn most_severe_alerts_have_a_line_and_the_rest_is_counted() {
     for room in ROOMS {
         let words = of(group.clone(), room);
         for text in [&words.text, &words.markdown] {
-            let named = text.matches("is dead: checkout").count() + 1;
+            let named = text.lines().skip(1).filter(|line| line.contains("is dead: checkout")).count() + 1;
             let more: usize = text
                 .rsplit_once("and ")
                 .and_then(|(_, more)| more.strip_suffix(" more")?.parse().ok())

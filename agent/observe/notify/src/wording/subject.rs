@@ -127,14 +127,7 @@ pub fn other_labels(notice: &Notice, known_text: &str) -> Vec<String> {
 /// name in the reader's language.
 #[must_use]
 pub fn headline(notice: &Notice, name: &str, bytes: usize) -> String {
-    let summary = one_line(&notice.summary);
-    let known_text = match summary.as_str() {
-        "" => name.to_owned(),
-        // Summaries that begin with the name don't need it twice.
-        summary if name == notice.alert && begins_with_word(summary, name) => summary.to_owned(),
-        summary if summary == notice.alert => name.to_owned(),
-        summary => format!("{name}: {summary}"),
-    };
+    let known_text = named_summary(notice, name);
     let labels = match missing_labels(notice, &known_text) {
         labels if labels.is_empty() => labels,
         labels => format!("; {labels}"),
@@ -143,6 +136,43 @@ pub fn headline(notice: &Notice, name: &str, bytes: usize) -> String {
         return cut(&format!("{known_text}{labels}"), bytes);
     }
     format!("{}{labels}", cut(&known_text, bytes - labels.len()))
+}
+
+/// As `headline`, for several alerts with the worst first. The first summary is always there, and the next ones follow
+/// if they fit whole. `names` has the names of the alerts.
+#[must_use]
+pub fn group_headline(notices: &[&Notice], names: &str, bytes: usize) -> String {
+    const MORE: &str = "; …";
+    let Some((worst, others)) = notices.split_first() else { return names.to_owned() };
+    if others.is_empty() {
+        return headline(worst, names, bytes);
+    }
+    let subjects = subjects(notices);
+    if !subjects.is_empty() && others.iter().all(|other| other.summary == worst.summary) {
+        let subjects = format!("; {subjects}");
+        return cut(&named_summary(worst, names), bytes.saturating_sub(subjects.len())) + &subjects;
+    }
+    let room = bytes.saturating_sub(MORE.len());
+    let mut line = headline(worst, names, room);
+    for (shown, other) in (1..).zip(others) {
+        let summary = summary_with_labels(&other.dedup_key, &other.labels, &one_line(&other.summary));
+        let longer = format!("{line}; {summary}");
+        if shown == SUBJECTS_MAX || longer.len() > room {
+            return if line.ends_with('…') { line } else { line + MORE };
+        }
+        line = longer;
+    }
+    line
+}
+
+fn named_summary(notice: &Notice, name: &str) -> String {
+    match one_line(&notice.summary).as_str() {
+        "" => name.to_owned(),
+        // Summaries that begin with the name don't need it twice.
+        summary if name == notice.alert && begins_with_word(summary, name) => summary.to_owned(),
+        summary if summary == notice.alert => name.to_owned(),
+        summary => format!("{name}: {summary}"),
+    }
 }
 
 /// The values of the most important label that all notices have, like `web-1, web-2, web-3, …`.

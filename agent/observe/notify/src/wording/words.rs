@@ -149,17 +149,15 @@ pub fn check(template: &str) -> Result<(), String> {
 fn title(message: &Message, phrases: &'static Phrases) -> String {
     let alike = message.alike();
     let status = phrases.status(message.shown_status());
+    let room = TITLE_BYTES.saturating_sub(message.cluster.len() + STATUS_BYTES);
     let title = match message.notices.as_slice() {
         [alone] => {
-            let room = TITLE_BYTES.saturating_sub(message.cluster.len() + STATUS_BYTES);
             let headline = subject::headline(alone, &phrases.name(&alone.alert), room);
             format!("[{status}] {headline} ({})", message.cluster)
         }
         _ => {
-            let subjects = subject::subjects(&alike);
-            let colon = if subjects.is_empty() { "" } else { ": " };
-            let names = names(&alike, phrases);
-            format!("[{status}:{}] {names}{colon}{subjects} ({})", alike.len(), message.cluster)
+            let headline = subject::group_headline(&alike, &names(&alike, phrases), room);
+            format!("[{status}:{}] {headline} ({})", alike.len(), message.cluster)
         }
     };
     cut(&one_line(&title), TITLE_BYTES)

@@ -42,7 +42,8 @@ fn chinese() {
     assert_eq!(firing.title, "[告警] 主机失联 NodeDead: n1 is dead: checkout moved to n2 (shop)");
     assert!(firing.text.contains("开始于 2023-11-14 22:13:20 UTC"), "{}", firing.text);
     let group = words((1..=200).map(notice).collect(), &style, 4_096);
-    assert_eq!(group.title, "[告警:200] 主机失联 NodeDead: n1, n2, n3, … (shop)");
+    let first = [1, 2, 3].map(|node| notice(node).summary).join("; ");
+    assert_eq!(group.title, format!("[告警:200] 主机失联 NodeDead: {first}; … (shop)"));
     let named = group.text.matches("严重 主机失联 NodeDead: n").count();
     assert!(named > 40 && group.text.ends_with(&format!("另有 {} 条", 200 - named)), "{}", group.text);
 }
@@ -52,7 +53,8 @@ fn large_group_fits_and_counts_the_alerts_left_out() {
     let group: Vec<Notice> = (1..=200).map(notice).collect();
     let roomy = words(group.clone(), &Style::default(), 100_000);
     for text in [&roomy.text, &roomy.markdown, &roomy.html] {
-        assert!(text.matches("is dead: checkout").count() == 200 && !text.contains(" more"), "{text}");
+        let (_, below_title) = text.split_once("shop").unwrap();
+        assert!(below_title.matches("is dead: checkout").count() == 200 && !text.contains(" more"), "{text}");
     }
     for room in [0, 1, 2, 3, 10, 100, 500, 640, 2_048, 4_096] {
         let words = words(group.clone(), &Style::default(), room);
@@ -70,7 +72,10 @@ fn title_has_each_alert_name_once() {
     let named = |alert: &str| Notice { alert: alert.into(), ..notice(1) };
     let names = ["NodeDead", "NodeDead", "CrashLoop", "LeaseLost", "AgentDown", "QuorumAtRisk"];
     let group = words(names.map(named).to_vec(), &Style::default(), 5_000);
-    assert_eq!(group.title, "[FIRING:6] NodeDead, CrashLoop, LeaseLost, …: n1 (shop)");
+    assert_eq!(
+        group.title,
+        "[FIRING:6] NodeDead, CrashLoop, LeaseLost, …: n1 is dead: checkout moved to n2; n1 (shop)"
+    );
 }
 
 #[test]
@@ -302,7 +307,11 @@ fn text_of_a_single_alert_has_subject_start_and_links() {
 fn line_of_an_alert_in_a_group_has_its_status() {
     let mixed = vec![posted("web-1:9100", Phase::Firing), posted("web-2:9100", Phase::Resolved)];
     let words = words(mixed, &Style::default(), 5_000);
-    assert!(words.title.starts_with("[FIRING:1] DiskFull: web-1:9100 ("), "{}", words.title);
+    assert!(
+        words.title.starts_with("[FIRING:1] DiskFull: the disk is nearly full; instance=web-1:9100"),
+        "{}",
+        words.title
+    );
     let (firing, over) =
         ("Warning DiskFull: the disk", "RESOLVED DiskFull: the disk is nearly full: over; instance=web-2");
     assert!(words.text.contains(firing) && words.text.contains(over), "{}", words.text);
@@ -407,4 +416,26 @@ fn error_of_an_unknown_variable_lists_the_known_ones() {
     for name in variables::OF_MESSAGE.iter().chain(&variables::OF_ALERT) {
         assert!(manual.contains(&format!("`{name}`")), "{name} isn't documented");
     }
+}
+
+#[test]
+fn title_of_a_group_begins_with_the_outage() {
+    use cluster_core::{
+        alerting::NoticeTexts,
+        text::{Text, catalogue::alerts},
+    };
+    let saying = |node, summary: Text| Notice {
+        summary: summary.to_string(),
+        texts: Some(NoticeTexts { summary, description: Text::default() }),
+        ..notice(node)
+    };
+    let harmless = saying(1, alerts::NODE_DEAD_UNUSED.with(&[&"n1"]));
+    let outage = saying(2, alerts::NODE_DEAD.with(&[&"n2", &"db is down"]));
+    let title = |notices| words(notices, &Style::default(), 5_000).title;
+    assert_eq!(
+        title(vec![harmless, outage.clone()]),
+        "[FIRING:2] NodeDead: n2 is dead: db is down; n1 is dead, but no service is affected (shop)"
+    );
+    assert_eq!(title(vec![resolved(1), outage]), "[FIRING:1] NodeDead: n2 is dead: db is down (shop)");
+    assert_eq!(title(vec![resolved(1), resolved(2)]), "[RESOLVED:2] NodeDead: n1 is back; n2 is back (shop)");
 }

@@ -28,6 +28,9 @@ use table::{Row, Table};
 
 /// After this time without a verdict, there is none.
 const VERDICT_WITHIN: Duration = Duration::from_secs(20);
+/// `NodeTrouble` reports these causes only once they have lasted for `BURST`.
+const BURSTY_CAUSES: [&str; 2] = ["network_lossy", "cpu_starved"];
+const BURST: Duration = Duration::from_secs(30);
 /// How long other subjects are watched after the verdict: they may be given a cause that isn't theirs.
 const OTHERS_WATCHED: Duration = Duration::from_secs(3);
 
@@ -165,6 +168,8 @@ impl<'a> Field<'a> {
         let fault = (kind.inject)(self)?;
         let mut row = Row::new(kind.name, kind.cause);
         let mut others: Vec<Claim> = Vec::new();
+        let is_delayed = fault.shown == Shown::Alert && BURSTY_CAUSES.contains(&kind.cause);
+        let deadline = if is_delayed { VERDICT_WITHIN + BURST } else { VERDICT_WITHIN };
         let mut told_at = None;
         loop {
             // An agent that is asked may be the one that has just lost the leader.
@@ -182,7 +187,7 @@ impl<'a> Field<'a> {
                     let wrong = own.iter().find(|claim| claim.cause != kind.cause);
                     row.tell(wrong.unwrap_or(&own[0]), now);
                 }
-                if told_at.is_none() && now >= VERDICT_WITHIN {
+                if told_at.is_none() && now >= deadline {
                     row.text = unexplained.join(", ");
                     break;
                 }
@@ -190,7 +195,7 @@ impl<'a> Field<'a> {
                     row.later = format!("{} {} %", last.cause, last.confidence);
                 }
             }
-            if told_at.is_some_and(|at| now >= at + OTHERS_WATCHED) || now >= VERDICT_WITHIN * 2 {
+            if told_at.is_some_and(|at| now >= at + OTHERS_WATCHED) || now >= deadline + VERDICT_WITHIN {
                 break;
             }
             std::thread::sleep(Duration::from_millis(50));

@@ -15,8 +15,10 @@ use crate::{
 use cluster_core::{ledger::Rate, time::WallTime};
 use serde_json::json;
 
-/// The maximum length of the Markdown. Discord counts 2,000 characters.
-pub const ROOM_BYTES: usize = 2_000;
+/// The maximum length of the text.
+pub const TEXT_CHARS: usize = 2_000;
+/// Discord asks its clients for this form.
+const USER_AGENT: &str = concat!("DiscordBot (holdfast, ", env!("CARGO_PKG_VERSION"), ")");
 /// The flag of a message without previews of its links.
 const SUPPRESS_EMBEDS: u32 = 1 << 2;
 
@@ -35,11 +37,15 @@ pub struct Config {
 }
 
 impl HttpSender for Config {
-    const ROOM_BYTES: usize = ROOM_BYTES;
+    const ROOM_BYTES: usize = TEXT_CHARS * text::BYTES_PER_CHAR;
     const DIALECT: Dialect = Dialect::Discord;
 
     fn url(&self) -> &str {
         self.url.expose()
+    }
+
+    fn fits(&self, message: &Message) -> bool {
+        text::utf16_len(&message.words.markdown) <= TEXT_CHARS
     }
 
     fn request(&self, message: &Message, _now: WallTime) -> Result<Request, SendError> {
@@ -49,11 +55,11 @@ impl HttpSender for Config {
             url.push_str(if url.contains('?') { "&wait=true" } else { "?wait=true" });
         }
         let body = json!({
-            "content": text::cut(&message.words.markdown, ROOM_BYTES),
+            "content": text::cut_utf16(&message.words.markdown, TEXT_CHARS),
             "allowed_mentions": {"parse": []},
             "flags": SUPPRESS_EMBEDS,
         });
-        Ok(Request::json(url, body))
+        Ok(Request::json(url, body).header("user-agent", USER_AGENT))
     }
 
     fn classify(&self, _message: &Message, answer: &Answer) -> Result<String, SendError> {

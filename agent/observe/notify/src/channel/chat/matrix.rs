@@ -104,7 +104,10 @@ pub fn classify(answer: &Answer) -> Result<String, SendError> {
     let body = answer.json().unwrap_or_default();
     let words = http::classify_api(answer, "the homeserver's JSON").map_err(|refused| {
         let hint = match body["errcode"].as_str() {
-            Some("M_UNKNOWN_TOKEN" | "M_MISSING_TOKEN") => "; check access_token",
+            Some("M_UNKNOWN_TOKEN") => {
+                "; a token copied from a client such as Element expires; check access_token"
+            }
+            Some("M_MISSING_TOKEN") => "; check access_token",
             Some("M_FORBIDDEN") => "; the token's user must have joined the room, and be allowed to write",
             _ => "",
         };

@@ -18,7 +18,8 @@ use cluster_core::{
 };
 use serde_json::{Value, json};
 
-pub const ROOM_BYTES: usize = 3_000;
+/// The maximum length of the text.
+pub const TEXT_CHARS: usize = 3_000;
 /// The length of the id in `/hooks/ID`, the path of Mattermost's webhooks.
 const MATTERMOST_ID_BYTES: usize = 26;
 
@@ -33,10 +34,16 @@ pub struct Config {
 }
 
 impl HttpSender for Config {
-    const ROOM_BYTES: usize = ROOM_BYTES;
+    const ROOM_BYTES: usize = TEXT_CHARS * text::BYTES_PER_CHAR;
 
     fn url(&self) -> &str {
         self.url.expose()
+    }
+
+    fn fits(&self, message: &Message) -> bool {
+        let words = &message.words;
+        text::utf16_len(if is_mattermost(self.url.expose()) { &words.markdown } else { &words.chat })
+            <= TEXT_CHARS
     }
 
     fn request(&self, message: &Message, _now: WallTime) -> Result<Request, SendError> {
@@ -61,9 +68,9 @@ pub fn request(config: &Config, message: &Message) -> Request {
     let chat = &message.words.chat;
     let below = chat.strip_prefix(&*text::unmention(&message.words.title)).map_or("", str::trim_start);
     let text = if is_mattermost(config.url.expose()) {
-        text::cut(Dialect::CommonMark.below_title(&message.words), ROOM_BYTES)
+        text::cut_utf16(Dialect::CommonMark.below_title(&message.words), TEXT_CHARS)
     } else {
-        escape(&text::cut(if below.is_empty() { chat } else { below }, ROOM_BYTES))
+        escape(&text::cut_utf16(if below.is_empty() { chat } else { below }, TEXT_CHARS))
     };
     let attachment =
         json!({"color": color, "title": title, "text": text, "fallback": title, "mrkdwn_in": []});

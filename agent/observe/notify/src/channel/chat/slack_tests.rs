@@ -83,7 +83,7 @@ fn alerts_cannot_mention_channels_or_people() {
         let style = Style { template: template.map(str::to_owned), ..Style::default() };
         let (id, key) = (odd.message_id(), odd.dedup_key.clone());
         let mut message = Message::new(id, key, vec![odd.clone()], false, false);
-        words::write(&mut message, &style, ROOM_BYTES);
+        words::write(&mut message, &style, TEXT_CHARS);
         request(&Config { url: SecretValue::new("https://x") }, &message).body
     };
     let own = "{{ title }} {{ alerts[0].description }}";

@@ -19,8 +19,8 @@ use cluster_core::{
 use serde_json::json;
 
 pub const URL: &str = "https://api.telegram.org";
-/// The maximum length of the text. Telegram counts 4,096 units of UTF-16, which are never more than the bytes.
-pub const ROOM_BYTES: usize = 4_096;
+/// The maximum length of the text.
+pub const TEXT_CHARS: usize = 4_096;
 /// Users copy it as a number, so the alerting file also accepts that.
 pub const CHAT_ID: Field = Field::required("chat_id", Shape::Text, "\"-1001234567890\"").checked(check_chat);
 
@@ -59,17 +59,21 @@ pub struct Config {
 }
 
 impl HttpSender for Config {
-    const ROOM_BYTES: usize = ROOM_BYTES;
+    const ROOM_BYTES: usize = TEXT_CHARS * text::BYTES_PER_CHAR;
 
     fn url(&self) -> &str {
         self.url.as_deref().unwrap_or(URL)
+    }
+
+    fn fits(&self, message: &Message) -> bool {
+        text::utf16_len(&message.words.chat) <= TEXT_CHARS
     }
 
     fn request(&self, message: &Message, _now: WallTime) -> Result<Request, SendError> {
         // Without `parse_mode`, no character is markup.
         let mut body = json!({
             "chat_id": self.chat_id,
-            "text": text::cut(&message.words.chat, ROOM_BYTES),
+            "text": text::cut_utf16(&message.words.chat, TEXT_CHARS),
             "link_preview_options": {"is_disabled": true},
         });
         if let Some(topic) = self.message_thread_id {

@@ -169,3 +169,34 @@ fn cards_show_the_title_once() {
         }
     }
 }
+
+#[tokio::test]
+async fn requests_have_one_user_agent() {
+    for (kind, start) in [("discord", "DiscordBot ("), ("teams", "holdfast/"), ("matrix", "holdfast/")] {
+        let got = requests(kind, vec![MessageContent::alone(notice(1))]).await.remove(0);
+        assert!(got.header("user-agent").starts_with(start), "{kind}");
+        assert_eq!(got.headers.get_all("user-agent").iter().count(), 1, "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn limits_in_characters_are_not_counted_in_bytes() {
+    let limits = [
+        ("discord", "/content", 2_000),
+        ("telegram", "/text", 4_096),
+        ("slack", "/attachments/0/text", 3_000),
+        ("jsm", "/description", 15_000),
+    ];
+    for (kind, field, limit) in limits {
+        let descriptions =
+            ["满".repeat(limit - 200), "满".repeat(limit), "🔥".repeat(limit), "x".repeat(limit)];
+        let messages =
+            descriptions.map(|description| MessageContent::alone(Notice { description, ..notice(1) }));
+        for (at, got) in requests(kind, messages.into()).await.iter().enumerate() {
+            let body = got.json();
+            let text = body.pointer(field).unwrap().as_str().unwrap();
+            assert!((limit - 200..=limit).contains(&text.encode_utf16().count()), "{kind} {at}");
+            assert_eq!((text.contains('…'), text.contains("failure 12")), (at > 0, true), "{kind} {at}");
+        }
+    }
+}

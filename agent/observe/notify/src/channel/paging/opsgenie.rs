@@ -23,8 +23,8 @@ use std::time::Duration;
 pub const URL: &str = "https://api.opsgenie.com";
 const SOURCE: &str = "holdfast";
 const MESSAGE_CHARS: usize = 130;
-/// The maximum length of the description. The API allows 15 000 characters.
-pub const ROOM_BYTES: usize = 15_000;
+/// The maximum length of the text.
+pub const TEXT_CHARS: usize = 15_000;
 /// The maximum length of all names and values in `details` together.
 const DETAILS_CHARS: usize = 8_000;
 const TAGS_MAX: usize = 20;
@@ -71,10 +71,14 @@ impl Config {
 }
 
 impl HttpSender for Config {
-    const ROOM_BYTES: usize = ROOM_BYTES;
+    const ROOM_BYTES: usize = TEXT_CHARS * text::BYTES_PER_CHAR;
 
     fn url(&self) -> &str {
         self.url.as_deref().unwrap_or(URL)
+    }
+
+    fn fits(&self, message: &Message) -> bool {
+        text::utf16_len(&message.words.tagless) <= TEXT_CHARS
     }
 
     fn request(&self, message: &Message, _now: WallTime) -> Result<Request, SendError> {
@@ -90,7 +94,7 @@ impl HttpSender for Config {
 pub fn request(config: &Config, message: &Message) -> Request {
     let base = config.url.as_deref().unwrap_or(URL).trim_end_matches('/');
     let alias = message.identity();
-    let note = || json!({"source": SOURCE, "note": text::cut(&message.words.tagless, ROOM_BYTES)});
+    let note = || json!({"source": SOURCE, "note": text::cut_utf16(&message.words.tagless, TEXT_CHARS)});
     let (url, body) = match message.status {
         // This adds a note. Creating the alert again would page people if it was closed by hand.
         _ if message.is_partial_resolution() => {
@@ -146,7 +150,7 @@ fn create(config: &Config, message: &Message, alias: &str) -> Value {
     json!({
         "alias": alias,
         "message": text::cut_title(&message.words.title, MESSAGE_CHARS),
-        "description": text::cut(&message.words.tagless, ROOM_BYTES),
+        "description": text::cut_utf16(&message.words.tagless, TEXT_CHARS),
         "details": details,
         "source": SOURCE,
         "entity": text::cut_chars(&message.cluster, ENTITY_CHARS),

@@ -70,21 +70,24 @@ pub enum Tls {
     None,
 }
 
-pub const TYPE: ChannelType = ChannelType::for_people(
-    "smpp",
-    &[
-        Field::required("server", Shape::Text, "\"smsc.example.org\""),
-        Field::optional("tls", Shape::Text),
-        CA,
-        Field::required("system_id", Shape::Text, "\"…\""),
-        Field::required("password", Shape::Secret, SECRET_LIKE)
-            .checked(|setting| written(setting).map_or(Ok(()), |text| check_password(text.trim()))),
-        Field::optional("system_type", Shape::Text),
-        Field::optional("from", Shape::Text),
-        NUMBERS,
-    ],
-    |settings| Ok(Box::new(Config::read(settings)?)),
-);
+pub const TYPE: ChannelType = ChannelType {
+    links: false,
+    ..ChannelType::for_people(
+        "smpp",
+        &[
+            Field::required("server", Shape::Text, "\"smsc.example.org\""),
+            Field::optional("tls", Shape::Text),
+            CA,
+            Field::required("system_id", Shape::Text, "\"…\""),
+            Field::required("password", Shape::Secret, SECRET_LIKE)
+                .checked(|setting| written(setting).map_or(Ok(()), |text| check_password(text.trim()))),
+            Field::optional("system_type", Shape::Text),
+            Field::optional("from", Shape::Text),
+            NUMBERS,
+        ],
+        |settings| Ok(Box::new(Config::read(settings)?)),
+    )
+};
 
 #[derive(Clone, Debug)]
 pub struct Config {

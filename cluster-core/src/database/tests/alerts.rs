@@ -1,0 +1,46 @@
+//! What operators are told when the host of a primary dies.
+
+use super::*;
+use crate::{alerting::rules::Rules, ledger::Subject, recovery::RecoveryView, time::Instant};
+use std::collections::BTreeMap;
+
+/// Evaluates the rules at `ms`. Returns the critical alerts as `NAME: SUMMARY`.
+fn raised(story: &Story, rules: &mut Rules, ms: u64) -> Vec<String> {
+    let view = RecoveryView { ledger: &story.0.ledger, live: &LiveView::default() };
+    let changes = rules.step(Instant::from_millis(ms), &view, &BTreeMap::new());
+    let line = |(_, body)| match body {
+        Body::AlertRaised { name, summary, severity: crate::ledger::Severity::Critical, .. } => {
+            Some(format!("{name}: {summary}"))
+        }
+        _ => None,
+    };
+    changes.into_iter().filter_map(line).collect()
+}
+
+#[test]
+fn the_alert_waits_for_the_promotion_or_has_a_follow_up() {
+    for is_promoted in [true, false] {
+        let (mut story, mut rules) = (Story::whole(|_| ()), Rules::default());
+        let old = Some(story.database().generation());
+        story.0.now_ms = 50_000;
+        story.loses("n1");
+        story.0.open_failure(Subject::Node(id("n1")));
+        for ms in [50_000, 54_000] {
+            assert_eq!(raised(&story, &mut rules, ms), [""; 0]);
+        }
+        if is_promoted {
+            story.holds("n2", old, 100);
+            story.holds("n3", old, 100);
+            story.decide();
+            story.serves(&["n3"]);
+            let expected =
+                "NodeDead: n1 is dead, but its services are up: the database db has its primary on n2 now";
+            assert_eq!(raised(&story, &mut rules, 55_000), [expected]);
+        } else {
+            let alerts = raised(&story, &mut rules, 60_000);
+            for start in ["NodeDead: n1 is dead: db is down", "DatabaseDown: "] {
+                assert!(alerts.iter().any(|alert| alert.starts_with(start)), "{alerts:?}");
+            }
+        }
+    }
+}
