@@ -14,9 +14,8 @@ fn placed_at(play: &Play, what: &str) -> Vec<u64> {
 
 #[test]
 #[ignore = "takes long: run `.ci/run`, or add `-- --ignored`"]
-fn an_abandoned_slot_is_retried_after_growing_pauses_without_further_alerts() {
-    // With other nodes to try, the crash loop is reported before it is given up.
-    for (nodes, alerts) in [(1, 1), (3, 2)] {
+fn an_abandoned_slot_is_retried_after_growing_pauses_with_one_alert() {
+    for nodes in [1, 3] {
         let mut play = Play::new(&[""; 3][..nodes]);
         play.tick = 100;
         play.never_idle = true;
@@ -29,14 +28,14 @@ fn an_abandoned_slot_is_retried_after_growing_pauses_without_further_alerts() {
         assert!((15..40).contains(&tries.len()), "{pauses:?}");
         let most = u64::try_from(slot_needs::RETRY_MAX.as_millis()).unwrap();
         assert!(pauses.last().is_some_and(|last| (most..most + 2_000).contains(last)), "{pauses:?}");
-        assert_eq!(play.count("alert CrashLoop"), alerts);
+        assert_eq!(play.count("alert CrashLoop"), 1);
         assert_eq!(play.ledger.failures.len(), 1);
 
         play.broken.clear();
         play.run(1_000_000);
         assert_ne!(play.where_is("counter", 0), "nowhere");
         assert_eq!(play.failure("counter/0").1.state, FailureState::Recovered);
-        assert_eq!(play.count("ended: counter serves again"), alerts, "{:?}", play.trace);
+        assert_eq!(play.count("ended: counter serves again"), 1, "{:?}", play.trace);
         assert!(play.refused.is_empty(), "{:?}", play.refused);
     }
 }
