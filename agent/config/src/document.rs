@@ -309,7 +309,7 @@ impl<'d> Section<'d> {
         self.entry(key).is_some_and(|(_, v)| v.get_ref().is_table())
     }
 
-    fn is_list_of_tables(&self, key: &str) -> bool {
+    pub(crate) fn is_list_of_tables(&self, key: &str) -> bool {
         self.sections(key).is_ok_and(|sections| !sections.is_empty())
     }
 

@@ -3,6 +3,7 @@
 use super::{
     alerting::setting,
     document::{FileError, Section},
+    headers::named_tables,
     names::check_name,
     wording::nearest,
     workload::{one_of, time},
@@ -22,7 +23,7 @@ const EXPORTS: usize = 16;
 pub(super) const COMMON: [&str; 4] = ["type", "records", "workloads", "timeout"];
 
 pub(super) fn exports(root: &Section<'_>) -> Result<Vec<Export>, FileError> {
-    let Some(table) = root.section("export")? else { return Ok(Vec::new()) };
+    let Some(table) = named_tables(root, "export")? else { return Ok(Vec::new()) };
     let names = table.names();
     if names.len() > EXPORTS {
         return Err(root.bad("export", format!("{} are too many; {EXPORTS} may be set", names.len())));

@@ -2,7 +2,10 @@
 //!
 //! The module `agent` interprets the values.
 
-use super::document::{self, Document, FileError, Section};
+use super::{
+    document::{self, Document, FileError, Section},
+    headers::{self, Header},
+};
 use holdfast_common::nearest::{distance, nearest};
 use std::{
     collections::BTreeMap,
@@ -178,17 +181,8 @@ pub fn from_file(path: &Path) -> Result<Settings, ConfigError> {
 /// Reads the settings in the parsed file at `path`.
 pub fn from_document(path: &Path, document: &Document<'_>) -> Result<Settings, ConfigError> {
     let root = document.root();
-    let keys = KEYS.iter().map(|(k, _)| *k).filter(|k| !k.contains('.'));
-    // They have nested tables, so `fencing` and `export` read them.
-    let top: Vec<&str> = keys.chain(TABLES.iter().copied()).chain(["fencing", "export"]).collect();
-    root.only(&top, &[])?;
+    check_keys(&root)?;
     let mut settings = Settings::new();
-    for table in TABLES {
-        let Some(section) = root.section(table)? else { continue };
-        let prefix = format!("{table}.");
-        let known: Vec<&str> = KEYS.iter().filter_map(|(k, _)| k.strip_prefix(prefix.as_str())).collect();
-        section.only(&known, &[])?;
-    }
     for (path_of_key, shape) in KEYS {
         let (table, key) = path_of_key.rsplit_once('.').unwrap_or(("", path_of_key));
         let inner = if table.is_empty() { None } else { root.section(table)? };
@@ -217,6 +211,31 @@ pub fn from_document(path: &Path, document: &Document<'_>) -> Result<Settings, C
         }
     }
     Ok(settings)
+}
+
+/// Refuses unknown keys, and known ones in the wrong table.
+fn check_keys(root: &Section<'_>) -> Result<(), FileError> {
+    let keys_of = |table: &str| -> Vec<&str> {
+        KEYS.iter().filter_map(|(key, _)| key.strip_prefix(table)?.strip_prefix('.')).collect()
+    };
+    let tables: Vec<_> = TABLES.iter().map(|table| (format!("[{table}]"), keys_of(table))).collect();
+    let headers: Vec<_> = tables.iter().map(|(text, keys)| Header { text, keys }).collect();
+    let check = |section: &Section<'_>, known: &[&str]| {
+        headers::missing(section, known, &headers).map_or_else(|| section.only(known, &[]), Err)
+    };
+    let keys = KEYS.iter().map(|(k, _)| *k).filter(|k| !k.contains('.'));
+    // They have nested tables, so `fencing` and `export` read them.
+    let top: Vec<&str> = keys.chain(TABLES.iter().copied()).chain(["fencing", "export"]).collect();
+    check(root, &top)?;
+    for table in TABLES {
+        let Some(section) = root.section(table)? else { continue };
+        let known = keys_of(table);
+        if let Some(key) = top.iter().find(|key| section.has(key) && !known.contains(key) && !root.has(key)) {
+            return Err(section.bad(key, "this key belongs at the top of the file, above the first header"));
+        }
+        check(&section, &known)?;
+    }
+    Ok(())
 }
 
 fn secret_file(section: &Section<'_>, key: &str) -> Result<Option<PathBuf>, FileError> {

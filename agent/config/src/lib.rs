@@ -10,6 +10,7 @@ mod document;
 pub mod duration;
 mod export;
 pub mod fencing;
+mod headers;
 pub mod join_settings;
 mod layers;
 mod mistakes;

@@ -21,6 +21,7 @@ pub(crate) use self::channel::{secret, secret_name, setting};
 use self::message::to_wire;
 use super::{
     document::{Document, FileError, Section},
+    headers::{self, Header},
     mistakes::{MISTAKES_MAX, Mistakes},
     names::check_name,
     wording::nearest,
@@ -47,6 +48,16 @@ const KEYS: [&str; 11] = [
     "ack_url",
     "timezone",
     "false_alarms_per_week",
+];
+
+const HEADERS: [Header<'static>; 7] = [
+    Header { text: "[channel.NAME]", keys: &["type", "url"] },
+    Header { text: "[schedule.NAME]", keys: &schedule::KEYS },
+    Header { text: "[[route]]", keys: &route::KEYS },
+    Header { text: "[[inhibit]]", keys: &route::INHIBIT_KEYS },
+    Header { text: "[[maintenance]]", keys: &schedule::MAINTENANCE_KEYS },
+    Header { text: "[[rule]]", keys: &rule::KEYS },
+    Header { text: "[watchdog]", keys: &watchdog::KEYS },
 ];
 
 /// The parts of which a file has several, and how many.
@@ -94,7 +105,10 @@ fn read_all(document: &Document<'_>) -> Result<AlertingConfig, Vec<FileError>> {
 }
 
 fn parts(root: &Section<'_>, mistakes: &mut Mistakes) -> AlertingConfig {
-    mistakes.only(root, &KEYS);
+    match headers::missing(root, &KEYS, &HEADERS) {
+        Some(mistake) => mistakes.add(mistake),
+        None => mistakes.only(root, &KEYS),
+    }
     if mistakes.is_full() || has_far_too_many(root, mistakes) {
         return AlertingConfig::default();
     }
@@ -171,7 +185,7 @@ fn named<'d>(
 ) -> Vec<(&'d str, Section<'d>)> {
     let mut tables = Vec::new();
     for key in spellings(root, key) {
-        let Some(section) = mistakes.or_default(root.section(key)) else { continue };
+        let Some(section) = mistakes.or_default(headers::named_tables(root, key)) else { continue };
         for name in section.names() {
             mistakes.or_default(check_name(name).map_err(|why| section.bad(name, why)));
             if let Some(table) = mistakes.or_default(section.section(name)) {

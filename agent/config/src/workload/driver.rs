@@ -8,6 +8,7 @@ use crate::{
     wording::not_absolute,
 };
 use cluster_core::ledger::{DockerSpec, Driver, ExecSpec, Pull, Secret, SecretRef};
+use holdfast_common::nearest::distance;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,6 +20,8 @@ enum Kind {
 
 const KINDS: [(&str, Kind); 3] = [("exec", Kind::Exec), ("systemd", Kind::Systemd), ("docker", Kind::Docker)];
 
+const OTHER_UNIT_TYPES: [&str; 10] =
+    ["socket", "timer", "target", "path", "mount", "automount", "swap", "device", "slice", "scope"];
 const EXEC_KEYS: [&str; 5] = ["command", "user", "group", "working_dir", "env"];
 const DOCKER_KEYS: [&str; 11] = [
     "image",
@@ -82,8 +85,10 @@ fn unit(section: &Section<'_>) -> Result<String, FileError> {
     if unit.is_empty() {
         return Err(section.wrong("has no unit; add unit = \"NAME.service\""));
     }
-    // The dot in `php8.2-fpm` doesn't begin a type.
-    let has_type = unit.rsplit_once('.').is_some_and(|(_, end)| end.chars().all(char::is_alphabetic));
+    // The dots in `php8.2-fpm` and `snap.lxd.daemon` don't begin a type. A misspelt `.service` does.
+    let is_type =
+        |end: &str| OTHER_UNIT_TYPES.contains(&end) || distance(&end.to_ascii_lowercase(), "service") <= 1;
+    let has_type = unit.rsplit_once('.').is_some_and(|(_, end)| end.is_empty() || is_type(end));
     let unit = if has_type { unit } else { format!("{unit}.service") };
     if !unit.ends_with(".service") || unit.contains(['/', ' ']) || unit.contains(char::is_control) {
         return Err(section.bad("unit", "only a service can be run; write its name, like \"nginx.service\""));

@@ -10,6 +10,7 @@ mod driver;
 mod files;
 mod hooks;
 pub mod message;
+mod ports;
 mod recovery;
 pub(super) mod scheduling;
 mod volume;
@@ -17,6 +18,7 @@ mod volume;
 use super::{
     document::{Document, FileError, Section},
     duration::milliseconds,
+    headers::{self, Header},
     mistakes::Mistakes,
     wording::nearest,
 };
@@ -24,7 +26,7 @@ use address::addresses;
 use check::{check_url, checks};
 use cluster_core::{
     ledger::{Driver, Kind, MetricsSpec, WorkloadSpec},
-    limits::{DRAIN_WAIT_MAX_MS, NAME_BYTES, PORTS_MAX},
+    limits::{DRAIN_WAIT_MAX_MS, NAME_BYTES},
 };
 use driver::driver;
 use holdfast_common::limits::SPECS_PER_APPLY;
@@ -33,7 +35,7 @@ use hooks::{data, hooks};
 use message::to_wire;
 use recovery::{RecoveryContext, recovery};
 use scheduling::{placement, resources, schedule, update, workload_names};
-use std::{collections::BTreeMap, path::Path};
+use std::path::Path;
 
 const MOST_REPLICAS: u32 = 1_000;
 const DEFAULT_PRIORITY: u32 = 50;
@@ -58,12 +60,15 @@ pub fn parse_all(file: &str, text: &str) -> Result<Vec<v1::WorkloadSpec>, Vec<Fi
 fn read(file: &str, text: &str) -> Result<Vec<WorkloadSpec>, Vec<FileError>> {
     let document = Document::parse(file, text).map_err(|error| vec![error])?;
     let (root, mut mistakes) = (document.root(), Mistakes::default());
-    mistakes.only(&root, &["workload"]);
+    match headers::missing(&root, &["workload"], &[Header { text: "[workload.NAME]", keys: &KEYS }]) {
+        Some(mistake) => mistakes.add(mistake),
+        None => mistakes.only(&root, &["workload"]),
+    }
     if root.names().is_empty() {
         mistakes.add(root.wrong("the file has no workload; write [workload.NAME]"));
     }
     let mut specs = Vec::new();
-    if let Some(workloads) = mistakes.or_default(root.section("workload")) {
+    if let Some(workloads) = mistakes.or_default(headers::named_tables(&root, "workload")) {
         let names = workloads.names();
         if let Some(surplus) = names.get(SPECS_PER_APPLY) {
             let (file, line) = (file.to_owned(), workloads.line(surplus));
@@ -74,6 +79,9 @@ fn read(file: &str, text: &str) -> Result<Vec<WorkloadSpec>, Vec<FileError>> {
                 break;
             }
             let Some(section) = mistakes.or_default(workloads.section(name)) else { continue };
+            if is_driver_table(name, &section) {
+                return Err(vec![headers::unnamed(&root, "workload")]);
+            }
             if let Some(meant) = dotted_name(name, &section) {
                 mistakes.add(workloads.bad(name, not_a_name(&meant)));
                 continue;
@@ -115,6 +123,13 @@ fn not_a_name(name: &str) -> String {
         "\"{}\" can't be a name; use 1 to {NAME_BYTES} of a-z, 0-9 and \"-\", like \"{like}\"",
         name.escape_debug()
     )
+}
+
+/// Whether a driver's table is in the place of a workload, as with `exec.command` below `[workload]`.
+fn is_driver_table(name: &str, section: &Section<'_>) -> bool {
+    [("exec", "command"), ("systemd", "unit"), ("docker", "image")]
+        .iter()
+        .any(|(driver, key)| name == *driver && section.has(key))
 }
 
 /// The name in a heading like `[workload.shop.example]`, which TOML reads as a table in a table.
@@ -192,7 +207,7 @@ fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mista
     let kind = mistakes
         .value(one_of(section, "kind", &KINDS, &[]))
         .and_then(|kind| kind.or((!section.may_be_misspelled("kind", &KEYS)).then_some(Kind::Singleton)));
-    let ports = ports(section, mistakes);
+    let ports = ports::ports(section, mistakes);
     let (driver, exec) = driver(section, mistakes);
     let limits = resources(section, mistakes);
     if matches!(driver, Driver::Systemd { .. }) && (limits.tasks, limits.open_files) != (0, 0) {
@@ -220,7 +235,8 @@ fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mista
         kind: kind.unwrap_or(Kind::Singleton),
         replicas: replicas(kind, section, mistakes),
         priority: mistakes.or_default(priority(section)),
-        ports,
+        ports: ports.numbers,
+        port_protocols: ports.protocols,
         exec,
         recovery: recovery(&RecoveryContext { kind, driver: &driver, has_data }, section, mistakes),
         checks: checks.restarting,
@@ -288,30 +304,6 @@ fn replicas(kind: Option<Kind>, section: &Section<'_>, mistakes: &mut Mistakes) 
         _ => {}
     }
     1
-}
-
-/// Port 0 is assigned when an instance is placed.
-fn ports(section: &Section<'_>, mistakes: &mut Mistakes) -> BTreeMap<String, u16> {
-    let mut ports = BTreeMap::new();
-    let Some(table) = mistakes.or_default(section.section("ports")) else { return ports };
-    let names = table.names();
-    if names.len() > PORTS_MAX {
-        let what = format!("there are {} of them; at most {PORTS_MAX} are allowed", names.len());
-        mistakes.add(section.bad("ports", what));
-        return ports;
-    }
-    for name in names {
-        if !is_name(name) {
-            mistakes.add(table.bad(name, not_a_name(name)));
-        }
-        let Some(port) = mistakes.or_default(table.number_in(name, 0..=65_535)) else { continue };
-        let port = u16::try_from(port).expect("within the range");
-        if let Some((other, _)) = ports.iter().find(|(_, taken)| port != 0 && **taken == port) {
-            mistakes.add(table.bad(name, format!("{port} is also the port of {other}; choose another one")));
-        }
-        ports.insert(name.to_owned(), port);
-    }
-    ports
 }
 
 pub(super) const COMMAND_SHAPE: &str = "write [\"/path/of/program\", \"argument\"]";

@@ -205,7 +205,7 @@ fn every_mistake_has_an_error() {
         "w.toml:1: the file has no workload; write [workload.NAME]"
     );
     assert!(parse("w.toml", "[workload.\"a b\"]").unwrap_err().to_string().contains("can't be a name"));
-    assert!(parse("w.toml", "workload.a = 1").unwrap_err().to_string().contains("[workload.a]"));
+    assert!(parse("w.toml", "workload.a = 1").unwrap_err().to_string().contains("[workload.NAME]"));
 }
 
 #[test]
@@ -465,6 +465,13 @@ fn the_other_keys_of_a_volume_need_copies() {
 #[test]
 fn a_version_in_the_name_of_a_unit_is_no_type() {
     assert_eq!(one("systemd.unit = 'php8.2-fpm'"), one("systemd.unit = 'php8.2-fpm.service'"));
+    for unit in ["snap.lxd.daemon", "mysql.server", "openvpn@example.com"] {
+        assert_eq!(
+            one(&format!("systemd.unit = '{unit}'")),
+            one(&format!("systemd.unit = '{unit}.service'"))
+        );
+    }
+    assert!(error_text("systemd.unit = 'nginx.servce'").contains("only a service"));
     assert!(error_text("systemd.unit = 'php8.2-fpm.socket'").contains("only a service"));
 }
 
