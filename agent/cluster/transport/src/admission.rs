@@ -7,7 +7,10 @@
 //!
 //! This module doesn't serve requests, and doesn't limit how many are served at once.
 
-use crate::certificate::ClientCertificate;
+use crate::{
+    certificate::ClientCertificate,
+    unread::{UNREAD_BYTES_MAX, Unread},
+};
 use holdfast_common::limits::{
     CONNECTIONS_MAX, CONNECTIONS_RESERVED, FIRST_REQUEST_TIMEOUT, IDLE_CONNECTION_AFTER,
     REFUSALS_LOGGED_EVERY,
@@ -74,6 +77,8 @@ struct State {
     accepted: u64,
     silent: Refusals,
     for_room: Refusals,
+    unread: Unread,
+    for_memory: Refusals,
 }
 
 /// Whether an address belongs to another agent.
@@ -212,6 +217,32 @@ impl Connections {
         if let Some(open) = self.state().open.get(&number) {
             open.closing.cancel();
         }
+    }
+
+    /// Counts a chunk of an answer, and closes connections if too much is unread. Returns the chunk's id, or `None` if
+    /// the connection is another agent's or is closing.
+    pub(crate) fn add_unread(&self, number: u64, bytes: usize) -> Option<u64> {
+        let mut state = self.state();
+        state.open.get(&number).filter(|open| open.used != Use::Peer && !open.closing.is_cancelled())?;
+        let id = state.unread.add(number, bytes);
+        while let Some(evicted) = state.unread.evict() {
+            if let Some(open) = state.open.get(&evicted).filter(|open| open.used != Use::Peer) {
+                open.closing.cancel();
+            }
+            state.for_memory.note(|count| {
+                tracing::warn!(
+                    port = self.port,
+                    limit_bytes = UNREAD_BYTES_MAX,
+                    count,
+                    "closed connections of clients that don't read their answers"
+                );
+            });
+        }
+        Some(id)
+    }
+
+    pub(crate) fn remove_unread(&self, id: u64) {
+        self.state().unread.remove(id);
     }
 
     fn was_used(&self, number: u64) -> bool {

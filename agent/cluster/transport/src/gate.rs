@@ -4,6 +4,7 @@ use crate::{
     admission::Connections,
     origin::Origin,
     recheck::{Check, Rechecked},
+    unread::CountedBody,
 };
 use futures::future::{BoxFuture, Either, FutureExt as _, TryFutureExt as _, ready};
 use std::{
@@ -81,9 +82,13 @@ where
         }
         let (gate, uri, headers) =
             (self.layer.gate.clone(), request.uri().clone(), request.headers().clone());
+        let (connection, connections) = (origin.connection, self.layer.connections.clone());
         let check: Check = Arc::new(move || gate.recheck(&origin, uri.path(), &headers));
         // The service itself isn't interrupted, so a change that has begun gets its true answer.
         let answer = self.inner.call(request.map(|body| Rechecked::request(body, check.clone())));
-        Either::Left(answer.map_ok(|response| response.map(|body| Rechecked::response(body, check))).boxed())
+        let answer = answer.map_ok(|response| response.map(|body| Rechecked::response(body, check)));
+        Either::Left(
+            answer.map_ok(move |response| CountedBody::wrap(response, connection, connections)).boxed(),
+        )
     }
 }

@@ -24,3 +24,4 @@ pub mod server;
 pub mod socket;
 pub mod tcp;
 pub mod tls;
+pub mod unread;

@@ -26,6 +26,7 @@ use holdfast_config::convert::FromWire as _;
 use holdfast_proto::v1::{
     self, ledger_service_client::LedgerServiceClient, ledger_service_server::LedgerService,
 };
+use holdfast_transport::unread::Buffered;
 use holdfast_workload::{backups, data, drivers::backup_variables};
 use std::sync::Arc;
 use store::Store;
@@ -47,7 +48,8 @@ impl LedgerService for LedgerApi {
 
     async fn save_ledger(&self, request: Request<v1::SaveLedgerRequest>) -> Result<Response<Pieces>, Status> {
         if request.get_ref().local {
-            return self.save_for(&Call::of(&request, &self.0.backend)).await.map(Response::new);
+            let (pieces, size) = self.save_for(&Call::of(&request, &self.0.backend)).await?;
+            return Ok(buffered(Response::new(pieces), size));
         }
         let handle = async |call: Call, _: v1::SaveLedgerRequest| {
             self.0.confirm(&call).await?;
@@ -55,9 +57,11 @@ impl LedgerService for LedgerApi {
         };
         let forward = |channel, request| async move {
             let answer = at(channel).save_ledger(request).await?;
-            Ok(answer.map(|pieces| pieces.boxed()))
+            Ok(answer.map(|pieces| (pieces.boxed(), Buffered(0))))
         };
-        self.0.through_leader(request, forward, handle).await
+        let response = self.0.through_leader(request, forward, handle).await?;
+        let &(_, size) = response.get_ref();
+        Ok(buffered(response.map(|(pieces, _)| pieces), size))
     }
 
     /// Any agent does this: it writes the entries through the leader.
@@ -123,8 +127,9 @@ impl LedgerService for LedgerApi {
         let v1::ReadStoredLedgerRequest { store, id } = request.into_inner();
         let file = Store::of(&self.0.backend, store)?.read(id.as_deref()).await?;
         self.0.record(&call, "ledger", requests::LEDGER_BACKUP_READ.text()).await;
+        let size = Buffered(file.len());
         let pieces = pieces(file).map(|piece| Ok(v1::ReadStoredLedgerResponse { piece }));
-        Ok(Response::new(pieces.boxed()))
+        Ok(buffered(Response::new(pieces.boxed()), size))
     }
 
     /// Read by the leader, which must be able to use the store in any case.
@@ -143,7 +148,7 @@ impl LedgerService for LedgerApi {
 
 impl LedgerApi {
     /// The copy has the secrets of workloads and channels, so the audit trail names the caller.
-    async fn save_for(&self, call: &Call) -> Result<Pieces, Status> {
+    async fn save_for(&self, call: &Call) -> Result<(Pieces, Buffered), Status> {
         let pieces = save(&self.0.backend).await?;
         self.0.record(call, "ledger", requests::LEDGER_SAVED.text()).await;
         Ok(pieces)
@@ -155,7 +160,7 @@ fn at(channel: Channel) -> LedgerServiceClient<Channel> {
 }
 
 /// The file with this agent's ledger, in pieces.
-async fn save(backend: &Arc<Backend>) -> Result<Pieces, Status> {
+async fn save(backend: &Arc<Backend>) -> Result<(Pieces, Buffered), Status> {
     let backend = Arc::clone(backend);
     let encode = move || {
         backend.read(|ledger| {
@@ -169,7 +174,14 @@ async fn save(backend: &Arc<Backend>) -> Result<Pieces, Status> {
         let text = "this agent hasn't founded or joined a cluster yet, so it has no ledger to save";
         errors::status(Code::FailedPrecondition, "NOT_FOUNDED", text)
     })?;
-    Ok(pieces(file).map(|piece| Ok(v1::SaveLedgerResponse { piece })).boxed())
+    let size = Buffered(file.len());
+    Ok((pieces(file).map(|piece| Ok(v1::SaveLedgerResponse { piece })).boxed(), size))
+}
+
+/// Counts the file behind a stream towards the limit of unread answers.
+fn buffered<T>(mut response: Response<T>, size: Buffered) -> Response<T> {
+    response.extensions_mut().insert(size);
+    response
 }
 
 fn pieces(file: Vec<u8>) -> impl Stream<Item = Vec<u8>> + Send {
