@@ -8,6 +8,9 @@ pub const EVENTS_LEAST: usize = 3;
 const EVENTS_WITHIN_MS: u64 = 15 * 60 * 1_000;
 /// Words before a number that only counts.
 const COUNTERS: [&str; 2] = ["generation ", "attempt "];
+/// Words before a process id, and before a time that is written as one number.
+const PROCESS_WORDS: [&str; 4] = ["pid", "tid", "process", "thread"];
+const TIME_WORDS: [&str; 4] = ["t", "ts", "time", "timestamp"];
 const UNITS: [&str; 4] = ["ms", "s", "min", "h"];
 /// The outcomes of steps that haven't helped.
 const IN_VAIN: [&str; 3] = ["superseded", "gave_up", "paged"];
@@ -95,7 +98,7 @@ fn repeated<'a, T>(group: &[(usize, &'a T)]) -> Repeated<'a, T> {
 }
 
 /// The text without what changes from one repetition to the next: times, durations, process ids and counters. Names, IP
-/// addresses and small numbers, such as exit codes, stay.
+/// addresses and all other numbers, such as exit codes, ports and the ids of orders, stay.
 #[must_use]
 pub fn likeness(text: &str) -> String {
     let is_of_number = |c: char| c.is_ascii_digit() || "-:./,+TZ".contains(c);
@@ -105,7 +108,7 @@ pub fn likeness(text: &str) -> String {
         let (number, after) = from.split_at(from.find(|c| !is_of_number(c)).unwrap_or(from.len()));
         let unit = after.trim_start().split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
         let is_of_name = before.trim_end_matches(['-', '_']).ends_with(char::is_alphabetic);
-        let is_long = number.matches(|c: char| c.is_ascii_digit()).count() >= 4;
+
         let is_address = number.trim_end_matches('.').matches('.').count() == 3;
         like.push_str(before);
         if !is_of_name && UNITS.contains(&unit) {
@@ -113,12 +116,42 @@ pub fn likeness(text: &str) -> String {
             continue;
         }
         let is_counter = COUNTERS.iter().any(|word| before.ends_with(word));
-        if is_of_name || is_address || !(is_long || is_counter) {
+        let head = &text[..text.len() - from.len()];
+        let varies = is_counter || is_time(head, number) || is_process_id(head, number, after);
+        if is_of_name || is_address || !varies {
             like.push_str(number);
         }
         rest = after;
     }
     like + rest
+}
+
+/// Whether the number has a time of day, or counts from the epoch or the boot. `head` is the text before it.
+fn is_time(head: &str, number: &str) -> bool {
+    let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
+    let has_clock = number.split(':').skip(1).any(|part| digits(part) == 2);
+    let is_epoch = number.starts_with(['1', '2']) && matches!(digits(number), 10 | 13 | 16 | 19);
+    let is_uptime = head.trim_end().ends_with('[') && number.contains('.');
+    let begins_line = matches!(head.trim(), "" | "[");
+    has_clock || is_uptime || is_epoch && begins_line || ends_with_word(head, &TIME_WORDS)
+}
+
+/// `pid=12`, syslog's `cron[12]:`, `[12]` after a time, nginx's `12#12:` and Redis's `12:M`.
+fn is_process_id(head: &str, number: &str, after: &str) -> bool {
+    let is_digit = |c: char| c.is_ascii_digit();
+    let follows_time = |head: &str| !head.trim_end().ends_with(char::is_lowercase);
+    let is_in_brackets = head
+        .strip_suffix('[')
+        .is_some_and(|head| after.starts_with("]:") || after.starts_with(']') && follows_time(head));
+    let is_of_nginx = after.strip_prefix('#').is_some_and(|rest| rest.starts_with(is_digit))
+        || head.strip_suffix('#').is_some_and(|rest| rest.ends_with(is_digit));
+    let is_of_redis = number.ends_with(':') && ["M ", "S ", "C "].iter().any(|role| after.starts_with(role));
+    is_in_brackets || is_of_nginx || is_of_redis || ends_with_word(head, &PROCESS_WORDS)
+}
+
+fn ends_with_word(text: &str, words: &[&str]) -> bool {
+    let last = text.trim_end_matches([' ', '=', ':', '"']).rsplit(|c: char| !c.is_alphanumeric()).next();
+    last.is_some_and(|last| words.iter().any(|word| word.eq_ignore_ascii_case(last)))
 }
 
 #[cfg(test)]
@@ -131,6 +164,10 @@ mod tests {
             ("2026-12-26T19:29:05.12Z ERROR no db1", "2026-12-27T01:02:03.99Z ERROR no db1"),
             (r#"{"ts":1798313345.1,"msg":"no"}"#, r#"{"ts":1798313346.7,"msg":"no"}"#),
             ("nginx[1234]: bind failed", "nginx[98765]: bind failed"),
+            ("[emerg] 812#812: no", "[emerg] 1813#1813: no"),
+            ("14:05:07.113 UTC [7] FATAL: no", "14:05:09.001 UTC [1207] FATAL: no"),
+            ("7:M 30 Dec 2026 09:00:01.120 # no", "1207:M 30 Dec 2026 09:00:02.120 # no"),
+            ("[ 12.345678] killed PID 1234", "[ 13.000001] killed PID 1240"),
             ("restarts in 500 ms", "restarts in 1.5 s"),
             ("db on n1, generation 9", "db on n1, generation 10"),
         ] {
@@ -141,6 +178,12 @@ mod tests {
             ("no route to 10.0.0.5:5432", "no route to 10.0.0.6:5432"),
             ("no route to db1:5432", "no route to db2:5432"),
             ("host-1001 is dead", "host-1002 is dead"),
+            ("order 1001 failed", "order 1002 failed"),
+            ("order #1798313345: failed", "order #1798313346: failed"),
+            ("order [1001] failed", "order [1002] failed"),
+            ("can't bind :8080", "can't bind :8081"),
+            ("ERROR 1045 (28000)", "ERROR 2002 (28000)"),
+            ("refund of 19.99 failed", "refund of 24.50 failed"),
             ("状态 502", "状态 404"),
         ] {
             assert_ne!(likeness(one), likeness(other));

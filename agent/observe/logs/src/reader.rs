@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use holdfast_common::encoding::{Decoder, Encoding};
 use holdfast_common::terminal::{LineEnd, Splitter, Steps};
 
-use crate::records::{Format, Records};
+use crate::records::{Format, Records, TimeNotes};
 
 /// Takes a log in pieces of any size. Both the agent and an analysis read with it.
 #[derive(Debug, Default)]
@@ -61,6 +61,10 @@ impl Reader {
     /// The name of the code page that was guessed.
     pub(crate) fn guessed_encoding(&self) -> Option<&'static str> {
         self.decoder.code_page().map(holdfast_common::code_page::CodePage::name)
+    }
+
+    pub(crate) fn time_notes(&self) -> TimeNotes {
+        self.records.time_notes()
     }
 
     /// The kind of export that the log is.

@@ -12,7 +12,7 @@ use std::collections::HashMap;
 
 use holdfast_common::terminal::LineEnd;
 
-pub use crate::records::Format;
+pub use crate::records::{Format, TimeNotes};
 pub use binary::describe_binary;
 pub use report::{KnownCause, Report, TemplateSummary};
 
@@ -122,6 +122,7 @@ impl Analyzer {
         Report {
             guessed_encoding: self.reader.guessed_encoding(),
             format: self.reader.format(),
+            time_notes: self.reader.time_notes(),
             ..self.state.finish()
         }
     }
@@ -255,6 +256,7 @@ impl State {
             assumes_month_first: self.assumes_month_first,
             guessed_encoding: None,
             format: None,
+            time_notes: TimeNotes::default(),
             causes: self.causes.finish(),
             templates: templates
                 .iter()

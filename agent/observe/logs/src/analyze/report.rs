@@ -3,7 +3,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::Format;
+use super::{Format, TimeNotes};
 use crate::known::{Cause, Match, Severity};
 use crate::miner::Template;
 use crate::text::{escape, shorten};
@@ -27,6 +27,8 @@ pub struct Report {
     /// Whether there are dates such as 01/05/2023 whose order no other date proves. They are read with the month first.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub assumes_month_first: bool,
+    #[serde(flatten)]
+    pub time_notes: TimeNotes,
     /// The code page in which lines were read that aren't Unicode.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guessed_encoding: Option<&'static str>,
@@ -132,6 +134,15 @@ impl fmt::Display for Report {
         }
         if self.assumes_month_first {
             writeln!(f, "Dates such as 01/05/2023 are read with the month first: 5 January.")?;
+        }
+        if self.time_notes.assumes_excel_serials {
+            writeln!(f, "Times such as 45047.25 are read as Excel's serial dates.")?;
+        }
+        if let Some(rows) = self.time_notes.unreadable_times {
+            writeln!(
+                f,
+                "Rows whose date or time can't be read: {rows}. Format the column as yyyy-mm-dd hh:mm:ss."
+            )?;
         }
         if let Some(name) = self.guessed_encoding {
             writeln!(

@@ -1,5 +1,6 @@
 //! Finds the columns of a table that hold the message, the time and the level: by their names, or by the first row.
 
+use super::spreadsheet::TimeColumn;
 use crate::line::timestamp;
 use crate::{Level, Time};
 
@@ -109,7 +110,12 @@ impl Columns {
 
 /// The time that fills a cell. The name of a time zone may follow it.
 fn time(cell: &str) -> Option<Time> {
-    let cell = normalize_time(cell.trim());
+    let mut column = TimeColumn::default();
+    let cell = column.read(cell.trim());
+    // Only the name of its column tells a serial date from an amount.
+    if column.notes.assumes_excel_serials {
+        return None;
+    }
     let (time, length) = timestamp::read(cell.as_bytes())?;
     let rest = cell.get(length..)?.trim_start();
     (rest.len() <= 4 && rest.bytes().all(|c| c.is_ascii_uppercase())).then_some(time)

@@ -5,11 +5,13 @@
 mod array;
 mod columns;
 mod object;
+mod spreadsheet;
 mod table;
 
 use std::mem;
 
 use array::Array;
+pub use spreadsheet::TimeNotes;
 use table::Table;
 
 /// The most bytes of a record, and of the text before the format is known.
@@ -76,6 +78,10 @@ impl Records {
             Table::with_header(header).or_else(|| Table::with_first_row(header, lines.next()?))
         });
         Records::new(table.map_or(State::Lines, State::Table))
+    }
+
+    pub fn time_notes(&self) -> TimeNotes {
+        if let State::Table(table) = &self.state { table.times.notes } else { TimeNotes::default() }
     }
 
     pub fn push(&mut self, mut text: &str, emit: &mut dyn FnMut(&str)) {

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::MAX_BYTES;
 use super::columns::{Columns, normalize_time};
+use super::spreadsheet::TimeColumn;
 use crate::Level;
 
 const SEPARATORS: [char; 3] = [',', ';', '\t'];
@@ -15,6 +16,7 @@ const MAX_NAME_WORDS: usize = 4;
 #[derive(Debug)]
 pub(super) struct Table {
     columns: Columns,
+    pub times: TimeColumn,
     has_rows: bool,
     row: Row,
     /// The line so far. It begins a row, or continues a quoted cell.
@@ -108,7 +110,13 @@ pub(super) fn header_separator(line: &str) -> Option<char> {
 
 impl Table {
     fn new(columns: Columns, separator: char) -> Table {
-        Table { columns, has_rows: false, row: Row::new(separator), line: String::new() }
+        Table {
+            columns,
+            times: TimeColumn::default(),
+            has_rows: false,
+            row: Row::new(separator),
+            line: String::new(),
+        }
     }
 
     /// `None` unless the line names a column of messages, and one of times or levels.
@@ -196,8 +204,8 @@ impl Table {
         match cell(columns.message).filter(|_| fits) {
             Some(message) => {
                 let time = cell(columns.time).map(|time| match cell(columns.date) {
-                    Some(date) => format!("{date} {time}"),
-                    None => time.to_owned(),
+                    Some(date) => self.times.read(&format!("{date} {time}")),
+                    None => self.times.read(time),
                 });
                 let level = cell(columns.level)
                     .and_then(Level::parse_exported)

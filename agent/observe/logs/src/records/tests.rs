@@ -18,6 +18,30 @@ fn lines(mut reader: Reader, text: &str) -> Vec<String> {
 }
 
 #[test]
+fn the_times_of_a_spreadsheet_are_read_or_reported() {
+    let report = |time: &str| analyze(&format!("Time;Message\n{time};disk is full\n"), 1000);
+    for time in [
+        "45047.25",
+        "45047,25",
+        "45047 0.25",
+        "45047 6:00",
+        "5/1/23 6:00",
+        "01.05.23 06:00:00",
+        "2023/5/1 6:00",
+        "23/05/01 06:00:00",
+        "=\"2023-05-01 06:00\"",
+    ] {
+        let report = report(time);
+        assert_eq!(report.first_at.as_deref(), Some("2023-05-01T06:00:00.000Z"), "{time}");
+        assert_eq!(report.time_notes.unreadable_times, None, "{time}");
+        assert_eq!(report.to_string().contains("Excel"), time.starts_with("45047"), "{time}");
+    }
+    for time in ["00:01.3", "45:01.3", "1.68E+12", "########", "17", "2023/5/1 下午 6:00"] {
+        assert!(report(time).to_string().contains("can't be read: 1."), "{time}");
+    }
+}
+
+#[test]
 fn an_export_gives_the_report_of_its_log() {
     let records = serde_json::json!([
         { "time": "2023-05-01 10:00:00.250", "level": "info", "message": "order 1 \"paid\", thanks", "n": [1, null] },
