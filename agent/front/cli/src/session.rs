@@ -115,7 +115,7 @@ impl Session {
             CliError::Client(error) => error.reason().is_some_and(ErrorReason::may_be_of_token),
             _ => false,
         };
-        let is_from_variable = self.args.token.is_none() && variable("HOLDFAST_TOKEN").is_some();
+        let is_from_variable = self.args.token.is_none() && token_text(&self.args, variable).is_some();
         if may_be_cause && is_from_variable { CliError::TokenVariable(Box::new(error)) } else { error }
     }
 
@@ -237,6 +237,10 @@ fn target(
     let token = token_text(args, &variable);
     let named = named_trust(args, &variable)?;
     if let Some(path) = address.as_deref().and_then(|address| address.strip_prefix("unix:")) {
+        if args.addr.is_none() && has_certificate_flag(args) {
+            let what = "HOLDFAST_ADDR names a Unix socket, where --cert has no effect; add --addr HOST";
+            return Err(CliError::Usage(what.into()));
+        }
         let (socket, address) = (Some(path.into()), format!("unix:{path}"));
         return Ok(Target { socket, address, tls: Trust::Nothing, token });
     }
@@ -282,7 +286,11 @@ pub fn is_own(address: SocketAddr) -> bool {
 }
 
 fn token_text(args: &ClientArgs, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
-    args.token.clone().or_else(|| variable("HOLDFAST_TOKEN"))
+    args.token.clone().or_else(|| variable("HOLDFAST_TOKEN").filter(|_| !has_certificate_flag(args)))
+}
+
+fn has_certificate_flag(args: &ClientArgs) -> bool {
+    args.cert.is_some() || args.key.is_some()
 }
 
 /// What flags and variables say about TLS. `None`: nothing.
@@ -291,8 +299,13 @@ fn named_trust(
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<Trust>, CliError> {
     let path = |flag: &Option<PathBuf>, name: &str| flag.clone().or_else(|| variable(name).map(Into::into));
-    let files =
-        (path(&args.ca, "HOLDFAST_CA"), path(&args.cert, "HOLDFAST_CERT"), path(&args.key, "HOLDFAST_KEY"));
+    let ca = path(&args.ca, "HOLDFAST_CA");
+    // An identity in a flag replaces one in variables, whichever kind each is.
+    let files = if args.token.is_some() && !has_certificate_flag(args) {
+        (ca, None, None)
+    } else {
+        (ca, path(&args.cert, "HOLDFAST_CERT"), path(&args.key, "HOLDFAST_KEY"))
+    };
     let token = token_text(args, &variable).map(|text| Token::parse(&text)).transpose();
     let source = if args.token.is_some() { "--token" } else { "the variable HOLDFAST_TOKEN" };
     let token = token.map_err(|why| CliError::Usage(format!("{source}: {why}")))?;
@@ -412,5 +425,23 @@ mod tests {
         assert_eq!(pages(fetch).await.unwrap(), [1, 2, 3]);
         let repeating = |_| async { Ok((vec![0], "x".to_owned())) };
         assert!(pages(repeating).await.is_err());
+    }
+
+    #[test]
+    fn an_identity_in_flags_replaces_one_in_variables() {
+        let token = Token::generate("shop", None).to_text();
+        let variables = [
+            ("HOLDFAST_TOKEN", &*token),
+            ("HOLDFAST_CA", "/a"),
+            ("HOLDFAST_CERT", "/b"),
+            ("HOLDFAST_KEY", "/c"),
+        ];
+        let cert = ClientArgs { cert: Some("/x".into()), ..ClientArgs::default() };
+        assert_eq!(target_of(&cert, &variables, "").unwrap().token, None);
+        assert_eq!(target_of(&ClientArgs::default(), &variables, "").unwrap().token.as_ref(), Some(&token));
+        let flag = ClientArgs { token: Some(token.clone()), ..ClientArgs::default() };
+        assert_eq!(target_of(&flag, &variables, "").unwrap().tls, Trust::Authorities("/a".into()));
+        let socket = [&variables[..], &[("HOLDFAST_ADDR", "unix:/s")]].concat();
+        assert_eq!(target_of(&cert, &socket, "").unwrap_err().exit_code(), 64);
     }
 }

@@ -10,7 +10,7 @@ use holdfast_certificates::{
 use holdfast_common::{TlsFiles, clock, files};
 use holdfast_config::duration::milliseconds;
 use holdfast_proto::v1::{
-    GetAccessRequest, GetStatusRequest, IssueCertificateRequest, RenewCertificateRequest,
+    GetAccessRequest, GetAccessResponse, GetStatusRequest, IssueCertificateRequest, RenewCertificateRequest,
     RevokeCertificatesRequest,
 };
 use rustls_pki_types::CertificateDer;
@@ -29,6 +29,9 @@ pub enum CertCommand {
     Revoke {
         /// The name in the certificates
         name: String,
+        /// Revoke the name even if the cluster has no record of a certificate for it
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -59,31 +62,36 @@ pub async fn run(session: &Session, command: CertCommand) -> Result<u8, CliError
             renew(&session.connect().await?, &files).await?;
             session.done(&format!("The new certificate is in {}.", files.cert.display()))?;
         }
-        CertCommand::Revoke { name } => {
-            let client = session.connect().await?;
-            let known = client.get_access(GetAccessRequest {}).await?;
-            let request = RevokeCertificatesRequest {
-                request_id: crate::client::request_ids::next(),
-                name: name.clone(),
-            };
-            client.revoke_certificates(request).await?;
-            for token in known.tokens.iter().filter(|token| token.created_by == name) {
-                eprintln!(
-                    "holdfast: a token that {name} created still counts: `holdfast token delete {}`",
-                    token.id
-                );
-            }
-            if known.certificates.iter().any(|certificate| certificate.name == name) {
-                session.done(&format!("The certificates that {name} has now are refused from now on."))?;
-            } else {
-                eprintln!("holdfast: no certificate of {name} is known; `holdfast access show` lists all");
-                session.done(
-                    "No known certificate has ended. Any other one with this name is refused from now on.",
-                )?;
-            }
-        }
+        CertCommand::Revoke { name, force } => revoke(session, &name, force).await?,
     }
     Ok(0)
+}
+
+async fn revoke(session: &Session, name: &str, force: bool) -> Result<(), CliError> {
+    let client = session.connect().await?;
+    let access = client.get_access(GetAccessRequest {}).await?;
+    for token in access.tokens.iter().filter(|token| token.created_by == name) {
+        eprintln!(
+            "holdfast: a token that {name} created is still valid: `holdfast token delete {}`",
+            token.id
+        );
+    }
+    if !force && is_unknown(&access, name) {
+        return Err(CliError::NotFound(format!(
+            "no certificate of \"{name}\" is known, so nothing was revoked; `holdfast access show` lists all, and \
+             --force revokes a name that isn't listed"
+        )));
+    }
+    let request_id = crate::client::request_ids::next();
+    client.revoke_certificates(RevokeCertificatesRequest { request_id, name: name.to_owned() }).await?;
+    session.done(&format!("The certificates that {name} has now are refused from now on."))
+}
+
+/// Whether the name may be misspelt. A cluster without an authority keeps no names, and its agent says what to do.
+fn is_unknown(access: &GetAccessResponse, name: &str) -> bool {
+    !access.authorities.is_empty()
+        && !access.certificates.iter().any(|certificate| certificate.name == name)
+        && !access.revocations.iter().any(|revocation| revocation.name == name)
 }
 
 async fn issue(session: &Session, args: IssueArgs) -> Result<(), CliError> {
@@ -185,6 +193,7 @@ fn write(path: &Path, text: &str) -> Result<(), CliError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_proto::v1::{Authority, Certificate, Revocation};
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
@@ -199,5 +208,17 @@ mod tests {
         assert_eq!(std::fs::read_to_string(&file).unwrap(), "two");
         assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o640);
         assert!(std::fs::symlink_metadata(&link).unwrap().is_symlink());
+    }
+
+    #[test]
+    fn a_misspelt_name_is_unknown_and_a_revocation_can_be_repeated() {
+        let access = GetAccessResponse {
+            authorities: vec![Authority::default()],
+            certificates: vec![Certificate { name: "anna".into(), ..Certificate::default() }],
+            revocations: vec![Revocation { name: "otto".into(), at: None }],
+            ..GetAccessResponse::default()
+        };
+        assert_eq!(["anna", "otto", "ana"].map(|name| is_unknown(&access, name)), [false, false, true]);
+        assert!(!is_unknown(&GetAccessResponse::default(), "ana"));
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     error::CliError,
     session::Session,
     text::{absolute, or_dash},
-    workload::state,
+    workload::{progress, state},
 };
 use clap::Args;
 use holdfast_proto::v1::{
@@ -77,7 +77,7 @@ pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -
         has_begun |= generation(&workload, index) > before || ordered_at.elapsed() > BEGINS_WITHIN;
         match outcome(&workload, index, before, has_begun) {
             Some(Ok(place)) => break place,
-            Some(Err(why)) => return Err(CliError::Failed(why)),
+            Some(Err(why)) => return Err(progress::failed(client, &workload.name, why).await),
             None => tokio::time::sleep(POLL).await,
         }
         workload = client.follow_workload(&workload.name).await?;

@@ -205,10 +205,11 @@ async fn wait_until_it_runs(client: &CliClient, name: &str, node: &str) -> Resul
             }
         };
         let (name, node) = (or_dash(name), or_dash(node));
-        return Err(CliError::Failed(format!(
+        let message = format!(
             "{name} doesn't run on another node: {why}. Keep {node} on, since it has the data; see holdfast workload show \
              {name}"
-        )));
+        );
+        return Err(workload::progress::failed(client, &workload.name, message).await);
     }
 }
 

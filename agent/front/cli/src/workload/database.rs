@@ -164,10 +164,11 @@ async fn wait(
         } else if since.elapsed() >= PATIENCE {
             let problems: String =
                 now.problems.iter().map(|problem| format!("; {}", or_dash(problem))).collect();
-            return Err(CliError::Failed(format!(
+            let message = format!(
                 "it isn't done yet, and goes on{problems}; see `holdfast workload show {}`",
                 or_dash(name)
-            )));
+            );
+            return Err(super::progress::failed(client, name, message).await);
         }
         tokio::time::sleep(if copies { POLL * 10 } else { POLL }).await;
     }

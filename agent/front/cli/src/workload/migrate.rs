@@ -1,6 +1,6 @@
 //! `holdfast workload migrate`: orders the move, and waits until the instances run on other nodes.
 
-use super::state;
+use super::{progress, state};
 use crate::{
     client::CliClient,
     error::CliError,
@@ -70,7 +70,7 @@ async fn wait(client: &CliClient, moving: &Moving) -> Result<Vec<String>, CliErr
         let workload = client.follow_workload(&moving.name).await?;
         match moving.state(&workload) {
             State::Done(places) => return Ok(places),
-            State::Failed(why) => return Err(CliError::Failed(why)),
+            State::Failed(why) => return Err(progress::failed(client, &workload.name, why).await),
             State::UnderWay => {}
         }
         if let Some(why) = departure.why_it_stays(&workload, |i| moving.is_old(i), Instant::now()) {

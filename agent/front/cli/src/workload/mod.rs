@@ -8,6 +8,7 @@ mod files;
 mod logs;
 mod migrate;
 mod order;
+pub(super) mod progress;
 mod prune;
 pub(super) mod refresh;
 pub(super) mod show;

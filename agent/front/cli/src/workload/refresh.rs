@@ -1,15 +1,11 @@
 //! `holdfast workload restart` and `reload`, and the wait until either has reached all instances.
 
 use super::{
+    progress::Progress,
     state, stop,
-    wait::{POLL, TOLD_AFTER, limit, obstacle, wait_for_start},
+    wait::{POLL, limit, wait_for_start},
 };
-use crate::{
-    client::CliClient,
-    error::CliError,
-    session::Session,
-    text::{or_dash, span},
-};
+use crate::{client::CliClient, error::CliError, session::Session, text::or_dash};
 use holdfast_proto::v1::{
     Instance, InstanceState, PlanAction, ReloadWorkloadRequest, RestartWorkloadRequest, Workload,
     WorkloadKind,
@@ -61,7 +57,7 @@ pub async fn reload(session: &Session, client: &CliClient, name: String) -> Resu
 /// Waits until no instance of a service is still to be restarted or reloaded, and all are healthy.
 pub async fn wait(client: &CliClient, name: &str) -> Result<(), CliError> {
     let (began, shown) = (Instant::now(), or_dash(name));
-    let mut told = None;
+    let mut progress = Progress::new(name);
     let mut has_waited = false;
     loop {
         let workload = client.follow_workload(name).await?;
@@ -87,25 +83,19 @@ pub async fn wait(client: &CliClient, name: &str) -> Result<(), CliError> {
         if due > 0 && workload.maintenance_until.is_some() {
             return Err(CliError::Failed(format!("{shown} is in maintenance, and continues when that ends")));
         }
-        let why = obstacle(&workload).unwrap_or_else(|| {
-            format!(
-                "{} of {} instances of {shown} are healthy, and {due} wait for their turn",
-                workload.healthy, workload.desired
-            )
-        });
-        let elapsed = span(began.elapsed().as_secs() * 1_000);
+        let status = format!(
+            "{} of {} instances of {shown} are healthy, and {due} wait for their turn",
+            workload.healthy, workload.desired
+        );
         let keeps_failing = workload.instances.iter().any(|instance| {
             instance.keeps_failing && instance.restarts >= RESTARTS_AWAITED && !instance.awaits_restart
         });
         let is_halted = workload.maintenance_until.is_some()
             && workload.instances.iter().any(|instance| instance.state() == InstanceState::Failed);
         if keeps_failing || is_halted || began.elapsed() > limit(&workload) {
-            return Err(CliError::Failed(format!("{shown} isn't healthy after {elapsed}: {why}")));
+            return Err(progress.give_up(client, &workload, status).await);
         }
-        if began.elapsed() >= TOLD_AFTER && told.as_ref() != Some(&why) {
-            eprintln!("Still waiting after {elapsed}: {why}");
-            told = Some(why);
-        }
+        progress.report(client, &workload, &status).await;
         has_waited = true;
         tokio::time::sleep(POLL).await;
     }

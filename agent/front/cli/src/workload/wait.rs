@@ -1,12 +1,15 @@
 //! `holdfast workload apply --wait`: follows changes until all instances are healthy, or the change is rolled back. A
 //! `once` workload must have completed; if it fails, the command ends with its exit code.
 
-use super::state;
+use super::{
+    progress::{Progress, obstacle},
+    state,
+};
 use crate::{
     client::{CliClient, ClientError},
     error::CliError,
     error_json,
-    text::{or_dash, span},
+    text::or_dash,
 };
 use holdfast_proto::v1::{
     CheckState, Instance, InstanceState, PlanAction, PlannedChange, VersionState, Workload, WorkloadKind,
@@ -14,14 +17,6 @@ use holdfast_proto::v1::{
 use std::time::{Duration, Instant};
 
 pub(super) const POLL: Duration = Duration::from_millis(500);
-/// After this time, a person should know what it waits for.
-pub(super) const TOLD_AFTER: Duration = Duration::from_secs(5);
-/// The same while nothing is wrong. An ordinary change takes more than 5 s.
-const PROGRESS_AFTER: Duration = Duration::from_secs(10);
-/// The longest time without a word.
-const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(30);
-/// The most nodes that are named then.
-const NODES_NAMED: usize = 5;
 /// A change takes at most `healthy_within` for each instance, and this time.
 const GRACE: Duration = Duration::from_secs(60);
 /// The same if an instance keeps failing, or has no node. The leader needs this long to take the change back.
@@ -52,17 +47,15 @@ enum End {
 
 /// `was_started`: the workload is known not to have been stopped when the wait began.
 async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: bool) -> Result<End, CliError> {
-    let (began, name) = (Instant::now(), or_dash(&change.workload));
+    let name = or_dash(&change.workload);
     // An earlier change may still be under way.
     let mut waited = change.action() != PlanAction::Unchanged;
-    let mut told: Option<(String, Instant)> = None;
-    // An instance that is restarted again and again shows its reason only at times.
-    let mut last_obstacle = None;
-    let mut limit_from = began;
+    let mut progress = Progress::new(&change.workload);
+    let mut limit_from = Instant::now();
     loop {
         let workload = client.follow_workload(&change.workload).await.map_err(|error| lost(&name, error))?;
         if let Some(error) = failed_job(&workload, change.version) {
-            return Err(error);
+            return Err(progress.explain(client, error).await);
         }
         if let Some(what) = state::interruption(&workload).filter(|_| was_started || workload.deleted) {
             return Err(CliError::Failed(format!("{name} {what}")));
@@ -71,10 +64,6 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             return Ok(End::Stopped(what));
         }
         was_started = true;
-        let why = super::database::roles(&workload)
-            .and_then(|database| database.problems.last())
-            .map(|problem| or_dash(problem))
-            .or_else(|| obstacle(&workload));
         match outcome(&workload, change.version) {
             Some(Ok(state)) => {
                 if workload.database.is_some() && !workload.stopped {
@@ -92,7 +81,9 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             }
             // The last change was rolled back, and the specification before it is unchanged.
             Some(Err(_)) if !waited => return Ok(End::Done),
-            Some(Err(why)) => return Err(CliError::Failed(format!("{name}: {why}"))),
+            Some(Err(why)) => {
+                return Err(progress.explain(client, CliError::Failed(format!("{name}: {why}"))).await);
+            }
             None => {}
         }
         if workload.maintenance_until.is_some()
@@ -105,22 +96,14 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             )));
         }
         waited = true;
-        last_obstacle = why.clone().or(last_obstacle);
-        let elapsed = span(began.elapsed().as_secs() * 1_000);
+        let status = status(&workload, change.version);
         if is_transferring(&workload) {
             limit_from = Instant::now();
         }
         if limit_from.elapsed() > limit(&workload) && !runs_once(&workload) {
-            let why = last_obstacle.unwrap_or_else(|| progress(&workload, change.version));
-            return Err(CliError::Failed(format!("{name} isn't healthy after {elapsed}: {why}")));
+            return Err(progress.give_up(client, &workload, status).await);
         }
-        let told_after = if why.is_some() { TOLD_AFTER } else { PROGRESS_AFTER };
-        let why = why.unwrap_or_else(|| progress(&workload, change.version));
-        let is_news = told.as_ref().is_none_or(|(last, at)| *last != why || at.elapsed() >= TOLD_AGAIN_AFTER);
-        if is_news && began.elapsed() >= told_after {
-            eprintln!("Still waiting after {elapsed}: {why}");
-            told = Some((why, Instant::now()));
-        }
+        progress.report(client, &workload, &status).await;
         tokio::time::sleep(POLL).await;
     }
 }
@@ -234,7 +217,7 @@ pub fn latest_change(workload: &Workload) -> PlannedChange {
 }
 
 /// How far it is, while nothing is wrong.
-fn progress(workload: &Workload, version: u64) -> String {
+fn status(workload: &Workload, version: u64) -> String {
     let name = or_dash(&workload.name);
     if let Some(job) = workload.instances.first().filter(|_| workload.kind() == WorkloadKind::Once) {
         return match &job.node {
@@ -255,36 +238,6 @@ fn progress(workload: &Workload, version: u64) -> String {
         text = format!("{text}; the check of instance {index} says: {}", or_dash(output));
     }
     text
-}
-
-/// Why an instance isn't healthy yet. `None` if nothing is known to be wrong.
-pub(super) fn obstacle(workload: &Workload) -> Option<String> {
-    if !workload.placement.is_empty() {
-        return Some(no_node(workload));
-    }
-    let has_failed = |i: &Instance| {
-        i.keeps_failing || matches!(i.state(), InstanceState::Failed | InstanceState::Unhealthy)
-    };
-    let waits = |i: &Instance| {
-        matches!(i.state(), InstanceState::Starting | InstanceState::Lost | InstanceState::Pending)
-    };
-    let explain = |instance: &Instance| {
-        let detail = instance.detail.as_deref().filter(|detail| !detail.is_empty())?;
-        Some(format!("instance {} of {}: {}", instance.index, or_dash(&workload.name), or_dash(detail)))
-    };
-    let instances = workload.instances.iter();
-    instances.clone().filter(|i| has_failed(i)).chain(instances.filter(|i| waits(i))).find_map(explain)
-}
-
-/// Why an instance finds no node.
-fn no_node(workload: &Workload) -> String {
-    let index = workload.placement.first().map(|unplaced| unplaced.index);
-    let reasons =
-        workload.placement.iter().filter(|unplaced| Some(unplaced.index) == index).take(NODES_NAMED);
-    let reasons: Vec<String> = reasons
-        .map(|unplaced| format!("{}: {}", or_dash(&unplaced.node), or_dash(&unplaced.reason)))
-        .collect();
-    format!("no node can run {} ({})", or_dash(&workload.name), reasons.join("; "))
 }
 
 pub(super) fn limit(workload: &Workload) -> Duration {
@@ -331,7 +284,8 @@ fn in_force(workload: &Workload) -> Option<Result<&'static str, String>> {
             // Older releases count no attempts, and repeat it for ever.
             let gives_up =
                 workload.instances.iter().any(|instance| instance.keeps_failing && instance.attempts == 0);
-            (gives_up && all(InstanceState::Failed)).then(|| Err(obstacle(workload).unwrap_or_default()))
+            (gives_up && all(InstanceState::Failed))
+                .then(|| Err(obstacle(workload).map(|why| why.text).unwrap_or_default()))
         }
         _ => (workload.healthy >= workload.desired).then_some(Ok(HEALTHY)),
     }
@@ -340,20 +294,7 @@ fn in_force(workload: &Workload) -> Option<Result<&'static str, String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_proto::v1::{Unplaced, WorkloadVersion};
-
-    #[test]
-    fn a_wait_for_a_node_is_explained() {
-        let unplaced = |index, node: &str| Unplaced {
-            index,
-            node: node.into(),
-            reason: "its port is taken".into(),
-            reason_fact: None,
-        };
-        let placement = vec![unplaced(0, "n1"), unplaced(0, "n2"), unplaced(1, "n1")];
-        let workload = Workload { name: "web".into(), placement, ..Workload::default() };
-        assert_eq!(no_node(&workload), "no node can run web (n1: its port is taken; n2: its port is taken)");
-    }
+    use holdfast_proto::v1::WorkloadVersion;
 
     #[test]
     fn a_version_ends_healthy_or_rolled_back() {
@@ -400,24 +341,6 @@ mod tests {
             "{why}"
         );
         assert_eq!(why_stopped(&workload(VersionState::Current), 7, false), None, "this version has run");
-    }
-
-    #[test]
-    fn a_failure_is_named_before_a_wait() {
-        let instance = |index, state: InstanceState, detail: &str| Instance {
-            index,
-            state: state.into(),
-            detail: Some(detail.into()),
-            ..Instance::default()
-        };
-        let instances = vec![
-            instance(0, InstanceState::Lost, "waits for n2"),
-            instance(1, InstanceState::Failed, "code 3"),
-        ];
-        let mut workload = Workload { name: "web".into(), instances, ..Workload::default() };
-        assert_eq!(obstacle(&workload).unwrap(), "instance 1 of web: code 3");
-        workload.instances.pop();
-        assert_eq!(obstacle(&workload).unwrap(), "instance 0 of web: waits for n2");
     }
 
     #[test]
