@@ -5,10 +5,13 @@
 //! one, but the time that they share counts once. A subject is observed from when it joined or was applied, without
 //! planned stops. A workload is down while any of its instances is: for replicas that is the strict reading. A database
 //! is down while it has no primary. A zone adds up the observed time, the down-time and the failures of its nodes.
+//!
+//! A workload that waits for its start has no failure record. That wait counts as down-time for as long as it lasts.
 
 use crate::{
     database::Database,
-    ledger::{Failure, FailureState, Ledger, Node, NodeState, Subject, Workload},
+    ledger::{Failure, FailureState, Feature, Kind, Ledger, Node, NodeState, Slot, Subject, Workload},
+    recovery::placement::is_first_start,
     time::WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +36,7 @@ pub struct Availability {
     /// Mean down-time per failure that was repaired or still lasts; `None` without one. A subject that was stopped,
     /// deleted or removed while it was down was never repaired.
     pub mttr_ms: Option<u64>,
-    /// MTBF / (MTBF + MTTR); 1 without a failure.
+    /// MTBF / (MTBF + MTTR); `uptime_ratio` without a failure.
     pub availability: f64,
     /// Up-time as a part of the observed time; 1 if nothing was observed yet.
     pub uptime_ratio: f64,
@@ -144,6 +147,34 @@ fn pauses_of(workload: &Workload, now: WallTime) -> Vec<Span> {
     workload.pauses.iter().map(|pause| Span::new(pause.from, pause.to.unwrap_or(now))).collect()
 }
 
+/// Since when the workload should run, if none of its instances has started or failed.
+fn unstarted_since(ledger: &Ledger, workload: &Workload) -> Option<WallTime> {
+    if workload.desired() == 0 || !ledger.has(Feature::OrderTimes) {
+        return None;
+    }
+    // Only then has it been wanted all the time, and its slots have its whole history.
+    let is_uninterrupted = workload.pauses.is_empty() && ledger.id_offset == 0 && ledger.recoveries == 0;
+    if is_uninterrupted && workload.roles.as_ref().is_some_and(|roles| roles.system.is_none()) {
+        return Some(workload.created_at);
+    }
+    let waits = |slot: &Slot| {
+        let starts = slot
+            .placement
+            .as_ref()
+            .is_none_or(|placed| is_first_start(placed) && placed.halted_version.is_none());
+        starts && !slot.idle && slot.failure.is_none() && slot.lost.is_none()
+    };
+    let slots = || workload.slots.values();
+    if !slots().all(waits) {
+        return None;
+    }
+    let never_ran = slots().all(|slot| slot.home.is_none() && slot.completed_at.is_none());
+    if is_uninterrupted && never_ran && workload.spec.kind != Kind::Cron {
+        return Some(workload.created_at);
+    }
+    slots().map(|slot| slot.ordered_at).max()
+}
+
 /// What failures are grouped by. All instances of a workload are one subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key<'a> {
@@ -164,6 +195,7 @@ impl<'a> Key<'a> {
 struct Outages<'a> {
     outages: BTreeMap<Key<'a>, Vec<Outage>>,
     folded: BTreeMap<Key<'a>, Totals>,
+    unstarted: BTreeMap<Key<'a>, Span>,
 }
 
 impl<'a> Outages<'a> {
@@ -194,7 +226,14 @@ impl<'a> Outages<'a> {
                 Totals { failures, down_ms, repairs: failures, repair_ms: down_ms, observed_ms: 0 },
             );
         }
-        Self { outages, folded }
+        let unstarted = ledger.listed_workloads().filter_map(|(name, workload)| {
+            let key = Key::Workload(name);
+            // A failure accounts for the time before its end.
+            let recovered_at = outages.get(&key).into_iter().flatten().map(|outage| outage.span.to);
+            let since = recovered_at.fold(unstarted_since(ledger, workload)?, WallTime::max);
+            Some((key, Span::new(since, now)))
+        });
+        Self { unstarted: unstarted.collect(), outages, folded }
     }
 
     fn totals(&self, key: Key<'_>, observed: Span, paused: &[Span], since: Option<WallTime>) -> Totals {
@@ -205,9 +244,10 @@ impl<'a> Outages<'a> {
         let down: Vec<Outage> = outages.filter_map(within).collect();
         let repaired: Vec<Span> = down.iter().filter(|o| !o.closed).map(|o| o.span).collect();
         let observed_ms = window.len_ms().saturating_sub(union_ms(paused));
+        let unstarted = self.unstarted.get(&key).and_then(|span| span.within(window));
         let mut totals = Totals {
             failures: down.len() as u64,
-            down_ms: union_ms(down.into_iter().map(|o| o.span).collect()),
+            down_ms: union_ms(down.into_iter().map(|o| o.span).chain(unstarted).collect()),
             repairs: repaired.len() as u64,
             repair_ms: union_ms(repaired),
             observed_ms,
@@ -274,11 +314,10 @@ impl Totals {
             observed_ms,
             mtbf_ms: up_ms.checked_div(failures),
             mttr_ms: repair_ms.checked_div(repairs),
-            availability: match (failures, repairs) {
-                (0, _) => 1.0,
+            availability: match repairs {
                 // Without a repair there is no mean down-time. If all failures were repaired, both means are over the
                 // same number of failures, which cancels out.
-                (_, 0) => uptime_ratio,
+                0 => uptime_ratio,
                 _ if repairs == failures || mtbf + mttr == 0.0 => uptime_ratio,
                 _ => mtbf / (mtbf + mttr),
             },
@@ -292,7 +331,8 @@ mod tests {
     use super::*;
     use crate::{
         ids::{FailureId, LeaseEpoch, NodeId},
-        ledger::{FEATURE_LEVEL, FailureTotals, Method, NodeProfile},
+        ledger::{Body, FEATURE_LEVEL, FailureTotals, Method, NodeProfile, WorkloadSpec},
+        recovery::harness::{Play, WALL, singleton},
     };
 
     fn failure(subject: Subject, from: u64, to: Option<u64>) -> Failure {
@@ -404,6 +444,25 @@ mod tests {
     }
 
     #[test]
+    fn a_workload_is_down_while_it_waits_for_its_start() {
+        let mut play = Play::new(&["a", "b", "b"]);
+        let in_zone = |name, zone: &str| {
+            let mut spec = singleton(name);
+            spec.placement.require = format!("zone == '{zone}'");
+            spec
+        };
+        let waiting = WorkloadSpec { after: vec!["nowhere".into()], ..singleton("waiting") };
+        play.apply(vec![in_zone("drained", "a"), in_zone("nowhere", "c"), in_zone("running", "b"), waiting]);
+        play.run(60_000);
+        play.commit(Body::NodeDraining { node: NodeId(1) });
+        play.run(20_000);
+        let all = availability(&play.ledger, By::Workload, None, WallTime(WALL + play.now));
+        let figures: Vec<String> =
+            all.iter().map(|one| format!("{} {:.2}", one.name, one.availability)).collect();
+        assert_eq!(figures, ["drained 0.75", "nowhere 0.00", "running 1.00", "waiting 0.00"]);
+    }
+
+    #[test]
     fn a_zone_adds_up_its_nodes() {
         let ledger = ledger(&[(N1, 0, Some(500)), (Subject::Node(NodeId(2)), 0, Some(500))]);
         let zones = availability(&ledger, By::Zone, None, WallTime(1_000));
@@ -425,7 +484,7 @@ mod tests {
     fn planned_stops_of_a_workload_are_not_observed_and_its_instances_are_one_subject() {
         let instance = |index| Subject::Workload("web".to_owned(), index);
         let mut ledger = ledger(&[(instance(0), 100, Some(200)), (instance(1), 150, Some(300))]);
-        let spec = crate::ledger::WorkloadSpec::new("web", crate::ledger::Kind::Replicas, &[]);
+        let spec = WorkloadSpec::new("web", Kind::Replicas, &[]);
         let workload = Workload {
             stopped: true,
             pauses: vec![

@@ -2,6 +2,7 @@
 //! `cluster_core::leadership`, and has `crate::leader` carry out the effects.
 
 use super::{
+    channel_secrets::ChannelSecrets,
     gossip::Gossip,
     observations::Observations,
     reporter::{NewestReports, Reporter},
@@ -38,6 +39,7 @@ pub struct Leadership {
     acknowledgements_at: Instant,
     observations: Observations,
     rule_notes: RuleNotes,
+    channel_secrets: ChannelSecrets,
 }
 
 impl Leadership {
@@ -56,6 +58,7 @@ impl Leadership {
             acknowledgements_at: now,
             observations: Observations::default(),
             rule_notes: RuleNotes::default(),
+            channel_secrets: ChannelSecrets::default(),
         }
     }
 
@@ -63,9 +66,9 @@ impl Leadership {
         self.core.leader()
     }
 
-    /// Sentences about rules that can't fire. They are current only while this agent leads.
-    pub fn rule_notes(&self) -> Vec<Text> {
-        self.rule_notes.notes()
+    /// Sentences about channels that can't send and rules that can't fire. Current only while this agent leads.
+    pub fn alerting_notes(&self) -> Vec<Text> {
+        [self.channel_secrets.notes(), &self.rule_notes.notes()].concat()
     }
 
     /// Whether a decision is under way that needs every tick.
@@ -110,6 +113,9 @@ impl Leadership {
     /// Lets time pass. Called at each tick.
     pub fn tick(&mut self, now: Instant, signals: &mut Signals) {
         self.step(now, Event::Tick, signals);
+        if self.leader().is_some() {
+            self.channel_secrets.tick(now, &self.context);
+        }
         if let Some(tasks) = self.tasks.as_mut().filter(|tasks| tasks.is_fencing()) {
             self.context.replica.read(|ledger| tasks.fence(now, ledger));
         }

@@ -14,6 +14,7 @@
 //! A component may read another one that the loop passes to it. What changes another one is a `Signal`, which `dispatch`
 //! delivers.
 
+mod channel_secrets;
 mod datagrams;
 mod dispatch;
 mod fitness;
@@ -396,7 +397,7 @@ impl EventLoop {
             notes.extend(context.web_trouble.as_ref().and_then(|trouble| trouble.borrow().clone()));
             if leadership.leader().is_some() {
                 notes.extend(context.proposer.rejoin.notes());
-                notes.extend(leadership.rule_notes());
+                notes.extend(leadership.alerting_notes());
             }
             let name = &context.identity.name;
             context.replica.read(|ledger| {

@@ -92,7 +92,8 @@ pub fn check_rule_name(name: &str) -> Result<(), String> {
 }
 
 /// Whether the alert belongs to a user's rule.
-fn is_user_rule_alert(alert: &Alert) -> bool {
+#[must_use]
+pub fn is_user_rule_alert(alert: &Alert) -> bool {
     alert.dedup_key.starts_with(KEY)
 }
 

@@ -108,6 +108,12 @@ impl Leader {
         self.recovery.safe_in(now, epoch)
     }
 
+    /// See [`Recovery::shortest_wait`].
+    #[must_use]
+    pub const fn shortest_wait(&self) -> Option<Duration> {
+        self.recovery.shortest_wait()
+    }
+
     /// How long each node's lease still lasts, by the acknowledgements that the voters reported.
     #[must_use]
     pub fn lease_remaining(&self, now: Instant) -> BTreeMap<LeaseEpoch, Duration> {

@@ -86,6 +86,7 @@ pub struct Recovery {
     proposed: BTreeMap<Key, Proposal>,
     /// Since when each wait has lasted, by the leader's clock.
     waits: BTreeMap<Wait, Instant>,
+    shortest_wait: Option<Duration>,
     refused: Refused,
 }
 
@@ -276,6 +277,7 @@ impl Recovery {
             proposed: &mut self.proposed,
             before: core::mem::take(&mut self.waits),
             waits: BTreeMap::new(),
+            shortest_wait: None,
             wanted: BTreeSet::new(),
             refused: self.refused.take(view),
             effects,
@@ -312,6 +314,7 @@ impl Recovery {
         round.decide_deadlines();
         round.decide_slots();
         let wanted = round.wanted;
+        self.shortest_wait = round.shortest_wait;
         (self.waits, self.refused.workloads) = (round.waits, round.refused);
         self.proposed.retain(|key, _| wanted.contains(key));
     }
@@ -320,6 +323,12 @@ impl Recovery {
     #[must_use]
     pub fn is_busy(&self) -> bool {
         !self.proposed.is_empty() || self.promises.are_wanted()
+    }
+
+    /// The time from the last step until the next wait is over, such as `move_after` or a maintenance.
+    #[must_use]
+    pub const fn shortest_wait(&self) -> Option<Duration> {
+        self.shortest_wait
     }
 
     /// How long until nothing can run under `epoch`, according to the promises so far. `None` if that isn't known yet.
@@ -395,6 +404,7 @@ struct Round<'a, 'v> {
     /// The waits of the previous step. Those that continue are copied to `waits`.
     before: BTreeMap<Wait, Instant>,
     waits: BTreeMap<Wait, Instant>,
+    shortest_wait: Option<Duration>,
     /// Decisions that the ledger doesn't show yet, proposed now or before.
     wanted: BTreeSet<Key>,
     /// Workloads that no node can run, as `Refused` has them.
@@ -417,7 +427,11 @@ impl Round<'_, '_> {
         let age = Duration::from_millis(self.view.ledger.clock.since_ms(since));
         let begun = self.before.get(&wait).copied().unwrap_or(self.now - age);
         self.waits.insert(wait, begun);
-        self.now.since(begun) >= long || age >= long
+        let left = long.saturating_sub(self.now.since(begun).max(age));
+        if !left.is_zero() {
+            self.shortest_wait = Some(self.shortest_wait.map_or(left, |earlier| earlier.min(left)));
+        }
+        left.is_zero()
     }
 
     fn open_node_failures(&mut self) {

@@ -55,14 +55,15 @@ fn availability_table(list: &[Availability], view: RenderContext) -> String {
     for one in list {
         let subject = one.subject.clone().unwrap_or_default();
         let time = |ms: Option<u64>| ms.map_or_else(|| NOTHING.to_owned(), span);
+        let share = |ratio| if one.observed_ms == 0 { NOTHING.to_owned() } else { percent(ratio) };
         table.row([
             or_dash(&subject.kind).into(),
             or_dash(&subject.name).into(),
             one.failures.to_string().into(),
             time(one.mtbf_ms).into(),
             time(one.mttr_ms).into(),
-            percent(one.availability).into(),
-            percent(one.uptime_ratio).into(),
+            share(one.availability).into(),
+            share(one.uptime_ratio).into(),
             span(one.observed_ms).into(),
         ]);
     }

@@ -3,7 +3,7 @@
 use crate::{Begun, NodeFault};
 use cluster_core::{
     ids::NodeId,
-    ledger::{AgentState, Event, EventType, Failure, Ledger, NodeState, Subject},
+    ledger::{AgentState, Event, EventType, Failure, Ledger, NodeState, Subject, service_of_volume},
     recovery::what_if::Fault,
     time::span,
 };
@@ -65,6 +65,9 @@ fn instances(begun: &Begun, ledger: &Ledger) -> Vec<v1::DrilledInstance> {
     let mut actual: BTreeMap<Key, Actual> = BTreeMap::new();
     for (id, failure) in &ledger.failures {
         let Subject::Workload(name, index) = &failure.subject else { continue };
+        if service_of_volume(name).is_some() {
+            continue;
+        }
         let steps = failure.steps.iter().filter(|step| step.started_at >= begun.started_at);
         let Some(from) = steps.filter_map(|step| step.from).next() else { continue };
         // A failure that had begun before goes on. Then the instance was away since its node was.

@@ -32,7 +32,7 @@ pub enum StartError {
          option permits that; lose fewer voters (`holdfast raft status` names them)"
     )]
     Majority { left: usize, voters: usize },
-    #[error("no node could run {0}: they would be away until the drill ends. Use --force to begin anyway")]
+    #[error("{0} would not fail over at once, as `holdfast simulate` shows. Use --force to begin anyway")]
     Outage(String),
     #[error("another drill is under way; `holdfast drill --undo` ends it")]
     Busy,

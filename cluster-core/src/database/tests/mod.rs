@@ -1,5 +1,6 @@
 //! Who is promoted, and who isn't. Most cases have happened to people with other systems.
 
+mod alerts;
 mod copies;
 mod stalls;
 
@@ -418,7 +419,7 @@ fn a_restore_ends_the_primary_only_after_its_download() {
 fn a_prediction_knows_which_losses_the_database_survives() {
     use crate::recovery::what_if::{self, Blocked, Fault, Situation, Step};
     let ledger = Story::whole(|_| ()).0.ledger;
-    let blocked = |nodes: &[&str], fault| {
+    let predict = |nodes: &[&str], fault| {
         let live = LiveView {
             heard: ledger.nodes.keys().map(|node| (*node, Heard::Alive)).collect(),
             ..LiveView::default()
@@ -432,8 +433,16 @@ fn a_prediction_knows_which_losses_the_database_survives() {
             now: ledger.clock,
         };
         let steps: Vec<Step> = nodes.iter().map(|node| Step { after_ms: 0, node: id(node), fault }).collect();
-        let forecast = what_if::forecast(situation, what_if::detection(&ledger, &crate::timing::LAN), &steps);
-        forecast.interruptions.into_iter().filter_map(|one| one.blocked).collect::<Vec<_>>()
+        what_if::forecast(situation, what_if::detection(&ledger, &crate::timing::LAN), &steps)
+    };
+    for fault in [Fault::Lost, Fault::Drained] {
+        let [takeover] = predict(&["n1"], fault).takeovers.try_into().unwrap();
+        assert_eq!((takeover.from, takeover.to), (id("n1"), id("n2")));
+        assert_eq!(takeover.away_ms >= 2_000, fault == Fault::Lost, "{takeover:?}");
+        assert_eq!(predict(&["n2"], fault).takeovers, []);
+    }
+    let blocked = |nodes: &[&str], fault| {
+        predict(nodes, fault).interruptions.into_iter().filter_map(|one| one.blocked).collect::<Vec<_>>()
     };
     assert_eq!(blocked(&["n1"], Fault::Lost), [Blocked::OneServer]);
     assert_eq!(blocked(&["n1"], Fault::Drained), [Blocked::OneServer]);

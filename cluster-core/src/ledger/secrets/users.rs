@@ -48,8 +48,8 @@ impl WorkloadSpec {
 }
 
 impl AlertingConfig {
-    /// Each use of one of the cluster's secrets: who uses it, and the secret's name.
-    pub fn secret_uses(&self) -> impl Iterator<Item = (String, &str)> {
+    /// Each secret, and who uses it.
+    pub fn secrets(&self) -> impl Iterator<Item = (String, &SecretRef)> {
         let of_channels = self.channels.iter().flat_map(|(channel, found)| {
             found.settings.values().filter_map(move |setting| match setting {
                 Setting::Secret(secret) => Some((format!("channel.{channel}"), secret)),
@@ -58,8 +58,12 @@ impl AlertingConfig {
         });
         let of_watchdog =
             self.watchdog.iter().flat_map(|watchdog| watchdog.proxy.iter().chain([&watchdog.url]));
-        let all = of_channels.chain(of_watchdog.map(|secret| ("watchdog".to_owned(), secret)));
-        all.filter_map(|(user, secret)| match secret {
+        of_channels.chain(of_watchdog.map(|secret| ("watchdog".to_owned(), secret)))
+    }
+
+    /// Each use of one of the cluster's secrets: who uses it, and the secret's name.
+    pub fn secret_uses(&self) -> impl Iterator<Item = (String, &str)> {
+        self.secrets().filter_map(|(user, secret)| match secret {
             SecretRef::Cluster(name) => Some((user, name.as_str())),
             SecretRef::File(_) | SecretRef::Env(_) | SecretRef::Inline(_) => None,
         })

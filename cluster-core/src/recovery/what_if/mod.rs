@@ -2,26 +2,31 @@
 //! the ledger, in virtual time.
 //!
 //! `virtual_cluster` plays everything around these decisions: the log, the voters' promises, and the nodes that start
-//! and stop instances. `estimates` says how long their steps take. Where instances go depends on the decisions alone;
-//! when they are back is an estimate.
+//! and stop instances. `servers` plays databases and volumes, and `snapshots` backups. `estimates` says how long their
+//! steps take. Where instances go depends on the decisions alone; when they are back is an estimate.
 
+mod blocked;
 mod estimates;
+mod primaries;
 mod servers;
+mod snapshots;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tests_of_kinds;
 mod virtual_cluster;
 
+pub use blocked::{Blocked, Staying};
 pub use estimates::Estimate;
+pub use primaries::Takeover;
 
 use super::{LiveView, circuit_breaker::CircuitBreaker};
 use crate::{
     ids::NodeId,
     ledger::{Ledger, NodeState},
-    text::Text,
     time::WallTime,
     timing::Timing,
 };
-use core::fmt;
 use std::collections::BTreeSet;
 use virtual_cluster::VirtualCluster;
 
@@ -77,6 +82,10 @@ pub struct Interruption {
     pub serves_at: Option<u64>,
     /// Why it doesn't serve at the end of the scenario.
     pub blocked: Option<Blocked>,
+    /// What it still waited for when an ordinary failover would have been over.
+    pub delayed_by: Option<Blocked>,
+    /// It starts from a snapshot that lacks the writes of this many milliseconds.
+    pub lost_writes_ms: Option<u64>,
 }
 
 impl Interruption {
@@ -84,51 +93,6 @@ impl Interruption {
     #[must_use]
     pub fn away_ms(&self) -> Option<u64> {
         self.serves_at.map(|at| at.saturating_sub(self.lost_at))
-    }
-}
-
-/// Why an instance isn't running at the end of a scenario.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Blocked {
-    /// No majority of the voters is left, so nothing is decided, and no lease is renewed.
-    NoMajority,
-    CircuitBreaker,
-    /// It belongs to the lost node, and starts again there.
-    OwnNode,
-    /// It is a server of a database, which has a primary without it.
-    OneServer,
-    /// It is a server of a database, and none of the others may become the primary.
-    NoPrimary,
-    /// No node can run it: why, and the reason of each node that is alive.
-    NoNode {
-        why: Text,
-        nodes: Vec<(NodeId, Text)>,
-    },
-    /// It waits for something else, such as the end of many other starts.
-    Waits,
-}
-
-impl Blocked {
-    /// Whether the service stays away although it should run on another node.
-    #[must_use]
-    pub const fn is_outage(&self) -> bool {
-        !matches!(self, Self::OwnNode | Self::OneServer)
-    }
-}
-
-impl fmt::Display for Blocked {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::NoMajority => "no majority of the voters is left, so nothing may run",
-            Self::CircuitBreaker => {
-                "the circuit breaker holds back all moves, because too many nodes are lost at once"
-            }
-            Self::OwnNode => "it belongs to its node, and starts again when the node is back",
-            Self::OneServer => "the database accepts writes without this server, which stays with its node",
-            Self::NoPrimary => "the database accepts no writes: no server that is left has every commit",
-            Self::NoNode { why, .. } => why,
-            Self::Waits => "it still waits at the end of the simulation",
-        })
     }
 }
 
@@ -142,6 +106,8 @@ pub struct Forecast {
     pub circuit_breaker: Option<CircuitBreaker>,
     /// In the order in which the instances serve again, and then those that don't.
     pub interruptions: Vec<Interruption>,
+    pub takeovers: Vec<Takeover>,
+    pub staying: Vec<Staying>,
     /// From the last sign of life of a lost node until it is declared dead.
     pub detection: Estimate,
     /// How long a lost node's lease lasts at most.
@@ -159,33 +125,28 @@ impl Forecast {
         2 * self.voters_left > self.voters
     }
 
-    /// Instances that no other node takes over, although they should run.
+    /// Instances that should run, and that no other node takes over, or only after a long wait.
     pub fn outages(&self) -> impl Iterator<Item = &Interruption> {
-        self.interruptions.iter().filter(|one| one.blocked.as_ref().is_some_and(Blocked::is_outage))
+        self.interruptions
+            .iter()
+            .filter(|one| one.blocked.iter().chain(&one.delayed_by).any(Blocked::is_outage))
     }
 }
 
-/// Copies what decisions about placements depend on. Alerts, messages and events are left out: they can be large.
+/// Copies the ledger without its alerts and its history, on which no placement depends.
 #[must_use]
 pub fn copy(ledger: &Ledger) -> Ledger {
     let failures = ledger.unended_failures().map(|(id, failure)| (id, failure.clone())).collect();
     let known: BTreeSet<_> = ledger.unended_failures().map(|(id, _)| id).collect();
     let mut copy = Ledger {
-        format: ledger.format,
-        level: ledger.level,
-        cluster: ledger.cluster.clone(),
-        applied: ledger.applied,
-        clock: ledger.clock,
-        view_epoch: ledger.view_epoch,
-        generation: ledger.generation,
-        recoveries: ledger.recoveries,
-        id_offset: ledger.id_offset,
-        leader: ledger.leader,
-        nodes: ledger.nodes.clone(),
-        revocations: ledger.revocations.clone(),
-        workloads: ledger.workloads.clone(),
         failures,
-        ..Ledger::default()
+        alerts: Default::default(),
+        alerting: Default::default(),
+        messages: Default::default(),
+        events: Default::default(),
+        requests: Default::default(),
+        request_memory: Default::default(),
+        ..ledger.clone()
     };
     for failure in copy.failures.values_mut() {
         failure.caused_by = failure.caused_by.filter(|cause| known.contains(cause));

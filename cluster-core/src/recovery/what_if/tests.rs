@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     ledger::{AgentState, Body},
-    recovery::harness::{Play, replicas, singleton},
+    recovery::harness::{Play, WALL, replicas, singleton},
     timing::LAN,
 };
 use std::collections::BTreeMap;
@@ -14,11 +14,11 @@ fn situation(play: &Play) -> Situation {
         live: play.live.clone(),
         voters: (1..=play.ledger.nodes.len().min(5) as u64).map(NodeId).collect(),
         timing: LAN,
-        now: play.ledger.clock,
+        now: WallTime(WALL + play.now),
     }
 }
 
-fn play_steps(play: &Play, steps: &[(u64, &str, Fault)]) -> Forecast {
+pub(super) fn play_steps(play: &Play, steps: &[(u64, &str, Fault)]) -> Forecast {
     let steps: Vec<Step> = steps
         .iter()
         .map(|(after_ms, name, fault)| Step { after_ms: *after_ms, node: play.id(name), fault: *fault })
@@ -33,13 +33,13 @@ fn shop(zones: &[&str]) -> Play {
     play
 }
 
-fn places(play: &Play) -> BTreeMap<(String, u32), String> {
+pub(super) fn places(play: &Play) -> BTreeMap<(String, u32), String> {
     let placed = play.ledger.placements();
     placed.map(|(name, index, p)| ((name.to_owned(), index), play.name(p.node))).collect()
 }
 
 /// The placements that a forecast predicts, from the present ones.
-fn predicted(play: &Play, forecast: &Forecast) -> BTreeMap<(String, u32), String> {
+pub(super) fn predicted(play: &Play, forecast: &Forecast) -> BTreeMap<(String, u32), String> {
     let mut places = places(play);
     for one in &forecast.interruptions {
         let key = (one.workload.clone(), one.index);

@@ -1,30 +1,31 @@
 //! The cluster around the leader's decisions, in virtual time.
 
 use super::{
-    Blocked, Fault, Forecast, Interruption, Situation, Step,
+    Blocked, Fault, Forecast, Interruption, Situation, Staying, Step, blocked,
     estimates::{Estimate, Starts},
-    servers,
+    primaries::Primaries,
+    servers, snapshots,
 };
 use crate::{
-    database::Database,
+    fencing,
     ids::{Generation, Incarnation, InstanceId, LeaseEpoch, LogId, NodeId, RequestId},
     leadership::{self, Effect, Inputs, Leadership},
     lease::VoterConfig,
-    ledger::{AgentState, Body, Command, Death, Ledger, NodeState, Reply, Report, service_of_volume},
+    ledger::{
+        AgentState, Body, Command, Death, Ledger, Mark, NodeState, Reply, Report, Workload, service_of_volume,
+    },
     recovery::{
         Heard, LiveView, RecoveryView,
         circuit_breaker::{self, CircuitBreaker},
-        node_loads::NodeLoads,
         placement,
         rejoin::HOLD_CLEAN,
-        slot_needs,
     },
     time::{Instant, WallTime},
     timing::Timing,
 };
 use crate::{
     lease::{LONG_LEASE_MS, is_enough, length_of},
-    text::{Text, ToText},
+    text::Text,
 };
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,8 +43,10 @@ const STOP_MS: u64 = 100;
 const FENCE_MS: u64 = 5_000;
 /// From the order to get ready for an instance to the answer.
 const PREPARE_MS: u64 = 500;
-/// Nothing follows any more once nothing has changed for the lease and this time.
+/// Only long waits are left once nothing has changed for the lease and this time.
 const SETTLED_AFTER_MS: u64 = 5_000;
+/// Waits that last beyond this time aren't played to their end.
+const HORIZON_MS: u64 = 24 * 3_600_000;
 /// Decisions of the leader; a scenario that needs more isn't played to its end.
 const ROUNDS_MAX: usize = 50_000;
 
@@ -91,6 +94,8 @@ pub(super) struct VirtualCluster {
     off: BTreeMap<NodeId, u64>,
     /// Hosts that are up, but whose agents don't vote.
     mute: BTreeSet<NodeId>,
+    /// The nodes that the scenario has drained.
+    drained: BTreeSet<NodeId>,
     /// Instances that were told to stop.
     ending: BTreeSet<Generation>,
     /// Until when the voters elect a leader.
@@ -104,18 +109,21 @@ pub(super) struct VirtualCluster {
     voters_left: usize,
     circuit_breaker: Option<CircuitBreaker>,
     interruptions: Vec<Interruption>,
+    primaries: Primaries,
 }
 
 impl VirtualCluster {
     pub fn new(situation: Situation, detection: Estimate, steps: &[Step]) -> Self {
-        let Situation { ledger, live, voters, timing, now } = situation;
+        let Situation { mut ledger, live, voters, timing, now } = situation;
+        ledger.clock = now.max(ledger.clock);
+        omit_future_runs(&mut ledger);
         let lease_ms = ledger.cluster.as_ref().map_or_else(
             || u64::try_from(timing.lease.as_millis()).unwrap_or(u64::MAX),
             |cluster| cluster.settings.lease_ms,
         );
         let mut cluster = Self {
             now: 0,
-            began: now.max(ledger.clock),
+            began: ledger.clock,
             starts: Starts::of(&ledger),
             voters_left: voters.len(),
             term: ledger.applied.term,
@@ -128,6 +136,7 @@ impl VirtualCluster {
             added: 0,
             off: BTreeMap::new(),
             mute: BTreeSet::new(),
+            drained: BTreeSet::new(),
             ending: BTreeSet::new(),
             election_until: 0,
             changed_at: 0,
@@ -136,6 +145,7 @@ impl VirtualCluster {
             lease_ms,
             circuit_breaker: None,
             interruptions: Vec::new(),
+            primaries: Primaries::default(),
         };
         // Voters that are dead already don't count.
         for (id, node) in &cluster.ledger.nodes {
@@ -146,6 +156,8 @@ impl VirtualCluster {
             }
         }
         cluster.count_voters();
+        cluster.observe_primaries();
+        cluster.finish_starts();
         for step in steps {
             cluster.add(step.after_ms, Event::Step(*step));
         }
@@ -163,15 +175,23 @@ impl VirtualCluster {
             if self.now >= self.decides_at {
                 rounds += 1;
                 self.stop_instances();
-                for report in servers::reports(&self.ledger, |node| !self.off.contains_key(&node)) {
+                let is_on = |node| !self.off.contains_key(&node);
+                let mut reports = servers::reports(&self.ledger, is_on);
+                reports.extend(snapshots::for_moves(&self.ledger, self.wall(self.now), is_on));
+                for report in reports {
                     self.commit(&report);
                 }
+                self.observe_primaries();
                 self.decide(leadership::Event::Changed);
                 let busy = self.leadership.as_ref().is_some_and(|leader| leader.is_busy(&self.ledger));
                 self.decides_at = self.now + if busy { TICK_MS } else { IDLE_TICK_MS };
                 if self.is_settled() {
-                    complete = true;
-                    break;
+                    let Some(due) = self.end_of_next_wait().filter(|_| self.note_delays()) else {
+                        complete = true;
+                        break;
+                    };
+                    self.decides_at = due;
+                    self.changed_at = due;
                 }
             }
             let next = self.queue.first_key_value().map_or(u64::MAX, |((at, _), _)| *at);
@@ -181,16 +201,59 @@ impl VirtualCluster {
     }
 
     fn is_settled(&self) -> bool {
-        let waits = |event: &Event| matches!(event, Event::Step(_) | Event::Report { .. });
+        let waits =
+            |event: &Event| matches!(event, Event::Step(_) | Event::Report { .. } | Event::LeasesEnd { .. });
         self.now >= self.changed_at + self.lease_ms + SETTLED_AFTER_MS && !self.queue.values().any(waits)
     }
 
+    /// When the leader's next wait is over. Nothing happens until then, so that time is skipped.
+    fn end_of_next_wait(&self) -> Option<u64> {
+        let leader = self.leadership.as_ref()?.leader().filter(|_| self.has_leader())?;
+        let leases =
+            self.ledger.revocations.keys().filter_map(|epoch| leader.safe_in(self.instant(), *epoch));
+        let wait = leases.chain(leader.shortest_wait()).filter(|wait| !wait.is_zero()).min()?;
+        let due = self.now.saturating_add(u64::try_from(wait.as_millis()).ok()?.max(1));
+        (due <= HORIZON_MS).then_some(due)
+    }
+
+    /// Records what the instances that are down wait for. Returns whether any instance has yet to start or to move.
+    fn note_delays(&mut self) -> bool {
+        let mut waits = self.on_drained_nodes().any(|(workload, ..)| workload.spec.is_service());
+        let reasons = self.reasons();
+        for (one, reason) in self.interruptions.iter_mut().zip(reasons) {
+            if let Some(reason) = reason.filter(|reason| reason.is_outage() && *reason != Blocked::RunFailed)
+            {
+                one.delayed_by.get_or_insert(reason);
+                waits = true;
+            }
+        }
+        waits
+    }
+
+    fn on_drained_nodes(&self) -> impl Iterator<Item = (&Workload, u32, NodeId)> {
+        let nodes = self.drained.iter().filter(|node| !self.off.contains_key(node));
+        nodes
+            .flat_map(|node| self.ledger.placements_on(*node))
+            .filter_map(|(name, index, placement)| {
+                Some((self.ledger.workloads.get(name)?, index, placement.node))
+            })
+            .filter(|(workload, ..)| !workload.spec.is_volume())
+    }
+
+    fn observe_primaries(&mut self) {
+        self.primaries.observe(self.now, &self.ledger, |node| !self.off.contains_key(&node));
+    }
+
     fn finish(mut self, complete: bool) -> Forecast {
-        let blocked: Vec<Option<Blocked>> = self
-            .interruptions
-            .iter()
-            .map(|one| one.serves_at.is_none().then(|| self.why_away(&one.workload, one.index)).flatten())
-            .collect();
+        let view = RecoveryView { ledger: &self.ledger, live: &self.live };
+        let stays = |(workload, index, node): (&Workload, u32, NodeId)| Staying {
+            workload: workload.spec.name.clone(),
+            index,
+            node,
+            why: blocked::why_it_stays(&view, workload, index),
+        };
+        let staying = self.on_drained_nodes().map(stays).collect();
+        let blocked = self.reasons();
         for (one, blocked) in self.interruptions.iter_mut().zip(blocked) {
             one.blocked = blocked;
         }
@@ -208,40 +271,23 @@ impl VirtualCluster {
                 .into_iter()
                 .filter(|one| service_of_volume(&one.workload).is_none())
                 .collect(),
+            takeovers: self.primaries.takeovers,
+            staying,
             detection: self.detection,
             lease_ms: self.lease_ms,
             complete,
         }
     }
 
-    /// `None` if the instance isn't wanted any more.
-    fn why_away(&self, name: &str, index: u32) -> Option<Blocked> {
-        let workload = self.ledger.workloads.get(name).filter(|workload| workload.wants(index))?;
-        let slot = workload.slots.get(&index).filter(|slot| !slot.idle)?;
-        if let Some(database) = Database::of(&self.ledger, workload) {
-            let writes = database.leading().is_some_and(|(primary, _)| !self.off.contains_key(&primary.node));
-            return Some(match (self.has_majority(), writes) {
-                (false, _) => Blocked::NoMajority,
-                (true, false) => Blocked::NoPrimary,
-                (true, true) => Blocked::OneServer,
-            });
-        }
-        if slot.pinned.is_some_and(|node| self.off.contains_key(&node)) {
-            return Some(Blocked::OwnNode);
-        }
-        if !self.has_majority() {
-            return Some(Blocked::NoMajority);
-        }
-        if slot_needs::is_move(slot) && circuit_breaker::state(&self.ledger).engaged {
-            return Some(Blocked::CircuitBreaker);
-        }
+    /// For each interruption, why it still lasts.
+    fn reasons(&self) -> Vec<Option<Blocked>> {
         let view = RecoveryView { ledger: &self.ledger, live: &self.live };
-        let Err(why) = placement::choose(&view, &NodeLoads::of(&self.ledger), name, index) else {
-            return Some(Blocked::Waits);
+        let is_off = |node| self.off.contains_key(&node);
+        let reason = |one: &Interruption| match one.serves_at {
+            Some(_) => None,
+            None => blocked::why_away(&view, (&one.workload, one.index), self.has_majority(), is_off),
         };
-        let alive = |id: &NodeId| self.ledger.nodes.get(id).is_some_and(|n| n.state == NodeState::Alive);
-        let nodes = placement::explain(&view, name, index).into_iter().filter(|(id, _)| alive(id)).collect();
-        Some(Blocked::NoNode { why: why.to_text(), nodes })
+        self.interruptions.iter().map(reason).collect()
     }
 
     fn add(&mut self, at: u64, event: Event) {
@@ -274,8 +320,7 @@ impl VirtualCluster {
         let mut effects = Vec::new();
         let view = RecoveryView { ledger: &self.ledger, live: &self.live };
         let inputs = Inputs { view, wall: self.wall(self.now), is_in_drill: &|_| false };
-        // Instants begin late enough for the ages of what began before.
-        let now = Instant::from_millis(self.now) + Duration::from_secs(1 << 32);
+        let now = self.instant();
         let (term, timing, voters) = (self.term, self.timing, &self.voters);
         let leadership = self.leadership.get_or_insert_with(|| {
             let me = view.ledger.leader.or_else(|| voters.first().copied()).unwrap_or_default();
@@ -359,7 +404,11 @@ impl VirtualCluster {
         if self.off.contains_key(&node) {
             return;
         }
+        for report in snapshots::regular(&self.ledger, node, self.began, self.wall(self.now)) {
+            self.commit(&report);
+        }
         self.off.insert(node, self.now);
+        self.observe_primaries();
         self.live.heard.insert(node, Heard::Suspect);
         self.count_voters();
         if !self.has_majority() {
@@ -429,6 +478,8 @@ impl VirtualCluster {
             placed: None,
             serves_at: None,
             blocked: None,
+            delayed_by: None,
+            lost_writes_ms: None,
         });
     }
 
@@ -476,8 +527,10 @@ impl VirtualCluster {
 
     /// Has the hosts switched off whose lease isn't enough.
     fn switch_off(&mut self, nodes: &BTreeSet<NodeId>) {
+        let wanted = fencing::wanted(&self.ledger);
         for node in nodes.iter().copied() {
-            if !self.ledger.must_be_fenced(node) {
+            let has_device = self.ledger.nodes.get(&node).is_some_and(|node| node.profile.fence_required);
+            if !(self.ledger.must_be_fenced(node) || (has_device && wanted.contains_key(&node))) {
                 continue;
             }
             let Some(death) = self.ledger.nodes.get(&node).and_then(|node| node.death.as_ref()) else {
@@ -532,6 +585,11 @@ impl VirtualCluster {
         self.add(self.now + hold, Event::Commit(returns));
     }
 
+    /// Instants begin late enough for the ages of what began before.
+    fn instant(&self) -> Instant {
+        Instant::from_millis(self.now) + Duration::from_secs(1 << 32)
+    }
+
     fn wall(&self, at: u64) -> WallTime {
         WallTime(self.began.0 + at)
     }
@@ -568,35 +626,62 @@ impl VirtualCluster {
     fn react(&mut self, body: &Body, reply: &Reply) {
         match body {
             Body::Placed { workload, index, node, .. } => {
-                let (now, placed) = (self.now, (*node, self.now));
+                let placed = (*node, self.now);
                 if let Some(one) = self.away(workload, *index) {
                     one.placed = Some(placed);
                 }
-                let Reply::Generation(generation) = reply else { return };
-                let starts = now + self.starts.get(workload).ms.max(1);
-                let running = Report::Running { pid: 1, started_at: self.wall(starts), unconfined: false };
-                let checks = self.ledger.workloads.get(workload).map(|w| w.spec.checks.clone());
-                let passed = checks.into_iter().flatten().map(|check| Report::Checked {
-                    check: check.probe.to_string(),
-                    passing: true,
-                    output: Text::default(),
-                    starting: false,
-                    passed_ms_ago: None,
-                });
-                for (at, report) in [(now + 1, Report::Starting), (starts, running)]
-                    .into_iter()
-                    .chain(passed.map(|report| (starts, report)))
-                {
-                    let (workload, index, generation) = (workload.clone(), *index, *generation);
-                    self.add(at, Event::Report { node: *node, workload, index, generation, report });
+                if let Reply::Generation(generation) = reply {
+                    self.start(*node, workload, *index, *generation);
                 }
             }
+            Body::NodeUp { node, .. } => self.resume(*node),
+            Body::NodeDraining { node } => _ = self.drained.insert(*node),
+            Body::NodeUndrained { node } => _ = self.drained.remove(node),
             Body::PreparationOrdered { workload, index, version, node } => {
                 let (workload, index, version, node) = (workload.clone(), *index, *version, *node);
                 let ready = Body::Prepared { workload, index, version, node, error: None };
                 self.add(self.now + PREPARE_MS, Event::Commit(ready));
             }
             _ => {}
+        }
+    }
+
+    /// The starts that are under way at the beginning succeed.
+    fn finish_starts(&mut self) {
+        let starting = self.ledger.placements().filter(|(.., placed)| placement::is_first_start(placed));
+        let starting: Vec<_> =
+            starting.map(|(name, index, p)| (p.node, name.to_owned(), index, p.generation)).collect();
+        for (node, workload, index, generation) in starting {
+            self.start(node, &workload, index, generation);
+        }
+    }
+
+    fn start(&mut self, node: NodeId, workload: &str, index: u32, generation: Generation) {
+        let runs_at = self.now + self.starts.get(workload).ms.max(1);
+        let running = Report::Running { pid: 1, started_at: self.wall(runs_at), unconfined: false };
+        let checks = self.ledger.workloads.get(workload).map(|w| w.spec.checks.clone());
+        let passed = checks.into_iter().flatten().map(|check| Report::Checked {
+            check: check.probe.to_string(),
+            passing: true,
+            output: Text::default(),
+            starting: false,
+            passed_ms_ago: None,
+        });
+        let started = [(self.now + 1, Report::Starting), (runs_at, running)];
+        for (at, report) in started.into_iter().chain(passed.map(|report| (runs_at, report))) {
+            self.add(at, Event::Report { node, workload: workload.to_owned(), index, generation, report });
+        }
+    }
+
+    /// The instances that have waited for this node serve again, without a new placement.
+    fn resume(&mut self, node: NodeId) {
+        for one in self.interruptions.iter_mut().filter(|one| one.serves_at.is_none()) {
+            let placement =
+                self.ledger.slot(&one.workload, one.index).and_then(|slot| slot.placement.as_ref());
+            if placement.is_some_and(|placement| placement.node == node && placement.evicted.is_none()) {
+                one.placed = Some((node, self.now));
+                one.serves_at = Some(self.now);
+            }
         }
     }
 
@@ -610,18 +695,24 @@ impl VirtualCluster {
         }
         let (instance, ended) = (InstanceId(generation.0), matches!(report, Report::Ended { .. }));
         let name = workload.clone();
+        // A surplus replica isn't missed. Jobs never complete here, so a missed deadline says nothing either.
+        let is_missed = self.ledger.slot(&name, index).is_some_and(|slot| {
+            !slot.run.is_late && slot.placement.as_ref().is_some_and(|placed| placed.generation == generation)
+        });
         let body = Body::InstanceReported { node, workload, index, generation, instance, report };
         if !self.commit(&body) {
             return;
         }
-        if ended {
+        if ended && is_missed {
             return self.interrupt(name, index, node, true);
         }
         let workload = self.ledger.workloads.get(&name);
         let placement = workload.and_then(|w| Some((w, w.slots.get(&index)?.placement.as_ref()?)));
         if placement.is_some_and(|(w, p)| p.serves_since(w.spec_of(p)).is_some()) {
             let now = self.now;
-            if let Some(one) = self.away(&name, index) {
+            let lost_writes_ms = workload.and_then(|workload| snapshots::lost_writes_ms(workload, index));
+            if let Some(one) = self.away(&name, index).filter(|_| !ended) {
+                one.lost_writes_ms = lost_writes_ms;
                 one.serves_at = Some(now);
             }
         }
@@ -629,7 +720,9 @@ impl VirtualCluster {
 
     /// Nodes end instances that are evicted or no longer wanted.
     fn stop_instances(&mut self) {
-        let ends = self.ledger.placements().filter(|(name, index, placement)| {
+        let away = self.ledger.all_away().map(|(name, away)| (name, away.index, &away.placement));
+        let returned = away.filter(|(.., placement)| self.ledger.is_back(placement.node));
+        let ends = self.ledger.placements().chain(returned).filter(|(name, index, placement)| {
             let wanted = self.ledger.workloads.get(*name).is_some_and(|workload| workload.wants(*index));
             (placement.evicted.is_some() || !wanted) && !self.ending.contains(&placement.generation)
         });
@@ -640,6 +733,18 @@ impl VirtualCluster {
             let report = Report::Ended { exit: None };
             let ended = Event::Report { node, workload, index, generation, report };
             self.add(self.now + STOP_MS, ended);
+        }
+    }
+}
+
+/// How long a run takes is unknown, so cron workloads begin none during a scenario.
+fn omit_future_runs(ledger: &mut Ledger) {
+    let through = WallTime(ledger.clock.0 + 2 * HORIZON_MS);
+    let names: Vec<String> =
+        ledger.workloads.marked(Mark::Scheduled).map(|(name, _)| name.to_owned()).collect();
+    for name in names {
+        if let Some(workload) = ledger.workloads.get_mut(&name) {
+            workload.scheduled_through = through;
         }
     }
 }

@@ -5,7 +5,11 @@ use super::{
     status::{Verdict, listed},
 };
 use cluster_core::{
-    ids::LeaseEpoch, lease::LeaseKind, ledger::Away, recovery::lease_for, text::catalogue::status,
+    ids::LeaseEpoch,
+    lease::LeaseKind,
+    ledger::{Away, service_of_volume},
+    recovery::lease_for,
+    text::catalogue::status,
 };
 use holdfast_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,11 +37,12 @@ impl ApiView<'_> {
     }
 
     /// Names what may run on nodes that can't be reached. Those nodes have reasons of their own, which set the health.
+    /// The servers of volumes are left out: without a lease, they can't write.
     pub(super) fn check_away(&self, verdict: &mut Verdict) {
         let mut by_node: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
-        for (name, away) in
-            self.ledger.all_away().filter(|(_, away)| !self.ledger.is_back(away.placement.node))
-        {
+        for (name, away) in self.ledger.all_away().filter(|(name, away)| {
+            service_of_volume(name).is_none() && !self.ledger.is_back(away.placement.node)
+        }) {
             by_node
                 .entry((away.placement.node, away.placement.evicted.is_some()))
                 .or_default()
@@ -60,7 +65,7 @@ impl ApiView<'_> {
             workload.spec.is_service()
                 && placed.any(|p| p.evicted.is_none() && LeaseKind::of(p.epoch) != kind)
         };
-        let workloads = self.ledger.workloads.iter().filter(|(_, workload)| has_other_lease(workload));
+        let workloads = self.ledger.listed_workloads().filter(|(_, workload)| has_other_lease(workload));
         let names: Vec<String> = workloads.map(|(name, _)| name.clone()).collect();
         if !names.is_empty() {
             verdict.reasons.push(status::OLD_LEASE_KIND.with(&[&listed(&names)]));

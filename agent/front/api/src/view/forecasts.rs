@@ -4,6 +4,7 @@ use cluster_core::{
     ids::NodeId,
     ledger::Ledger,
     recovery::what_if::{Blocked, Forecast, Interruption},
+    text::{Text, ToText, catalogue::status},
     time::span,
 };
 use holdfast_proto::v1;
@@ -26,7 +27,7 @@ pub fn forecast(forecast: &Forecast, ledger: &Ledger, observed_by: &str) -> v1::
         detection_observed: forecast.detection.observed,
         lease_ms: forecast.lease_ms,
         observed_by: observed_by.to_owned(),
-        notes: notes(forecast),
+        notes: notes(forecast, ledger),
     }
 }
 
@@ -50,13 +51,36 @@ fn interruption(forecast: &Forecast, one: &Interruption, ledger: &Ledger) -> v1:
         away_ms: one.away_ms(),
         start_ms: one.placed.zip(one.serves_at).map(|((_, placed), serves)| serves.saturating_sub(placed)),
         start_observed: start.is_some_and(|start| start.observed),
-        blocked: one.blocked.as_ref().map(ToString::to_string),
+        blocked: one.blocked.as_ref().map(|why| why.to_text().into()),
         outage: one.blocked.as_ref().is_some_and(Blocked::is_outage),
         nodes,
     }
 }
 
-fn notes(forecast: &Forecast) -> Vec<String> {
+/// What the table of interruptions doesn't show, the worst first.
+fn consequences(forecast: &Forecast, ledger: &Ledger) -> Vec<Text> {
+    let losses = forecast.interruptions.iter().filter_map(|one| {
+        Some(status::FORECAST_LOST_WRITES.with(&[
+            &one.workload,
+            &one.index,
+            &Text::duration(one.lost_writes_ms?),
+        ]))
+    });
+    let delays = forecast.interruptions.iter().filter_map(|one| {
+        let (away, why) = (Text::duration(one.away_ms()?), one.delayed_by.as_ref()?);
+        Some(status::FORECAST_DELAYED.with(&[&one.workload, &one.index, &away, why]))
+    });
+    let takeovers = forecast.takeovers.iter().map(|one| {
+        let (from, to) = (ledger.node_name(one.from), ledger.node_name(one.to));
+        status::FORECAST_TAKEOVER.with(&[&one.workload, &from, &to, &Text::duration(one.away_ms)])
+    });
+    let staying = forecast.staying.iter().map(|one| {
+        status::FORECAST_STAYS.with(&[&one.workload, &one.index, &ledger.node_name(one.node), &one.why])
+    });
+    losses.chain(delays).chain(takeovers).chain(staying).collect()
+}
+
+fn notes(forecast: &Forecast, ledger: &Ledger) -> Vec<String> {
     let mut notes = Vec::new();
     if let Some(breaker) = &forecast.circuit_breaker {
         notes.push(format!(
@@ -69,5 +93,6 @@ fn notes(forecast: &Forecast) -> Vec<String> {
     if !forecast.complete {
         notes.push("The simulation was ended early, because it took too many steps.".to_owned());
     }
+    notes.extend(consequences(forecast, ledger).into_iter().map(String::from));
     notes
 }

@@ -17,6 +17,7 @@ mod jobs;
 mod nodes;
 mod recordings;
 mod status;
+mod status_of_alerting;
 mod status_of_nodes;
 mod status_of_workloads;
 #[cfg(test)]

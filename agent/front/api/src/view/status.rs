@@ -3,7 +3,7 @@
 //! - Critical: there is no leader, or a workload has no running instance although it should.
 //! - Degraded: a node is dead, suspect, sick or quarantined, an agent or a voter is down, an instance is missing, a
 //!   failure is open, a stop takes long, a workload has been starting for long without a running instance, the owner of
-//!   an address can't use it, or notifications can't be delivered.
+//!   an address can't use it, a user's critical rule fires, or notifications can't be delivered.
 //! - Healthy: everything else, including what an operator has planned, such as drained nodes, and stopped or starting
 //!   workloads.
 
@@ -12,16 +12,16 @@ use cluster_core::{
     alerting::rules::SLOW_STOP,
     ids::NodeId,
     lease::is_enough,
-    ledger::{Node, NodeState, Notification, NotificationState, Scheduling, Subject, Workload},
+    ledger::{Node, NodeState, Scheduling, Subject, Workload},
     text::{
-        Template, Text, ToText,
+        Text, ToText,
         catalogue::{general, status},
     },
 };
 use holdfast_language::facts;
 use holdfast_node::snapshot::{LiveNode, LiveState};
 use holdfast_proto::v1;
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// Maximum number of reasons. If there are more, the last one says how many.
 const REASONS: usize = 32;
@@ -36,9 +36,10 @@ const STOPS_WITHIN_MS: u64 = 300_000;
 /// The reasons, and the worst health of all of them.
 pub(super) struct Verdict {
     health: v1::Health,
-    /// The critical ones first: some systems show only the first sentence.
+    /// Critical problems, other problems, then notes: some systems show only the first sentence.
     pub reasons: Vec<Text>,
     critical: usize,
+    degraded: usize,
 }
 
 impl Verdict {
@@ -47,6 +48,9 @@ impl Verdict {
         if health == v1::Health::Critical {
             self.reasons.insert(self.critical, reason);
             self.critical += 1;
+        } else if health == v1::Health::Degraded {
+            self.reasons.insert(self.critical + self.degraded, reason);
+            self.degraded += 1;
         } else {
             self.reasons.push(reason);
         }
@@ -110,7 +114,8 @@ impl ApiView<'_> {
     }
 
     fn verdict(&self, nodes: &[v1::Node], workloads: &[v1::Workload], consistent: bool) -> Verdict {
-        let mut verdict = Verdict { health: v1::Health::Healthy, reasons: Vec::new(), critical: 0 };
+        let mut verdict =
+            Verdict { health: v1::Health::Healthy, reasons: Vec::new(), critical: 0, degraded: 0 };
         if let Some(refusal) =
             self.live.refusal.as_ref().filter(|_| self.live.leader.is_none() || !consistent)
         {
@@ -143,7 +148,9 @@ impl ApiView<'_> {
         self.check_scheduling(&mut verdict);
         self.check_jobs(&mut verdict);
         self.check_failures(&mut verdict);
+        self.check_rules(&mut verdict);
         self.check_alerting(&mut verdict);
+        self.check_channel_secrets(&mut verdict);
         if !consistent {
             let copy = status::STALE_ANSWER.with(&[&self.me.name]);
             verdict.reasons.push(copy);
@@ -151,7 +158,10 @@ impl ApiView<'_> {
         for unreached in &self.live.unreached {
             verdict.add(v1::Health::Degraded, unreached.why.clone());
         }
-        verdict.reasons.extend(self.live.notes.iter().cloned());
+        for note in &self.live.notes {
+            let is_problem = note.has(status::SECRET_UNREADABLE);
+            verdict.add(if is_problem { v1::Health::Degraded } else { v1::Health::Healthy }, note.clone());
+        }
         self.check_equipment(&mut verdict);
         verdict.reasons.extend(self.address_notes());
         verdict.reasons.extend(self.link_warnings());
@@ -394,29 +404,6 @@ impl ApiView<'_> {
         }
     }
 
-    fn check_alerting(&self, verdict: &mut Verdict) {
-        let mut of_channel: BTreeMap<&str, Vec<&Notification>> = BTreeMap::new();
-        for (_, notice) in self.notifications_failed() {
-            of_channel.entry(&notice.channel).or_default().push(notice);
-        }
-        for (channel, notices) in of_channel {
-            let text = status::CHANNEL_FAILING.with(&[
-                &channel,
-                &delivery_counts(&notices),
-                &notices
-                    .iter()
-                    .max_by_key(|notice| notice.message)
-                    .map(|latest| latest.reason.clone())
-                    .unwrap_or_default(),
-            ]);
-            verdict.add(v1::Health::Degraded, text);
-        }
-        if self.ledger.alerting.routes.iter().all(|route| route.channels.is_empty()) {
-            let text = status::NO_ALERT_ROUTE.text();
-            verdict.reasons.push(text);
-        }
-    }
-
     /// Voters whose agents are up, as far as this agent knows, including itself. A host can't vote without its agent.
     pub fn voters_online(&self) -> Vec<NodeId> {
         self.live.voters.keys().copied().filter(|id| self.is_online(*id)).collect()
@@ -448,18 +435,6 @@ fn missing_instance(instance: &v1::Instance) -> Text {
         (None, None) => Text::default(),
     };
     status::MISSING_INSTANCE.with(&[&instance.index, &Text::word(state), &place])
-}
-
-fn delivery_counts(notices: &[&Notification]) -> Text {
-    let given_up = notices.iter().filter(|notice| notice.state == NotificationState::Failed).count();
-    let counted = |n: usize, one: Template<0>, many: Template<1>| match n {
-        0 => None,
-        1 => Some(one.text()),
-        n => Some(many.with(&[&n])),
-    };
-    let waiting = counted(notices.len() - given_up, status::ONE_RETRIED, status::MANY_RETRIED);
-    let given_up = counted(given_up, status::ONE_GIVEN_UP, status::MANY_GIVEN_UP);
-    general::AND.join(&waiting.into_iter().chain(given_up).collect::<Vec<_>>())
 }
 
 pub(super) fn listed(things: &[impl ToText]) -> Text {

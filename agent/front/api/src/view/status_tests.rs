@@ -4,10 +4,10 @@ use crate::testing::Viewed as _;
 use cluster_core::{
     ids::NodeId,
     ledger::{
-        AgentState, AlertingConfig, BackupSpec, Body, Channel, Exit, KeepLonger, LedgerRestore, Phase,
-        Report, Route, SavedContent, SavedOrigin, SendOutcome, Severity, Subject, Why,
+        AgentState, AlertingConfig, Away, BackupSpec, Body, Channel, Exit, KeepLonger, LedgerRestore, Phase,
+        Report, Route, SavedContent, SavedOrigin, SecretRef, SendOutcome, Setting, Severity, Subject, Why,
     },
-    text::catalogue::status::NODE_UNREACHABLE,
+    text::catalogue::status::{NODE_UNREACHABLE, SECRET_UNREADABLE},
     time::WallTime,
 };
 use holdfast_node::{
@@ -498,4 +498,55 @@ fn failed_instance_shows_its_error_and_next_retry() {
     let closed = stage.view().failure(failure, &stage.ledger.failures[&failure]);
     assert_eq!((closed.state(), closed.time_to_recover_ms), (v1::FailureState::Closed, None));
     assert!(closed.closed_at.is_some() && closed.recovered_at.is_none() && closed.retry_at.is_none());
+}
+
+#[test]
+fn a_critical_rule_degrades_the_cluster_and_comes_before_notes() {
+    for (key, severity, health) in [
+        ("rule/Orders/n1", Severity::Critical, Health::Degraded),
+        ("rule/Orders/n1", Severity::Warning, Health::Healthy),
+        ("other", Severity::Critical, Health::Healthy),
+    ] {
+        let mut stage = TestCluster::healthy();
+        stage.play(Body::MaintenanceBegun { workload: None, for_ms: 600_000 });
+        stage.play(Body::AlertRaised {
+            name: "Orders".into(),
+            severity,
+            dedup_key: key.into(),
+            failure: None,
+            labels: BTreeMap::new(),
+            summary: "no orders".into(),
+            description: "".into(),
+        });
+        let status = stage.view().status(true);
+        assert_eq!(status.health(), health);
+        assert_eq!(status.reasons[0].contains("Orders is firing: no orders"), health == Health::Degraded);
+        stage.play(Body::AlertEnded { dedup_key: key.into(), summary: "".into() });
+        assert_eq!(stage.view().status(true).health(), Health::Healthy);
+    }
+}
+
+#[test]
+fn a_channel_without_its_secret_degrades_the_cluster() {
+    let mut stage = TestCluster::healthy();
+    with_route(&mut stage);
+    let channel = stage.ledger.alerting.channels.get_mut("log").unwrap();
+    channel.settings.insert("url".into(), Setting::Secret(SecretRef::Cluster("hook".into())));
+    let status = stage.view().status(true);
+    assert!(status.health() == Health::Degraded && has_reason(&status, "holdfast secret set hook"));
+
+    let mut stage = TestCluster::healthy();
+    stage.live.notes.push(SECRET_UNREADABLE.with(&[&"n1", &"channel.log", &"no such file"]));
+    assert_eq!(stage.view().status(true).health(), Health::Degraded);
+}
+
+#[test]
+fn the_server_of_a_volume_is_not_reported_as_still_running() {
+    let mut stage = TestCluster::healthy();
+    let placement = stage.ledger.workloads["counter"].placed().next().unwrap().clone();
+    stage.ledger.nodes.get_mut(&placement.node).unwrap().state = cluster_core::ledger::NodeState::Dead;
+    let away = Away { index: 0, placement, since: WallTime(0), is_exclusive: false, unit: None, path: None };
+    stage.ledger.away = ["orders.data", "web"].map(|name| (name.to_owned(), vec![away.clone()])).into();
+    let status = stage.view().status(true);
+    assert!(has_reason(&status, "web may still run") && !has_reason(&status, "orders.data"));
 }

@@ -117,7 +117,7 @@ fn row(whole: &Availability, days: &[(String, Option<f64>)], target: f64, budget
         mtbf_ms => whole.mtbf_ms,
         mttr_ms => whole.mttr_ms,
         availability => whole.availability,
-        uptime => whole.uptime_ratio,
+        uptime => (whole.observed_ms > 0).then_some(whole.uptime_ratio),
         down_ms => budget.down_ms.round(),
         left_ms => (budget.allowed_ms - budget.down_ms).abs().round(),
         is_spent => tone == Tone::Bad,

@@ -11,16 +11,33 @@ use holdfast_proto::v1::{Failure, FailureState, GetStatusResponse, Health, Node,
 use minijinja::{Value, context};
 use std::cmp::Reverse;
 
-/// The text of the most urgent matter, and what it is about. `None` if there is nothing to do.
-pub(super) fn next_step(
+pub(super) enum NextStep<'a> {
+    Failure(&'a Failure),
+    Reason(Text),
+    Alert(&'a AttendedAlert),
+}
+
+impl NextStep<'_> {
+    /// Its text, and what it is about.
+    pub fn value(&self) -> Value {
+        match self {
+            Self::Failure(failure) => of_failure(failure),
+            Self::Reason(text) => context! { text => sentence::value(text) },
+            Self::Alert(alert) => of_alert(alert),
+        }
+    }
+}
+
+/// The most urgent matter. `None` if there is nothing to do.
+pub(super) fn next_step<'a>(
     status: &GetStatusResponse,
-    failures: &[Failure],
-    alerts: &[AttendedAlert],
+    failures: &'a [Failure],
+    alerts: &'a [AttendedAlert],
     nodes: &[(&Node, Condition)],
     workloads: &[(&Workload, Condition)],
-) -> Option<Value> {
+) -> Option<NextStep<'a>> {
     let reasons = facts::texts(&status.reasons, &status.reasons_facts);
-    let of_reason = |text: &Text| context! { text => sentence::value(text) };
+    let of_reason = |text: &Text| NextStep::Reason(text.clone());
     if status.leader.is_none() {
         return reasons.first().map(of_reason);
     }
@@ -48,10 +65,14 @@ pub(super) fn next_step(
     };
     let is_handled = |reason: &Text| {
         let subjects = || handled.iter().filter_map(|failure| failure.subject.as_ref());
-        reason.has(status::OPEN_FAILURES) || subjects().any(|subject| names(reason, &subject.name))
+        // Failures and alerts are steps of their own.
+        reason.has(status::OPEN_FAILURES)
+            || reason.has(status::RULE_FIRING)
+            || subjects().any(|subject| names(reason, &subject.name))
     };
-    let mut reasons =
-        reasons.iter().filter(|reason| status.health() != Health::Healthy && !is_handled(reason));
+    let mut problems =
+        problems(&reasons).iter().filter(|reason| status.health() != Health::Healthy && !is_handled(reason));
+    let reasons = reasons.iter().filter(|reason| status.health() != Health::Healthy && !is_handled(reason));
     // Those about failures come with their failures.
     let mut alerts =
         alerts.iter().filter(|alert| alert.needs_attention() && alert.alert.failure_id.is_none());
@@ -60,15 +81,34 @@ pub(super) fn next_step(
         let mut down = workloads.iter().filter(|(_, condition)| condition.tone == Tone::Bad);
         down.any(|(workload, _)| names(reason, &workload.name))
     };
+    let is_in_headline = |reason: &Text| {
+        let nodes = nodes.iter().map(|(node, condition)| (&node.name, condition));
+        let workloads = workloads.iter().map(|(workload, condition)| (&workload.name, condition));
+        let mut troubled =
+            nodes.chain(workloads).filter(|(_, condition)| matches!(condition.tone, Tone::Bad | Tone::Warn));
+        reason.has(status::CHANNEL_FAILING) || troubled.any(|(name, _)| names(reason, name))
+    };
     failure
         .filter(is_outage)
-        .map(of_failure)
+        .map(NextStep::Failure)
         .or_else(|| reasons.clone().find(|reason| is_down(reason)).map(of_reason))
         .or_else(|| reasons.clone().find(|reason| reason.has(status::NO_SPARE_VOTER)).map(of_reason))
-        .or_else(|| alerts.clone().find(is_critical).map(of_alert))
-        .or_else(|| failure.map(of_failure))
-        .or_else(|| reasons.next().map(of_reason))
-        .or_else(|| alerts.next().map(of_alert))
+        .or_else(|| alerts.clone().find(is_critical).map(NextStep::Alert))
+        .or_else(|| failure.map(NextStep::Failure))
+        .or_else(|| reasons.clone().find(|reason| is_in_headline(reason)).map(of_reason))
+        .or_else(|| problems.next().map(of_reason))
+        .or_else(|| alerts.next().map(NextStep::Alert))
+}
+
+/// The reasons of an unhealthy cluster that are certainly no mere notes. The status lists all problems before its notes.
+fn problems(reasons: &[Text]) -> &[Text] {
+    let is_problem = |reason: &Text| {
+        reason.has(status::OPEN_FAILURES)
+            || reason.has(status::RULE_FIRING)
+            || reason.has(status::SECRET_MISSING)
+            || reason.has(status::SECRET_UNREADABLE)
+    };
+    reasons.get(..=reasons.iter().rposition(is_problem).unwrap_or(0)).unwrap_or_default()
 }
 
 /// Whether the text has this name as a word.

@@ -1,6 +1,12 @@
 //! The overview: how the cluster is, and what to do next.
 
-use super::{alerts::AttendedAlert, failure_row, next_step::next_step, paragraph, workloads::kind};
+use super::{
+    alerts::AttendedAlert,
+    failure_row,
+    next_step::{NextStep, next_step},
+    paragraph,
+    workloads::kind,
+};
 use crate::{
     Frame, Language,
     condition::{Condition, Tone},
@@ -44,10 +50,11 @@ pub fn overview(
         let is_last = alerts[at + 1..].iter().all(|later| later.alert.alert != *name);
         context! { more => left_out.get(name).copied().filter(|_| is_last), ..shown.row() }
     };
+    let next = next_step(status, failures, alerts, &nodes, &workloads);
     let content = context! {
         health => health(status.health(), warnings),
-        headline => headline(frame.language, status, &nodes, &workloads, warnings),
-        next => next_step(status, failures, alerts, &nodes, &workloads),
+        headline => headline(frame.language, status, &nodes, &workloads, warnings, next.as_ref()),
+        next => next.as_ref().map(NextStep::value),
         reasons => facts::texts(&status.reasons, &status.reasons_facts).iter().map(sentence::value).collect::<Value>(),
         leader => status.leader.as_deref(),
         voters => status.voters,
@@ -74,12 +81,14 @@ const fn health(health: Health, warnings: u64) -> &'static str {
     }
 }
 
+/// Mentions alerts if the next step is about one, and not if the next step is about something else.
 fn headline(
     language: Language,
     status: &GetStatusResponse,
     nodes: &[(&Node, Condition)],
     workloads: &[(&Workload, Condition)],
     warnings: u64,
+    next: Option<&NextStep<'_>>,
 ) -> String {
     if status.leader.is_none() && status.health() == Health::Degraded {
         // The agent has only just started.
@@ -118,13 +127,15 @@ fn headline(
             ),
         ),
     ];
-    let facts: Vec<String> =
+    let mut facts: Vec<String> =
         facts.into_iter().filter(|(count, _)| *count > 0).map(|(_, fact)| fact).collect();
+    if next.map_or(facts.is_empty() && warnings > 0, |next| matches!(next, NextStep::Alert(_))) {
+        // Without their number, as only the most important ones are known here.
+        facts.push(language.count(warnings, "An alert is firing.", "Alerts are firing."));
+    }
     match (facts.is_empty(), status.health()) {
         (false, _) => paragraph(language, &facts),
-        // Without their number, as only the most important ones are known here.
-        (true, _) if warnings > 0 => language.count(warnings, "An alert is firing.", "Alerts are firing."),
-        (true, Health::Healthy) => language.say("All is well.", &[]),
+        (true, Health::Healthy) if next.is_none() => language.say("All is well.", &[]),
         (true, _) => language.say("Something needs attention.", &[]),
     }
 }

@@ -487,6 +487,29 @@ fn the_next_step_is_the_most_urgent_one_that_nobody_does() {
 }
 
 #[test]
+fn the_next_step_belongs_to_the_headline() {
+    let clock = catalogue::status::CLOCK_AHEAD.with(&[&"n1", &"3 s"]);
+    let channel = catalogue::status::CHANNEL_FAILING.with(&[&"chat", &"1", &"refused"]);
+    let rule = catalogue::status::RULE_FIRING.with(&[&"Orders", &"no orders"]);
+    let note = catalogue::status::OLD_LEASE_KIND.with(&[&"web"]);
+    let page = |texts: &[cluster_core::text::Text], unsent, alerts: &[AttendedAlert]| {
+        let status = v1::GetStatusResponse {
+            health: v1::Health::Degraded.into(),
+            reasons: facts::sentences(texts),
+            reasons_facts: facts::of_each(texts),
+            notifications_failed: unsent,
+            ..status_of(vec![node_of("n1", v1::NodeState::Alive)], Vec::new())
+        };
+        overview_of(&frame(Language::English, "/"), &status, &[], alerts)
+    };
+    let undelivered = [clock, channel, note.clone()];
+    assert!(page(&undelivered, 1, &[]).contains("<b>Next:</b> Channel chat"));
+    let critical = AttendedAlert { alert: alert_of("7"), ..AttendedAlert::default() };
+    assert!(page(&undelivered, 1, &[critical]).contains("delivered. An alert is firing."));
+    assert!(!page(&[rule, note], 0, &[attended("7")]).contains("Next:"), "a note is no advice");
+}
+
+#[test]
 fn nothing_is_well_while_an_alert_fires() {
     let mut status = status_of(vec![node_of("n1", v1::NodeState::Alive)], Vec::new());
     (status.health, status.reasons) = (v1::Health::Healthy.into(), Vec::new());

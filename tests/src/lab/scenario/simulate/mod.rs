@@ -1,5 +1,7 @@
 //! The prediction of `holdfast simulate` must be what happens when the host is then lost.
 
+mod kinds;
+
 use super::{FIVE, SETTLES, in_lab, start_stampers};
 use crate::lab::{
     Lab, LabError,
@@ -12,6 +14,7 @@ use std::{collections::BTreeMap, time::Duration};
 #[derive(Debug, Deserialize)]
 struct Simulated {
     majority: bool,
+    notes: Vec<String>,
     interruptions: Vec<Interruption>,
 }
 
@@ -23,6 +26,19 @@ struct Interruption {
 }
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
+    if "singletons".contains(&report.ask.only) {
+        singletons(report, count)?;
+    }
+    kinds::run(report)
+}
+
+fn simulate_loss(lab: &Lab, asked: usize, name: &str) -> Result<Simulated, LabError> {
+    let file = lab.write("loss.txt", &format!("# one host\nnode {name} lost\n"))?;
+    let text = lab.ask(asked, &["simulate", "--json", &file.to_string_lossy()])?;
+    serde_json::from_str(&text).map_err(|error| LabError::Failed(format!("simulate: {error}: {text}")))
+}
+
+fn singletons(report: &mut Report, count: usize) -> Result<(), LabError> {
     in_lab(FIVE, |lab| {
         // More than one for each host, so that the lost work is spread.
         let workloads = start_stampers(lab, 2 * FIVE.hosts)?;
@@ -52,10 +68,7 @@ fn compare(lab: &mut Lab, round: usize, workloads: &[String]) -> Result<Run, Lab
     let victim = (round..round + hosts).map(|host| host % hosts).find(busy);
     let victim = victim.ok_or_else(|| LabError::Failed("no host has work".into()))?;
     let (asked, name) = ((victim + 1) % hosts, lab.hosts[victim].name.clone());
-    let file = lab.write("loss.txt", &format!("# one host\nnode {name} lost\n"))?;
-    let text = lab.ask(asked, &["simulate", "--json", &file.to_string_lossy()])?;
-    let simulated: Simulated = serde_json::from_str(&text)
-        .map_err(|error| LabError::Failed(format!("simulate: {error}: {text}")))?;
+    let simulated = simulate_loss(lab, asked, &name)?;
     let mut run = Run::new(format!("simulate the loss of {name}, then lose it"));
     run.check(simulated.majority, || "four of five voters are a majority".into());
     let mut predicted = places(&before, workloads);
