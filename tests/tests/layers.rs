@@ -27,6 +27,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "probes",
             "observation",
             "export-feed",
+            "connections",
             "drill",
         ],
     ),

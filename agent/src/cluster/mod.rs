@@ -27,19 +27,21 @@ use holdfast_certificates::credentials::Credentials;
 use holdfast_common::clock;
 use holdfast_config::AgentConfig;
 use holdfast_node::{contacts, data_dir::DataDir};
-use holdfast_peer::seeds::Seeds;
+use holdfast_peer::{connections::ConnectionList, seeds::Seeds};
 use seed_check::SeedCheck;
 use seeds::SeedResolver;
 use std::sync::{Arc, Mutex};
 use timekeeper::Timekeeper;
 use tokio::{
     runtime::Handle,
-    sync::{Semaphore, watch},
+    sync::{Semaphore, mpsc, watch},
     task::JoinSet,
 };
 
 /// What the other parts of the agent need of the tasks of this module.
 pub struct ClusterLink {
+    /// Takes other agents' lists of the connections at workloads' addresses.
+    pub connections: mpsc::Sender<ConnectionList>,
     /// The settings that this agent proposes if it founds the cluster.
     pub settings: Settings,
     pub founding: SharedFounding,
@@ -136,7 +138,9 @@ pub fn start(
         replica: replica.clone(),
     };
     tasks.spawn(timekeeper.run());
-    ClusterLink { settings, founding, recovery, feed, refusal, mismatches }
+    let (connections, tracking) = holdfast_connections::start(local.clone());
+    tasks.spawn_on(tracking, requests);
+    ClusterLink { connections, settings, founding, recovery, feed, refusal, mismatches }
 }
 
 /// Whether a running cluster has made this node's certificate for a token. Such a node must not found a second one, even

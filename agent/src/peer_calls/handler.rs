@@ -43,6 +43,7 @@ use holdfast_node::{
 };
 use holdfast_peer::{
     calls::{AgentDescription, DiscoveryMessage, PledgeAnswer, PledgeMessage},
+    connections::ConnectionList,
     disaster_recovery::{FollowerState, RecoveryStep, ReplacedCluster},
     drills::{DrillAction, FaultOrder},
     enrolment::{EnrolRequest, Signed},
@@ -81,6 +82,7 @@ pub struct Handler {
     pub gossip_handler: Arc<GossipHandler>,
     pub pulse: Arc<Pulse>,
     pub recorder: Arc<Recorder>,
+    pub connections: mpsc::Sender<ConnectionList>,
     pub questions: Semaphore,
     pub drills: Arc<Drills>,
     pub faults: Faults,
@@ -500,6 +502,12 @@ impl PeerHandler for Handler {
             return Err(Refused::No("this agent has no vote; follow a voter".into()));
         }
         Ok(follow::feed(&self.replica, self.consensus.clone()).boxed())
+    }
+
+    fn share_connections(&self, cluster: ClusterId, list: ConnectionList) -> Result<(), Refused> {
+        self.check_cluster(cluster)?;
+        let _sent_again_later = self.connections.try_send(list);
+        Ok(())
     }
 
     fn recording(&self, cluster: ClusterId, subject: NodeId) -> Result<Vec<Frame>, Refused> {

@@ -24,6 +24,7 @@ check = [{ http = "http://127.0.0.1/", contains = "Welcome", on_failure = "alert
 [workload.report]
 exec.command = ["/bin/true"]
 placement.with = "pg"
+ports = { dns = "53/tcp+udp", log = "514/udp" }
 "#;
 
 /// `version` is the index of the first of these entries, and `generation` that of the next placement.

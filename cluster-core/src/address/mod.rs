@@ -4,6 +4,7 @@
 //! host. The address of replicas must also move without a leader. So the other hosts ask the network for it, and the next
 //! one takes it if no device answers. Two hosts may have it then. The one with the weaker claim gives it up.
 
+pub mod connections;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,11 @@ const MISSED_BY_OWNER: u32 = 2;
 const MISSED: u32 = 8;
 const MISSED_PER_RANK: u32 = 4;
 const LAST_RANK: u32 = 20;
+/// Unanswered probes after which a standby asks the neighbours that it knows, and then its whole subnet. Without any answer
+/// it may be unable to receive, and would take the address from a healthy owner.
+const ASKS_NEIGHBOURS_AFTER: u32 = 3;
+const ASKS_SUBNET_AFTER: u32 = 6;
+const ASKS_SUBNET_EVERY: u32 = 300;
 /// A new holder announces quickly while the kernel of a frozen one may still answer. Then it announces slowly, because old
 /// clients ignore a change within a second of the last packet. Then the pauses double, for clients that were cut off, until
 /// they only make switches remember its port.
@@ -100,6 +106,8 @@ pub enum Event {
     Tick,
     /// Another device has answered for the address, or has announced it.
     Heard(Hardware),
+    /// Any device has answered on the interface, so this host can receive there.
+    NeighbourHeard,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +116,10 @@ pub enum Effect {
     Probe(Option<Hardware>),
     /// Tells this device, or all devices, that this host has the address.
     Announce(Option<Hardware>),
+    /// Asks the devices that this host knows for their own addresses.
+    AskNeighbours,
+    /// The same for all addresses near this host's.
+    AskSubnet,
 }
 
 /// Another device that has the address.
@@ -145,6 +157,8 @@ pub struct Claim {
     defended_at: Option<Instant>,
     /// The link was down while this host held the address.
     lost_link: bool,
+    /// A neighbour has answered since the address fell silent.
+    can_receive: bool,
 }
 
 impl Claim {
@@ -205,6 +219,9 @@ impl Claim {
         if let (Event::Heard(hardware), true) = (event, role.is_probed) {
             self.hear(now, hardware, role, host, effects);
         }
+        if matches!(event, Event::NeighbourHeard) {
+            self.hear_neighbour();
+        }
         match self.state {
             State::Watching { missed } => self.watch(now, missed, role, effects),
             State::Yielding { .. } if role.is_rightful() => self.take(now),
@@ -250,6 +267,17 @@ impl Claim {
         }
     }
 
+    fn hear_neighbour(&mut self) {
+        if let State::Watching { missed } = &mut self.state
+            && *missed > ASKS_NEIGHBOURS_AFTER
+            && !self.can_receive
+        {
+            self.can_receive = true;
+            // The network may have returned just now, so the owner gets further chances to answer.
+            *missed = (*missed).min(ASKS_SUBNET_AFTER - 1);
+        }
+    }
+
     fn watch(&mut self, now: Instant, missed: u32, role: &Role, effects: &mut Vec<Effect>) {
         let follows_own = self.rival.is_some_and(|rival| role.predecessors.contains(&rival.hardware));
         if (role.owns() && !role.is_probed) || (role.is_rightful() && follows_own) {
@@ -268,12 +296,20 @@ impl Claim {
             _ if is_free => MISSED_BY_OWNER,
             _ => MISSED,
         };
-        if missed >= needed {
+        self.can_receive &= missed > ASKS_NEIGHBOURS_AFTER;
+        let lacks_evidence = !role.owns() && !self.can_receive;
+        if missed >= needed && !lacks_evidence {
             self.rival = None;
             return self.take(now);
         }
         effects.push(Effect::Probe(self.rival.filter(|_| missed == 0).map(|rival| rival.hardware)));
-        (self.state, self.probe_at) = (State::Watching { missed: missed + 1 }, now + RETRY_EVERY);
+        if lacks_evidence && missed % ASKS_SUBNET_EVERY == ASKS_SUBNET_AFTER {
+            effects.push(Effect::AskSubnet);
+        } else if lacks_evidence && missed >= ASKS_NEIGHBOURS_AFTER {
+            effects.push(Effect::AskNeighbours);
+        }
+        self.state = State::Watching { missed: missed.saturating_add(1) };
+        self.probe_at = now + if missed < needed { RETRY_EVERY } else { PROBE_EVERY };
     }
 
     fn take(&mut self, now: Instant) {

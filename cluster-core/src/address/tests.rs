@@ -11,6 +11,7 @@ struct Member {
     host: Host,
     /// Packets pass between hosts on the same side. The client is on side 0.
     side: u8,
+    is_deaf: bool,
 }
 
 struct Switch {
@@ -41,6 +42,7 @@ impl Switch {
             },
             host: Host { is_able: true, has_link: true, hardware: hardware(number) },
             side: 0,
+            is_deaf: false,
         };
         let members = standings.iter().enumerate().map(member).collect();
         let now = Instant::from_millis(1_000);
@@ -73,6 +75,9 @@ impl Switch {
 
     fn deliver(&mut self, to: usize, event: Event) {
         let (member, mut effects) = (&mut self.members[to], Vec::new());
+        if member.is_deaf && !matches!(event, Event::Tick) {
+            return;
+        }
         member.claim.step(self.now, event, &member.role, member.host, &mut effects);
         let side = member.side;
         for effect in effects {
@@ -80,7 +85,11 @@ impl Switch {
             if self.packets.is_multiple_of(self.loses_every) {
                 continue;
             }
-            let (Effect::Probe(only) | Effect::Announce(only)) = effect;
+            let (Effect::Probe(only) | Effect::Announce(only)) = effect else {
+                // Each side has a router.
+                self.deliver(to, Event::NeighbourHeard);
+                continue;
+            };
             let is_meant = |hardware| only.is_none_or(|only| only == hardware);
             self.broadcasts += u32::from(only.is_none());
             if effect == Effect::Announce(None) && side == 0 {
@@ -96,7 +105,7 @@ impl Switch {
                     Effect::Probe(_) if self.members[other].claim.is_held() => {
                         self.deliver(to, Event::Heard(hardware(other)));
                     }
-                    Effect::Probe(_) => {}
+                    Effect::Probe(_) | Effect::AskNeighbours | Effect::AskSubnet => {}
                 }
             }
         }
@@ -254,4 +263,19 @@ fn without_probes_only_the_ledger_moves_an_address() {
     (switch.members[0].role.standing, switch.members[1].role.standing) =
         (Standing::Standby(2), Standing::Owner);
     assert_eq!(switch.run(3_000), [vec![0], vec![0, 1], vec![1]]);
+}
+
+#[test]
+fn a_standby_that_cant_receive_leaves_the_address_alone() {
+    let mut switch = Switch::settled();
+    switch.members[1].is_deaf = true;
+    assert_eq!(switch.run(20_000), [[0]]);
+    switch.members[1].is_deaf = false;
+    switch.deliver(1, Event::NeighbourHeard);
+    assert_eq!(switch.run(5_000), [[0]], "the router's answer came before the owner's");
+
+    switch.members[1].is_deaf = true;
+    switch.members[0].host.is_able = false;
+    switch.run(2_000);
+    assert_eq!((switch.holders(), switch.client), (vec![2], Some(2)));
 }

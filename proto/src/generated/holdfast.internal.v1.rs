@@ -1050,6 +1050,35 @@ pub struct FollowRecoveryResponse {
     #[prost(uint64, tag = "3")]
     pub leader: u64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareConnectionsRequest {
+    #[prost(uint64, tag = "1")]
+    pub cluster_id: u64,
+    /// The node that has had the connections, and the run of its agent.
+    #[prost(uint64, tag = "2")]
+    pub origin: u64,
+    #[prost(uint64, tag = "3")]
+    pub run: u64,
+    /// 4 or 16 bytes, as client_ip.
+    #[prost(bytes = "vec", tag = "4")]
+    pub ip: ::prost::alloc::vec::Vec<u8>,
+    #[prost(message, repeated, tag = "5")]
+    pub connections: ::prost::alloc::vec::Vec<share_connections_request::Connection>,
+}
+/// Nested message and enum types in `ShareConnectionsRequest`.
+pub mod share_connections_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Connection {
+        #[prost(uint32, tag = "1")]
+        pub port: u32,
+        #[prost(bytes = "vec", tag = "2")]
+        pub client_ip: ::prost::alloc::vec::Vec<u8>,
+        #[prost(uint32, tag = "3")]
+        pub client_port: u32,
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareConnectionsResponse {}
 /// Generated client implementations.
 pub mod peer_service_client {
     #![allow(
@@ -1761,6 +1790,36 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// Passes on the TCP connections at a workload's address, so that its next owner can reset them.
+        pub async fn share_connections(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ShareConnectionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ShareConnectionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.internal.v1.PeerService/ShareConnections",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "holdfast.internal.v1.PeerService",
+                        "ShareConnections",
+                    ),
+                );
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
     }
 }
 /// Generated server implementations.
@@ -1954,6 +2013,14 @@ pub mod peer_service_server {
             request: tonic::Request<super::GetSecretKeysRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetSecretKeysResponse>,
+            tonic::Status,
+        >;
+        /// Passes on the TCP connections at a workload's address, so that its next owner can reset them.
+        async fn share_connections(
+            &self,
+            request: tonic::Request<super::ShareConnectionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ShareConnectionsResponse>,
             tonic::Status,
         >;
     }
@@ -3131,6 +3198,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetSecretKeysSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.internal.v1.PeerService/ShareConnections" => {
+                    #[allow(non_camel_case_types)]
+                    struct ShareConnectionsSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ShareConnectionsRequest>
+                    for ShareConnectionsSvc<T> {
+                        type Response = super::ShareConnectionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ShareConnectionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::share_connections(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ShareConnectionsSvc(inner);
                         let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

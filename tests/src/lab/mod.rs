@@ -17,6 +17,7 @@ pub mod event_watchers;
 pub mod histories;
 mod host;
 pub mod host_files;
+mod idle_clients;
 pub mod load;
 pub mod metrics;
 pub mod network;

@@ -65,6 +65,9 @@ impl PeerHandler for Answers {
     fn gossip_listener(&self) -> Arc<dyn GossipListener> {
         unreachable!("no test calls this")
     }
+    fn share_connections(&self, _: ClusterId, _: crate::connections::ConnectionList) -> Result<(), Refused> {
+        unreachable!("no test calls this")
+    }
     fn recording(&self, _: ClusterId, _: NodeId) -> Result<Vec<Frame>, Refused> {
         Ok(Vec::new())
     }

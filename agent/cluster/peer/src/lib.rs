@@ -5,6 +5,7 @@
 
 pub mod calls;
 
+pub mod connections;
 pub mod convert;
 pub mod describe;
 pub mod dial;

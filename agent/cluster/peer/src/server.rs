@@ -6,6 +6,7 @@ use crate::{
         DiscoveryMessage, PledgeAnswer, PledgeMessage, introduction_to_wire, meeting_from_request,
         meeting_to_answer, pledge_from_request,
     },
+    connections::ConnectionList,
     convert::{account_from_wire, answer_to_wire, renewal_from_wire},
     disaster_recovery::{FollowerState, RecoveryStep, state_to_answer, step_from_request},
     drills::{DrillAction, FaultOrder, LONGEST_DURATION, drill_action},
@@ -133,6 +134,8 @@ pub trait PeerHandler: Send + Sync + 'static {
         hops: u32,
     ) -> BoxFuture<'_, Result<(LogId, Vec<u8>), Refused>>;
     fn follow(&self, cluster: ClusterId) -> Result<BoxStream<'static, FollowItem>, Refused>;
+    /// Takes the connections at a workload's address.
+    fn share_connections(&self, cluster: ClusterId, list: ConnectionList) -> Result<(), Refused>;
     /// What this agent has recorded of the node.
     fn recording(&self, cluster: ClusterId, subject: NodeId) -> Result<Vec<Frame>, Refused>;
     /// Takes what the node `from` finds out about itself. Only the leader uses it.
@@ -388,6 +391,16 @@ impl<H: PeerHandler> pb::peer_service_server::PeerService for Peer<H> {
         self.handler.check_sender(&sender, NodeId(r.from))?;
         let asked = self.handler.poll(ClusterId(r.cluster_id), NodeId(r.from), NodeId(r.subject));
         Ok(Response::new(pb::PollResponse { hears: asked.await? }))
+    }
+
+    async fn share_connections(
+        &self,
+        request: Request<pb::ShareConnectionsRequest>,
+    ) -> Result<Response<pb::ShareConnectionsResponse>, Status> {
+        let list = ConnectionList::from_wire(request.get_ref());
+        let list = list.ok_or_else(|| Status::invalid_argument("an address or a port is invalid"))?;
+        self.handler.share_connections(ClusterId(request.get_ref().cluster_id), list)?;
+        Ok(Response::new(pb::ShareConnectionsResponse {}))
     }
 
     async fn recording(

@@ -170,6 +170,7 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("Report", Needs::Node),
             ("Poll", Needs::Node),
             ("Recording", Needs::Node),
+            ("ShareConnections", Needs::Node),
             ("Observe", Needs::Node),
             ("Leave", Needs::OwnHost),
             ("Probe", Needs::Node),

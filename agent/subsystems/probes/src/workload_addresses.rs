@@ -5,7 +5,7 @@ use crate::{
     connect::{CONNECTS_WITHIN, check_ports, connect, ports},
     names,
 };
-use cluster_core::ledger::{Ledger, Mark, Workload};
+use cluster_core::ledger::{AddressSpec, Ledger, Mark, Workload};
 use futures::{
     FutureExt as _,
     future::{BoxFuture, join_all},
@@ -31,6 +31,7 @@ struct Target {
     /// The host that should have the address. `None`: no instance serves.
     owner: Option<String>,
     ports: Vec<u16>,
+    address: Option<AddressSpec>,
 }
 
 fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
@@ -43,6 +44,7 @@ fn run(context: Arc<ProbeContext>) -> BoxFuture<'static, Vec<Finding>> {
             && names::resolve(&own_name).await.is_some();
         let cluster = has_names.then_some(context.identity.cluster_name.as_str());
         let mut found = join_all(targets.iter().map(|target| probe(target, cluster))).await;
+        found.extend(targets.iter().filter_map(missing_route));
         if all > targets.len() {
             found.push(Finding::ok(
                 NAME,
@@ -71,18 +73,29 @@ fn target(ledger: &Ledger, workload: &Workload, ip: IpAddr) -> Target {
     let (name, owner) = (&workload.spec.name, ledger.address_candidates(workload, ip).first().copied());
     let mut tried = BTreeSet::new();
     if let Some(serving) = ledger.serving(workload).iter().find(|one| Some(one.placement.node) == owner) {
-        tried.extend(workload.ports_of(serving.placement).values().filter(|port| **port != 0));
-        if tried.is_empty() {
+        tried.extend(workload.tcp_ports_of(serving.placement).filter(|port| *port != 0));
+        // The checks of a UDP service may use a port that clients aren't meant to reach.
+        if workload.ports_of(serving.placement).is_empty() {
             tried.extend(ports(ledger, name, serving.placement).chain(check_ports(&workload.spec, ip)));
         }
     }
     let ports = tried.into_iter().take(PORTS_MAX).collect();
-    Target { workload: name.clone(), ip, owner: owner.map(|node| ledger.node_name(node)), ports }
+    let address = workload.spec.addresses.iter().find(|address| address.ip == ip).cloned();
+    Target { workload: name.clone(), ip, address, owner: owner.map(|node| ledger.node_name(node)), ports }
+}
+
+/// The owner reaches the address itself in any case, so a connection doesn't show this.
+fn missing_route(Target { workload, ip, address, .. }: &Target) -> Option<Finding> {
+    let has_route = holdfast_guard::address::has_route(address.as_ref()?)?;
+    let found =
+        format!("This host has no direct route to the subnet of {ip}, so clients there may get no answers.");
+    let advice = "Give the interface an address of its own in that subnet, or add a route to the subnet.";
+    (!has_route).then(|| Finding::warning(&format!("{workload} at {ip}"), found, advice))
 }
 
 /// `cluster` is its name, if this host resolves the cluster's names.
 async fn probe(target: &Target, cluster: Option<&str>) -> Finding {
-    let Target { workload, ip, owner, ports } = target;
+    let Target { workload, ip, owner, ports, .. } = target;
     let label = format!("{workload} at {ip}");
     let Some(owner) = owner else {
         return Finding::ok(&label, format!("No instance of {workload} serves, so no host has {ip}."));
@@ -129,7 +142,7 @@ async fn probe(target: &Target, cluster: Option<&str>) -> Finding {
 mod tests {
     use super::*;
     use crate::Outcome;
-    use cluster_core::ledger::{AddressSpec, Body};
+    use cluster_core::ledger::Body;
     use holdfast_node::testing::{TestCluster, singleton};
     use std::net::TcpListener;
 
@@ -139,6 +152,8 @@ mod tests {
         let (mut stage, at) = (TestCluster::founded(), listener.local_addr().unwrap());
         let mut spec = singleton("db");
         spec.ports.insert("sql".into(), at.port());
+        spec.ports.insert("stats".into(), 9);
+        spec.port_protocols.insert("stats".into(), cluster_core::ledger::PortProtocol::Udp);
         stage.play(Body::WorkloadsApplied { specs: vec![spec], if_version: None });
         let db = |stage: &TestCluster| target(&stage.ledger, &stage.ledger.workloads["db"], at.ip());
         assert!(probe(&db(&stage), None).await.found.starts_with("No instance of db serves"));

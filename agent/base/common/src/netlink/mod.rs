@@ -1,6 +1,7 @@
 //! Requests that change interfaces and addresses; see rtnetlink(7).
 
 pub mod tcp_sockets;
+pub mod tracked_connections;
 
 use netlink_packet_core::{DefaultNla, Emitable as _, NLM_F_ACK, NLM_F_REQUEST, NetlinkHeader};
 use rustix::{

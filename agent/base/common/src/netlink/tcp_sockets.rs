@@ -1,6 +1,6 @@
 //! Asks the kernel about TCP sockets; see sock_diag(7).
 
-use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use netlink_packet_core::{Emitable as _, NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_sock_diag::{
     SockDiagMessage,
     constants::{AF_INET, AF_INET6, IPPROTO_TCP},
@@ -11,12 +11,14 @@ use std::{
     collections::BTreeMap,
     io,
     net::{IpAddr, SocketAddr},
+    os::fd::OwnedFd,
 };
 
 const BUFFER_BYTES: usize = 32 * 1024;
 /// Offsets in `struct tcp_info`. Its length differs between kernels, so it isn't decoded as a whole.
 const TOTAL_RETRANSMITS: usize = 100;
 const DATA_SEGMENTS_OUT: usize = 156;
+const SOCK_DESTROY: u16 = 21;
 const NO_COOKIE: [u8; 8] = [0xff; 8];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +56,55 @@ pub fn user_of(client: SocketAddr, server: SocketAddr) -> io::Result<u32> {
     user.ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
+/// A socket whose other end may still wait for it.
+pub struct OpenSocket(SocketId);
+
+impl OpenSocket {
+    /// The sockets whose own address is one of these. Listeners aren't included.
+    pub fn at(addresses: &[IpAddr]) -> io::Result<Vec<Self>> {
+        let states = StateFlags::ESTABLISHED
+            | StateFlags::SYN_SENT
+            | StateFlags::FIN_WAIT1
+            | StateFlags::CLOSE_WAIT
+            | StateFlags::LAST_ACK;
+        let mut found = Vec::new();
+        for any in [SocketId::new_v4(), SocketId::new_v6()] {
+            ask(InetRequest { states: states.clone(), ..request(any) }, NLM_F_DUMP, |socket| {
+                let socket = Self(socket.header.socket_id.clone());
+                found.extend(addresses.contains(&socket.local().ip()).then_some(socket));
+            })?;
+        }
+        Ok(found)
+    }
+
+    #[must_use]
+    pub const fn local(&self) -> SocketAddr {
+        SocketAddr::new(self.0.source_address.to_canonical(), self.0.source_port)
+    }
+
+    #[must_use]
+    pub const fn remote(&self) -> SocketAddr {
+        SocketAddr::new(self.0.destination_address.to_canonical(), self.0.destination_port)
+    }
+
+    /// Its program gets an error. Needs `CAP_NET_ADMIN`, and a kernel with `CONFIG_INET_DIAG_DESTROY`.
+    pub fn abort(self) -> io::Result<()> {
+        let request = request(self.0);
+        let mut body = vec![0; request.buffer_len()];
+        request.emit(&mut body);
+        Ok(super::request(&open()?, SOCK_DESTROY, 0, &body)?)
+    }
+}
+
+fn open() -> io::Result<OwnedFd> {
+    Ok(net::socket_with(
+        AddressFamily::NETLINK,
+        SocketType::RAW,
+        SocketFlags::CLOEXEC,
+        Some(netlink::SOCK_DIAG),
+    )?)
+}
+
 fn request(socket_id: SocketId) -> InetRequest {
     let family = if socket_id.source_address.is_ipv4() { AF_INET } else { AF_INET6 };
     InetRequest {
@@ -81,12 +132,7 @@ fn connection(socket: &InetResponse) -> Option<(u64, Connection)> {
 
 /// The kernel has each part of its answer ready before it is read, so this never waits.
 fn ask(request: InetRequest, flags: u16, mut found: impl FnMut(&InetResponse)) -> io::Result<()> {
-    let socket = net::socket_with(
-        AddressFamily::NETLINK,
-        SocketType::RAW,
-        SocketFlags::CLOEXEC,
-        Some(netlink::SOCK_DIAG),
-    )?;
+    let socket = open()?;
     let mut message = NetlinkMessage::from(SockDiagMessage::InetRequest(request));
     message.header.flags = NLM_F_REQUEST | flags;
     message.finalize();

@@ -2,7 +2,12 @@
 
 use cluster_core::ledger::{AddressProblem, AddressSpec, Hardware};
 use holdfast_common::interfaces::{self, HostAddress};
-use std::{ffi::CStr, io, net::IpAddr, ptr};
+use std::{
+    ffi::CStr,
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    ptr,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
@@ -39,7 +44,16 @@ impl Links {
             ));
         }
         if let Some(name) = &address.interface {
-            return self.named(name).ok_or_else(|| AddressProblem::NoInterface(name.clone()));
+            let link = self.named(name).ok_or_else(|| AddressProblem::NoInterface(name.clone()))?;
+            let is_exempt = address.is_routed()
+                || link.hardware.is_none()
+                || before == Some(name)
+                || self.is_set(address.ip);
+            return if is_exempt || self.can_answer(link, address.ip) {
+                Ok(link)
+            } else {
+                Err(AddressProblem::NoSubnet)
+            };
         }
         let contains = |own: &&HostAddress| match own.prefix {
             // DHCPv6 gives addresses without their subnet.
@@ -47,16 +61,51 @@ impl Links {
             _ => own.has_in_network(address.ip),
         };
         let in_subnet: Vec<&HostAddress> = self.own.iter().filter(contains).collect();
-        // Of several interfaces in the subnet, the one counts that has the address, or by which the host reaches it.
+        // Of several interfaces in the subnet, the choice stays. The first choice is the one by which the host reaches it.
         let set = self.of_workloads.iter().find(|set| set.ip == address.ip).map(|set| set.interface.as_str());
         let source =
             (in_subnet.len() > 1).then(|| interfaces::source_towards((address.ip, 9).into())).flatten();
-        let rank =
-            |own: &&HostAddress| (own.prefix, set == Some(own.interface.as_str()), source == Some(own.ip));
+        let rank = |own: &&HostAddress| {
+            let interface = Some(own.interface.as_str());
+            (own.prefix, before == interface, set == interface, source == Some(own.ip))
+        };
         let in_subnet = in_subnet.into_iter().rev().max_by_key(rank);
         let name =
             in_subnet.map(|own| own.interface.as_str()).or(before).or(address.is_routed().then_some("lo"));
         name.and_then(|name| self.named(name)).ok_or(AddressProblem::NoSubnet)
+    }
+
+    /// Whether any client could get an answer: by a subnet of the interface, or by a route.
+    fn can_answer(&self, link: &Link, ip: IpAddr) -> bool {
+        let has_subnet =
+            self.own.iter().any(|own| own.interface == link.name && own.ip.is_ipv4() == ip.is_ipv4());
+        has_subnet || interfaces::source_towards((ip, 9).into()).is_some()
+    }
+
+    /// Whether packets to the address's neighbours leave without a router.
+    pub fn reaches_subnet_of(&self, ip: IpAddr) -> bool {
+        let neighbours: [IpAddr; 3] = [1_u8, 2, 3].map(|bits| match ip {
+            IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() ^ u32::from(bits)).into(),
+            IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() ^ u128::from(bits)).into(),
+        });
+        let mut others = neighbours
+            .into_iter()
+            .filter(|other| !self.is_set(*other) && !self.is_set_by_other_program(*other))
+            .peekable();
+        let is_near = |source: IpAddr| {
+            self.is_set(source)
+                || self
+                    .own
+                    .iter()
+                    .any(|own| own.ip == source && (own.prefix == 128 || own.has_in_network(ip)))
+        };
+        others.peek().is_none()
+            || others.any(|other| interfaces::source_towards((other, 9).into()).is_some_and(is_near))
+    }
+
+    /// The host's own IPv4 address on the interface.
+    pub fn own_v4(&self, link: &Link) -> Option<&HostAddress> {
+        self.own.iter().find(|own| own.interface == link.name && own.ip.is_ipv4())
     }
 
     pub fn is_set_by_other_program(&self, ip: IpAddr) -> bool {
@@ -169,6 +218,7 @@ mod tests {
         let (second, set) = (on("eth0", 2), on("eth0", 9));
         host.own.push(second);
         assert_eq!(host.choose(&address, None).unwrap().name, "eth1");
+        assert_eq!(host.choose(&address, Some("eth0")).unwrap().name, "eth0");
         host.of_workloads.push(set);
         assert_eq!(host.choose(&address, None).unwrap().name, "eth0");
     }

@@ -1,12 +1,14 @@
 //! One address on this host: passes what happens to its `Claim`, and makes the kernel do what that decides.
 
 use super::{
+    flapping::Flapping,
     life::Life,
     links::{Link, Links},
     neighbours::{Heard, Neighbours},
     netlink::Netlink,
     packets,
     protocol::{Held, Order},
+    reception::Reception,
 };
 use cluster_core::{
     address::{Claim, Effect, Event, Host, Role, Standing},
@@ -37,6 +39,8 @@ pub struct Surroundings<'a> {
     pub are_links_new: bool,
     pub netlink: &'a Netlink,
     pub neighbours: &'a io::Result<Neighbours>,
+    /// Also for an address of IPv6.
+    pub arp: Option<&'a Neighbours>,
     pub heard: &'a [Heard],
     /// Whether the agent has lately confirmed its orders.
     pub is_confirmed: bool,
@@ -67,6 +71,7 @@ pub struct Managed {
     link_down_since: Option<Instant>,
     deleted_at: Option<Instant>,
     lease_due: Option<Instant>,
+    flapping: Flapping,
 }
 
 impl Managed {
@@ -86,6 +91,7 @@ impl Managed {
             link_down_since: None,
             deleted_at: None,
             lease_due: None,
+            flapping: Flapping::default(),
         }
     }
 
@@ -112,7 +118,9 @@ impl Managed {
         };
         let heard = around.heard.iter().filter(is_other).map(|heard| Event::Heard(heard.hardware));
         let mut effects = Vec::new();
-        for event in heard.chain([Event::Tick]) {
+        for event in
+            heard.chain(self.can_receive(around).then_some(Event::NeighbourHeard)).chain([Event::Tick])
+        {
             self.claim.step(now, event, &self.role, host, &mut effects);
         }
         if self.claim.is_held() {
@@ -121,6 +129,17 @@ impl Managed {
             self.remove(around.netlink);
         }
         self.send(around, &effects);
+    }
+
+    fn reception<'a>(&'a self, around: &Surroundings<'a>) -> Option<Reception<'a>> {
+        let link = self.link.as_ref()?;
+        Some(Reception { arp: around.arp?, link, own: around.links.own_v4(link)? })
+    }
+
+    /// Whether another device was heard in this turn. On an interface without IPv4 none can be asked, so that is assumed.
+    fn can_receive(&self, around: &Surroundings<'_>) -> bool {
+        let Some(Reception { link, .. }) = self.reception(around) else { return true };
+        around.heard.iter().any(|heard| heard.link == link.index && !around.links.is_own(heard.hardware))
     }
 
     fn find_link(&mut self, around: &Surroundings<'_>) {
@@ -168,6 +187,9 @@ impl Managed {
         let seconds = lease_left.map_or(longest, |left| left.as_secs().clamp(1, longest));
         match around.netlink.set(self.order.address.ip, &link, seconds as u32) {
             Ok(()) => {
+                if self.set.is_none() {
+                    self.flapping.note_added(now);
+                }
                 let renew_at = now + if seconds > 1 { RENEW_EVERY } else { RENEW_SOON };
                 // The kernel's timer may be a little early.
                 let lasts_until = now + Duration::from_secs(seconds) - LEASE_AGAIN;
@@ -201,6 +223,8 @@ impl Managed {
                         .for_each(|packet| neighbours.send(packet, link, to));
                 }
                 Effect::Announce(_) => {}
+                Effect::AskNeighbours => self.reception(around).iter().for_each(Reception::ask_known),
+                Effect::AskSubnet => self.reception(around).iter().for_each(Reception::ask_subnet),
             }
         }
     }
@@ -223,6 +247,7 @@ impl Managed {
             .or_else(|| interface.clone().filter(|_| link_is_down).map(AddressProblem::NoLink))
             .or_else(|| self.refused.as_ref().map(|(why, _)| AddressProblem::Refused(why.clone())))
             .or_else(|| self.claim.other_device(&self.role).map(AddressProblem::OtherDevice))
+            .or_else(|| self.flapping.problem(now))
             .or_else(|| port_error.cloned().map(AddressProblem::PortFailed))
             .or_else(|| {
                 self.deleted_at.filter(|at| now.since(*at) < DELETED_FOR).map(|_| AddressProblem::Deleted)

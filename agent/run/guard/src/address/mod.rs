@@ -6,6 +6,7 @@
 //! An address is removed at the end of its guard and before the end of its lease. If this process is frozen or killed,
 //! the kernel removes it at the end of its lifetime.
 
+mod flapping;
 mod life;
 mod links;
 mod managed;
@@ -14,8 +15,10 @@ mod netlink;
 mod owner_ports;
 mod packets;
 pub mod protocol;
+mod reception;
 
 pub use netlink::read_notices;
+pub use packets::checksum;
 
 use crate::guard::harden;
 use cluster_core::{
@@ -35,7 +38,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::{
     collections::BTreeMap,
     io::{self, Read as _, Write as _},
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr},
     os::{fd::AsFd, unix::net::UnixStream},
     path::{Path, PathBuf},
     process::ExitCode,
@@ -56,6 +59,14 @@ pub fn main(guards: &Path) -> ExitCode {
 #[must_use]
 pub fn obstacle(address: &AddressSpec) -> Option<AddressProblem> {
     Links::read().ok()?.choose(address, None).err()
+}
+
+/// Whether this host can answer the devices in the address's own subnet directly. `None`: unknown.
+#[must_use]
+pub fn has_route(address: &AddressSpec) -> Option<bool> {
+    let links = Links::read().ok()?;
+    let link = links.choose(address, None).ok()?;
+    Some(address.is_routed() || link.hardware.is_none() || links.reaches_subnet_of(address.ip))
 }
 
 /// The connection to the agent. It never blocks, as the agent may be frozen.
@@ -168,7 +179,9 @@ impl Holder {
                 address.remove(netlink);
                 return false;
             }
-            let neighbours = self.neighbours.entry(ip.is_ipv6()).or_insert_with(|| Neighbours::open(*ip));
+            for like in [*ip, Ipv4Addr::UNSPECIFIED.into()] {
+                self.neighbours.entry(like.is_ipv6()).or_insert_with(|| Neighbours::open(like));
+            }
             let now = clock::now();
             let is_confirmed = heard_at.is_some_and(|at| now.raw.since(at) < CONFIRMED_FOR);
             address.turn(&Surroundings {
@@ -176,7 +189,8 @@ impl Holder {
                 links,
                 are_links_new,
                 netlink,
-                neighbours,
+                neighbours: &self.neighbours[&ip.is_ipv6()],
+                arp: self.neighbours[&false].as_ref().ok(),
                 heard: &heard,
                 is_confirmed,
             });

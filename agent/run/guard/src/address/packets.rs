@@ -98,7 +98,9 @@ fn discovery(
     Packet { group: Hardware([0x33, 0x33, a, b, c, d]), bytes: parts.concat() }
 }
 
-fn checksum(bytes: &[u8]) -> u16 {
+/// The Internet checksum (RFC 1071) of an even number of bytes.
+#[must_use]
+pub fn checksum(bytes: &[u8]) -> u16 {
     let add = |sum: u16, word: &[u8; 2]| {
         let (sum, carry) = sum.overflowing_add(u16::from_be_bytes(*word));
         sum + u16::from(carry)

@@ -3,6 +3,7 @@
 use crate::lab::{
     Lab, LabError,
     command::{move_thread, tool},
+    idle_clients::IdleClients,
     process,
     report::{Report, Run},
     scenario::{SETTLES, in_lab, of},
@@ -19,11 +20,17 @@ use std::{
 const HOSTS: usize = 3;
 const WEB: [&str; 2] = ["10.77.9.100:8080", "[fd00:77::100]:8080"];
 const DB: [&str; 2] = ["10.77.9.101:5432", "[fd00:77::101]:5432"];
+/// The same servers keep connections to these ports open, and never answer.
+const IDLE_WEB: [&str; 2] = ["10.77.9.100:8081", "[fd00:77::100]:8081"];
+const IDLE_DB: [&str; 2] = ["10.77.9.101:5433", "[fd00:77::101]:5433"];
+/// The voters have learned of a connection by then.
+const SHARED_WITHIN: Duration = Duration::from_millis(1_500);
 /// Answers with the name of its node. The singleton listens on its address, so that must be there at its start.
 const SERVER: &str = r#"
 import os, socket, sys
 if len(sys.argv) > 2: socket.socket().bind((sys.argv[2], 0))
 server = socket.create_server(("", int(sys.argv[1])), family=socket.AF_INET6, dualstack_ipv6=True)
+idle = socket.create_server(("", int(sys.argv[1]) + 1), family=socket.AF_INET6, dualstack_ipv6=True)
 while True:
     with server.accept()[0] as client: client.send(os.environ["HOLDFAST_NODE"].encode())
 "#;
@@ -118,6 +125,17 @@ fn has_address(lab: &mut Lab, host: usize, address: &str) -> Result<bool, LabErr
     Ok(tool(&["nsenter", &namespace, "ip", "address"], None)?.contains(address))
 }
 
+/// From outside the cluster, and from these hosts.
+fn idle_clients(
+    lab: &mut Lab,
+    hosts: impl Iterator<Item = usize>,
+    addresses: &[&str],
+) -> Result<IdleClients, LabError> {
+    let network = lab.net();
+    let namespaces: Vec<_> = hosts.map(|host| network.namespace(host)).chain([network.hub()]).collect();
+    IdleClients::connect(&namespaces, addresses)
+}
+
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     for _ in 0..count {
         in_lab(of(HOSTS), |lab| {
@@ -196,6 +214,7 @@ fn drain(lab: &mut Lab, web: &[Client; 2]) -> Result<Run, LabError> {
     let (owner, began) = (host_of(lab, web, None)?, Instant::now());
     let name = lab.hosts[owner].name.clone();
     let direct = Client::start(&lab.net().hub(), &lab.hosts[owner].address.replace(":7400", ":8080"));
+    let idle = idle_clients(lab, 0..HOSTS, &IDLE_WEB)?;
     lab.ask(owner, &["node", "drain", &name])?;
     host_of(lab, web, Some(owner))?;
     check_gap(&mut run, web, began, HANDOVER);
@@ -205,6 +224,7 @@ fn drain(lab: &mut Lab, web: &[Client; 2]) -> Result<Run, LabError> {
     let served_on = last_answer(direct.since(began)).map(|at| at.saturating_duration_since(left_at));
     run.took("served on", served_on);
     run.check(served_on > Some(Duration::from_secs(2)), || format!("it served on for {served_on:?}"));
+    idle.check_ended(&mut run, began);
     lab.ask(owner, &["node", "undrain", &name])?;
     Ok(run)
 }
@@ -212,7 +232,10 @@ fn drain(lab: &mut Lab, web: &[Client; 2]) -> Result<Run, LabError> {
 fn freeze(lab: &mut Lab, db: &[Client; 2]) -> Result<Run, LabError> {
     let mut run = Run::new("all processes of the singleton's host are frozen, and its kernel runs on");
     lab.until_healthy(SETTLES)?;
-    let (old, began) = (host_of(lab, db, None)?, Instant::now());
+    let old = host_of(lab, db, None)?;
+    let idle = idle_clients(lab, (0..HOSTS).filter(|host| *host != old), &IDLE_DB)?;
+    std::thread::sleep(SHARED_WITHIN);
+    let began = Instant::now();
     let frozen = process::in_namespace(&lab.net().namespace(old));
     frozen.iter().for_each(|pid| process::signal(*pid, libc::SIGSTOP));
     host_of(lab, db, Some(old))?;
@@ -222,6 +245,7 @@ fn freeze(lab: &mut Lab, db: &[Client; 2]) -> Result<Run, LabError> {
             ["10.77.9.101", "fd00:77::101"].map(|address| has_address(lab, old, address).unwrap_or(true));
         if left == [false; 2] { Ok(()) } else { Err(format!("{left:?}")) }
     })?;
+    idle.check_ended(&mut run, began);
     frozen.iter().for_each(|pid| process::signal(*pid, libc::SIGCONT));
     let thawed = Instant::now();
     lab.until_healthy(SETTLES)?;
@@ -284,6 +308,8 @@ fn cut(lab: &mut Lab, web: &[Client; 2]) -> Result<Run, LabError> {
 
 fn two_off(lab: &mut Lab, web: &[Client; 2]) -> Result<Run, LabError> {
     let mut run = Run::new("the owner and another host lose power");
+    let idle = IdleClients::connect(&[lab.net().hub()], &IDLE_WEB)?;
+    std::thread::sleep(SHARED_WITHIN);
     let (owner, began) = (host_of(lab, web, None)?, Instant::now());
     lab.power_off((owner + 1) % HOSTS)?;
     lab.power_off(owner)?;
@@ -291,6 +317,7 @@ fn two_off(lab: &mut Lab, web: &[Client; 2]) -> Result<Run, LabError> {
     // The last host finds out meanwhile that it has no leader.
     std::thread::sleep(Duration::from_secs(4));
     check_gap(&mut run, web, began, TAKEOVER);
+    idle.check_ended(&mut run, began);
     run.check(last == (owner + 2) % HOSTS, || format!("host {last} answers"));
     Ok(run)
 }
