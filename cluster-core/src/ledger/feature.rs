@@ -128,6 +128,8 @@ features! {
         DataLinks,
         /// Hosts report which workloads they couldn't start.
         HostExaminations,
+        /// The event about a deleted address recommends no setting of systemd-networkd.
+        RestoredAddressText,
         /// A change or a start of a workload resets its retry counters, also while an attempt is under way.
         RetryReset,
         /// The cluster stores secrets.

@@ -231,3 +231,13 @@ fn the_link_of_a_node_that_was_reported_dead_has_no_alert_of_its_own() {
         assert_eq!(play.count("alert NodeTrouble"), alerts, "{:?}", play.trace);
     }
 }
+
+#[test]
+fn removing_the_missing_voters_is_no_all_clear() {
+    let (mut play, _) = cluster();
+    play.live.heard.extend([4, 5].map(|id| (NodeId(id), Heard::Suspect)));
+    play.run(6_000);
+    play.ledger.nodes.retain(|id, _| id.0 <= 2);
+    let alert = play.ledger.alerts.values().next().expect("an alert");
+    assert!(crate::alerting::text::ends::ended(&play.ledger, alert).ends_with("add a host"));
+}

@@ -61,6 +61,9 @@ fn resolution(ledger: &Ledger, alert: &Alert) -> Text {
             ends::AGENT_UP.with(&[&label("node")])
         }
         "AgentDown" => ends::LEFT.with(&[&label("node")]),
+        "QuorumAtRisk" if ledger.nodes.values().filter(|node| node.state == NodeState::Alive).count() < 3 => {
+            ends::TOO_FEW_HOSTS.text()
+        }
         "QuorumAtRisk" => ends::QUORUM_SAFE.text(),
         "QuorumLost" => ends::QUORUM_BACK.text(),
         SLOW_STOP => alerts::SLOW_STOP_OVER.with(&[&label("workload"), &label("node")]),

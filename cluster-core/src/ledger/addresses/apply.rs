@@ -3,7 +3,7 @@
 use super::state::{AddressProblem, AddressSpec, AddressStatus, LastHolder};
 use crate::{
     ledger::{
-        EventType, Ledger, NodeState, RejectionReason, WorkloadSpec,
+        EventType, Feature, Ledger, NodeState, RejectionReason, WorkloadSpec,
         apply::{Entry, reject},
         instances::apply::ReportedInstance,
         validate::{Checked, ensure},
@@ -12,7 +12,7 @@ use crate::{
     limits::{ADDRESSES_MAX, DRAIN_WAIT_MAX_MS, SENTENCE_BYTES, clip},
     text::{
         Text,
-        catalogue::{events, general, rejections},
+        catalogue::{alerts, events, general, rejections},
     },
 };
 use core::net::{IpAddr, SocketAddr};
@@ -80,6 +80,7 @@ impl Ledger {
         statuses: &[AddressStatus],
     ) {
         let (name, node, on) = (reported.workload, reported.node, self.node_name(reported.node));
+        let has_old_text = !self.has(Feature::RestoredAddressText);
         let Some(workload) = self.workloads.get_mut(name) else { return };
         let asked: BTreeSet<IpAddr> = workload.spec.addresses.iter().map(|address| address.ip).collect();
         let mut statuses: Vec<AddressStatus> = statuses.iter().take(ADDRESSES_MAX).cloned().collect();
@@ -93,7 +94,13 @@ impl Ledger {
             let is_new =
                 |problem: &&AddressProblem| !workload.address_problems(*ip).contains(&(node, problem));
             if let Some(problem) = problem.as_ref().filter(is_new) {
-                events.push((*ip, problem.describe(*ip, name, &on)));
+                let text = match problem {
+                    AddressProblem::Deleted if has_old_text => {
+                        alerts::ADDRESS_DELETED.with(&[&ip.to_string(), &name, &on])
+                    }
+                    _ => problem.describe(*ip, name, &on),
+                };
+                events.push((*ip, text));
             }
             if *is_held && !workload.address_holders(*ip).contains(&node) {
                 events.push((*ip, events::ADDRESS_MOVED.with(&[ip, &name, &on])));

@@ -147,7 +147,7 @@ impl AddressProblem {
                 alerts::ADDRESS_OTHER_DEVICE.with(&[&ip, &workload, &hardware.to_string()])
             }
             Self::OtherProgram => alerts::ADDRESS_OTHER_PROGRAM.with(&[&ip, &workload, &node]),
-            Self::Deleted => alerts::ADDRESS_DELETED.with(&[&ip, &workload, &node]),
+            Self::Deleted => alerts::ADDRESS_RESTORED.with(&[&ip, &workload, &node]),
             Self::CommandFailed(how) => alerts::ADDRESS_COMMAND_FAILED.with(&[&ip, &workload, &node, how]),
             Self::PortFailed(why) => alerts::ADDRESS_PORT_FAILED.with(&[&ip, &workload, &node, why]),
         }

@@ -173,4 +173,6 @@ templates! {
     286 STILL_RUNS "{0} still runs {1}, but {2}"
     287 RUNS_NOTHING "{0}, which runs no service, {1}"
     288 HAS_PROBLEM "has a problem: {0}"
+    289 ADDRESS_RESTORED "another program deleted the address {0} of {1} on {2}, and it was set again: \
+        systemd-networkd does that when it restarts"
 }

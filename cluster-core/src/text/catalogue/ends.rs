@@ -46,4 +46,6 @@ templates! {
     342 DATABASE_WRITES "the database {0} accepts writes again, or isn't to run"
     343 SERVERS_WELL "the servers of the database {0} need no attention any more"
     344 NOT_UP_YET "{0}; not up yet: {1}"
+    345 TOO_FEW_HOSTS "no voter is missing any more, but with fewer than 3 hosts the cluster can't fail \
+        over: add a host"
 }

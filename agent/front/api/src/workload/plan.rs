@@ -112,8 +112,11 @@ fn note_on_volume(volume: &Volume<'_>, hosts: usize) -> Option<String> {
         volume.report_of_primary().and_then(|report| report.usage).map(|usage| usage.size_bytes);
     if volume.service()?.spec.data_directory().is_none() {
         let host = volume.copies.ledger.node_name(volume.copies.roles.primary.as_ref()?.node);
-        Some(format!(
-            "{path} won't move with the service any more; it needs data.backup, or placement.require = \"name == '{host}'\""
+        let require = &volume.service()?.spec.placement.require;
+        let mut nodes = volume.copies.ledger.nodes.values();
+        let can_move =
+            require.is_empty() || nodes.any(|node| node.profile.name != host && fulfils(require, node));
+        can_move.then(|| format!("{path} won't move with the service any more; it needs data.backup, or placement.require = \"name == '{host}'\""
         ))
     } else if volume
         .spec

@@ -131,7 +131,7 @@ async fn remove(client: &CliClient, node: &str, yes: bool) -> Result<String, Cli
     let removed = client.remove_node(RemoveNodeRequest { node: found.id, accept_loss }).await?;
     let units = match removed.units.as_slice() {
         [] => String::new(),
-        units => format!(" Its agent keeps these units from starting with the host: {}.", units.join(", ")),
+        units => format!(" If the host boots again, these units won't start there: {}.", units.join(", ")),
     };
     Ok(format!("{} was removed.{units}{secrets}", or_dash(node)))
 }

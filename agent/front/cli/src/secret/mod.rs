@@ -107,7 +107,7 @@ pub async fn known_to_host(client: &CliClient) -> String {
         return String::new();
     }
     format!(
-        "\nThe host knew these secrets: {}. Set new values unless its disks are safe; they get a key that it doesn't have.",
+        "\nThe host knew these secrets: {}. Change them if anyone else could read its disks. New values get a new key.",
         names.join(", ")
     )
 }

@@ -7,7 +7,7 @@ use holdfast_proto::v1::{DataSpec, Volume};
 pub fn describe_spec(data: &DataSpec) -> String {
     let sync = match data.sync_ms() {
         0 => "each write is synced".to_owned(),
-        ms => format!("synced every {}", span(ms)),
+        ms => format!("synced at each fsync, and at least every {}", span(ms)),
     };
     let alone = if data.strict() { "writes wait" } else { "the service continues alone" };
     format!("{}, {sync}; without a second copy, {alone}", data.copies())
