@@ -193,7 +193,7 @@ templates! {
     2150 CANNOT_TAKE_OVER "{0} couldn't start {1}: {2}."
     2151 RULE_FIRING "The critical alert {0} is firing: {1}; see `holdfast alert list`."
     2152 SECRET_MISSING "Nothing can be sent through {0}: {1}."
-    2153 SECRET_UNREADABLE "The leader {0} can't send through {1}: {2}. Provide the secret on every voter."
+    2153 SECRET_UNREADABLE "The leader {0} can't send through {1}: {2}."
     2154 FORECAST_NO_MAJORITY "no majority of the voters is left, so nothing may run"
     2155 FORECAST_CIRCUIT_BREAKER "the circuit breaker holds back all moves, because too many nodes are lost at once"
     2156 FORECAST_OWN_NODE "it belongs to its node, and starts again when the node is back"
