@@ -1,6 +1,6 @@
 //! Passes the orders of the ledger to the servers of databases on this node, and their reports to the ledger.
 
-use super::Instances;
+use super::{Instances, primary_pauses::PrimaryPauses};
 use cluster_core::{
     database::{Database, duty::Duty},
     ids::InstanceId,
@@ -25,6 +25,7 @@ const KEEPS_ADDRESSES: Duration = STAYS_DOWN.saturating_sub(Duration::from_milli
 
 pub(super) struct Servers {
     links: Databases,
+    pub pauses: PrimaryPauses,
     reviewed_at: Option<Instant>,
     /// The servers that write snapshots, each with the time of an operator's order.
     pub snapshots: BTreeMap<InstanceId, (Data, Option<WallTime>)>,
@@ -43,9 +44,10 @@ enum FormerPrimary {
 }
 
 impl Servers {
-    pub const fn new(links: Databases) -> Self {
+    pub fn new(links: Databases) -> Self {
         Self {
             links,
+            pauses: PrimaryPauses::default(),
             reviewed_at: None,
             snapshots: BTreeMap::new(),
             reports: BTreeMap::new(),
@@ -102,6 +104,13 @@ impl Instances {
         self.servers.reports.retain(|instance, _| self.pids.contains_key(instance));
         self.servers.former_primaries.retain(|instance, _| self.pids.contains_key(instance));
         self.servers.snapshots.clear();
+        let role_of = |instance: &InstanceId| {
+            let database = Database::named(ledger, &self.of_instance.get(instance)?.0)?;
+            let (primary, _) = database.leading().filter(|_| database.volume().is_none())?;
+            (primary.instance == *instance).then_some((*instance, primary.epoch))
+        };
+        let primaries: Vec<_> = self.pids.keys().filter_map(role_of).collect();
+        self.servers.pauses.set_primaries(&primaries);
         for instance in self.pids.keys().filter(|_| Database::all(ledger).next().is_some()) {
             let Some(database) =
                 self.of_instance.get(instance).and_then(|key| Database::named(ledger, &key.0))

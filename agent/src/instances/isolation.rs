@@ -36,6 +36,12 @@ impl Instances {
         let paused: BTreeSet<InstanceId> =
             runs.filter(|(_, epoch)| !holds(**epoch)).map(|(instance, _)| *instance).collect();
         self.set_paused(now, &paused);
+        for (instance, pause) in self.servers.pauses.update(now, holds) {
+            self.report_of(
+                instance,
+                Report::Paused { ms: u64::try_from(pause.as_millis()).unwrap_or(u64::MAX) },
+            );
+        }
     }
 
     /// A paused instance isn't checked. One that goes on is reported.

@@ -20,6 +20,7 @@ mod maintenance;
 mod memory_kills;
 pub mod output;
 mod ports;
+mod primary_pauses;
 mod readiness;
 mod reporter;
 mod reports;

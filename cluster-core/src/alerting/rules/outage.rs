@@ -4,7 +4,8 @@
 use super::Evaluation;
 use crate::{
     alerting::text,
-    ledger::{EventType, Failure, Method, Subject},
+    database::Database,
+    ledger::{EventType, Failure, Ledger, Method, Subject},
     time::WallTime,
 };
 use core::time::Duration;
@@ -36,7 +37,13 @@ impl Evaluation<'_> {
             let began = WallTime(event.time.0.saturating_sub(ms));
             (Duration::from_millis(ms) >= OUTAGE_FROM).then_some((event.subject.as_str(), began, event.time))
         });
-        let found: Vec<(&str, WallTime, WallTime)> = ended.chain(paused).collect();
+        let without_primary =
+            Database::all(ledger).filter(|database| database.volume().is_none()).filter_map(|database| {
+                let (from, until) = *database.roles.outages.spans.last()?;
+                let until = until.filter(|until| is_new(*until) && had_no_leader(ledger, from, *until))?;
+                Some((database.workload.spec.name.as_str(), from, until))
+            });
+        let found: Vec<(&str, WallTime, WallTime)> = ended.chain(paused).chain(without_primary).collect();
         let Some(latest) = found.iter().map(|(_, _, until)| *until).max() else { return };
         // The ledger's clock stands still while nothing is written.
         if self.held_since(format!("QuorumLost/{}", latest.0), latest) >= OUTAGE_SHOWN {
@@ -47,4 +54,13 @@ impl Evaluation<'_> {
             self.drafts.push((key, text::outage(&found)));
         }
     }
+}
+
+/// Whether nothing was recorded for long after a primary's loss, until a leader was elected.
+fn had_no_leader(ledger: &Ledger, from: WallTime, until: WallTime) -> bool {
+    let meanwhile = || {
+        ledger.events.iter().rev().take_while(|event| event.time >= from).filter(|event| event.time <= until)
+    };
+    meanwhile().all(|event| Duration::from_millis(event.time.since_ms(from)) >= OUTAGE_FROM)
+        && meanwhile().any(|event| event.kind == EventType::LeaderElected)
 }

@@ -174,7 +174,7 @@ impl<'a> Evaluation<'a> {
             if let Some(taken_back) = workload.rolled_back.as_ref().filter(|_| !workload.deleted) {
                 let key = format!("UpdateRolledBack/{name}/{}", taken_back.version);
                 self.holding.insert(key.clone());
-                self.drafts.push((key, text::rolled_back(name, taken_back)));
+                self.drafts.push((key, text::rolled_back(workload, taken_back)));
             }
         }
     }

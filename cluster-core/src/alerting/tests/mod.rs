@@ -378,7 +378,8 @@ fn a_lost_majority_is_reported_once_there_is_a_leader_again() {
             });
         }
         play.run(20_000);
-        let summary = "alert QuorumLost: no majority of the voters ran for 34 s, so singletons were stopped";
+        let summary =
+            "alert QuorumLost: counter, web/0, web/1 stopped for 34 s, because the cluster had no majority";
         assert_eq!(play.count(summary), expected, "{:?}", play.trace);
         assert_eq!(play.count("alert"), expected, "{:?}", play.trace);
         play.run(300_000);
@@ -398,7 +399,7 @@ fn a_long_pause_is_reported_as_a_lost_majority() {
         let (workload, report) = ("counter".to_owned(), Report::Paused { ms });
         play.commit(Body::InstanceReported { node, workload, index: 0, generation, instance, report });
         play.run(20_000);
-        let alerts = play.count("alert QuorumLost: no majority of the voters ran for 30 s");
+        let alerts = play.count("alert QuorumLost: counter stopped for 30 s");
         assert_eq!((alerts, play.ledger.failures.len()), (expected, 0), "{:?}", play.trace);
     }
 }

@@ -3,7 +3,7 @@
 use super::{impact::Impact, seconds};
 use crate::{
     alerting::{common_alerts, rules::SLOW_STOP},
-    ledger::{Alert, CHANNEL_FAILING, Failure, Ledger, NodeState, Subject},
+    ledger::{Alert, CHANNEL_FAILING, Cause, Failure, Ledger, NodeState, Subject},
     text::{
         Template, Text,
         catalogue::{alerts, checks, ends, volumes},
@@ -121,7 +121,11 @@ fn resolution(ledger: &Ledger, alert: &Alert) -> Text {
         }
         "NodeSuspect" => ends::HEARD.with(&[&label("node")]),
         "DiskFilling" => ends::DISKS_HAVE_ROOM.with(&[&label("node")]),
-        "NodeTrouble" => ends::TROUBLE_OVER.with(&[&label("node"), &alert.summary]),
+        "NodeTrouble" => match Cause::of_word(label("cause")) {
+            Some(Cause::Partitioned) => ends::LINKS_STABLE.with(&[&label("node")]),
+            Some(Cause::Unknown) | None => ends::TROUBLE_OVER.with(&[&label("node"), &alert.summary]),
+            Some(cause) => ends::PROBLEM_GONE.with(&[&label("node"), &Text::word(cause.word())]),
+        },
         "Unusual" => ends::USUAL.with(&[&alert.summary]),
         "CertificateExpiring" => ends::NEW_CERTIFICATE.with(&[&label("node")]),
         "Quarantined" => ends::QUARANTINE_OVER.with(&[&label("node")]),

@@ -15,7 +15,7 @@ use crate::{
     ids::{FailureId, NodeId},
     ledger::{
         Action, BackupStatus, CHANNEL_FAILING, Cause, DataPlace, Failure, FailureState, Kind, Ledger,
-        RolledBack, Severity, Slot, Subject,
+        RolledBack, Severity, Slot, Subject, Workload,
     },
     limits::is_evidence_full,
     recovery::{Unplaceable, circuit_breaker::CircuitBreaker},
@@ -116,13 +116,16 @@ pub(super) fn quorum(ledger: &Ledger, voters: usize, away: &[NodeId]) -> Draft {
 pub(super) fn outage(stopped: &[(&str, WallTime, WallTime)]) -> Draft {
     let began = stopped.iter().map(|(_, from, _)| *from).min().unwrap_or_default();
     let ended = stopped.iter().map(|(_, _, until)| *until).min().unwrap_or_default();
-    let names: Vec<String> = stopped.iter().rev().map(|(name, ..)| (*name).to_owned()).collect();
+    let mut names: Vec<String> = stopped.iter().map(|(name, ..)| (*name).to_owned()).collect();
+    names.sort();
+    names.dedup();
     Draft {
         name: "QuorumLost",
         severity: Severity::Critical,
         failure: None,
         labels: BTreeMap::new(),
-        summary: alerts::QUORUM_LOST.with(&[&Text::duration(ended.since_ms(began))]),
+        summary: alerts::QUORUM_WAS_LOST
+            .with(&[&first_names(&names), &Text::duration(ended.since_ms(began))]),
         description: vec![alerts::STOPPED_INSTANCES.with(&[&first_names(&names)])],
     }
 }
@@ -200,14 +203,18 @@ pub(super) fn unplaceable(ledger: &Ledger, workload: &str, found: &[Unplaceable]
     }
 }
 
-pub(super) fn rolled_back(workload: &str, taken_back: &RolledBack) -> Draft {
-    let version = taken_back.version;
+pub(super) fn rolled_back(changed: &Workload, taken_back: &RolledBack) -> Draft {
+    let workload = changed.spec.name.as_str();
+    let mut summary = alerts::ROLLED_BACK.with(&[&workload, &taken_back.version]);
+    if changed.spec.is_service() && !changed.stopped {
+        summary = general::STATEMENTS.join(&[summary, impact::service_state(changed)]);
+    }
     Draft {
         name: "UpdateRolledBack",
         severity: Severity::Warning,
         failure: None,
         labels: BTreeMap::from([("workload".to_owned(), workload.to_owned())]),
-        summary: alerts::ROLLED_BACK.with(&[&workload, &version]),
+        summary,
         description: vec![alerts::ROLLED_BACK_DETAILS.with(&[&taken_back.reason, &workload])],
     }
 }

@@ -44,3 +44,20 @@ fn the_alert_waits_for_the_promotion_or_has_a_follow_up() {
         }
     }
 }
+
+#[test]
+fn an_outage_for_lack_of_a_leader_is_reported_afterwards() {
+    for (seconds, alerts) in [(30, 1), (3, 0)] {
+        let (mut story, mut rules) = (Story::whole(|_| ()), Rules::default());
+        story.0.now_ms += 60_000;
+        story.0.ok(Body::LeaderElected { node: id("n2") });
+        let ledger = &mut story.0.ledger;
+        let until = ledger.events.iter().next_back().unwrap().time;
+        let roles = ledger.workloads.get_mut("db").unwrap().roles.as_mut().unwrap();
+        roles.outages.spans.push((crate::time::WallTime(until.0 - seconds * 1_000), Some(until)));
+        raised(&story, &mut rules, 0);
+        let found = raised(&story, &mut rules, 6_000);
+        assert_eq!(found.len(), alerts, "{found:?}");
+        assert!(found.iter().all(|alert| alert.starts_with("QuorumLost: db stopped for 30 s")), "{found:?}");
+    }
+}

@@ -175,4 +175,6 @@ templates! {
     288 HAS_PROBLEM "has a problem: {0}"
     289 ADDRESS_RESTORED "another program deleted the address {0} of {1} on {2}, and it was set again: \
         systemd-networkd does that when it restarts"
+    290 LINK_EVENT "{0} is reachable, and its services run. Check its network: {1}"
+    291 QUORUM_WAS_LOST "{0} stopped for {1}, because the cluster had no majority. The majority is back"
 }

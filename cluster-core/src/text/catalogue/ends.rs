@@ -48,4 +48,6 @@ templates! {
     344 NOT_UP_YET "{0}; not up yet: {1}"
     345 TOO_FEW_HOSTS "no voter is missing any more, but with fewer than 3 hosts the cluster can't fail \
         over: add a host"
+    346 LINKS_STABLE "the network links of {0} haven't changed since"
+    347 PROBLEM_GONE "{0} no longer reports the problem {1}"
 }
