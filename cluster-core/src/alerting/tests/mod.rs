@@ -378,8 +378,7 @@ fn a_lost_majority_is_reported_once_there_is_a_leader_again() {
             });
         }
         play.run(20_000);
-        let summary =
-            "alert QuorumLost: counter, web/0, web/1 stopped for 34 s, because the cluster had no majority";
+        let summary = "alert QuorumLost: counter, web stopped for 34 s, because the cluster had no majority";
         assert_eq!(play.count(summary), expected, "{:?}", play.trace);
         assert_eq!(play.count("alert"), expected, "{:?}", play.trace);
         play.run(300_000);
