@@ -1,27 +1,25 @@
-//! Lists, aborts and tickles connections. All of this may block for milliseconds.
+//! Lists and aborts connections. All of this may block for milliseconds.
 
+use crate::tickle;
 use cluster_core::address::connections::{CONNECTIONS_MAX, Connection, Connections};
-use holdfast_common::netlink::{tcp_sockets::OpenSocket, tracked_connections};
-use holdfast_guard::address::checksum;
-use holdfast_peer::connections::octets;
-use rustix::net::{self, AddressFamily, SendFlags, SocketFlags, SocketType, ipproto};
+use holdfast_common::{
+    interfaces,
+    netlink::{
+        tcp_sockets::OpenSocket,
+        tracked_connections::{self, Kind, Tracked},
+    },
+};
 use std::{
     collections::BTreeMap,
     io,
     net::{IpAddr, SocketAddr},
-    time::Duration,
 };
 
-const TCP: u8 = 6;
-const SEGMENT_BYTES: u8 = 20;
-/// The length of the header in words, the flag ACK, and a window that isn't closed.
-const BARE_ACKNOWLEDGEMENT: [u8; 4] = [0x50, 0x10, 0x04, 0];
-/// Tickles are sent in bursts, so that they don't overflow the interface's queue.
-const BURST: usize = 64;
-const BETWEEN_BURSTS: Duration = Duration::from_millis(1);
+/// A larger table of netfilter is read only for containers, because it takes too much CPU time.
+const TRACKED_MAX: usize = 5_000;
 
-/// The connections of clients to each of these addresses. `with_containers`: also those that the host only forwards.
-pub fn list(addresses: &[IpAddr], with_containers: bool) -> io::Result<BTreeMap<IpAddr, Connections>> {
+/// The connections of clients to each of these addresses. `published`: the addresses with ports of containers.
+pub fn list(addresses: &[IpAddr], published: &[IpAddr]) -> io::Result<BTreeMap<IpAddr, Connections>> {
     let mut lists: BTreeMap<_, _> = addresses.iter().map(|ip| (*ip, Connections::new())).collect();
     let mut add = |server: SocketAddr, client: SocketAddr| {
         // A client on this host has the address itself, so no other host can reach it.
@@ -33,8 +31,9 @@ pub fn list(addresses: &[IpAddr], with_containers: bool) -> io::Result<BTreeMap<
         }
     };
     OpenSocket::at(addresses)?.iter().for_each(|socket| add(socket.local(), socket.remote()));
-    if with_containers && let Err(error) = tracked_connections::for_each(add) {
-        tracing::debug!(%error, "the connections of containers aren't known");
+    match forwarded(addresses, published) {
+        Ok(forwarded) => forwarded.iter().for_each(|tracked| add(tracked.server, tracked.client)),
+        Err(error) => tracing::debug!(%error, "forwarded connections aren't known"),
     }
     Ok(lists)
 }
@@ -46,29 +45,38 @@ pub fn abort(ip: IpAddr) -> io::Result<()> {
     errors.pop().map_or(Ok(()), Err)
 }
 
-pub fn tickle(ip: IpAddr, connections: &Connections) -> io::Result<()> {
-    let family = if ip.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let socket = net::socket_with(
-        family,
-        SocketType::RAW,
-        SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
-        Some(ipproto::TCP),
-    )?;
-    net::bind(&socket, &SocketAddr::new(ip, 0))?;
-    for (number, connection) in connections.iter().enumerate() {
-        let to = SocketAddr::new(connection.client.ip(), 0);
-        let _sent_again_later = net::sendto(&socket, &segment(ip, connection), SendFlags::empty(), &to);
-        if (number + 1).is_multiple_of(BURST) {
-            std::thread::sleep(BETWEEN_BURSTS);
-        }
+/// Resets the connections of this host's containers and virtual machines to an address that has left it. They weren't
+/// masqueraded while the address was here, so the new owner can't answer them.
+pub fn reset_guests(ip: IpAddr) -> io::Result<()> {
+    if tracked_connections::count() == 0 {
+        return Ok(());
     }
-    Ok(())
+    let (mut private, _) = interfaces::own_and_of_workloads()?;
+    private.retain(|own| !own.has_in_network(ip));
+    let is_guest = |client: IpAddr| private.iter().any(|own| own.ip != client && own.has_in_network(client));
+    let mut stale = tracked_connections::to(&[ip])?;
+    stale.retain(|tracked| {
+        tracked.kind == Kind::OpenTcp && !tracked.is_masqueraded && is_guest(tracked.client.ip())
+    });
+    tracked_connections::forget(&stale)?;
+    let connections =
+        stale.iter().map(|tracked| Connection { port: tracked.server.port(), client: tracked.client });
+    tickle::as_former_owner(ip, &connections.collect())
 }
 
-/// A TCP header (RFC 9293) whose sequence numbers are zero.
-fn segment(ip: IpAddr, Connection { port, client }: &Connection) -> Vec<u8> {
-    let head =
-        [&port.to_be_bytes()[..], &client.port().to_be_bytes(), &[0; 8], &BARE_ACKNOWLEDGEMENT].concat();
-    let summed = [&octets(ip)[..], &octets(client.ip()), &[0, TCP, 0, SEGMENT_BYTES], &head].concat();
-    [&head[..], &checksum(&summed).to_be_bytes(), &[0; 2]].concat()
+/// The TCP connections that the host forwards. Also repairs UDP flows that reached the address of a container before its
+/// port was published: netfilter would keep them from the container for as long as the client sends.
+fn forwarded(addresses: &[IpAddr], published: &[IpAddr]) -> io::Result<Vec<Tracked>> {
+    let count = tracked_connections::count();
+    if count == 0 || (published.is_empty() && count > TRACKED_MAX) {
+        return Ok(Vec::new());
+    }
+    let mut all = tracked_connections::to(addresses)?;
+    tracked_connections::forget(all.iter().filter(|tracked| {
+        tracked.kind == Kind::UnansweredUdp
+            && !tracked.is_forwarded
+            && published.contains(&tracked.server.ip())
+    }))?;
+    all.retain(|tracked| tracked.kind == Kind::OpenTcp && tracked.is_forwarded);
+    Ok(all)
 }

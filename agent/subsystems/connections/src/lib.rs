@@ -1,6 +1,7 @@
 //! Resets the TCP connections that the move of an address has left behind. `cluster_core::address::connections` decides.
 
 mod kernel;
+mod tickle;
 
 use cluster_core::{
     address::connections::{Connections, Effect, Event, Origin, Tracker},
@@ -38,18 +39,19 @@ struct Address {
     owner: Option<NodeId>,
     /// This node has an instance of the workload, so it may get the address at any time.
     may_come: bool,
-    is_container: bool,
+    /// The workload is a container to which the host forwards ports.
+    is_published: bool,
 }
 
 fn addresses(ledger: &Ledger, me: NodeId) -> BTreeMap<IpAddr, Address> {
     let mut all = BTreeMap::new();
     for (_, workload) in ledger.workloads.marked(Mark::Addressed) {
         let may_come = workload.placed().any(|placement| placement.node == me);
-        let is_container = matches!(workload.spec.driver, Driver::Docker(_));
+        let is_published = matches!(&workload.spec.driver, Driver::Docker(docker) if docker.network.as_deref() != Some("host"));
         for address in &workload.spec.addresses {
             let holders = workload.address_holders(address.ip);
             let owner = holders.first().copied().filter(|_| holders.len() == 1);
-            all.insert(address.ip, Address { owner, may_come, is_container });
+            all.insert(address.ip, Address { owner, may_come, is_published });
         }
     }
     all
@@ -107,8 +109,8 @@ impl Task {
             .map(|set| set.ip)
             .filter(|ip| addresses.contains_key(ip))
             .collect();
-        let mut listed =
-            self.list_if_due(here.clone(), here.iter().any(|ip| addresses[ip].is_container)).await;
+        let published = here.iter().copied().filter(|ip| addresses[ip].is_published).collect();
+        let mut listed = self.list_if_due(here.clone(), published).await;
         for (ip, address) in addresses {
             let list = listed.as_mut().ok().and_then(|lists| lists.remove(&ip));
             let tick = Event::Tick { is_here: here.contains(&ip), owner: address.owner };
@@ -126,13 +128,13 @@ impl Task {
     async fn list_if_due(
         &mut self,
         here: Vec<IpAddr>,
-        with_containers: bool,
+        published: Vec<IpAddr>,
     ) -> io::Result<BTreeMap<IpAddr, Connections>> {
         let now = Instant::now();
         if here.is_empty() || now < self.list_at {
             return Ok(BTreeMap::new());
         }
-        let lists = spawn_blocking(move || kernel::list(&here, with_containers)).await??;
+        let lists = spawn_blocking(move || kernel::list(&here, &published)).await??;
         let count: usize = lists.values().map(Connections::len).sum();
         self.list_at = now + LIST_EVERY.max(PAUSE_PER_CONNECTION * u32::try_from(count).unwrap_or(u32::MAX));
         Ok(lists)
@@ -149,13 +151,15 @@ impl Task {
                 }
             }
             Effect::Forward { to, origin, connections } => self.send(to, list(origin, connections), ATTEMPTS),
-            Effect::Tickle(connections) => spawn_blocking(move || kernel::tickle(ip, &connections)).await??,
+            Effect::Tickle(connections) => {
+                spawn_blocking(move || tickle::as_owner(ip, &connections)).await??
+            }
             Effect::HandOver { to, mut known } => {
-                let is_container = address.is_container;
-                let newest = spawn_blocking(move || kernel::list(&[ip], is_container)).await?;
+                let published = Vec::from_iter(address.is_published.then_some(ip));
+                let newest = spawn_blocking(move || kernel::list(&[ip], &published)).await?;
                 known.extend(newest.unwrap_or_default().into_values().flatten());
                 self.send(to, list(self.origin, known), ATTEMPTS);
-                spawn_blocking(move || kernel::abort(ip)).await??;
+                spawn_blocking(move || kernel::abort(ip).and(kernel::reset_guests(ip))).await??;
             }
         }
         Ok(())

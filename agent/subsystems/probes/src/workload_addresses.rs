@@ -114,8 +114,8 @@ async fn probe(target: &Target, cluster: Option<&str>) -> Finding {
         let found =
             format!("This host doesn't reach {workload} at {address}, which {owner} should have: {why}.");
         let advice = format!(
-            "See `holdfast workload show {workload}`. The service must listen on all addresses, and firewalls must \
-             let the port through."
+            "See `holdfast workload show {workload}`. The service must listen on all addresses, this host needs a \
+             route there, and firewalls must let the port through."
         );
         // Some ports may be meant for the workload's own host, or for UDP.
         return match results.iter().any(Result::is_ok) {
@@ -132,7 +132,7 @@ async fn probe(target: &Target, cluster: Option<&str>) -> Finding {
         None => String::new(),
     };
     let found = match addresses.is_empty() {
-        true => format!("{ip} belongs on {owner}. {workload} has no port that could be tried."),
+        true => format!("{ip} belongs on {owner}. {workload} has no TCP port to try."),
         false => format!("This host reaches {workload} at {}, on {owner}.", addresses.join(" and ")),
     };
     Finding::ok(&label, found + &by_name)

@@ -76,7 +76,7 @@ async fn probe(context: &ProbeContext, instance: Instance) -> Vec<Finding> {
         return vec![Finding::warning(&name, found, format!("See `holdfast workload show {workload}`."))];
     }
     if ports.is_empty() {
-        return vec![Finding::ok(&name, format!("{name} runs. It has no port that could be tried."))];
+        return vec![Finding::ok(&name, format!("{name} runs. It has no TCP port to try."))];
     }
     let tried = ports.into_iter().map(|port| port_of(context, &name, port));
     futures::future::join_all(tried).await

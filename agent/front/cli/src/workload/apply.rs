@@ -25,7 +25,7 @@ pub struct ApplyArgs {
     /// Apply only if this is the workload's current version; 0: only if the workload is new
     #[arg(long, value_name = "VERSION")]
     pub if_version: Option<u64>,
-    /// Wait until all instances are healthy and `once` jobs have completed; fail if one fails or a change is rolled back
+    /// Wait until all instances are healthy and `once` jobs have completed; fail on a timeout, a failed job or a rollback
     #[arg(long, conflicts_with = "dry_run")]
     pub wait: bool,
     #[command(flatten)]
