@@ -6,12 +6,11 @@
 //! planned stops. A workload is down while any of its instances is: for replicas that is the strict reading. A database
 //! is down while it has no primary. A zone adds up the observed time, the down-time and the failures of its nodes.
 //!
-//! A workload that waits for its start has no failure record. That wait counts as down-time for as long as it lasts.
+//! A workload that waits for its start has no failure record. That wait counts as down-time, but not as a failure.
 
 use crate::{
     database::Database,
-    ledger::{Failure, FailureState, Feature, Kind, Ledger, Node, NodeState, Slot, Subject, Workload},
-    recovery::placement::is_first_start,
+    ledger::{Failure, FailureState, Ledger, Node, NodeState, Subject, Workload},
     time::WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +35,7 @@ pub struct Availability {
     /// Mean down-time per failure that was repaired or still lasts; `None` without one. A subject that was stopped,
     /// deleted or removed while it was down was never repaired.
     pub mttr_ms: Option<u64>,
-    /// MTBF / (MTBF + MTTR); `uptime_ratio` without a failure.
+    /// MTBF / (MTBF + MTTR), reduced by the share of time spent waiting for a start; `uptime_ratio` without a failure.
     pub availability: f64,
     /// Up-time as a part of the observed time; 1 if nothing was observed yet.
     pub uptime_ratio: f64,
@@ -56,6 +55,8 @@ struct Totals {
     /// The failures that were repaired or still last, and their part of the down-time.
     repairs: u64,
     repair_ms: u64,
+    /// The part of the down-time that was a wait for a start, and belongs to no failure.
+    wait_ms: u64,
     observed_ms: u64,
 }
 
@@ -147,34 +148,6 @@ fn pauses_of(workload: &Workload, now: WallTime) -> Vec<Span> {
     workload.pauses.iter().map(|pause| Span::new(pause.from, pause.to.unwrap_or(now))).collect()
 }
 
-/// Since when the workload should run, if none of its instances has started or failed.
-fn unstarted_since(ledger: &Ledger, workload: &Workload) -> Option<WallTime> {
-    if workload.desired() == 0 || !ledger.has(Feature::OrderTimes) {
-        return None;
-    }
-    // Only then has it been wanted all the time, and its slots have its whole history.
-    let is_uninterrupted = workload.pauses.is_empty() && ledger.id_offset == 0 && ledger.recoveries == 0;
-    if is_uninterrupted && workload.roles.as_ref().is_some_and(|roles| roles.system.is_none()) {
-        return Some(workload.created_at);
-    }
-    let waits = |slot: &Slot| {
-        let starts = slot
-            .placement
-            .as_ref()
-            .is_none_or(|placed| is_first_start(placed) && placed.halted_version.is_none());
-        starts && !slot.idle && slot.failure.is_none() && slot.lost.is_none()
-    };
-    let slots = || workload.slots.values();
-    if !slots().all(waits) {
-        return None;
-    }
-    let never_ran = slots().all(|slot| slot.home.is_none() && slot.completed_at.is_none());
-    if is_uninterrupted && never_ran && workload.spec.kind != Kind::Cron {
-        return Some(workload.created_at);
-    }
-    slots().map(|slot| slot.ordered_at).max()
-}
-
 /// What failures are grouped by. All instances of a workload are one subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key<'a> {
@@ -195,7 +168,7 @@ impl<'a> Key<'a> {
 struct Outages<'a> {
     outages: BTreeMap<Key<'a>, Vec<Outage>>,
     folded: BTreeMap<Key<'a>, Totals>,
-    unstarted: BTreeMap<Key<'a>, Span>,
+    waits: BTreeMap<Key<'a>, Vec<Span>>,
 }
 
 impl<'a> Outages<'a> {
@@ -210,7 +183,7 @@ impl<'a> Outages<'a> {
             let (failures, down_ms) = (total.failures, total.down_ms);
             let repairs = failures.saturating_sub(total.closed);
             let repair_ms = down_ms.saturating_sub(total.closed_down_ms);
-            let totals = Totals { failures, down_ms, repairs, repair_ms, observed_ms: 0 };
+            let totals = Totals { failures, down_ms, repairs, repair_ms, ..Totals::default() };
             folded.entry(Key::of(subject)).or_default().add(totals);
         }
         for database in Database::all(ledger) {
@@ -223,17 +196,24 @@ impl<'a> Outages<'a> {
             let (failures, down_ms) = known.folded;
             folded.insert(
                 key,
-                Totals { failures, down_ms, repairs: failures, repair_ms: down_ms, observed_ms: 0 },
+                Totals { failures, down_ms, repairs: failures, repair_ms: down_ms, ..Totals::default() },
             );
         }
-        let unstarted = ledger.listed_workloads().filter_map(|(name, workload)| {
+        let mut waits = BTreeMap::new();
+        for (name, workload) in ledger.listed_workloads() {
             let key = Key::Workload(name);
-            // A failure accounts for the time before its end.
-            let recovered_at = outages.get(&key).into_iter().flatten().map(|outage| outage.span.to);
-            let since = recovered_at.fold(unstarted_since(ledger, workload)?, WallTime::max);
-            Some((key, Span::new(since, now)))
-        });
-        Self { unstarted: unstarted.collect(), outages, folded }
+            let present = ledger.waiting_since(workload).map(|since| {
+                // An estimate may reach back to before a failure, when the workload still ran.
+                let is_estimate = workload.start_waits.since.is_none();
+                let earlier = outages.get(&key).filter(|_| is_estimate).into_iter().flatten();
+                Span::new(earlier.map(|outage| outage.span.to).fold(since, WallTime::max), now)
+            });
+            let past = workload.start_waits.past.iter().map(|wait| Span::new(wait.from, wait.to));
+            waits.insert(key, past.chain(present).collect());
+            let wait_ms = workload.start_waits.folded_ms;
+            folded.entry(key).or_default().add(Totals { down_ms: wait_ms, wait_ms, ..Totals::default() });
+        }
+        Self { outages, folded, waits }
     }
 
     fn totals(&self, key: Key<'_>, observed: Span, paused: &[Span], since: Option<WallTime>) -> Totals {
@@ -244,10 +224,13 @@ impl<'a> Outages<'a> {
         let down: Vec<Outage> = outages.filter_map(within).collect();
         let repaired: Vec<Span> = down.iter().filter(|o| !o.closed).map(|o| o.span).collect();
         let observed_ms = window.len_ms().saturating_sub(union_ms(paused));
-        let unstarted = self.unstarted.get(&key).and_then(|span| span.within(window));
+        let waits = self.waits.get(&key).into_iter().flatten().filter_map(|span| span.within(window));
+        let failed: Vec<Span> = down.iter().map(|o| o.span).collect();
+        let down_ms = union_ms(failed.iter().copied().chain(waits).collect());
         let mut totals = Totals {
             failures: down.len() as u64,
-            down_ms: union_ms(down.into_iter().map(|o| o.span).chain(unstarted).collect()),
+            down_ms,
+            wait_ms: down_ms - union_ms(failed),
             repairs: repaired.len() as u64,
             repair_ms: union_ms(repaired),
             observed_ms,
@@ -297,11 +280,12 @@ impl Totals {
         self.down_ms = self.down_ms.saturating_add(other.down_ms);
         self.repairs = self.repairs.saturating_add(other.repairs);
         self.repair_ms = self.repair_ms.saturating_add(other.repair_ms);
+        self.wait_ms = self.wait_ms.saturating_add(other.wait_ms);
         self.observed_ms = self.observed_ms.saturating_add(other.observed_ms);
     }
 
     fn account(self, name: &str) -> Availability {
-        let Self { failures, down_ms, repairs, repair_ms, observed_ms } = self;
+        let Self { failures, down_ms, repairs, repair_ms, wait_ms, observed_ms } = self;
         let up_ms = observed_ms.saturating_sub(down_ms);
         let ratio = |part: u64, whole: u64| if whole == 0 { 1.0 } else { part as f64 / whole as f64 };
         let uptime_ratio = ratio(up_ms, observed_ms);
@@ -319,7 +303,7 @@ impl Totals {
                 // same number of failures, which cancels out.
                 0 => uptime_ratio,
                 _ if repairs == failures || mtbf + mttr == 0.0 => uptime_ratio,
-                _ => mtbf / (mtbf + mttr),
+                _ => mtbf / (mtbf + mttr) * ratio(observed_ms.saturating_sub(wait_ms), observed_ms),
             },
             uptime_ratio,
         }
@@ -331,7 +315,7 @@ mod tests {
     use super::*;
     use crate::{
         ids::{FailureId, LeaseEpoch, NodeId},
-        ledger::{Body, FEATURE_LEVEL, FailureTotals, Method, NodeProfile, WorkloadSpec},
+        ledger::{Body, FEATURE_LEVEL, FailureTotals, Kind, Method, NodeProfile, WorkloadSpec},
         recovery::harness::{Play, WALL, singleton},
     };
 
@@ -456,10 +440,19 @@ mod tests {
         play.run(60_000);
         play.commit(Body::NodeDraining { node: NodeId(1) });
         play.run(20_000);
-        let all = availability(&play.ledger, By::Workload, None, WallTime(WALL + play.now));
-        let figures: Vec<String> =
-            all.iter().map(|one| format!("{} {:.2}", one.name, one.availability)).collect();
-        assert_eq!(figures, ["drained 0.75", "nowhere 0.00", "running 1.00", "waiting 0.00"]);
+        let figures = |play: &Play| -> Vec<String> {
+            let all = availability(&play.ledger, By::Workload, None, WallTime(WALL + play.now));
+            all.iter().map(|one| format!("{} {:.2}", one.name, one.availability)).collect()
+        };
+        assert_eq!(figures(&play), ["drained 0.75", "nowhere 0.00", "running 1.00", "waiting 0.00"]);
+
+        // The waits are remembered after a start, and after a stop.
+        play.commit(Body::WorkloadStopped { name: "waiting".into() });
+        play.commit(Body::NodeUndrained { node: NodeId(1) });
+        play.apply(vec![in_zone("nowhere", "b")]);
+        play.run(320_000);
+        assert_eq!(figures(&play), ["drained 0.95", "nowhere 0.80", "running 1.00", "waiting 0.00"]);
+        assert_eq!(play.ledger.workloads["running"].start_waits, Default::default(), "a routine start");
     }
 
     #[test]

@@ -61,6 +61,8 @@ pub const REPLICAS_MAX: u32 = 1_000;
 pub const SLOTS_MAX: usize = 50_000;
 /// Planned stops that are remembered for a workload; at the limit the oldest is forgotten and counts as up-time.
 pub const PAUSES_MAX: usize = 64;
+/// Waits for a start that are remembered for a workload; of older ones only the total is kept.
+pub const START_WAITS_MAX: usize = 16;
 /// Named ports of one workload; more are refused.
 pub const PORTS_MAX: usize = 32;
 /// Addresses of one workload; more are rejected.

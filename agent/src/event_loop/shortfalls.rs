@@ -13,7 +13,7 @@ use holdfast_peer::read_index::Unreached;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// A new member gets its vote after 13 s.
+/// A new member gets its vote within 13 s.
 const VOTES_WITHIN: Duration = Duration::from_secs(30);
 const JOINS_WITHIN: Duration = Duration::from_secs(20);
 const NAMED_MAX: usize = 3;

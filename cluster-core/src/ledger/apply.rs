@@ -59,8 +59,12 @@ impl Ledger {
             return Err(UnsupportedLevel { index: at.index, level: command.level });
         }
         self.advance(at);
+        let had_start_waits = self.has(Feature::StartWaits);
         self.raise_level(command.level);
         self.advance_clock(WallTime(command.proposed_at.0.min(NUMBER_MAX)));
+        if !had_start_waits && self.has(Feature::StartWaits) {
+            self.adopt_start_waits();
+        }
         if let Err(reused) = self.check_request(command.request, command.content) {
             return Ok(Reply::Rejected(reused));
         }
@@ -78,6 +82,7 @@ impl Ledger {
             self.audit(&entry, caller, &reply);
         }
         self.remember_reply(command, entry.id, &reply);
+        self.record_start_waits();
         self.workloads.update_index(at.index);
         Ok(reply)
     }

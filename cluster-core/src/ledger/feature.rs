@@ -136,6 +136,8 @@ features! {
         Secrets,
         /// A singleton isn't restarted for the rollback of a change that hasn't reached it.
         SparedInstances,
+        /// The ledger records how long workloads waited for their starts.
+        StartWaits,
         /// Snapshots of databases are tar archives.
         StreamedSnapshots,
         /// All texts are stored with their ids, not only those of alerts and diagnoses.

@@ -82,4 +82,4 @@ pub use volumes::state::*;
 #[cfg(test)]
 pub(crate) use workloads::index::reads_of_workloads;
 pub use workloads::index::{Mark, Sizes, Workloads};
-pub use workloads::{recovery_spec::*, spec::*, state::*};
+pub use workloads::{recovery_spec::*, spec::*, start_waits::*, state::*};

@@ -33,7 +33,7 @@ pub const VOTERS_MAX: u32 = 5;
 pub const VOTER_TIMEOUT_MS: u64 = 300_000;
 /// The same if they couldn't. A host that restarts is often back by then.
 const URGENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a node has been a member before it gets a vote.
+/// How long a node has been a member before it gets a vote, so that the majority doesn't depend on an unproven host.
 const MEMBER_FOR: Duration = Duration::from_secs(10);
 /// How long after the founding a voter that the ledger doesn't list may be a founder that is still to register.
 const FOUNDERS_REGISTER_WITHIN: Duration = Duration::from_secs(60);
@@ -243,7 +243,7 @@ impl Round<'_> {
         let max = usize::try_from(settings(self.view.ledger).count).unwrap_or(1);
         if let Some((lost, standing)) = self.lost_voter() {
             let mut voters = self.without(lost);
-            let next = if voters.len() < max { self.next_voter(&voters) } else { None };
+            let next = if voters.len() < max { self.next_voter(&voters, MEMBER_FOR) } else { None };
             voters.extend(next);
             // An odd number tolerates as many losses as the even number above it.
             let is_surplus = standing == Standing::Draining && self.voters.len().is_multiple_of(2);
@@ -304,9 +304,11 @@ impl Round<'_> {
 
     /// An odd number of voters, with one or two new ones, or both of two hosts.
     fn grown(&self, max: usize) -> Option<Goal> {
+        // Two voters survive no loss, and are still a majority if the third one fails. Waiting would protect nothing.
+        let member_for = if self.voters.len() == 2 { Duration::ZERO } else { MEMBER_FOR };
         let mut voters = self.voters.clone();
         while voters.len() < max
-            && let Some(next) = self.next_voter(&voters)
+            && let Some(next) = self.next_voter(&voters, member_for)
         {
             voters.insert(next);
             if voters.len() % 2 == 1 || is_pair(self.view.ledger) {
@@ -324,7 +326,7 @@ impl Round<'_> {
         }
         let worst = *self.voters.iter().max_by_key(|node| self.cost(**node, self.voters))?;
         let mut voters = self.without(worst);
-        let next = self.next_voter(&voters)?;
+        let next = self.next_voter(&voters, MEMBER_FOR)?;
         let (new, old) = (self.cost(next, &voters).0, self.cost(worst, &voters).0);
         voters.insert(next);
         let reason =
@@ -332,15 +334,15 @@ impl Round<'_> {
         (new < old).then(|| Goal { voters, reason: reason.to_owned() })
     }
 
-    /// The best node that doesn't vote yet.
-    fn next_voter(&self, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
+    /// The best node that doesn't vote yet, and has been a member for at least `member_for`.
+    fn next_voter(&self, voters: &BTreeSet<NodeId>, member_for: Duration) -> Option<NodeId> {
         let joined = |joined_at: WallTime| Duration::from_millis(self.wall.0.saturating_sub(joined_at.0));
         let nodes = self.view.ledger.nodes.iter();
         let free = nodes.filter(|(id, node)| {
             !voters.contains(id)
                 && !self.voters.contains(id)
                 && !self.planner.avoided.contains_key(id)
-                && joined(node.joined_at) >= MEMBER_FOR
+                && joined(node.joined_at) >= member_for
                 && can_vote(self.view, **id)
         });
         free.map(|(id, _)| *id).min_by_key(|id| self.cost(*id, voters))

@@ -148,13 +148,15 @@ fn a_cluster_grows_from_one_voter_to_two_three_and_five() {
     let mut play = Play::new(&["n1 a"], 1);
     play.expect(60, &[]);
     play.join("n2 a");
-    play.expect(60, &["teach n2", "n1 n2"]);
-    play.join("n3 a");
     play.expect(9, &[]);
-    play.expect(6, &["teach n3", "n1 n2 n3"]);
+    play.expect(6, &["teach n2", "n1 n2"]);
+    play.join("n3 a");
+    play.expect(3, &["teach n3"]);
+    play.expect(1, &["n1 n2 n3"]);
     play.join("n4 a");
     play.join("n5 a");
     play.join("n6 a");
+    play.expect(9, &[]);
     play.expect(30, &["teach n4", "teach n5", "n1 n2 n3 n4 n5"]);
     play.commit(Body::VotersSet { voters: crate::ledger::VoterSettings { count: 3, timeout_ms: 60_000 } });
     play.expect(30, &["n1 n2 n3 n4", "n1 n2 n3"]);
@@ -206,7 +208,7 @@ fn a_death_never_makes_the_voters_fewer_but_a_removal_does() {
     play.commit(Body::NodeRemoved { node, epoch });
     play.expect(5, &["n1 n2", "forget n3"]);
     play.join("n4 a");
-    play.expect(20, &["teach n4", "n1 n2 n4"]);
+    play.expect(4, &["teach n4", "n1 n2 n4"]);
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn three_of_four_observers_are_enough() {
         verdict.evidence,
         [
             "n1 n2 n3: no heartbeat, no answer to 10 probes and to a new connection, for 1.10 s",
-            "other nodes were asked 9 times to probe it; 6 answered, and none had reached it",
+            "it couldn't be reached through other nodes either (probes requested: 9, reported as failed: 6)",
         ]
     );
 }

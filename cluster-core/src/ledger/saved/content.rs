@@ -94,6 +94,7 @@ impl Workload {
             }
             self.pauses.push(Pause { from: saved_at, to: Some(now) });
         }
+        self.start_waits.finish(saved_at);
         self.restart_through = Generation::default();
         self.roles = self.roles.take().map(|roles| Box::new(roles.without_nodes()));
         // An alert about it would fire again.

@@ -274,6 +274,19 @@ impl Workloads {
         self.by_name.remove(name).map(Shared::into_inner)
     }
 
+    /// Amends the selected workloads among those that were changed since the last `update_index`.
+    pub(super) fn amend_changed(
+        &mut self,
+        select: impl Fn(&Workload) -> bool,
+        amend: impl Fn(&mut Workload),
+    ) {
+        for name in &self.stale {
+            if let Some(workload) = self.by_name.get_mut(name).filter(|workload| select(workload)) {
+                amend(workload);
+            }
+        }
+    }
+
     /// Updates the indexes for what changed. `at`: the index of the entry that changed it.
     pub fn update_index(&mut self, at: u64) {
         if self.stale.is_empty() && self.index.changes.complete_after.is_some() {

@@ -4,6 +4,7 @@ mod apply;
 pub(super) mod index;
 pub(super) mod recovery_spec;
 pub(super) mod spec;
+pub(super) mod start_waits;
 pub(super) mod state;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! Workloads in the replicated state: where their instances are placed. Their specifications are in spec.rs.
 
-use super::spec::WorkloadSpec;
+use super::{spec::WorkloadSpec, start_waits::StartWaits};
 use crate::{
     ids::{FailureId, Generation, InstanceId, LeaseEpoch, NodeId},
     ledger::{
@@ -60,6 +60,9 @@ pub struct Workload {
     /// Set for a database.
     #[serde(default, skip_serializing_if = "is_default")]
     pub roles: Option<Box<Roles>>,
+    /// From feature level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub start_waits: StartWaits,
 }
 
 impl Workload {
@@ -85,6 +88,7 @@ impl Workload {
             overdue: None,
             last_holders: Vec::new(),
             roles: None,
+            start_waits: StartWaits::default(),
         }
     }
 }

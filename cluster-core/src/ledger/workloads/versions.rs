@@ -50,6 +50,7 @@ impl Ledger {
         }
         self.settle_change(entry, name);
         // One entry may apply a thousand specifications, and each looks up the sizes of all.
+        self.record_start_waits();
         self.workloads.update_index(entry.at.index);
         entry.id
     }
@@ -213,6 +214,7 @@ impl Workload {
             self.stopped = false;
             self.created_at = entry.now;
             self.pauses.clear();
+            self.start_waits = Default::default();
             self.versions.clear();
             (self.good_version, self.update) = (0, None);
             self.start_instances(Some(entry.now), Feature::BackupAttempts.is_in(entry.level));

@@ -11,7 +11,7 @@ templates! {
     2307 AGENT_STALLED "its host answers, but its agent doesn't"
     2308 AGENT_GONE "its host answers, but its agent's process is gone"
     2309 LAST_HEARD "{0}: {1}; last heard {2} ago"
-    2310 INDIRECT_PROBES "other nodes were asked {0} times to probe it; {1} answered, and none had reached it"
+    2310 INDIRECT_PROBES "it couldn't be reached through other nodes either (probes requested: {0}, reported as failed: {1})"
     2311 STREAM_CLOSED "its stream to {0} ended {1} ago"
     2312 SILENT "{0}: no heartbeat, no answer to {1} probes, for {2}"
     2313 SILENT_AND_UNREACHABLE "{0}: no heartbeat, no answer to {1} probes and to a new connection, for {2}"

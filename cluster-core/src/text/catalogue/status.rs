@@ -169,8 +169,8 @@ templates! {
     2129 QUARANTINE_SKIPPED "Node {0} isn't quarantined although {1}, because {2}; check its host and its network."
     2130 AWAY_UNWANTED "{0} should stop, but may still run on {1}, which can't be reached."
     2131 AWAY "{0} may still run on {1}, which can't be reached."
-    2132 OLD_LEASE_KIND "These workloads keep the lease that they were started with, until `holdfast workload restart \
-        NAME`: {0}."
+    2132 OLD_LEASE_KIND "Some workloads still react to a network outage as they did before an upgrade or a change in the \
+        number of hosts ({0}): when convenient, run `holdfast workload restart NAME` for each."
     2133 JOB_FAILED "The last run of {0} has failed: {1}."
     2134 DATA_LINK "Some data of {0} isn't backed up and doesn't move with it: {1} is a symbolic link to {2}; replace the \
         link with the data, or with a bind mount."
@@ -208,4 +208,10 @@ templates! {
     2165 FORECAST_LOST_WRITES "{0} {1} would start without the writes of the last {2}, which no snapshot has."
     2166 FORECAST_TAKEOVER "The primary of {0} would move from {1} to {2}. Writes would fail for at least {3}."
     2167 FORECAST_STAYS "{0} {1} would keep running on {2}: {3}."
+    2168 VOTES_PENDING "The cluster can't survive the loss of a voter yet, because it has only {0} of the 3 voters needed: \
+        keep all hosts running until the new ones vote, which normally takes up to 15 s."
+    2169 VOTERS_LIMITED "The cluster can't survive the loss of its voter, because it is limited to one: run `holdfast raft \
+        voters 3`."
+    2170 VOTERS_UNAVAILABLE "The cluster can't survive the loss of a voter, because it has only {0} of the 3 voters needed: \
+        another node can vote once it is online, upgraded, and neither drained nor quarantined."
 }

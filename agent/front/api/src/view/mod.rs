@@ -19,6 +19,7 @@ mod recordings;
 mod status;
 mod status_of_alerting;
 mod status_of_nodes;
+mod status_of_voters;
 mod status_of_workloads;
 #[cfg(test)]
 mod status_tests;

@@ -3,7 +3,8 @@
 //! - Critical: there is no leader, or a workload has no running instance although it should.
 //! - Degraded: a node is dead, suspect, sick or quarantined, an agent or a voter is down, an instance is missing, a
 //!   failure is open, a stop takes long, a workload has been starting for long without a running instance, the owner of
-//!   an address can't use it, a user's critical rule fires, or notifications can't be delivered.
+//!   an address can't use it, a user's critical rule fires, notifications can't be delivered, or the cluster can't
+//!   survive a loss until new hosts vote.
 //! - Healthy: everything else, including what an operator has planned, such as drained nodes, and stopped or starting
 //!   workloads.
 
@@ -12,7 +13,7 @@ use cluster_core::{
     alerting::rules::SLOW_STOP,
     ids::NodeId,
     lease::is_enough,
-    ledger::{Node, NodeState, Scheduling, Subject, Workload},
+    ledger::{Subject, Workload},
     text::{
         Text, ToText,
         catalogue::{general, status},
@@ -212,58 +213,6 @@ impl ApiView<'_> {
             let text = status::NEW_ADDRESSES.with(&[&me]);
             verdict.reasons.push(text);
         }
-    }
-
-    /// Reports voters that are down while there is a leader. The leader gives their votes to other nodes, if there are
-    /// any.
-    fn check_voters(&self, verdict: &mut Verdict) {
-        let (online, all) = (self.voters_online(), self.live.voters.len());
-        if self.live.leader.is_none() {
-            return;
-        }
-        if online.len() >= all {
-            let alive = self.ledger.nodes.values().filter(|node| node.state == NodeState::Alive).count();
-            if alive == 2 {
-                let text = match self.live.voters.keys().next() {
-                    Some(only) if all == 1 => status::SINGLE_VOTER.with(&[&self.name(*only)]),
-                    _ => status::VOTING_PAIR.text(),
-                };
-                verdict.reasons.push(status::TWO_HOSTS.with(&[&text]));
-            }
-            return;
-        }
-        // A voter has no name if it was lost while the cluster was founded, or if its node was removed.
-        let named = |id: NodeId| self.ledger.nodes.contains_key(&id) || self.live.members.contains_key(&id);
-        let missing = || self.live.voters.iter().filter(|(id, _)| !online.contains(id));
-        let known: Vec<String> =
-            missing().filter(|(id, _)| named(**id)).map(|(id, _)| self.name(*id)).collect();
-        let unknown: Vec<String> =
-            missing().filter(|(id, _)| !named(**id)).map(|(_, address)| address.clone()).collect();
-        let could_vote = |(id, node): (&NodeId, &Node)| {
-            node.scheduling == Scheduling::Eligible
-                && !self.live.voters.contains_key(id)
-                && self.is_online(*id)
-        };
-        let mut advice = Vec::new();
-        if !known.is_empty() {
-            let start = if known.len() == 1 { status::START_AGENT } else { status::START_AGENTS };
-            advice.push(start.with(&[&listed(&known)]));
-        }
-        if self.ledger.nodes.iter().any(could_vote) {
-            advice.push(status::VOTER_SOON_REPLACED.text());
-        } else if unknown.is_empty() {
-            advice.push(status::ADD_VOTER.text());
-        } else {
-            advice.push(status::REPLACE_VOTER.with(&[&listed(&unknown)]));
-        }
-        let needed = all / 2 + 1;
-        let loss = match online.len().saturating_sub(needed) {
-            0 => status::NO_SPARE_VOTER.text(),
-            spare => status::SPARE_VOTERS.with(&[&(spare + 1)]),
-        };
-        let text =
-            status::VOTERS_OFFLINE.with(&[&online.len(), &all, &loss, &general::STATEMENTS.join(&advice)]);
-        verdict.add(v1::Health::Degraded, text);
     }
 
     fn check_workloads(&self, workloads: &[v1::Workload], verdict: &mut Verdict) {

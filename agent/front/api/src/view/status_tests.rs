@@ -5,7 +5,8 @@ use cluster_core::{
     ids::NodeId,
     ledger::{
         AgentState, AlertingConfig, Away, BackupSpec, Body, Channel, Exit, KeepLonger, LedgerRestore, Phase,
-        Report, Route, SavedContent, SavedOrigin, SecretRef, SendOutcome, Setting, Severity, Subject, Why,
+        Report, Route, SavedContent, SavedOrigin, SecretRef, SendOutcome, Setting, Severity, Subject,
+        VoterSettings, Why,
     },
     text::catalogue::status::{NODE_UNREACHABLE, SECRET_UNREADABLE},
     time::WallTime,
@@ -549,4 +550,25 @@ fn the_server_of_a_volume_is_not_reported_as_still_running() {
     stage.ledger.away = ["orders.data", "web"].map(|name| (name.to_owned(), vec![away.clone()])).into();
     let status = stage.view().status(true);
     assert!(has_reason(&status, "web may still run") && !has_reason(&status, "orders.data"));
+}
+
+#[test]
+fn three_hosts_are_degraded_until_all_vote() {
+    let (all, pair) = ([1, 2, 3].map(NodeId), [1, 2].map(NodeId));
+    let mut stage = TestCluster::healthy();
+    let expect = |stage: &TestCluster, health, words| {
+        let status = stage.view().status(true);
+        assert!(status.health() == health && has_reason(&status, words), "{words}: {:?}", status.reasons);
+    };
+    stage.live.voter_groups = vec![pair.into(), all.into()];
+    expect(&stage, Health::Degraded, "only 2 of the 3 voters");
+    stage.live.voter_groups = vec![pair.into()];
+    stage.live.voters.remove(&NodeId(3));
+    expect(&stage, Health::Degraded, "only 2 of the 3 voters");
+    stage.live.voters.remove(&NodeId(2));
+    expect(&stage, Health::Degraded, "only 1 of the 3 voters");
+    stage.play(Body::NodeDraining { node: NodeId(3) });
+    expect(&stage, Health::Healthy, "neither drained");
+    stage.play(Body::VotersSet { voters: VoterSettings { count: 1, timeout_ms: 60_000 } });
+    expect(&stage, Health::Healthy, "holdfast raft voters 3");
 }

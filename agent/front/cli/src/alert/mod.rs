@@ -7,6 +7,7 @@ mod silence;
 
 use super::{
     action::{IfExists, with_note},
+    client::CliClient,
     error::CliError,
     input_files,
     session::{Session, pages},
@@ -100,15 +101,7 @@ pub enum AlertCommand {
 pub async fn run(session: &Session, command: AlertCommand) -> Result<u8, CliError> {
     match command {
         AlertCommand::List => {
-            let client = session.connect().await?;
-            let alerts = pages(|page_token| {
-                let client = client.clone();
-                async move {
-                    let answer = client.list_alerts(ListAlertsRequest { page_size: 0, page_token }).await?;
-                    Ok((answer.alerts, answer.next_page_token))
-                }
-            })
-            .await?;
+            let alerts = fetch_all(&session.connect().await?).await?;
             session.answer_list("alerts", &alerts, |alerts| list(alerts, session.view))?;
         }
         AlertCommand::Apply { file, dry_run, empty } => {
@@ -257,6 +250,14 @@ fn list(alerts: &[Alert], view: RenderContext) -> String {
         out.push_str(&format!("{line}\n"));
     }
     out
+}
+
+pub async fn fetch_all(client: &CliClient) -> Result<Vec<Alert>, CliError> {
+    pages(|page_token| async move {
+        let answer = client.list_alerts(ListAlertsRequest { page_size: 0, page_token }).await?;
+        Ok((answer.alerts, answer.next_page_token))
+    })
+    .await
 }
 
 pub fn table(alerts: &[Alert], view: RenderContext) -> Table {

@@ -98,8 +98,15 @@ pub async fn run(session: &Session, command: FailureCommand) -> Result<u8, CliEr
             })?;
         }
         FailureCommand::Show { id } => {
-            let answer = session.connect().await?.get_failure(GetFailureRequest { id }).await?;
-            session.answer(&answer.failure.unwrap_or_default(), |f| render(f, session.view))?;
+            let client = session.connect().await?;
+            let failure = client.get_failure(GetFailureRequest { id }).await?.failure.unwrap_or_default();
+            let alerts = if session.json() || failure.alerts.is_empty() {
+                Vec::new()
+            } else {
+                // The story is useful without them, and says that their details are missing.
+                crate::alert::fetch_all(&client).await.unwrap_or_default()
+            };
+            session.answer(&failure, |failure| render(failure, &alerts, session.view))?;
         }
         FailureCommand::Ack { id } => {
             let request = AcknowledgeFailureRequest { id };

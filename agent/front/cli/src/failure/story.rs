@@ -2,14 +2,14 @@
 //! done.
 
 use super::{state_word, subject};
-use crate::text::{RenderContext, Tone, absolute, absolute_and_ago, ago, millis, or_dash, span, word};
+use crate::text::{RenderContext, Tone, absolute, absolute_and_ago, ago, count, millis, or_dash, span, word};
 use cluster_core::{
     ledger::Cause,
     limits::{STEPS_MAX, is_evidence_full},
     text::repeats::{Repeated, fold_lines, fold_output, fold_steps},
 };
 use holdfast_language::facts;
-use holdfast_proto::v1::{Diagnosis, Failure, FailureState, Step, StepAction};
+use holdfast_proto::v1::{Alert, Diagnosis, Failure, FailureState, Step, StepAction};
 use prost_types::Timestamp;
 use std::collections::BTreeSet;
 
@@ -18,7 +18,8 @@ const EVIDENCE_LINES: usize = 20;
 /// Other possible causes that are named.
 const OTHERS: usize = 2;
 
-pub fn render(failure: &Failure, view: RenderContext) -> String {
+/// `alerts`: those that the cluster still lists, of any failure.
+pub fn render(failure: &Failure, alerts: &[Alert], view: RenderContext) -> String {
     let heading = |text: &str| format!("\n{}\n", Tone::Heading.paint(text, view.color));
     let mut out = format!("Failure {}: {}, {}", failure.id, subject(failure), state_word(failure));
     if let Some(ms) = failure.time_to_recover_ms {
@@ -51,12 +52,19 @@ pub fn render(failure: &Failure, view: RenderContext) -> String {
         out.push_str(&bullets(&detection.evidence));
     }
     out.push_str(&heading("Alerts"));
-    match failure.alerts.as_slice() {
-        [] => out.push_str("  none\n"),
-        ids => {
-            let ids: Vec<String> = ids.iter().map(|id| or_dash(id)).collect();
-            out.push_str(&format!("  {}: holdfast alert list shows what was sent\n", ids.join(", ")));
-        }
+    out + &raised_alerts(failure, alerts, view)
+}
+
+fn raised_alerts(failure: &Failure, alerts: &[Alert], view: RenderContext) -> String {
+    if failure.alerts.is_empty() {
+        return "  none\n".to_owned();
+    }
+    let own: Vec<Alert> = alerts.iter().filter(|alert| failure.alerts.contains(&alert.id)).cloned().collect();
+    let mut out =
+        if own.is_empty() { String::new() } else { crate::alert::table(&own, view).render(2, view.color) };
+    let unlisted = failure.alerts.iter().filter(|id| own.iter().all(|alert| alert.id != **id)).count();
+    if unlisted > 0 {
+        out.push_str(&format!("  {} whose details aren't available\n", count(unlisted as u64, "alert")));
     }
     out
 }

@@ -62,7 +62,7 @@ fn moved() -> Failure {
 #[test]
 fn a_recovered_failure_shows_evidence_times_steps_and_alerts() {
     assert_eq!(
-        render(&moved(), VIEW),
+        render(&moved(), &[], VIEW),
         "\
 Failure 118: workload counter, recovered, 2.01 s after it was last seen
   It was caused by failure 117: holdfast failure show 117
@@ -91,7 +91,7 @@ Evidence, by health check
   - n1 heard nothing for 870 ms
 
 Alerts
-  4711: holdfast alert list shows what was sent
+  1 alert whose details aren't available
 "
     );
 }
@@ -106,7 +106,7 @@ fn an_open_failure_says_what_is_missing_and_how_to_acknowledge_it() {
         caused_by: None,
         ..moved()
     };
-    let text = render(&failure, VIEW);
+    let text = render(&failure, &[], VIEW);
     assert!(text.contains("Nobody has acknowledged it: holdfast failure ack 118"), "{text}");
     assert!(text.contains("not back yet"), "{text}");
 }
@@ -122,7 +122,7 @@ fn a_crash_loop_is_told_shortly_and_in_order() {
     };
     let failure =
         Failure { steps: (0..14).map(step).collect(), last_lines: vec!["no licence".into(); 5], ..moved() };
-    let text = render(&failure, VIEW);
+    let text = render(&failure, &[], VIEW);
     let places = ["further tries on n0, n1 failed: 11 within 10 s", "under way", "no licence  [×5]"];
     let places = places.map(|words| text.find(words).expect(&text));
     assert!(places.is_sorted() && text.matches("restart on").count() == 3, "{text}");
@@ -130,6 +130,14 @@ fn a_crash_loop_is_told_shortly_and_in_order() {
 
 #[test]
 fn an_empty_failure_is_rendered() {
-    let text = render(&Failure::default(), VIEW);
+    let text = render(&Failure::default(), &[], VIEW);
     assert!(text.contains("no time was recorded"), "{text}");
+}
+
+#[test]
+fn the_alerts_of_a_failure_are_shown_by_name() {
+    let alert = |id: &str, name: &str| Alert { id: id.into(), alert: name.into(), ..Alert::default() };
+    let text = render(&moved(), &[alert("4711", "NodeDead"), alert("4712", "CrashLoop")], VIEW);
+    let found = ["NodeDead", "CrashLoop", "aren't available"].map(|part| text.contains(part));
+    assert_eq!(found, [true, false, false], "{text}");
 }

@@ -138,8 +138,9 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
             view,
         ));
     }
-    let mut table =
-        Table::new(&["INDEX", "NODE", "STATE", "PID", "GENERATION", "STARTED", "RESTARTS", "NOTE"]);
+    let wrapper = wrapper_note(workload);
+    let pid = if wrapper.is_some() { "WRAPPER PID" } else { "PID" };
+    let mut table = Table::new(&["INDEX", "NODE", "STATE", pid, "GENERATION", "STARTED", "RESTARTS", "NOTE"]);
     for instance in &workload.instances {
         let number = |n: Option<u64>| n.map_or_else(|| NOTHING.to_owned(), |n| n.to_string());
         let running = instance.state() == InstanceState::Running;
@@ -177,6 +178,7 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         out.push('\n');
         out.push_str(&table.render(0, view.color));
     }
+    out.extend(wrapper.filter(|_| workload.instances.iter().any(|instance| instance.pid.is_some())));
     if !workload.away.is_empty() {
         out.push('\n');
         out.push_str(&workload.away.iter().map(away_line).collect::<String>());
@@ -199,6 +201,23 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         out.push_str(&table.render(0, view.color));
     }
     out
+}
+
+/// How to find the service's own process, if the PID of an instance is that of Holdfast's wrapper.
+fn wrapper_note(workload: &Workload) -> Option<String> {
+    let spec = workload.spec.as_ref()?;
+    let command = if let Some(systemd) = &spec.systemd {
+        format!("systemctl status {}", or_dash(&systemd.unit))
+    } else if spec.docker.is_some() {
+        format!("docker top holdfast-{}-INDEX", or_dash(&workload.name))
+    } else if spec.postgresql.is_some() {
+        "ps -f -C postgres".to_owned()
+    } else {
+        return None;
+    };
+    Some(format!(
+        "The wrapper is Holdfast's process. For the service's own PID, run `{command}` on the node.\n"
+    ))
 }
 
 /// The attempts of a job's present or failed run.
@@ -344,6 +363,26 @@ mod tests {
         let mut list = table();
         workload_row(&mut list, &went_on, view);
         assert!(list.render(0, false).contains("went on without newer data"));
+    }
+
+    #[test]
+    fn the_pid_of_a_wrapper_is_labelled() {
+        let plain = WorkloadSpec::default;
+        for (spec, is_wrapped) in [
+            (plain(), false),
+            (WorkloadSpec { systemd: Some(Default::default()), ..plain() }, true),
+            (WorkloadSpec { docker: Some(Default::default()), ..plain() }, true),
+            (WorkloadSpec { postgresql: Some(Default::default()), ..plain() }, true),
+        ] {
+            let instances = vec![Instance { pid: Some(7), ..Instance::default() }];
+            let workload = Workload { spec: Some(spec), instances, ..Workload::default() };
+            let shown = show(&workload, RenderContext { now_ms: 0, color: false });
+            assert_eq!(
+                ["WRAPPER PID", "own PID"].map(|text| shown.contains(text)),
+                [is_wrapped; 2],
+                "{shown}"
+            );
+        }
     }
 
     #[test]
