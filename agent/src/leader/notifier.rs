@@ -67,7 +67,7 @@ impl LeaderTasks {
 
     fn notice(&self, ledger: &Ledger, alert: u64, phase: Phase, channel: &str) -> Option<Notice> {
         let notice = Notice::of(ledger, alert, phase, &self.context.identity.name, self.term)?;
-        Some(notice.as_first_told(ledger, alert, channel))
+        Some(notice.as_first_told(ledger, alert, channel).dated_if_old(ledger, alert))
     }
 
     /// Posts again that these alerts are firing. The outcome doesn't matter, because the next post follows in a minute.

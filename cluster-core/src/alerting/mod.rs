@@ -176,7 +176,7 @@ impl Alerting {
         changes.extend(self.expiry.step(now, wall, view.ledger));
         let raising = changes.iter().any(|(_, body)| !matches!(body, Body::AlertEnded { .. }));
         let mut room = if raising { view.ledger.room_for_alerts() } else { 0 };
-        for (key, body) in changes {
+        for (key, mut body) in changes {
             let change = if matches!(body, Body::AlertEnded { .. }) { Change::End } else { Change::Raise };
             if change == Change::Raise {
                 // The ledger would reject it. It is proposed once there is room.
@@ -188,6 +188,7 @@ impl Alerting {
             let key = (key, change);
             if !self.proposed.contains_key(&key) {
                 self.proposed.insert(key.clone(), now);
+                text::services::add_to_summary(view.ledger, &mut body);
                 effects.push(Effect::Propose(view.ledger.with_storable_texts(body), wall));
             }
             wanted.insert(key);

@@ -3,16 +3,19 @@
 //!
 //! Not here: JSON, signatures, languages (the agent's `notify`).
 
+use super::rules::is_built_in;
 use crate::{
     ids::{ClusterId, FailureId},
     ledger::{Alert, Ledger, Phase, Severity},
     text::{Text, catalogue::alerts},
-    time::WallTime,
+    time::{WallTime, date_and_time},
 };
 use std::collections::BTreeMap;
 
 /// Version of the body's layout.
 pub const NOTICE_VERSION: u32 = 1;
+/// From this age on, a summary is sent with its time.
+const DATED_AFTER_MS: u64 = 60_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
@@ -90,6 +93,21 @@ impl Notice {
         let first = earlier.take_while(|(_, earlier)| earlier.is_continued(channel)).last();
         if let Some((id, first)) = first {
             (self.id, self.starts_at) = (id.to_string(), first.shown_start());
+        }
+        self
+    }
+
+    /// A built-in alert's summary describes the moment at which it was written. In a reminder, an escalation or a
+    /// delayed message, this puts that time first.
+    #[must_use]
+    pub fn dated_if_old(mut self, ledger: &Ledger, alert: u64) -> Self {
+        let Some(alert) = ledger.alerts.get(&alert).filter(|alert| is_built_in(alert)) else { return self };
+        let written_at = self.ends_at.unwrap_or(alert.starts_at);
+        if ledger.clock.since_ms(written_at) >= DATED_AFTER_MS
+            && let Some(texts) = &mut self.texts
+        {
+            texts.summary = alerts::AS_OF.with(&[&date_and_time(written_at), &texts.summary]);
+            self.summary = texts.summary.to_string();
         }
         self
     }

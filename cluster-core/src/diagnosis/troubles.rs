@@ -10,7 +10,7 @@ use crate::{
     text::{Text, catalogue::signs},
     time::{Instant, WallTime},
 };
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
 use std::collections::BTreeMap;
 
 /// One measured value.
@@ -39,12 +39,16 @@ struct Limit {
 const ENDS_AFTER: Duration = Duration::from_secs(5);
 /// The most troubles at a time; further ones aren't noticed.
 const TROUBLES_MAX: usize = 64;
+/// At this age, a change of a link that wasn't reversed is a lasting trouble: the link may still be down.
+const LINK_CHANGE_SHOWN: Range<Duration> = Duration::from_secs(15)..Duration::from_mins(2);
+/// Enough for an alert, but weak as the cause of a later failure.
+const LINK_WEIGHT: u8 = 70;
 
 const fn seconds(seconds: u64) -> Option<Duration> {
     Some(Duration::from_secs(seconds))
 }
 
-const LIMITS: [Limit; 18] = [
+const LIMITS: [Limit; 19] = [
     Limit {
         metric: Metric::AgentDelay,
         from: 60.0,
@@ -164,6 +168,15 @@ const LIMITS: [Limit; 18] = [
         text: |of, _| signs::LINK_CHANGED.with(&[&of]),
     },
     Limit {
+        metric: Metric::NetworkCarrierChanges,
+        from: 6.0,
+        to: 6.0,
+        after: seconds(0),
+        cause: Cause::Partitioned,
+        weight: LINK_WEIGHT,
+        text: |of, _| signs::LINK_FLAPS.with(&[&of]),
+    },
+    Limit {
         metric: Metric::Conntrack,
         from: 99.0,
         to: 95.0,
@@ -267,8 +280,13 @@ impl Troubles {
         };
         let Some(after) = limit.after else {
             if self.counts.len() < TROUBLES_MAX || self.counts.contains_key(&key) {
-                let before = self.counts.insert(key, value).unwrap_or_default();
+                let before = self.counts.insert(key.clone(), value).unwrap_or_default();
                 changes.extend((value > before).then(|| sign(wall, Some(wall))));
+                if limit.metric == Metric::NetworkCarrierChanges {
+                    let has_toggled = (value - before) % 2.0 >= 1.0;
+                    let lasting = |at| Sign { weight: LINK_WEIGHT, ..sign(at, None) };
+                    changes.extend(self.follow_link(now, wall, key, has_toggled, lasting));
+                }
             }
             return;
         };
@@ -294,6 +312,29 @@ impl Troubles {
             let ended = self.states.remove(&key).and_then(|state| state.sign);
             changes.extend(ended.map(|sign| Sign { until: Some(wall), ..sign }));
         }
+    }
+
+    /// Distinguishes a link that blinked from one that stays in its new state. Returns the sign that begins or ends.
+    fn follow_link(
+        &mut self,
+        now: Instant,
+        wall: WallTime,
+        key: (usize, String),
+        has_toggled: bool,
+        lasting: impl Fn(WallTime) -> Sign,
+    ) -> Option<Sign> {
+        let Some(state) = self.states.get_mut(&key) else {
+            if has_toggled && self.states.len() < TROUBLES_MAX {
+                self.states.insert(key, State { over: now, begun: wall, latest: now, sign: None });
+            }
+            return None;
+        };
+        let age = now.since(state.over);
+        if has_toggled || age >= LINK_CHANGE_SHOWN.end {
+            return self.states.remove(&key)?.sign.map(|sign| Sign { until: Some(wall), ..sign });
+        }
+        let begins = state.sign.is_none() && age >= LINK_CHANGE_SHOWN.start;
+        begins.then(|| state.sign.insert(lasting(state.begun)).clone())
     }
 
     /// The troubles that last.
@@ -342,6 +383,16 @@ mod tests {
             play(Metric::NetworkCarrierChanges, &events),
             [(1, cut, true), (4, cut, true), (9, cut, true)]
         );
+    }
+
+    #[test]
+    fn a_link_that_flaps_or_stays_down_is_a_lasting_trouble() {
+        for (changes, expected) in [(2.0, None), (4.0, None), (1.0, Some(16)), (6.0, Some(2))] {
+            let mut values = vec![0.0, 1.0];
+            values.extend([changes; 30]);
+            let lasting = play(Metric::NetworkCarrierChanges, &values).into_iter().find(|(.., ended)| !ended);
+            assert_eq!(lasting.map(|(second, ..)| second), expected, "{changes}");
+        }
     }
 
     #[test]

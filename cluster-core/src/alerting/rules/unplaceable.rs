@@ -3,9 +3,10 @@
 
 use super::{Evaluation, UNEXAMINED_AFTER, UNPLACEABLE_AFTER};
 use crate::{
-    alerting::text,
+    alerting::{serving::serving_instances, text},
     ids::{LogId, NodeId},
     recovery::{self, Heard, RecoveryView},
+    text::catalogue::alerts,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +42,22 @@ impl Unplaceable {
 }
 
 impl Evaluation<'_> {
+    /// The alert `key` said that the workload still serves. This one says that its last instance is gone too.
+    fn follow_up_if_down(&mut self, key: &str, workload: &str, found: &[recovery::Unplaceable]) {
+        let ledger = self.view.ledger;
+        let was_serving = self.firing.get(key).is_some_and(|alert| alert.summary.has(alerts::INSTANCES_UP));
+        let key = format!("{key}/down");
+        if was_serving
+            && serving_instances(&ledger.workloads[workload]) == 0
+            && self.holds_for(&key, UNPLACEABLE_AFTER, None)
+        {
+            let mut draft = text::unplaceable(ledger, workload, found);
+            // Alertmanager would merge two alerts with the same labels.
+            draft.labels.insert("follow_up".to_owned(), "down".to_owned());
+            self.drafts.push((key, draft));
+        }
+    }
+
     pub(super) fn unplaceable(&mut self) {
         for (workload, found) in &self.unplaceable.by_workload {
             let key = format!("Unplaceable/{workload}");
@@ -53,6 +70,7 @@ impl Evaluation<'_> {
             let is_examined = found.iter().any(|slot| !slot.why.is_unexamined());
             let fires = self.firing.contains_key(key.as_str());
             let after = if is_examined || fires { UNPLACEABLE_AFTER } else { UNEXAMINED_AFTER };
+            self.follow_up_if_down(&key, workload, found);
             if self.holds_for(&key, after, None) && !fires {
                 self.drafts.push((key, text::unplaceable(self.view.ledger, workload, found)));
             }

@@ -108,7 +108,7 @@ fn a_quorum_at_risk_causes_an_alert() {
     play.run(4_800);
     assert!(play.told.is_empty(), "it may be over soon");
     play.run(300);
-    let risk = "hook firing 3 of 5 voters are online: if one more is lost, all singletons stop";
+    let risk = "hook firing 3 of 5 voters are online: if one more is lost, all singletons stop; no service is reported down";
     assert_eq!(play.told, [risk]);
     let alert = play.ledger.alerts.values().next().expect("an alert");
     assert!(alert.description.starts_with("Away: n4, n5."), "{}", alert.description);
@@ -226,7 +226,8 @@ fn the_link_of_a_node_that_was_reported_dead_has_no_alert_of_its_own() {
     // The second change is a new incident.
     for alerts in [0, 1] {
         let at = WallTime(crate::recovery::harness::WALL + play.now);
-        play.live.signs.insert(play.id(&host), vec![Sign { at, ..sign(Cause::Partitioned, 80, Some(at)) }]);
+        let text = crate::text::catalogue::signs::LINK_CHANGED.with(&[&"eth0"]);
+        play.live.signs.insert(play.id(&host), vec![Sign { at, text, ..sign(Cause::Partitioned, 70, None) }]);
         play.run(40_000);
         assert_eq!(play.count("alert NodeTrouble"), alerts, "{:?}", play.trace);
     }
@@ -240,4 +241,37 @@ fn removing_the_missing_voters_is_no_all_clear() {
     play.ledger.nodes.retain(|id, _| id.0 <= 2);
     let alert = play.ledger.alerts.values().next().expect("an alert");
     assert!(crate::alerting::text::ends::ended(&play.ledger, alert).ends_with("add a host"));
+}
+
+#[test]
+fn removing_a_dead_voter_causes_no_alert_unless_its_vote_stays_missing() {
+    let mut play = Play::new(&["", "", "", ""]);
+    play.voters_become(&[1, 2, 3]);
+    play.lose(&["n3"]);
+    play.run(20_000);
+    let node = NodeId(3);
+    play.commit(Body::NodeRemoved { node, epoch: play.ledger.nodes[&node].epoch });
+    for alerts in [0, 1] {
+        play.run(3_000);
+        assert_eq!(play.count("alert QuorumAtRisk"), alerts, "{:?}", play.trace);
+    }
+}
+
+#[test]
+fn a_blink_has_no_alert_and_a_flapping_link_has_one_across_a_lost_lease() {
+    let (mut play, host) = cluster();
+    let report = |play: &mut Play, until| {
+        play.live.signs.insert(play.id(&host), vec![sign(Cause::Partitioned, 80, until)]);
+        play.run(40_000);
+        play.count("alert NodeTrouble")
+    };
+    assert_eq!(report(&mut play, Some(WallTime(1))), 0);
+    assert_eq!(report(&mut play, None), 1);
+    play.lose_lease(&host);
+    play.run(15_000);
+    play.return_of(&host);
+    play.live.signs.clear();
+    play.new_leader();
+    play.run(2_000);
+    assert_eq!(report(&mut play, None), 1, "{:?}", play.trace);
 }

@@ -25,7 +25,7 @@ fn the_alert_names_the_node_that_gave_up() {
     let now_on = play.where_is("payments", 0);
     assert_ne!(now_on, host, "it has moved before the alert fires");
     let summary = format!(
-        "payments keeps failing on {host}: its restarts there are used up; payments has 1 of 1 instances up"
+        "payments keeps failing on {host}: its restarts there are used up; payments is serving with 1 of 1 instances"
     );
     assert_eq!(play.told, [format!("hook firing {summary}")]);
     let alert = play.ledger.alerts.values().next().expect("an alert");

@@ -11,6 +11,7 @@ mod impact;
 mod incidents;
 mod many;
 mod nodes;
+mod outages;
 mod pipeline;
 mod posted;
 mod rules;

@@ -32,7 +32,10 @@ fn a_node_that_is_sick_for_five_seconds_causes_an_alert() {
     play.run(4_900);
     assert!(play.told.is_empty(), "{:?}", play.told);
     play.run(300);
-    assert_eq!(play.told, ["hook firing n2 reports that it is unfit for work: its disk is full"]);
+    assert_eq!(
+        play.told,
+        ["hook firing n2 reports that it is unfit for work: its disk is full; no service runs there"]
+    );
     let alert = play.ledger.alerts.values().next().expect("an alert");
     assert_eq!((alert.labels["node"].as_str(), alert.labels["zone"].as_str()), ("n2", "a"));
     play.live.heard.insert(NodeId(2), Heard::Alive);
@@ -49,7 +52,9 @@ fn a_node_that_is_suspected_for_half_a_minute_causes_an_alert() {
     play.run(300);
     assert_eq!(
         play.told,
-        ["hook firing n6 is suspected: the leader doesn't hear it, but it isn't declared dead"]
+        [
+            "hook firing n6 is suspected: the leader doesn't hear it, but it isn't declared dead; no service runs there"
+        ]
     );
     // A node that gossip removed isn't heard either.
     play.live.heard.remove(&NodeId(6));
@@ -163,7 +168,7 @@ fn a_disk_that_is_full_for_five_minutes_causes_an_alert() {
     play.run(299_000);
     assert!(play.told.is_empty(), "{:?}", play.told);
     play.run(3_000);
-    assert_eq!(play.told, ["hook firing a disk of n3 is 90 % full"]);
+    assert_eq!(play.told, ["hook firing a disk of n3 is 90 % full; no service runs there"]);
     vitals(&mut play, 3, 870, None);
     play.run(2_000);
     play.live.vitals.remove(&NodeId(3));

@@ -2,7 +2,7 @@
 
 use super::{impact::Impact, seconds};
 use crate::{
-    alerting::{common_alerts, rules::SLOW_STOP},
+    alerting::{common_alerts, rules::SLOW_STOP, serving::serving_instances},
     ledger::{Alert, CHANNEL_FAILING, Cause, Failure, Ledger, NodeState, Subject},
     text::{
         Template, Text,
@@ -93,6 +93,15 @@ fn resolution(ledger: &Ledger, alert: &Alert) -> Text {
         "LedgerBackupOverdue" => ends::NEW_LEDGER_BACKUP.text(),
         "DataLeft" => ends::DATA_BACK.with(&[&label("workload")]),
         "DataWaits" => ends::DATA_DECIDED.with(&[&label("workload")]),
+        "Unplaceable"
+            if alert.labels.contains_key("follow_up")
+                && ledger
+                    .workloads
+                    .get(label("workload"))
+                    .is_some_and(|workload| serving_instances(workload) > 0) =>
+        {
+            ends::SERVES.with(&[&label("workload")])
+        }
         "Unplaceable" => ends::PLACEABLE.with(&[&label("workload")]),
         "FenceFailed" if node.is_some_and(|node| node.off.is_some()) => {
             ends::HOST_OFF.with(&[&label("node")])

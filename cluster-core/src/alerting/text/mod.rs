@@ -9,6 +9,7 @@ pub(super) mod ends;
 mod impact;
 pub(super) mod jobs;
 pub(super) mod nodes;
+pub(super) mod services;
 
 use super::rules::Draft;
 use crate::{
@@ -111,12 +112,8 @@ pub(super) fn quorum(ledger: &Ledger, voters: usize, away: &[NodeId]) -> Draft {
     }
 }
 
-/// `stopped`: the instances that were paused or ended with their leases while there was no majority, the newest first.
-/// Each has its name, and from when until when.
-pub(super) fn outage(stopped: &[(&str, WallTime, WallTime)]) -> Draft {
-    let began = stopped.iter().map(|(_, from, _)| *from).min().unwrap_or_default();
-    let ended = stopped.iter().map(|(_, _, until)| *until).min().unwrap_or_default();
-    let mut names: Vec<String> = stopped.iter().map(|(name, ..)| (*name).to_owned()).collect();
+/// `names`: the workloads that stopped while there was no majority. `lasted_ms`: the longest stop, if it is known.
+pub(super) fn outage(mut names: Vec<String>, lasted_ms: Option<u64>) -> Draft {
     names.sort();
     names.dedup();
     Draft {
@@ -124,8 +121,10 @@ pub(super) fn outage(stopped: &[(&str, WallTime, WallTime)]) -> Draft {
         severity: Severity::Critical,
         failure: None,
         labels: BTreeMap::new(),
-        summary: alerts::QUORUM_WAS_LOST
-            .with(&[&first_names(&names), &Text::duration(ended.since_ms(began))]),
+        summary: match lasted_ms {
+            Some(ms) => alerts::QUORUM_WAS_LOST.with(&[&first_names(&names), &Text::duration(ms)]),
+            None => alerts::QUORUM_LOST_BY_REBOOT.with(&[&first_names(&names)]),
+        },
         description: vec![alerts::STOPPED_INSTANCES.with(&[&first_names(&names)])],
     }
 }

@@ -102,9 +102,7 @@ pub(in crate::alerting) fn trouble(ledger: &Ledger, id: NodeId, sign: &Sign) -> 
         cause => words::of_node(cause, &sign.text),
     };
     let summary = match placed_names(ledger, id) {
-        Some(_) if sign.cause == Cause::Partitioned && sign.until.is_some() => {
-            alerts::LINK_EVENT.with(&[&name, &sign.text])
-        }
+        _ if sign.cause == Cause::Partitioned => alerts::LINK_EVENT.with(&[&name, &sign.text]),
         Some(instances) => alerts::STILL_RUNS.with(&[&name, &instances, &problem]),
         None => alerts::RUNS_NOTHING.with(&[&name, &problem]),
     };

@@ -61,3 +61,23 @@ fn an_outage_for_lack_of_a_leader_is_reported_afterwards() {
         assert!(found.iter().all(|alert| alert.starts_with("QuorumLost: db stopped for 30 s")), "{found:?}");
     }
 }
+
+#[test]
+fn a_reboot_of_the_majority_is_reported_wherever_the_primary_was() {
+    for (rebooted, alerts) in [(&["n1", "n2"][..], 1), (&["n3", "n1"], 1), (&["n2", "n3"], 1), (&["n1"], 0)] {
+        let (mut story, mut rules) = (Story::whole(|_| ()), Rules::default());
+        rules.set_voters(vec![NODES.map(id).into()]);
+        story.0.now_ms += 60_000;
+        for node in rebooted {
+            story.0.now_ms += 500;
+            story.0.ok(crate::ledger::tests::rebooted(&story.0.ledger, id(node)));
+        }
+        if !rebooted.contains(&"n1") {
+            story.crashes("n1");
+        }
+        raised(&story, &mut rules, 0);
+        let found = raised(&story, &mut rules, 6_000);
+        let outages = found.iter().filter(|alert| alert.starts_with("QuorumLost: db stopped, because"));
+        assert_eq!(outages.count(), alerts, "{rebooted:?}: {found:?}");
+    }
+}

@@ -269,3 +269,17 @@ fn only_the_newest_events_are_kept() {
     assert_eq!(script.ledger.events.len(), crate::limits::EVENTS_MAX);
     assert_eq!(script.ledger.events[0].index, 2, "the join, entry 1, is forgotten");
 }
+
+/// A living node joins again after a reboot of its host.
+pub(crate) fn rebooted(ledger: &Ledger, node: NodeId) -> Body {
+    let known = &ledger.nodes[&node];
+    Body::NodeUp {
+        node,
+        profile: known.profile.clone(),
+        boot: BootId(known.boot.0 + 1),
+        session: SessionId(known.session.0 + 1),
+        incarnation: known.incarnation,
+        replaces: Some(known.epoch),
+        returning: None,
+    }
+}

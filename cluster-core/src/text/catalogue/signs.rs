@@ -38,4 +38,5 @@ templates! {
     2934 OUT_OF_RHYTHM " and is unusual for this time"
     2935 UNUSUAL "{0} is {1}{2}{3}"
     2936 USAGE "{0} {1} %"
+    2937 LINK_FLAPS "the link of {0} keeps going down and up"
 }

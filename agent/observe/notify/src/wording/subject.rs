@@ -139,7 +139,7 @@ pub fn headline(notice: &Notice, name: &str, bytes: usize) -> String {
 }
 
 /// As `headline`, for several alerts with the worst first. The first summary is always there, and the next ones follow
-/// if they fit whole. `names` has the names of the alerts.
+/// if they fit whole. Otherwise alerts of one rule are named by their subjects. `names` has the names of the alerts.
 #[must_use]
 pub fn group_headline(notices: &[&Notice], names: &str, bytes: usize) -> String {
     const MORE: &str = "; …";
@@ -158,6 +158,11 @@ pub fn group_headline(notices: &[&Notice], names: &str, bytes: usize) -> String 
         let summary = summary_with_labels(&other.dedup_key, &other.labels, &one_line(&other.summary));
         let longer = format!("{line}; {summary}");
         if shown == SUBJECTS_MAX || longer.len() > room {
+            let is_one_rule = others.iter().all(|other| other.alert == worst.alert);
+            if shown < SUBJECTS_MAX && is_one_rule && !subjects.is_empty() {
+                let all = format!("{MORE} ({subjects})");
+                return headline(worst, names, bytes.saturating_sub(all.len())) + &all;
+            }
             return if line.ends_with('…') { line } else { line + MORE };
         }
         line = longer;
@@ -261,6 +266,12 @@ mod tests {
         let similar = head("DiskFull", "web-10 is full", &[("node", "web-1")]);
         assert_eq!(similar, "DiskFull: web-10 is full; node=web-1");
         assert_eq!(headline(&notice(1), "NodeDead", 1_000), "NodeDead: n1 is dead: checkout moved to n2");
+    }
+
+    #[test]
+    fn subjects_replace_summaries_that_do_not_fit() {
+        let line = group_headline(&[&notice(1), &notice(2), &notice(3)], "NodeDead", 70);
+        assert_eq!(line, "NodeDead: n1 is dead: checkout moved to n2; … (n1, n2, n3)");
     }
 
     #[test]
