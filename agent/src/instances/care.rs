@@ -9,7 +9,7 @@ use cluster_core::{
     time::{Instant, WallTime},
 };
 use holdfast_backup::Settings;
-use holdfast_guard::{cgroup::Cgroup, sys::OWN_PROGRAM};
+use holdfast_guard::{cgroup::EngineGroup, sys::OWN_PROGRAM};
 use holdfast_observation::{Followed, investigator::Suspect};
 use holdfast_workload::{
     backups::{Data, DataEvent, DataNews},
@@ -145,7 +145,7 @@ impl Instances {
             let pid = *self.pids.get(instance)?;
             let spec = self.wanted.get(&(workload.clone(), *index)).map(|wanted| &wanted.spec);
             let outside = self.outside.get(instance).into_iter().flatten();
-            let directory = |path: &String| Some(Cgroup::below_root(path)?.path().to_owned());
+            let directory = |path: &String| Some(EngineGroup::find(path)?.measured()?.path().to_owned());
             Some(Followed {
                 instance: *instance,
                 workload: workload.clone(),

@@ -101,7 +101,7 @@ impl Drop for Engine {
         let _killed = fs::write(self.group.join("cgroup.kill"), "1");
         let removed = (0..500).any(|_| {
             std::thread::sleep(Duration::from_millis(2));
-            Cgroup::at(&self.group).remove().is_ok()
+            Cgroup::at(&self.group).remove().is_ok() && outside::remove(&self.paths).is_ok()
         });
         if !removed {
             println!("{} is left", self.group.display());

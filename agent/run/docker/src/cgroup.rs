@@ -1,16 +1,15 @@
 //! The control groups of containers. The guard kills them when the lease ends.
 
 use crate::engine::{CgroupDriver, Engine};
-use holdfast_guard::cgroup::{Cgroup, slices};
+use holdfast_guard::cgroup::{EngineGroup, slices};
 
 /// The group that has the groups of all instances.
 const ROOT: &str = "holdfast";
 
-/// The cgroup parent for the container of `instance`, and the path of that group below the root of the cgroup2
+/// The cgroup parent for the container of `instance`, and the path of that group below the root of each
 /// hierarchy. The container's own group lies in it.
 ///
-/// An engine that hung may carry out a start after the lease's end. It can't if `cgroup.max.descendants` of this group
-/// is 0, as it then can't create the container's own group.
+/// An engine that hung may carry out a start after the lease's end. It can't once the guard has closed this group.
 ///
 /// An engine with the driver `cgroupfs` uses the parent as a path. The tests of this crate check it with a real engine.
 ///
@@ -34,9 +33,9 @@ fn path_of(parent: &str) -> String {
     slices(name).map(|slice| format!("/{slice}.slice")).collect()
 }
 
-/// The group of a cgroup parent. `None` if no cgroup2 hierarchy is mounted here.
-pub fn group_of(parent: &str) -> Option<Cgroup> {
-    Cgroup::below_root(&path_of(parent))
+/// The group of a cgroup parent. `None` if no hierarchy is mounted here.
+pub fn group_of(parent: &str) -> Option<EngineGroup> {
+    EngineGroup::find(&path_of(parent))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use crate::{error::reason, text::clean};
 use bollard::{API_DEFAULT_VERSION, Docker, models::SystemInfo, models::SystemVersion};
 use cluster_core::text::{Text, ToText, catalogue::starts};
+use holdfast_guard::outside;
 use std::{
     env, fmt,
     io::{self, ErrorKind},
@@ -100,7 +101,7 @@ impl ToText for EngineError {
 #[error("{}", self.to_text())]
 pub enum Lack {
     Root,
-    CgroupV2,
+    FreezerV1,
     CgroupDriver,
 }
 
@@ -108,16 +109,13 @@ impl ToText for Lack {
     fn to_text(&self) -> Text {
         match self {
             Self::Root => starts::ENGINE_ROOTLESS.text(),
-            Self::CgroupV2 => starts::ENGINE_CGROUP_V1.text(),
+            Self::FreezerV1 => starts::ENGINE_WITHOUT_FREEZER.text(),
             Self::CgroupDriver => starts::ENGINE_WITHOUT_CGROUPS.text(),
         }
     }
 }
 
 /// The engine at `socket`, or at the usual places. The error says why no container can run on this node.
-///
-/// An engine without cgroup v2 is an error: the guard kills a container's control group with its lease, and only v2 can
-/// do that at once.
 pub async fn engine(socket: Option<&Path>) -> Result<Engine, EngineError> {
     examine(&socket.map_or_else(find_socket, Path::to_owned), ANSWER_WITHIN).await
 }
@@ -126,7 +124,7 @@ async fn examine(socket: &Path, limit: Duration) -> Result<Engine, EngineError> 
     let (docker, owner) = connect_within(socket, limit).await?;
     let version = answer(socket, limit, docker.version()).await?;
     let info = answer(socket, limit, docker.info()).await?;
-    judge(socket, owner, &version, &info)
+    judge(socket, owner, &version, &info, outside::can_end_containers_of_v1())
 }
 
 /// Connects to the engine, and agrees on a version of the API with it.
@@ -178,12 +176,14 @@ fn unreachable(socket: PathBuf, error: io::Error) -> EngineError {
     }
 }
 
-/// `owner`: the id of the user that owns the listening process.
+/// `owner`: the id of the user that owns the listening process. `can_end_v1`: whether this node can end containers
+/// with cgroup v1.
 fn judge(
     socket: &Path,
     owner: u32,
     version: &SystemVersion,
     info: &SystemInfo,
+    can_end_v1: bool,
 ) -> Result<Engine, EngineError> {
     let components = version.components.iter().flatten();
     let name = if components.clone().any(|part| part.name.contains("Podman")) { "Podman" } else { "Docker" };
@@ -194,8 +194,9 @@ fn judge(
     if owner != 0 || security.clone().any(|option| option.contains("name=rootless")) {
         return Err(unfit(Lack::Root));
     }
-    if info.cgroup_version.is_some_and(|version| version.to_string() == "1") {
-        return Err(unfit(Lack::CgroupV2));
+    // Docker before 20.10 doesn't name the version, and knows only the first.
+    if !can_end_v1 && info.cgroup_version.is_none_or(|version| version.to_string() != "2") {
+        return Err(unfit(Lack::FreezerV1));
     }
     let cgroup_driver = match info.cgroup_driver.map(|driver| driver.to_string()).as_deref() {
         Some("cgroupfs") => CgroupDriver::Cgroupfs,

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 
 fn judged(version: Value, info: Value) -> Result<Engine, EngineError> {
     let version = serde_json::from_value(version).unwrap();
-    judge(Path::new("/run/e.sock"), 0, &version, &serde_json::from_value(info).unwrap())
+    judge(Path::new("/run/e.sock"), 0, &version, &serde_json::from_value(info).unwrap(), false)
 }
 
 #[test]
@@ -22,6 +22,14 @@ fn accepts_docker_and_podman_with_cgroup_v2() {
 }
 
 #[test]
+fn an_engine_that_names_no_version_needs_the_freezer_of_v1() {
+    let info = serde_json::from_value(json!({ "CgroupDriver": "cgroupfs" })).unwrap();
+    let fits =
+        |can_end_v1| judge(Path::new("/run/e.sock"), 0, &SystemVersion::default(), &info, can_end_v1).is_ok();
+    assert_eq!([true, false].map(fits), [true, false]);
+}
+
+#[test]
 fn says_why_an_engine_does_not_fit() {
     let refused = |info| judged(json!({ "Version": "24.0" }), info).unwrap_err().to_string();
     let v1 = refused(json!({ "CgroupVersion": "1", "CgroupDriver": "cgroupfs" }));
@@ -36,7 +44,8 @@ fn says_why_an_engine_does_not_fit() {
 #[test]
 fn an_engine_of_another_user_is_refused_whatever_it_says() {
     let info = serde_json::from_value(json!({ "CgroupVersion": "2", "CgroupDriver": "systemd" })).unwrap();
-    let judged = judge(Path::new("/run/user/1000/podman.sock"), 1_000, &SystemVersion::default(), &info);
+    let judged =
+        judge(Path::new("/run/user/1000/podman.sock"), 1_000, &SystemVersion::default(), &info, false);
     assert!(matches!(judged, Err(EngineError::Unfit { lack: Lack::Root, .. })), "{judged:?}");
 }
 

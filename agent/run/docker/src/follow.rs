@@ -16,7 +16,7 @@ use cluster_core::{
     text::{Text, catalogue::starts},
 };
 use futures::{StreamExt, pin_mut};
-use holdfast_guard::cgroup::Cgroup;
+use holdfast_guard::cgroup::EngineGroup;
 use std::time::Duration;
 use tokio::{
     select,
@@ -52,7 +52,7 @@ pub enum End {
 }
 
 /// Waits for the container's end. A container that the engine can't tell about runs as long as `group` has processes.
-pub async fn end(docker: &Docker, container: &str, group: Option<&Cgroup>) -> End {
+pub async fn end(docker: &Docker, container: &str, group: Option<&EngineGroup>) -> End {
     let mut away_since: Option<Instant> = None;
     loop {
         let reported = select! {
@@ -76,7 +76,7 @@ pub async fn end(docker: &Docker, container: &str, group: Option<&Cgroup>) -> En
             }
             Err(e) => reason(&e),
         };
-        if group.is_some_and(|group| !is_empty(group)) {
+        if group.is_some_and(|group| !group.has_no_tasks()) {
             away_since = None;
         } else if away_since.get_or_insert_with(Instant::now).elapsed() >= EXIT_CODE_WITHIN {
             return End::Unknown(why);
@@ -101,18 +101,13 @@ async fn await_report(docker: &Docker, container: &str, away: bool) -> Option<u8
 }
 
 /// Returns when the group has no processes, also if the engine doesn't notice.
-async fn emptied(group: Option<&Cgroup>) {
+async fn emptied(group: Option<&EngineGroup>) {
     loop {
         sleep(GROUP_CHECK_EVERY).await;
-        if group.is_some_and(is_empty) {
+        if group.is_some_and(EngineGroup::has_no_tasks) {
             return;
         }
     }
-}
-
-/// A group that can't be read may have processes.
-fn is_empty(group: &Cgroup) -> bool {
-    group.is_empty().unwrap_or(false)
 }
 
 fn ended(state: &ContainerState) -> Option<End> {

@@ -4,11 +4,16 @@
 //! the tree is empty. `limits` limits the resources of a tree by cgroups.
 
 mod contents;
+mod engine_group;
 pub(crate) mod freezer;
 mod hierarchy;
 pub mod limits;
+mod one_by_one;
+pub(crate) mod support;
 
+pub use engine_group::EngineGroup;
 pub use hierarchy::HierarchyError;
+pub use support::{Layout, Support};
 
 use cluster_core::ids::InstanceId;
 use std::{
@@ -28,10 +33,6 @@ pub enum NoCgroup {
     NotMounted,
     #[error("no cgroup: cannot create {}: {error}", .dir.display())]
     Create { dir: PathBuf, error: io::Error },
-    #[error("no cgroup: cannot remove {}: {error}", .dir.display())]
-    Remove { dir: PathBuf, error: io::Error },
-    #[error("no cgroup: this kernel has no cgroup.kill (Linux 5.14)")]
-    OldKernel,
 }
 
 pub struct Cgroup(PathBuf);
@@ -41,10 +42,6 @@ impl Cgroup {
     pub fn create(instance: InstanceId) -> Result<Self, NoCgroup> {
         let made = Self::of(instance).ok_or(NoCgroup::NotMounted)?;
         fs::create_dir(&made.0).map_err(|error| NoCgroup::Create { dir: made.0.clone(), error })?;
-        if !made.0.join("cgroup.kill").exists() {
-            made.remove().map_err(|error| NoCgroup::Remove { dir: made.0.clone(), error })?;
-            return Err(NoCgroup::OldKernel);
-        }
         Ok(made)
     }
 
@@ -71,11 +68,7 @@ impl Cgroup {
     /// hierarchy isn't mounted.
     #[must_use]
     pub fn below_root(path: &str) -> Option<Self> {
-        let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-        // Another file system may be mounted over it.
-        let mut roots = hierarchy::directories(&mounts, "/", is_version_2);
-        let root = roots.find(|root| root.join("cgroup.procs").exists())?;
-        Some(Self(root.join(path.trim_start_matches('/'))))
+        EngineGroup::find(path)?.unified()
     }
 
     #[must_use]
@@ -94,11 +87,18 @@ impl Cgroup {
         fs::OpenOptions::new().write(true).open(self.0.join("cgroup.procs"))
     }
 
-    /// Sends SIGKILL to every process in the cgroup, including processes that are being forked. Does nothing on Linux
-    /// before 5.14.
+    /// Sends SIGKILL to every process in the cgroup. Must be repeated until the cgroup is empty.
     pub fn kill(&self) -> io::Result<()> {
-        let file = fs::OpenOptions::new().write(true).open(self.0.join("cgroup.kill"));
-        allow_gone(file.and_then(|mut file| io::Write::write_all(&mut file, b"1")))
+        match fs::OpenOptions::new().write(true).open(self.0.join("cgroup.kill")) {
+            Err(error) if is_removed(&error) => self.kill_one_by_one().map(drop),
+            file => allow_gone(io::Write::write_all(&mut file?, b"1")),
+        }
+    }
+
+    /// Whether the kernel has the freezer of version 2, which came with Linux 5.2.
+    #[must_use]
+    pub fn has_freezer(&self) -> bool {
+        self.0.join("cgroup.freeze").exists()
     }
 
     /// Freezes or thaws all processes in the cgroup. Once a freeze has returned, no thread of the cgroup returns to
@@ -117,7 +117,8 @@ impl Cgroup {
     pub fn is_empty(&self) -> io::Result<bool> {
         match fs::read_to_string(self.0.join("cgroup.events")) {
             Ok(events) => Ok(events.lines().any(|line| line == "populated 0")),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(true),
+            // Version 1 has no such file.
+            Err(e) if is_removed(&e) => Ok(self.all_processes()?.is_empty()),
             Err(e) => Err(e),
         }
     }
@@ -133,9 +134,14 @@ impl Cgroup {
     }
 }
 
+/// An open file of a removed cgroup fails with ENODEV.
+fn is_removed(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(libc::ENODEV)
+}
+
 fn allow_gone(result: io::Result<()>) -> io::Result<()> {
     match result {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(e) if is_removed(&e) => Ok(()),
         other => other,
     }
 }
@@ -160,7 +166,7 @@ fn caller_cgroup() -> Option<PathBuf> {
 }
 
 /// The directory of the cgroup that `cgroup` names, which is the content of a /proc/PID/cgroup.
-pub(crate) fn locate(mountinfo: &str, cgroup: &str) -> Option<PathBuf> {
+fn locate(mountinfo: &str, cgroup: &str) -> Option<PathBuf> {
     let path = cgroup.lines().find_map(|line| line.strip_prefix("0::"))?;
     hierarchy::directories(mountinfo, path, is_version_2).next()
 }

@@ -10,8 +10,9 @@
 //! without a lease.
 
 use crate::cgroup::{
-    self, Cgroup,
+    EngineGroup,
     freezer::{self, Freezer},
+    support::{Hierarchies, sees_processes_of_engines},
 };
 use cluster_core::time::Instant;
 use std::{
@@ -29,11 +30,11 @@ const STAY_EMPTY: Duration = Duration::from_secs(1);
 #[derive(Debug, thiserror::Error)]
 pub enum OutsideError {
     #[error(
-        "this node can't end workloads of another engine: no cgroup2 hierarchy is mounted; mount one on /sys/fs/cgroup"
+        "this node can't end workloads of another engine: no cgroup hierarchy is mounted; mount the host's on /sys/fs/cgroup"
     )]
     NotMounted,
     #[error(
-        "this node can't end workloads of another engine: its kernel has no cgroup.kill; use Linux 5.14 or later"
+        "this node can't end workloads of another engine: it can't see their processes, and its kernel has no cgroup.kill; run the agent in the host's PID namespace"
     )]
     NoKill,
     #[error(
@@ -51,23 +52,23 @@ pub enum OutsideError {
 }
 
 struct Group {
-    cgroup: Cgroup,
+    cgroup: EngineGroup,
     /// Whether it belongs to Holdfast and can be closed.
     own: bool,
 }
 
 impl Group {
     fn end(&self) -> io::Result<bool> {
-        let closed = if self.own { close(self.cgroup.path()) } else { Ok(()) };
+        let closed = if self.own { self.cgroup.close() } else { Ok(()) };
         let is_empty = self.cgroup.is_empty();
         if !matches!(is_empty, Ok(true)) {
             self.cgroup.kill()?;
         } else if self.own {
             // A queued start could still use a group that the engine had created inside.
-            remove_inner(self.cgroup.path())?;
+            self.cgroup.remove_inner()?;
         }
-        if !self.own {
-            freezer::clear_after_kill(&self.cgroup);
+        if let Some(unified) = self.cgroup.unified().filter(|_| !self.own) {
+            freezer::clear_after_kill(&unified);
         }
         closed.and(is_empty)
     }
@@ -75,33 +76,30 @@ impl Group {
 
 /// The groups of one instance.
 pub struct Groups {
+    /// The root of the main hierarchy.
     mount: PathBuf,
     groups: Vec<Group>,
 }
 
 impl Groups {
-    /// Finds the groups with these paths below the root of the cgroup2 hierarchy. They needn't exist.
+    /// Finds the groups with these paths below the root of each hierarchy. They needn't exist.
     pub fn find(paths: &[String]) -> Result<Self, OutsideError> {
-        let read = |path: &str| {
-            fs::read_to_string(path).map_err(|source| OutsideError::Io {
-                what: "read",
-                path: path.into(),
-                source,
-            })
-        };
-        Self::find_in(paths, &read("/proc/self/mountinfo")?, &read("/proc/self/cgroup")?)
+        let unreadable = |source| OutsideError::Io { what: "read", path: "/proc/self".into(), source };
+        let caller = fs::read_to_string("/proc/self/cgroup").map_err(unreadable)?;
+        Self::find_in(paths, &Hierarchies::mounted().map_err(unreadable)?, &caller)
     }
 
-    fn find_in(paths: &[String], mountinfo: &str, caller: &str) -> Result<Self, OutsideError> {
-        let mount = cgroup::locate(mountinfo, "0::/").ok_or(OutsideError::NotMounted)?;
-        let caller = caller.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or("/");
+    /// `caller` is the content of /proc/self/cgroup.
+    fn find_in(paths: &[String], hierarchies: &Hierarchies, caller: &str) -> Result<Self, OutsideError> {
+        let mount = hierarchies.main().ok_or(OutsideError::NotMounted)?.clone();
+        let of_caller = || caller.lines().filter_map(|line| line.splitn(3, ':').nth(2)).map(Path::new);
         let groups = paths.iter().map(|path| {
             let inside = relative(path).ok_or_else(|| OutsideError::Path(path.clone()))?;
-            if Path::new(caller).starts_with(path) {
+            if of_caller().any(|own| own.starts_with(path)) {
                 return Err(OutsideError::ContainsCaller(path.clone()));
             }
             let own = OWN.iter().any(|own| inside.starts_with(own) && inside != Path::new(own));
-            Ok(Group { cgroup: Cgroup::at(mount.join(inside)), own })
+            Ok(Group { cgroup: hierarchies.group(path), own })
         });
         Ok(Self { groups: groups.collect::<Result<_, _>>()?, mount })
     }
@@ -111,17 +109,18 @@ impl Groups {
         // Also created if no group is below it, because it shows what the kernel and the user's rights allow.
         let root = self.mount.join(OWN[0]);
         create_dir(&root)?;
-        let kill = root.join("cgroup.kill");
-        match fs::OpenOptions::new().write(true).open(&kill) {
-            Ok(_) => {}
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(OutsideError::NoKill),
-            Err(source) => return Err(OutsideError::Io { what: "open", path: kill, source }),
+        let procs = root.join("cgroup.procs");
+        if let Err(source) = fs::OpenOptions::new().write(true).open(&procs) {
+            return Err(OutsideError::Io { what: "open", path: procs, source });
+        }
+        if !root.join("cgroup.kill").exists() && !sees_processes_of_engines() {
+            return Err(OutsideError::NoKill);
         }
         for Group { cgroup, .. } in self.groups.iter().filter(|group| group.own) {
-            create_dir(cgroup.path())?;
-            let limit = fs::read_to_string(cgroup.path().join(LIMIT)).unwrap_or_default();
-            if limit.trim_end() == CLOSED {
-                return Err(OutsideError::Closed(cgroup.path().to_owned()));
+            let directory = self.mount.join(cgroup.path());
+            create_dir(&directory)?;
+            if cgroup.is_closed() {
+                return Err(OutsideError::Closed(directory));
             }
         }
         Ok(())
@@ -146,10 +145,10 @@ impl Groups {
 
     pub(crate) fn freezers(&self) -> Vec<Freezer> {
         let of = |Group { cgroup, .. }: &Group| {
-            let is_known_to_systemd = !cgroup.path().starts_with(self.mount.join(OWN[0]));
-            Freezer::new(Cgroup::at(cgroup.path()), is_known_to_systemd)
+            let is_known_to_systemd = !cgroup.path().starts_with(OWN[0]);
+            Some(Freezer::new(cgroup.unified()?, is_known_to_systemd))
         };
-        self.groups.iter().map(of).collect()
+        self.groups.iter().filter_map(of).collect()
     }
 
     fn all_own(&self) -> bool {
@@ -163,6 +162,19 @@ impl Groups {
 /// The kernel or the user's rights don't allow it.
 pub fn available() -> Result<(), OutsideError> {
     Groups::find(&[])?.create()
+}
+
+/// Whether this node can close and kill the groups of a container engine that uses cgroup v1.
+#[must_use]
+pub fn can_end_containers_of_v1() -> bool {
+    let suffice = |found: Hierarchies| found.freezer.is_some() && !found.listing.is_empty();
+    Hierarchies::mounted().is_ok_and(suffice) && sees_processes_of_engines()
+}
+
+/// Kills what a late start has put into the closed groups of an ended instance. The engine waits for such a frozen start.
+pub fn kill_late_starts(paths: &[String]) -> io::Result<()> {
+    let groups = Groups::find(paths).map_err(io::Error::other)?.groups;
+    groups.iter().filter(|group| group.own).try_for_each(|group| group.cgroup.kill())
 }
 
 /// Removes the groups of an ended instance. Call it only once the engine has confirmed that it no longer has the
@@ -196,6 +208,10 @@ impl Ending {
         self.groups.freezers()
     }
 
+    pub(crate) fn can_pause(&self) -> bool {
+        self.groups.groups.iter().all(|group| group.cgroup.can_pause())
+    }
+
     /// Closes and kills the groups. Returns whether the workload has ended for good. Must be repeated until then.
     pub fn step(&mut self, now: Instant) -> bool {
         // After an error, nothing is known. The next step tries again.
@@ -207,26 +223,6 @@ impl Ending {
         let since = *self.empty_since.get_or_insert(now);
         !self.must_stay || now.since(since) >= STAY_EMPTY
     }
-}
-
-const LIMIT: &str = "cgroup.max.descendants";
-const CLOSED: &str = "0";
-
-/// Creates the group if it's missing, because the engine would create an open one.
-fn close(path: &Path) -> io::Result<()> {
-    fs::create_dir_all(path)?;
-    fs::write(path.join(LIMIT), CLOSED)?;
-    fs::write(path.join("cgroup.freeze"), "1")
-}
-
-fn remove_inner(path: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            Cgroup::at(entry.path()).remove()?;
-        }
-    }
-    Ok(())
 }
 
 fn create_dir(path: &Path) -> Result<(), OutsideError> {

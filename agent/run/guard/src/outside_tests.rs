@@ -2,10 +2,10 @@ use super::*;
 use holdfast_wait::until;
 use std::process::{Child, Command, Stdio};
 
-const MOUNTS: &str = "31 24 0:27 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n";
-
 fn find(path: &str, caller: &str) -> Result<Groups, OutsideError> {
-    Groups::find_in(&[path.to_owned()], MOUNTS, caller)
+    let hierarchies =
+        Hierarchies { unified: Some("/sys/fs/cgroup/unified".into()), ..Hierarchies::default() };
+    Groups::find_in(&[path.to_owned()], &hierarchies, caller)
 }
 
 #[test]
@@ -17,7 +17,10 @@ fn only_groups_below_holdfasts_are_its_own() {
         assert!(!is_own(of_an_engine), "{of_an_engine}");
     }
     let groups = find("/holdfast/a", "0::/\n").unwrap();
-    assert_eq!(groups.groups[0].cgroup.path(), Path::new("/sys/fs/cgroup/unified/holdfast/a"));
+    assert_eq!(
+        groups.groups[0].cgroup.unified().unwrap().path(),
+        Path::new("/sys/fs/cgroup/unified/holdfast/a")
+    );
 }
 
 #[test]
@@ -30,7 +33,8 @@ fn refuses_paths_that_would_kill_more_than_the_workload() {
         assert!(matches!(find(wrong, caller), Err(OutsideError::ContainsCaller(_))), "{wrong}");
     }
     assert!(find("/system.slice/postgresql.service", caller).is_ok());
-    let elsewhere = Groups::find_in(&[], "31 24 0:27 /box /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n", caller);
+    assert!(matches!(find("/a", "1:name=systemd:/a/b\n"), Err(OutsideError::ContainsCaller(_))));
+    let elsewhere = Groups::find_in(&[], &Hierarchies::default(), caller);
     assert!(matches!(elsewhere, Err(OutsideError::NotMounted)));
 }
 
@@ -72,7 +76,7 @@ fn a_closed_group_accepts_no_start_until_it_is_removed() {
     let paths = [path];
     let groups = Groups::find(&paths).unwrap();
     groups.create().unwrap();
-    let dir = groups.groups[0].cgroup.path().to_owned();
+    let dir = groups.groups[0].cgroup.unified().unwrap().path().to_owned();
     let container = dir.join("container");
     fs::create_dir(&container).unwrap();
     let mut service = Service::start(&container);
@@ -85,7 +89,7 @@ fn a_closed_group_accepts_no_start_until_it_is_removed() {
     // The engine enters the group itself. The process is frozen, so it never executes the service.
     let mut late = Service::start(&dir);
     until("the late process", || !groups.groups[0].cgroup.is_empty().unwrap());
-    until("the late process to freeze", || groups.groups[0].cgroup.is_frozen().unwrap());
+    until("the late process to freeze", || groups.groups[0].cgroup.unified().unwrap().is_frozen().unwrap());
     let command = fs::read_to_string(format!("/proc/{}/comm", late.0.id())).unwrap();
     assert_eq!(command.trim(), "sh", "it runs");
     assert!(matches!(groups.create(), Err(OutsideError::Closed(_))), "a name is used once");
@@ -102,7 +106,7 @@ fn a_group_that_is_missing_is_closed_before_an_engine_creates_it() {
     let path = path("holdfast/test");
     let groups = Groups::find(std::slice::from_ref(&path)).unwrap();
     assert!(groups.end().unwrap());
-    assert!(fs::create_dir_all(groups.groups[0].cgroup.path().join("container")).is_err());
+    assert!(fs::create_dir_all(groups.groups[0].cgroup.unified().unwrap().path().join("container")).is_err());
     remove(&[path]).unwrap();
 }
 
@@ -113,13 +117,16 @@ fn a_group_of_the_engine_must_stay_empty() {
     let find = || Groups::find(std::slice::from_ref(&path)).unwrap();
     let at = |ms| Instant::from_millis(ms);
     assert!(Ending::new(find(), false).step(at(0)), "the engine has confirmed the end");
-    assert!(!find().groups[0].cgroup.path().exists(), "a group of the engine isn't created");
+    assert!(
+        !find().groups[0].cgroup.unified().unwrap().path().exists(),
+        "a group of the engine isn't created"
+    );
 
     let mut ending = Ending::new(find(), true);
     assert!(!ending.step(at(0)));
     assert!(!ending.step(at(999)));
     // The engine restarts the service.
-    let dir = find().groups[0].cgroup.path().to_owned();
+    let dir = find().groups[0].cgroup.unified().unwrap().path().to_owned();
     fs::create_dir(&dir).unwrap();
     let mut service = Service::start(&dir);
     until("the service", || !find().groups[0].cgroup.is_empty().unwrap());
@@ -130,4 +137,52 @@ fn a_group_of_the_engine_must_stay_empty() {
     assert!(!ending.step(at(2_000)));
     assert!(ending.step(at(2_001)));
     fs::remove_dir(dir).unwrap();
+}
+
+/// Mounts the freezer of version 1 for this thread alone, which also works on a host that uses only version 2.
+fn mount_freezer_v1(at: &Path) -> Hierarchies {
+    // SAFETY: no pointers, and no descriptors are unshared.
+    assert_eq!(unsafe { libc::unshare(libc::CLONE_NEWNS) }, 0, "this test needs root");
+    let script = "mount --make-rprivate / && mount -t cgroup -o freezer none \"$0\"";
+    let mounted = Command::new("/bin/sh").args(["-c", script]).arg(at).status().unwrap();
+    assert!(mounted.success(), "this test needs a kernel with the freezer of cgroup v1");
+    Hierarchies {
+        unified: None,
+        listing: vec![at.into()],
+        freezer: Some(at.into()),
+        all_of_version_1: vec![at.into()],
+    }
+}
+
+#[test]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+fn with_version_1_a_forking_container_is_killed_and_a_late_start_never_runs() {
+    // Not a temporary directory, whose removal would reach into the mounted hierarchy.
+    let root = Path::new("/sys/fs/cgroup");
+    let paths = [format!("/holdfast/test-{:016x}", rand::random::<u64>())];
+    let groups = Groups::find_in(&paths, &mount_freezer_v1(root), "").unwrap();
+    let group = &groups.groups[0].cgroup;
+    let start = |name: &str, script: &str| {
+        let inner = root.join(group.path()).join(name);
+        fs::create_dir_all(&inner).unwrap();
+        let script = format!("echo $$ > \"$0/cgroup.procs\" && {script}");
+        Service(
+            Command::new("/bin/sh").args(["-c", &script]).arg(inner).stdout(Stdio::piped()).spawn().unwrap(),
+        )
+    };
+    // Returns once all processes that have inherited the pipe have ended.
+    let output = |mut service: Service| io::read_to_string(service.0.stdout.take().unwrap()).unwrap();
+
+    let forking = start("first/inner", "for _ in $(seq 200); do sleep 1000 & done; wait");
+    until("the forks", || group.processes().len() > 5);
+    until("the end", || groups.end().unwrap());
+    assert_eq!(output(forking), "");
+    assert!(group.is_closed());
+
+    let late = start("late", "echo ran");
+    until("the late process", || !group.is_empty().unwrap());
+    until("the removal", || groups.remove().is_ok());
+    assert_eq!(output(late), "");
+    assert!(group.is_removed());
+    let _in_use = fs::remove_dir(root.join(OWN[0]));
 }

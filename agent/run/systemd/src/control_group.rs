@@ -26,7 +26,7 @@ const CONTROLLERS: [&str; 14] = [
     "bpf-bind-network-interface",
 ];
 
-/// The control group of `unit`, as an absolute path below the root of the cgroup2 hierarchy, such as
+/// The control group of `unit`, as an absolute path below the root of each hierarchy, such as
 /// `/system.slice/nginx.service`. It is also known while the unit doesn't run.
 pub async fn cgroup(unit: &str) -> Result<String, SystemdError> {
     unit_name::check(unit)?;

@@ -37,7 +37,6 @@ pub enum SystemdError {
     #[error(transparent)]
     Name(#[from] UnitNameError),
     NotRoot,
-    NoCgroup2,
     Unreachable(Text),
     Refused {
         call: String,
@@ -60,7 +59,6 @@ impl ToText for SystemdError {
         match self {
             Self::Unit(value) => value.to_text(),
             Self::NotRoot => starts::UNIT_NEEDS_ROOT.text(),
-            Self::NoCgroup2 => starts::NO_CGROUP_V2.text(),
             Self::Unreachable(value) => starts::SYSTEMD_UNREACHABLE.with(&[value]),
             Self::Refused { call, reason } => starts::SYSTEMD_REFUSES.with(&[call, reason]),
             Self::Overridden { unit, drop_ins } => starts::UNIT_OVERRIDDEN.with(&[unit, drop_ins]),
@@ -347,9 +345,6 @@ fn call_error(call: &str, error: zbus::Error) -> SystemdError {
 pub async fn available(unit: Option<&str>) -> Result<(), SystemdError> {
     if !rustix::process::geteuid().is_root() {
         return Err(SystemdError::NotRoot);
-    }
-    if !std::fs::read_to_string("/proc/self/mountinfo").is_ok_and(|mounts| mounts.contains(" - cgroup2 ")) {
-        return Err(SystemdError::NoCgroup2);
     }
     let manager = Manager::connect(None).await?;
     match unit {

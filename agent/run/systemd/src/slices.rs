@@ -9,7 +9,7 @@ use crate::{
     manager::{Manager, SystemdError},
 };
 use holdfast_common::StorageError;
-use holdfast_guard::cgroup::Cgroup;
+use holdfast_guard::cgroup::EngineGroup;
 use std::path::Path;
 
 /// The second drop-in applies to all slices whose names begin with `holdfast-`.
@@ -33,8 +33,8 @@ pub async fn stop_unused_slices() -> Result<(), SystemdError> {
     let manager = Manager::connect(None).await?;
     let pattern = format!("holdfast-{}.slice", "[0-9a-f]".repeat(16));
     for slice in manager.active_units(&pattern).await? {
-        let group = Cgroup::below_root(&format!("/holdfast.slice/{slice}"));
-        if group.is_some_and(|group| matches!(group.path().try_exists(), Ok(false))) {
+        let group = EngineGroup::find(&format!("/holdfast.slice/{slice}"));
+        if group.is_some_and(|group| group.is_removed()) {
             manager.stop(&slice).await?;
         }
     }

@@ -11,7 +11,7 @@ use crate::{
 };
 use cluster_core::{ledger::StopSignal, text::catalogue::starts};
 use holdfast_guard::{
-    cgroup::Cgroup,
+    cgroup::EngineGroup,
     client_files::{StopSettings, UNLIMITED},
 };
 use rustix::process::Signal;
@@ -128,7 +128,8 @@ impl Stop {
         let kill_at = self.began + self.settings.timeout_ms.map_or(UNLIMITED, Duration::from_millis);
         let (limit, group) = (self.of_unit.limit(), self.group());
         // Without systemd, the unit still has its time.
-        let is_over = || self.began.elapsed() >= limit || group.as_ref().is_none_or(is_empty);
+        let is_over =
+            || self.began.elapsed() >= limit || group.as_ref().is_none_or(EngineGroup::has_no_tasks);
         let stop = async {
             follower.suspend_triggers().await;
             follower.stop(is_over).await
@@ -144,7 +145,7 @@ impl Stop {
     /// Gives the processes that systemd has left running the rest of the time. The guard kills them after the client's
     /// end. `timed_out`: systemd has given up waiting for them.
     pub(crate) async fn await_leftovers(&self, follower: &mut Follower, timed_out: bool) {
-        let Some(group) = self.group().filter(|group| !is_empty(group)) else { return };
+        let Some(group) = self.group().filter(|group| !group.has_no_tasks()) else { return };
         let limit = match self.settings.timeout_ms {
             Some(ms) => Duration::from_millis(ms),
             None if timed_out && !self.of_unit.sends_sigkill => UNLIMITED,
@@ -158,7 +159,7 @@ impl Stop {
         {
             let _none_left = manager.signal_all(unit, Signal::TERM).await;
         }
-        while !is_empty(&group) {
+        while !group.has_no_tasks() {
             if self.began.elapsed() >= limit {
                 return report::line(format_args!("processes of {unit} don't end in time: killing them"));
             }
@@ -176,8 +177,8 @@ impl Stop {
         }
     }
 
-    fn group(&self) -> Option<Cgroup> {
-        Some(self.of_unit.control_group.as_str()).filter(|path| !path.is_empty()).and_then(Cgroup::below_root)
+    fn group(&self) -> Option<EngineGroup> {
+        Some(self.of_unit.control_group.as_str()).filter(|path| !path.is_empty()).and_then(EngineGroup::find)
     }
 }
 
@@ -185,11 +186,6 @@ impl Drop for Stop {
     fn drop(&mut self) {
         remove_overrides(&self.unit);
     }
-}
-
-/// A group that can't be read may have processes.
-fn is_empty(group: &Cgroup) -> bool {
-    group.is_empty().unwrap_or(false)
 }
 
 async fn write_overrides(follower: &mut Follower, unit: &str, lines: &[String]) -> Result<(), SystemdError> {

@@ -53,8 +53,10 @@ fn probe() -> Vec<Finding> {
 fn tasks() -> (u64, Option<u64>) {
     let number = |path: &Path| fs::read_to_string(path).ok()?.trim().parse::<u64>().ok();
     let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    if let Some(path) = own.lines().find_map(|line| line.strip_prefix("0::/")) {
-        let group = Path::new("/sys/fs/cgroup").join(path);
+    let hierarchies = [("0::/", "/sys/fs/cgroup"), (":pids:/", "/sys/fs/cgroup/pids")];
+    for (marker, root) in hierarchies {
+        let Some((_, path)) = own.lines().find_map(|line| line.split_once(marker)) else { continue };
+        let group = Path::new(root).join(path);
         if let (Some(tasks), Some(most)) =
             (number(&group.join("pids.current")), number(&group.join("pids.max")))
         {

@@ -153,4 +153,6 @@ templates! {
     3537 SPECIFICATION_UNKNOWN "its specification isn't known"
     3538 START_CANCELLED "it was stopped before it started"
     3539 CANNOT_REMOVE_CGROUP "cannot remove a cgroup: {0}"
+    3540 ENGINE_WITHOUT_FREEZER "uses cgroup v1, and the agent can't kill its containers: mount the \
+        controllers freezer and pids, and run the agent as root in the host's PID namespace"
 }

@@ -15,7 +15,7 @@ use crate::{
     settings::{ClusterNames, Settings},
 };
 use bollard::Docker;
-use holdfast_guard::cgroup::Cgroup;
+use holdfast_guard::cgroup::EngineGroup;
 use processes::Processes;
 use relay::Relay;
 use rustix::{
@@ -48,7 +48,7 @@ const BACKLOG: i32 = 64;
 
 pub struct NameService {
     relay: Arc<Relay>,
-    group: Cgroup,
+    group: EngineGroup,
     /// The network namespaces that need no further port, by their inodes.
     seen: BTreeSet<u64>,
     processes: Processes,
@@ -117,7 +117,7 @@ impl NameService {
 
     /// The container's first process begins in the engine's namespace, which is usually also that of this process.
     fn open_in_new_namespaces(&mut self, id: &str) {
-        if self.group.is_empty().unwrap_or(true) {
+        if self.group.has_no_tasks() {
             return;
         }
         for &pid in self.processes.all().difference(&self.older) {

@@ -124,9 +124,13 @@ fn shelters(top: &Cgroup) -> impl Iterator<Item = Cgroup> {
 }
 
 fn move_processes(from: &Cgroup, to: &Cgroup) -> io::Result<()> {
+    move_into(to, from.own_processes()?)
+}
+
+pub(super) fn move_into(to: &Cgroup, processes: impl IntoIterator<Item = u32>) -> io::Result<()> {
     let mut target = to.open_procs()?;
     // A process of another PID namespace is listed as 0, which would move the caller.
-    for pid in from.own_processes()?.into_iter().filter(|pid| *pid != 0) {
+    for pid in processes.into_iter().filter(|pid| *pid != 0) {
         match target.write_all(pid.to_string().as_bytes()) {
             Err(error) if crate::sys::is_gone(&error) => {}
             other => other?,

@@ -91,9 +91,13 @@ fn locate_v1(mountinfo: &str, cgroup: &str, controller: &str) -> Option<PathBuf>
 
 /// The directory of the group `path` in the hierarchy of version 1 that has this controller.
 pub fn directory_v1(mountinfo: &str, path: &str, controller: &str) -> Option<PathBuf> {
+    directories(mountinfo, path, |kind| has_v1(kind, controller)).next()
+}
+
+/// Whether a file system of /proc/PID/mountinfo is the hierarchy of version 1 that has this controller.
+pub fn has_v1(kind: &str, controller: &str) -> bool {
     let names = |list: &str| list.split(',').any(|name| name == controller);
-    let is_it = |kind: &str| kind.starts_with("cgroup ") && kind.rsplit(' ').next().is_some_and(names);
-    directories(mountinfo, path, is_it).next()
+    kind.starts_with("cgroup ") && kind.rsplit(' ').next().is_some_and(names)
 }
 
 /// Where the group `path` of a hierarchy is mounted. `is_it` gets what /proc/PID/mountinfo says of a file system.

@@ -42,8 +42,12 @@ impl Run<'_> {
             && self.stop.is_none()
             && self.tree.exit().is_none()
             && self.steps.are_idle();
-        let can_pause = self.spec.freeze_for_ms > 0 && only_runs && self.tree.can_freeze();
-        if !can_pause || self.watch.is_over() || !self.watch.within_grace(REAL_TIME_BEFORE) {
+        let wants_pause = self.spec.freeze_for_ms > 0 && only_runs;
+        if !wants_pause
+            || self.watch.is_over()
+            || !self.watch.within_grace(REAL_TIME_BEFORE)
+            || !self.tree.can_freeze()
+        {
             self.real_time = None;
             return;
         }

@@ -94,6 +94,10 @@ impl Outside {
         !matches!(recv(&self.link, &mut [0; 1], RecvFlags::DONTWAIT), Err(Errno::WOULDBLOCK | Errno::INTR))
     }
 
+    pub fn can_pause(&self) -> bool {
+        self.ending.can_pause()
+    }
+
     /// Freezes the groups. Returns whether the workload is held.
     pub fn hold(&mut self) -> bool {
         self.freezers.iter_mut().all(|freezer| freezer.hold().is_ok())

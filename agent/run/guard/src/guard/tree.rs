@@ -251,7 +251,9 @@ impl Tree {
 
     /// Whether the tree has a cgroup to freeze, and a namespace that shows whether all its processes are in there.
     pub fn can_freeze(&self) -> bool {
-        self.cgroup.is_some() && self.init.is_some()
+        self.cgroup.as_ref().is_some_and(Cgroup::has_freezer)
+            && self.init.is_some()
+            && self.outside.as_ref().is_none_or(Outside::can_pause)
     }
 
     /// Returns whether the kernel has accepted the order.

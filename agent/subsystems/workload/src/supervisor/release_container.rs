@@ -17,9 +17,15 @@ pub(super) async fn release(instance: InstanceId, groups: &[String]) {
     if !groups.iter().any(|group| group.starts_with("/holdfast")) {
         return;
     }
-    discard(instance).await;
-    tokio::time::sleep(QUEUE_TIME).await;
-    discard(instance).await;
+    let discarded = async {
+        discard(instance).await;
+        tokio::time::sleep(QUEUE_TIME).await;
+        discard(instance).await;
+    };
+    tokio::select! {
+        () = discarded => {}
+        () = kill_late_starts(groups) => {}
+    }
     loop {
         let paths = groups.to_vec();
         match blocking(move || outside::remove(&paths)).await {
@@ -27,6 +33,17 @@ pub(super) async fn release(instance: InstanceId, groups: &[String]) {
             Err(error) => tracing::warn!(%instance, %error, "can't remove the control group of a container"),
         }
         tokio::time::sleep(TRY_AGAIN).await;
+    }
+}
+
+/// Never returns.
+async fn kill_late_starts(groups: &[String]) {
+    loop {
+        tokio::time::sleep(TRY_AGAIN).await;
+        let paths = groups.to_vec();
+        if let Err(error) = blocking(move || outside::kill_late_starts(&paths)).await {
+            tracing::debug!(%error, "can't kill a late start of a container");
+        }
     }
 }
 

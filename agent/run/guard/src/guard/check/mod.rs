@@ -21,7 +21,7 @@ use super::{
     members::{self, Member},
     secrets,
 };
-use crate::{cgroup::Cgroup, state::State, sys::ProcessId};
+use crate::{cgroup::EngineGroup, state::State, sys::ProcessId};
 use cluster_core::{
     instance::Exit,
     text::{
@@ -165,7 +165,7 @@ impl Output {
 /// signal. Blocks for a moment.
 pub fn kill_command(cgroup: &str, command: u32) {
     let find = || -> Vec<Member> {
-        let pids = Cgroup::below_root(cgroup).map(|cgroup| cgroup.processes()).unwrap_or_default();
+        let pids = EngineGroup::find(cgroup).map(|cgroup| cgroup.processes()).unwrap_or_default();
         let is_of_command = |member: &Member| {
             [member.id.pid, member.group].contains(&command)
                 || members::descends_from(member.id.pid, command) == Some(true)

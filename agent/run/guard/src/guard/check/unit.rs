@@ -8,7 +8,7 @@ use super::{
     Answer,
     site::{self, Site, WorkingDir},
 };
-use crate::cgroup::Cgroup;
+use crate::cgroup::EngineGroup;
 use holdfast_common::user::{DEFAULT_PATH, User};
 use std::{collections::BTreeMap, ffi::OsString, fs};
 
@@ -55,7 +55,7 @@ pub fn site(cgroup: &str, added: &BTreeMap<String, String>) -> Result<Site, Answ
 
 /// The oldest process of the cgroup whose parent is outside of it.
 fn main_process(cgroup: &str) -> Option<Member> {
-    let pids = Cgroup::below_root(cgroup)?.processes();
+    let pids = EngineGroup::find(cgroup)?.processes();
     let first =
         pids.iter().filter_map(|pid| Member::read(*pid)).filter(|member| !pids.contains(&member.parent));
     first.min_by_key(|member| (member.id.start_ticks, member.id.pid))
