@@ -31,7 +31,7 @@ use tokio::{
 
 /// The file in `data_dir` that exists from the drain until the next agent has lifted it.
 const MARK: &str = "drained_for_stop";
-/// Exists while the package is being removed. `deploy/debian/prerm` makes it.
+/// Exists while the package is being removed. `deploy/package/remove.sh` makes it.
 const REMOVAL: &str = "/run/holdfast/removal";
 /// How long systemd may take to answer whether the host is stopping.
 const SYSTEMD_ANSWERS_WITHIN: Duration = Duration::from_secs(3);

@@ -6,7 +6,7 @@ holdfast:
     shop-3: { ansible_host: 10.0.0.3 }
   vars:
     holdfast_cluster: shop
-    # On the machine that runs Ansible.
+    # A .deb or .rpm on the machine that runs Ansible. Hosts with another distribution or processor set their own.
     holdfast_package: holdfast_0.3.0_amd64.deb
     # The address at which the other hosts reach this one.
     holdfast_address: "{{ ansible_host }}"

@@ -2,6 +2,7 @@
 #
 #   ansible-playbook -i inventory.yml site.yml --check --diff     # shows what would change
 #   ansible-playbook -i inventory.yml site.yml
+#   ansible-playbook -i inventory.yml site.yml --tags agents      # without the shop; also for hosts with dnf
 #
 # Each `command` with `removes` always runs if its `when` holds. The key makes --check report it instead of skipping it.
 
@@ -9,6 +10,7 @@
   hosts: holdfast
   become: true
   gather_facts: false
+  tags: agents
   # The others keep their majority while an agent restarts. A host that fails ends the run.
   serial: 1
   any_errors_fatal: true

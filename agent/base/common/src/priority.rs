@@ -67,8 +67,8 @@ fn ordinary() -> MutexGuard<'static, BTreeSet<libc::id_t>> {
 }
 
 fn this_thread() -> libc::id_t {
-    // SAFETY: a plain system call without pointers.
-    unsafe { libc::gettid() }.unsigned_abs()
+    // Not through glibc, which has this function only from 2.30.
+    rustix::thread::gettid().as_raw_pid().unsigned_abs()
 }
 
 fn set(thread: libc::id_t, nice: i32) {

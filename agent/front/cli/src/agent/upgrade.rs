@@ -26,6 +26,9 @@ const ASK_EVERY: Duration = Duration::from_millis(250);
 const TURN_MS: u64 = 3_000;
 /// A restart begins only in this first part of a turn.
 const TURN_OPEN_MS: u64 = 1_000;
+/// The commands that resume an interrupted upgrade. Only the RPM package contains the first one.
+const FINISH_WITH_RPM: &str = "/usr/libexec/holdfast/finish-upgrade";
+const FINISH_WITH_DPKG: &str = "dpkg --configure holdfast";
 /// With fewer voters, each one is needed for a majority.
 const VOTERS_TO_SPARE_ONE: u32 = 3;
 
@@ -113,8 +116,9 @@ async fn await_turn(session: &Session, port: u16) {
                 has_warned = true;
                 eprintln!(
                     "holdfast: warning: the voters have no majority without this agent, as {why}. Waiting up to {} s \
-                     before the restart. To restart later, press Ctrl-C now, and then run `dpkg --configure holdfast`",
-                    TURN_WITHIN.as_secs()
+                     before the restart. To restart later, press Ctrl-C now, and then run `{}`",
+                    TURN_WITHIN.as_secs(),
+                    if Path::new(FINISH_WITH_RPM).exists() { FINISH_WITH_RPM } else { FINISH_WITH_DPKG }
                 );
             }
             Restart::Early | Restart::Unsafe(_) => {}
