@@ -4,6 +4,7 @@
 
 mod check;
 mod parts;
+mod programs;
 mod serve;
 mod settings;
 mod startup;
@@ -70,6 +71,8 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
     let adopted = base.supervisor.adopt().await?;
     let (local, me, tls) = (&base.local, base.local.identity.node, startup.tls.as_ref());
 
+    programs::prepare(local.exe.clone());
+
     // The subsystems.
     let tasks = &mut JoinSet::new();
     let (stopping, stop) = watch::channel(false);
@@ -113,6 +116,11 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         observer.instances,
         adopted,
     )?;
+
+    let supervisor = base.supervisor.clone();
+    tasks.spawn(async move {
+        supervisor.replace_outdated_guards().await;
+    });
 
     // The event loop.
     let (enrolment, secret) = (access.enrolment.clone(), startup.secret.clone());

@@ -10,8 +10,11 @@
 mod adoption;
 mod checks;
 mod environment;
+mod handover;
+mod old_kernel;
 mod outside;
 mod pause;
+mod program;
 mod resources;
 mod rig;
 mod secrets;

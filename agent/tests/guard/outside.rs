@@ -405,3 +405,22 @@ async fn the_reaper_watches_the_lease_again_after_a_paused_service_continues() {
     signal(paused.guard, Signal::CONT);
     paused.rig.proven_end().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
+async fn after_a_handover_the_service_is_paused_and_dies_with_its_guard() {
+    let mut rig = Rig::new();
+    let renewer = rig.renew();
+    let (engine, spec, state) = run_in_group(&mut rig, OWN_GROUP, PATIENCE).await;
+    super::handover::replace(&rig, &spec).await;
+    drop(renewer);
+    let deadline = rig.page.deadline().boot.as_millis();
+    until("a pause beyond the deadline", || !engine.is_thawed() && now_ms() > deadline).await;
+    let _renewer = rig.renew();
+    until("the service to continue", || rig.last_stamp_ms("service") > Some(deadline)).await;
+    // Without an agent that follows the instance, only the reaper is left to kill the service.
+    let mut rig = rig.next_agent();
+    signal(state.guard.unwrap().pid, Signal::KILL);
+    until("the service's end", || engine.runs_nothing()).await;
+    rig.adopt_until_proven_end().await;
+}

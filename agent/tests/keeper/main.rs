@@ -168,6 +168,33 @@ async fn a_keeper_of_the_first_release_is_replaced_and_the_page_of_its_guards_is
 }
 
 #[tokio::test]
+async fn the_next_agent_restarts_a_keeper_whose_program_was_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let program = dir.path().join("holdfast");
+    let mut install = std::process::Command::new("install");
+    install.arg(env!("CARGO_BIN_EXE_holdfast-guard")).arg(&program);
+    assert!(install.status().unwrap().success());
+    let mut node = Node::start_from(program).await;
+    let peer = Peer::of(&node);
+    node.grant_with(vec![PEER]);
+    node.info.routes = vec![peer.route()];
+    node.send_info();
+    peer.vote_until_lease(&node).await;
+    let earlier = node.process();
+    node.lose_agent().await;
+    assert!(install.status().unwrap().success());
+    node.next_agent().await;
+    assert_eq!(node.process(), earlier, "it stays until a safe moment");
+    until("another keeper", || {
+        while node.events.try_recv().is_ok() {}
+        node.send_info();
+        peer.vote_for(Duration::from_millis(50));
+        node.process() != earlier && node.has_lease()
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn an_unknown_key_is_reported_to_the_agent_and_renewals_use_its_stream() {
     let mut node = Node::start().await;
     let peer = Peer::of(&node);

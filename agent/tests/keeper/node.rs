@@ -49,11 +49,15 @@ pub fn free_port() -> SocketAddr {
 
 impl Node {
     pub async fn start() -> Self {
+        Self::start_from(env!("CARGO_BIN_EXE_holdfast").into()).await
+    }
+
+    pub async fn start_from(exe: PathBuf) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let guards = dir.path().join("guards");
         fs::create_dir(&guards).unwrap();
         let setup = Setup {
-            exe: PathBuf::from(env!("CARGO_BIN_EXE_holdfast")),
+            exe,
             node: ME,
             boot: clock::boot_id().unwrap(),
             listen: free_port(),

@@ -18,10 +18,12 @@ const GROUP_ENTRY_BYTES: usize = 1 << 20;
 /// The most groups that Linux allows a user. More are ignored.
 const MAX_GROUPS: usize = 65_536;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct User {
     pub name: String,
     pub home: String,
+    #[serde(default)]
+    pub shell: String,
     pub uid: libc::uid_t,
     pub gid: libc::gid_t,
     pub groups: Vec<libc::gid_t>,
@@ -69,8 +71,17 @@ impl User {
             let text = |at| CStr::from_ptr(at).to_string_lossy().into_owned();
             let (name, home) = (text(entry.pw_name), text(entry.pw_dir));
             let groups = groups_of(CStr::from_ptr(entry.pw_name), entry.pw_gid);
-            Some(Self { name, home, uid: entry.pw_uid, gid: entry.pw_gid, groups })
+            let shell = if entry.pw_shell.is_null() { String::new() } else { text(entry.pw_shell) };
+            Some(Self { name, home, shell, uid: entry.pw_uid, gid: entry.pw_gid, groups })
         }
+    }
+
+    /// The variables that describe the user. A shell that refuses logins is left out, because programs run commands
+    /// with `$SHELL`.
+    pub fn variables(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        let has_shell = !matches!(self.shell.rsplit('/').next(), Some("" | "nologin" | "false" | "true"));
+        let always = [("HOME", &self.home), ("USER", &self.name), ("LOGNAME", &self.name)];
+        always.into_iter().chain(has_shell.then_some(("SHELL", &self.shell)))
     }
 
     /// The user with another primary group. It keeps the groups that list it as a member.
@@ -156,10 +167,7 @@ pub fn command(
 pub fn run_as(command: &mut Command, user: Option<User>, env: &BTreeMap<String, String>) {
     command.current_dir("/").stdin(Stdio::null()).process_group(0);
     command.env_clear().env("PATH", DEFAULT_PATH);
-    if let Some(user) = &user {
-        command.env("HOME", &user.home).env("USER", &user.name).env("LOGNAME", &user.name);
-    }
-    command.envs(env);
+    command.envs(user.iter().flat_map(User::variables)).envs(env);
     let switch = user.filter(User::needs_switch);
     // SAFETY: only system calls, which may be made between fork and exec.
     unsafe {

@@ -35,6 +35,7 @@ pub enum NoCgroup {
     Create { dir: PathBuf, error: io::Error },
 }
 
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
 pub struct Cgroup(PathBuf);
 
 impl Cgroup {

@@ -12,7 +12,7 @@ use std::{
 };
 
 /// The process name that `ps` shows. Linux truncates it after 15 bytes.
-const NAME: &std::ffi::CStr = c"holdfast-disk";
+pub(crate) const NAME: &std::ffi::CStr = c"holdfast-disk";
 /// The name of a guard's reaper, which is started in the same way.
 pub const REAPER_NAME: &std::ffi::CStr = c"holdfast-reaper";
 
@@ -65,7 +65,8 @@ fn run(keep: &[RawFd], work: impl FnOnce()) -> libc::c_int {
     i32::from(catch_unwind(AssertUnwindSafe(work)).is_err())
 }
 
-fn close_others(keep: &[RawFd]) {
+/// Closes all descriptors of a forked process except the standard streams and those in `keep`.
+pub(crate) fn close_others(keep: &[RawFd]) {
     let Ok(open) = fs::read_dir("/proc/self/fd") else { return };
     let open: Vec<RawFd> = open.filter_map(|fd| fd.ok()?.file_name().to_str()?.parse().ok()).collect();
     for fd in open.into_iter().filter(|fd| *fd > 2 && !keep.contains(fd)) {

@@ -7,7 +7,7 @@ use cluster_core::ids::LeaseEpoch;
 use std::{
     io::{self, Read as _, Write as _},
     os::{
-        fd::{AsFd as _, AsRawFd as _, RawFd},
+        fd::{AsFd as _, AsRawFd as _, OwnedFd, RawFd},
         unix::net::UnixStream,
     },
 };
@@ -33,6 +33,10 @@ impl Requests {
         let (own, theirs) = UnixStream::pair()?;
         own.set_nonblocking(true)?;
         Ok(Self { own, theirs })
+    }
+
+    pub fn from_ends(own: OwnedFd, workload: OwnedFd) -> Self {
+        Self { own: own.into(), theirs: workload.into() }
     }
 
     pub fn own_fd(&self) -> RawFd {

@@ -5,7 +5,7 @@
 //! file beside it as long as it lives.
 
 use super::{
-    spec::{Confinement, GuardSpec},
+    spec::{Confinement, GuardSpec, Namespace},
     sys::ProcessId,
 };
 use cluster_core::{
@@ -21,7 +21,7 @@ use std::{
     fs,
     io::{self, Write},
     os::{
-        fd::{AsRawFd, RawFd},
+        fd::{AsRawFd, OwnedFd, RawFd},
         unix::fs::OpenOptionsExt as _,
     },
     path::{Path, PathBuf},
@@ -96,6 +96,9 @@ pub struct State {
     /// Written by the recorder of a guard that was killed. The agent may see that much later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub killed: Option<Killed>,
+    /// The guard knows the order to change to a new program.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hands_over: bool,
 }
 
 /// The end of a guard that recorded none.
@@ -135,7 +138,14 @@ impl State {
             reaper: None,
             phase: Phase::Starting,
             killed: None,
+            hands_over: false,
         }
+    }
+
+    /// Whether the guard can change to a new program while its workload runs.
+    #[must_use]
+    pub fn can_hand_over(&self) -> bool {
+        self.hands_over && self.confinement.as_ref().is_some_and(|tree| tree.namespace == Namespace::Pid)
     }
 
     pub fn read(dir: &Path, instance: InstanceId) -> Result<Self, StateError> {
@@ -232,6 +242,12 @@ pub struct Lock(fs::File);
 impl AsRawFd for Lock {
     fn as_raw_fd(&self) -> RawFd {
         self.0.as_raw_fd()
+    }
+}
+
+impl From<Lock> for OwnedFd {
+    fn from(lock: Lock) -> Self {
+        lock.0.into()
     }
 }
 

@@ -5,7 +5,11 @@
 //! node. Without that information, the next keeper couldn't renew the lease in time. The event loop decides what the
 //! agent sends to the keeper.
 
-use cluster_core::ids::{BootId, NodeId};
+use crate::replacement;
+use cluster_core::{
+    ids::{BootId, NodeId},
+    lease::Grant,
+};
 use holdfast_common::StorageError;
 use holdfast_guard::{
     keeper::{
@@ -17,13 +21,13 @@ use holdfast_guard::{
     },
     sys::{self, ProcessId},
 };
-use rustix::process::{Signal, pidfd_send_signal};
+use rustix::process::Signal;
 use std::{
     fs, io,
     net::{SocketAddr, UdpSocket},
     os::{fd::OwnedFd, unix::process::CommandExt as _},
     path::PathBuf,
-    process::{Command, Stdio},
+    process::Stdio,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -33,7 +37,7 @@ use std::{
 };
 use tokio::{
     io::{Interest, unix::AsyncFd},
-    sync::{Notify, mpsc},
+    sync::{Notify, mpsc, watch},
 };
 use tokio_util::task::AbortOnDropHandle;
 
@@ -114,6 +118,8 @@ struct Core {
     unanswered: Mutex<Unanswered>,
     /// Notified once the agent knows what the ledger issued to this node.
     informed: Notify,
+    /// As `replacement::leases_in_use` found them in the last message.
+    leases: watch::Sender<Option<Vec<Grant>>>,
     retired: AtomicBool,
 }
 
@@ -154,6 +160,7 @@ impl Keeper {
             link: Mutex::default(),
             unanswered: Mutex::new(Unanswered::none()),
             informed: Notify::new(),
+            leases: watch::Sender::new(None),
             retired: AtomicBool::new(false),
         });
         let link = core.clone().connect_or_start(Other::Keep).await?;
@@ -165,6 +172,9 @@ impl Keeper {
     pub fn send(&self, message: &ToKeeper) {
         if matches!(message, ToKeeper::AgentInfo(info) if info.issued != Issued::Unknown) {
             self.core.informed.notify_one();
+        }
+        if let ToKeeper::AgentInfo(info) = message {
+            self.core.leases.send_replace(replacement::leases_in_use(info));
         }
         let link = self.core.link().clone();
         let Some(link) = link else { return };
@@ -206,13 +216,15 @@ impl Core {
             if events.send(KeeperEvent::Connected).await.is_err() {
                 return;
             }
-            tokio::select! {
-                () = self.receive(&link, &events) => {}
-                () = self.informed.notified(), if link.outdated => {
-                    tracing::info!(pid = link.process.pid, "replacing the keeper of an earlier release");
-                    let _gone = local::put(link.socket.get_ref(), &ToKeeper::Retire.encode());
-                    self.receive(&link, &events).await;
-                }
+            let is_outdated = tokio::select! {
+                () = self.receive(&link, &events) => false,
+                () = self.informed.notified(), if link.outdated => true,
+                () = self.until_replacement(link.process) => true,
+            };
+            if is_outdated {
+                tracing::info!(pid = link.process.pid, "replacing the outdated keeper");
+                let _gone = local::put(link.socket.get_ref(), &ToKeeper::Retire.encode());
+                self.receive(&link, &events).await;
             }
             *self.link() = None;
             // If the event channel is closed, the agent is ending, and the keeper stays for the next agent.
@@ -220,11 +232,18 @@ impl Core {
                 return;
             }
             let process = link.process;
-            let stderr = read_stderr(&self.setup);
-            tracing::warn!(pid = process.pid, stderr, "the keeper has ended; starting it again");
+            if !is_outdated {
+                let stderr = read_stderr(&self.setup);
+                tracing::warn!(pid = process.pid, stderr, "the keeper has ended; starting it again");
+            }
             let _gone = tokio::task::spawn_blocking(move || wait_for_end(process, DIES_WITHIN)).await;
             link = self.connect_with_retries().await;
         }
+    }
+
+    async fn until_replacement(&self, keeper: ProcessId) {
+        let program = self.setup.exe.clone();
+        replacement::until_due(keeper.pid, program, self.setup.dir.clone(), self.leases.subscribe()).await;
     }
 
     /// Retries until there is a keeper that this agent can use.
@@ -401,7 +420,7 @@ fn replace(socket: &OwnedFd, process: ProcessId) -> Result<(), KeeperError> {
 fn kill(process: ProcessId) {
     if let Ok(Some(handle)) = process.open() {
         // The process may have ended in between.
-        let _gone = pidfd_send_signal(handle, Signal::KILL);
+        let _gone = handle.signal(Signal::KILL);
     }
 }
 
@@ -462,7 +481,7 @@ fn bind(address: SocketAddr) -> Result<UdpSocket, KeeperError> {
 
 fn spawn(setup: &Setup, udp: UdpSocket) -> io::Result<u32> {
     let stderr = holdfast_common::files::create(&stderr_path(&setup.dir))?;
-    let mut command = Command::new(sys::program(&setup.exe));
+    let mut command = holdfast_guard::program::command(&setup.exe);
     command.arg("keeper").arg(&setup.dir).arg(setup.node.to_string());
     command.stdin(OwnedFd::from(udp)).stdout(Stdio::null()).stderr(stderr);
     command.env_clear().current_dir("/");

@@ -6,6 +6,7 @@
 pub mod contacts;
 pub mod handle;
 pub mod prober;
+mod replacement;
 
 use contacts::Contacts;
 use holdfast_common::limits::LOOP_QUEUE;

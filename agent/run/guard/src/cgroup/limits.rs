@@ -15,6 +15,7 @@ use cluster_core::{
     ledger::Resources,
     text::{Text, ToText, catalogue::starts},
 };
+use serde::{Deserialize, Serialize};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -132,8 +133,8 @@ fn limits(resources: &Resources) -> Vec<Limit> {
     limits
 }
 
-/// The cgroups that limit one process tree.
-#[derive(Default)]
+/// The cgroups that limit one process tree. Part of the record of a handover.
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Limits {
     /// The tree's own cgroup, if version 2 has any of the controllers.
     pub tree: Option<Cgroup>,
@@ -141,9 +142,11 @@ pub struct Limits {
     pub others: Vec<Cgroup>,
     memory: Option<Memory>,
     /// Controllers that this passed on from the root of the hierarchy, and that were off before.
+    #[serde(skip)]
     switched_on: Option<(PathBuf, Vec<&'static str>)>,
 }
 
+#[derive(Clone, Serialize, Deserialize)]
 struct Memory {
     dir: PathBuf,
     limit: u64,

@@ -7,13 +7,8 @@ use cluster_core::text::{
     Text,
     catalogue::{general, starts},
 };
-use holdfast_common::inherited;
-use std::{
-    ffi::{CStr, CString},
-    os::fd::RawFd,
-    path::Path,
-    ptr,
-};
+use holdfast_common::{hardening, inherited};
+use std::{ffi::CString, os::fd::RawFd, path::Path, ptr};
 
 const EXIT_FAILED: libc::c_int = 127;
 
@@ -30,12 +25,9 @@ pub fn init(life: RawFd) -> ! {
         // While SIGCHLD is ignored, the kernel reaps every orphan.
         libc::signal(libc::SIGCHLD, libc::SIG_IGN);
         libc::dup2(life, 0);
-        libc::syscall(libc::SYS_close_range, 1, u32::MAX, 0);
-        // If the guard died before the first prctl call, no signal comes. The pipe is closed in any case.
-        let mut byte = 0u8;
-        while libc::read(0, (&raw mut byte).cast(), 1) < 0
-            && std::io::Error::last_os_error().raw_os_error() == Some(libc::EINTR)
-        {}
+        let _no_proc = holdfast_common::kernel::descriptors::close_from(1);
+        // If the guard died before the first prctl call, no signal comes. The socket is closed in any case.
+        super::handover::init::serve();
         libc::_exit(0)
     }
 }
@@ -46,20 +38,21 @@ pub const PIDS_REPEAT: i32 = 2;
 
 /// Prepares the PID namespace from inside. The next process ids follow `last_pid`. Also checks whether a /proc of the
 /// namespace can be mounted.
-pub fn set_up(last_pid: &CStr) -> ! {
+pub fn set_up(last_pid: &str) -> ! {
     let mut missing = 0;
-    // SAFETY: system calls on texts that live through them.
-    unsafe {
-        let fd = libc::open(c"/proc/sys/kernel/ns_last_pid".as_ptr(), libc::O_WRONLY | libc::O_CLOEXEC);
-        let length = last_pid.count_bytes();
-        if fd < 0 || libc::write(fd, last_pid.as_ptr().cast(), length) != length.cast_signed() {
-            missing |= PIDS_REPEAT;
-        }
-        if mount_proc() != 0 {
-            missing |= NO_PROC;
-        }
-        libc::_exit(missing)
+    if !set_last_pid(last_pid) {
+        missing |= PIDS_REPEAT;
     }
+    if mount_proc() != 0 {
+        missing |= NO_PROC;
+    }
+    // SAFETY: numbers only.
+    unsafe { libc::_exit(missing) }
+}
+
+/// Makes the next process ids of the caller's PID namespace follow this number. Returns whether that is permitted.
+pub fn set_last_pid(last_pid: &str) -> bool {
+    std::fs::write("/proc/sys/kernel/ns_last_pid", last_pid).is_ok()
 }
 
 /// Mounts a /proc that shows the caller's PID namespace, in a new mount namespace. All other mounts stay shared with
@@ -168,7 +161,7 @@ fn prepare(job: &Job<'_>) -> Result<(), Step> {
     unsafe {
         check(libc::setsid(), Step::Setup)?;
         // Resets what the guard's privileges gave this process. This must happen before the change of user.
-        inherited::reset();
+        inherited::reset_to(job.plan.default_limits);
         for procs in &job.cgroup_procs {
             check(if libc::write(*procs, c"0".as_ptr().cast(), 1) == 1 { 0 } else { -1 }, Step::Cgroup)?;
         }
@@ -184,7 +177,7 @@ fn prepare(job: &Job<'_>) -> Result<(), Step> {
         }
         if let Some(switch) = &job.plan.switch {
             // Programs may open /dev/stdout and /dev/stderr, which only the owner of the pipe can do.
-            check(libc::fchown(1, switch.uid, switch.gid), Step::Setup)?;
+            check(libc::fchown(1, switch.uid, switch.gid), Step::User)?;
             check(libc::setgroups(switch.groups.len(), switch.groups.as_ptr()), Step::Groups)?;
             check(libc::setresgid(switch.gid, switch.gid, switch.gid), Step::Group)?;
             check(libc::setresuid(switch.uid, switch.uid, switch.uid), Step::User)?;
@@ -253,7 +246,13 @@ impl Failure {
                 (Some("exec.working_dir"), starts::PATH_MISSING.with(&[&dir.to_string()]))
             }
             Step::WorkingDir => {
+                let denied = plan.switch.as_ref().filter(|_| self.errno == libc::EACCES);
+                let closed = denied.and_then(|user| hardening::closed_mode(Path::new(&*dir), user));
+                let why = closed.unwrap_or_else(|| hardening::describe(Path::new(&*dir), &why));
                 (Some("exec.working_dir"), starts::CANNOT_ENTER.with(&[&user, &dir.to_string(), &why]))
+            }
+            Step::Groups | Step::Group | Step::User if rustix::process::geteuid().is_root() => {
+                (Some("exec.user"), starts::ROOT_CANNOT_BECOME.with(&[&user, &why]))
             }
             Step::Groups | Step::Group | Step::User => {
                 (Some("exec.user"), starts::CANNOT_BECOME.with(&[&user, &why]))
@@ -271,7 +270,9 @@ impl Failure {
             plan.arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
         let (dir, error) =
             (plan.working_dir.to_string_lossy(), std::io::Error::from_raw_os_error(self.errno));
-        if let Some(why) = holdfast_command_check::explain(&command, Path::new(&*dir), path, &error) {
+        if let Some(why) =
+            holdfast_command_check::explain_as(plan.switch.as_ref(), &command, Path::new(&*dir), path, &error)
+        {
             return why;
         }
         match self.errno {

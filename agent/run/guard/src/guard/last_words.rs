@@ -30,6 +30,10 @@ impl Tail {
         self.bytes.extend_from_slice(newest);
     }
 
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
     pub fn clear(&mut self) {
         self.bytes.clear();
     }

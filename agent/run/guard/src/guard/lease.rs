@@ -68,6 +68,11 @@ impl Lease {
         (holds && !renewed.within_grace(now, room)).then_some(renewed)
     }
 
+    /// Forgets all deadlines, as in a guard that has just started.
+    pub fn reset(&mut self) {
+        *self = Self::new(self.epoch, self.boot, self.length);
+    }
+
     /// Whether SIGTERM is due, because the kill comes within `grace`.
     #[must_use]
     pub fn within_grace(&self, now: Clocks, grace: Duration) -> bool {

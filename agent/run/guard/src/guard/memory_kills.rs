@@ -4,6 +4,7 @@
 use super::tree::Tree;
 use cluster_core::time::Instant;
 use holdfast_common::clock;
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// How often the kernel's count is read.
@@ -11,7 +12,8 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 /// How long a kill explains a failure of the workload.
 const EXPLAINS_FOR: Duration = Duration::from_secs(60);
 
-#[derive(Default)]
+/// Part of the record of a handover.
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct MemoryKills {
     count: u64,
     last_at: Option<Instant>,

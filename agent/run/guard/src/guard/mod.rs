@@ -7,7 +7,7 @@
 //!
 //! A kernel timer enforces the deadline. It kills the guard even if the guard is stopped, and the process tree dies
 //! with the guard. The guard outlives the agent. On SIGTERM, it first lets the workload end by itself (`stop`). It also runs the
-//! steps around the workload, in the same process tree (`steps`).
+//! steps around the workload, in the same process tree (`steps`), and can change to a new program (`handover`).
 //!
 //! The agent decides what runs and restarts it. The keeper renews the lease.
 
@@ -15,18 +15,20 @@ pub mod check;
 mod child;
 mod escape;
 mod fork;
+pub mod handover;
 pub mod harden;
 mod last_words;
 mod lease;
 mod members;
 mod memory_kills;
-mod namespace;
+pub(crate) mod namespace;
 mod output;
 mod pause;
 mod plan;
 pub(crate) mod private_files;
 mod reaper;
 mod recorder;
+mod same_pid;
 mod secrets;
 mod steps;
 mod stop;
@@ -54,7 +56,7 @@ use memory_kills::MemoryKills;
 use output::Output;
 use plan::Plan;
 use recorder::{RecordError, Recorder};
-use std::{io::Write as _, os::fd::OwnedFd, path::Path, process::ExitCode, thread, time::Duration};
+use std::{io::Write as _, os::fd::OwnedFd, path::Path, process::ExitCode, time::Duration};
 use steps::Steps;
 use tree::Tree;
 use watch::{Signals, Watch};
@@ -69,9 +71,6 @@ const END_CHECK_EVERY: Duration = Duration::from_millis(2);
 const SURVIVORS_CHECK_EVERY: Duration = Duration::from_millis(20);
 /// The least time that a lease must leave when a running workload asks for it.
 const NEW_LEASE_ROOM: Duration = Duration::from_millis(300);
-/// How long a start waits for a deadline that the guard accepts.
-const START_WAIT: Duration = Duration::from_secs(1);
-const START_CHECK_EVERY: Duration = Duration::from_millis(5);
 /// The most lines, and the longest line, in `Phase::Ended::last_lines`.
 const LAST_LINES: usize = 10;
 const LAST_LINE_BYTES: usize = 200;
@@ -80,8 +79,13 @@ const LAST_LINE_BYTES: usize = 200;
 #[must_use]
 pub fn main(state_file: &Path) -> ExitCode {
     private_files::begin();
-    match run(state_file) {
-        Ok(()) => ExitCode::SUCCESS,
+    let result = if handover::is_in_progress() {
+        handover::take_over(state_file)
+    } else {
+        run(state_file).map(|()| ExitCode::SUCCESS)
+    };
+    match result {
+        Ok(code) => code,
         Err(e) => {
             let _ignored = writeln!(std::io::stderr(), "holdfast guard {}: {e}", state_file.display());
             ExitCode::FAILURE
@@ -109,6 +113,8 @@ enum GuardError {
     Recorder(std::io::Error),
     #[error(transparent)]
     Record(#[from] RecordError),
+    #[error("cannot take over from the previous program: {0}")]
+    Handover(#[from] handover::HandoverError),
 }
 
 fn run(state_file: &Path) -> Result<(), GuardError> {
@@ -121,10 +127,21 @@ fn run(state_file: &Path) -> Result<(), GuardError> {
         return Err(GuardError::NotNew);
     }
     state.guard = Some(ProcessId::of(std::process::id()).map_err(GuardError::Identity)?);
+    state.hands_over = true;
     state.write(dir)?;
     let (mut recorder, sink) = Recorder::start(dir, &state, lock).map_err(GuardError::Recorder)?;
     let (outcome, last_lines) = run_workload(dir, &mut state, &mut recorder, sink)
         .unwrap_or_else(|e| (Outcome::StartFailed(e.0), Vec::new()));
+    record_end(dir, state, recorder, outcome, last_lines)
+}
+
+fn record_end(
+    dir: &Path,
+    mut state: State,
+    mut recorder: Recorder,
+    outcome: Outcome,
+    last_lines: Vec<Text>,
+) -> Result<(), GuardError> {
     state.phase = Phase::ended(outcome, holdfast_common::clock::wall(), last_lines);
     // This record confirms that the process tree is gone. Nothing is left that must end in time, so this may wait for
     // the disk.
@@ -196,60 +213,46 @@ fn run_workload(
             return if lease_over { Ok((killed, Vec::new())) } else { Err(e) };
         }
     };
-    signals.requests = requests.as_ref().map_or(-1, Requests::own_fd);
-    let mut run = Run {
-        dir,
-        requests,
-        spec: &spec,
-        watch,
-        signals,
-        recorder,
-        output,
-        tree,
-        steps,
-        stop: None,
-        lease_term_sent: false,
-        asked_groups: Vec::new(),
-        memory_kills: MemoryKills::default(),
-        ended: None,
-        background: None,
-        next_check: None,
-        ending: None,
-        real_time: None,
-    };
-    if let Ok(workload) = ProcessId::of(workload) {
+    let ordered = ProcessId::of(workload).ok().map(|workload| {
         state.phase = Phase::Running { workload, started_at: holdfast_common::clock::wall() };
         // The guard doesn't wait for the answer, because the disk may hang.
-        let ordered = run.recorder.order(state);
-        run.check_recorder(Some(ordered));
-    }
+        recorder.order(state)
+    });
+    let mut run =
+        Run::new(dir, state, recorder, Parts { plan, requests, watch, signals, output, tree, steps });
+    run.check_recorder(ordered);
     Ok(run.wait_for_end())
 }
 
 /// Waits until the guard accepts a deadline. Then its kill timer is armed.
 fn await_lease(dir: &Path, spec: &GuardSpec, watch: &mut Watch) -> Result<(), StartFailed> {
-    let give_up = holdfast_common::clock::now().boot + START_WAIT;
-    loop {
-        match watch.evaluate(dir)? {
-            lease::Verdict::Holds { .. } => return Ok(()),
-            lease::Verdict::Over => {
-                return Err(StartFailed(starts::LEASE_REVOKED.with(&[&spec.epoch])));
-            }
-            lease::Verdict::Never if holdfast_common::clock::now().boot >= give_up => {
-                return Err(StartFailed(
-                    starts::NO_LEASE.with(&[&spec.epoch, &page::path(dir, spec.epoch).display()]),
-                ));
-            }
-            lease::Verdict::Never => thread::sleep(START_CHECK_EVERY),
+    match watch.await_deadline(dir)? {
+        lease::Verdict::Holds { .. } => Ok(()),
+        lease::Verdict::Over => Err(StartFailed(starts::LEASE_REVOKED.with(&[&spec.epoch]))),
+        lease::Verdict::Never => {
+            Err(StartFailed(starts::NO_LEASE.with(&[&spec.epoch, &page::path(dir, spec.epoch).display()])))
         }
     }
+}
+
+/// What the start of a workload has set up, or a handover has restored.
+struct Parts {
+    plan: Plan,
+    requests: Option<Requests>,
+    watch: Watch,
+    signals: Signals,
+    output: Output,
+    tree: Tree,
+    steps: Steps,
 }
 
 /// A workload that was started, until its process tree is empty.
 struct Run<'a> {
     dir: &'a Path,
     requests: Option<Requests>,
+    state: &'a State,
     spec: &'a GuardSpec,
+    plan: Plan,
     watch: Watch,
     signals: Signals,
     recorder: &'a mut Recorder,
@@ -275,7 +278,34 @@ struct Run<'a> {
     real_time: Option<harden::RealTime>,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    fn new(dir: &'a Path, state: &'a State, recorder: &'a mut Recorder, parts: Parts) -> Self {
+        let Parts { plan, requests, watch, mut signals, output, tree, steps } = parts;
+        signals.requests = requests.as_ref().map_or(-1, Requests::own_fd);
+        Self {
+            dir,
+            requests,
+            state,
+            spec: &state.spec,
+            plan,
+            watch,
+            signals,
+            recorder,
+            output,
+            tree,
+            steps,
+            stop: None,
+            lease_term_sent: false,
+            asked_groups: Vec::new(),
+            memory_kills: MemoryKills::default(),
+            ended: None,
+            background: None,
+            next_check: None,
+            ending: None,
+            real_time: None,
+        }
+    }
+
     fn wait_for_end(mut self) -> (Outcome, Vec<Text>) {
         loop {
             self.signals.wait(&self.output, self.max_wait());
@@ -298,6 +328,7 @@ impl Run<'_> {
             if self.tree.exit().is_some() && self.ending.is_none() && !self.steps.delay_end() {
                 self.await_survivors(children_left);
             }
+            self.hand_over_if_ordered();
             let Some(cause) = self.ending else { continue };
             if self.advance_after_stop(cause, children_left) {
                 continue;

@@ -5,8 +5,13 @@
 //! bounded. If the recorder takes nothing, the workload's pipe fills up, as with any slow reader. After `HOLD_BACK` the
 //! disk counts as hanging. Output is then dropped and counted, so that the workload can continue.
 
-use super::{fork, last_words::Tail};
+use super::{
+    fork,
+    handover::{Descriptors, Fd},
+    last_words::Tail,
+};
 use cluster_core::time::Instant;
+use serde::{Deserialize, Serialize};
 use std::{
     io, mem,
     ops::Range,
@@ -79,6 +84,19 @@ pub struct Output {
     dropped: u64,
 }
 
+/// `Output` in the record of a handover, during which no step runs.
+#[derive(Serialize, Deserialize)]
+pub struct Saved {
+    workload: Option<Fd>,
+    steps: Option<Fd>,
+    steps_write_end: Fd,
+    sink: Fd,
+    tail: Vec<u8>,
+    held: Vec<u8>,
+    notices: String,
+    dropped: u64,
+}
+
 impl Output {
     pub fn new(sink: OwnedFd) -> io::Result<Self> {
         let (workload, write_end) = Source::new()?;
@@ -95,6 +113,41 @@ impl Output {
             full_since: None,
             dropped: 0,
         })
+    }
+
+    pub fn save(&self, fds: &mut Descriptors) -> Saved {
+        Saved {
+            workload: self.workload.read_end.as_ref().map(|fd| fds.pass(fd)),
+            steps: self.steps.read_end.as_ref().map(|fd| fds.pass(fd)),
+            steps_write_end: fds.pass(&self.steps_write_end),
+            sink: fds.pass(&self.sink),
+            tail: self.workload.tail.bytes().to_vec(),
+            held: self.buffer[self.held.clone()].to_vec(),
+            notices: self.notices.clone(),
+            dropped: self.dropped,
+        }
+    }
+
+    pub fn restore(saved: Saved) -> Self {
+        let source =
+            |fd: Option<Fd>| Source { read_end: fd.map(Fd::take), tail: Tail::default(), is_empty: true };
+        let mut workload = source(saved.workload);
+        workload.tail.push(&saved.tail);
+        let mut buffer = saved.held;
+        let held = 0..buffer.len();
+        buffer.resize(buffer.len().max(READ_BYTES), 0);
+        Self {
+            workload,
+            steps: source(saved.steps),
+            write_end: None,
+            steps_write_end: saved.steps_write_end.take(),
+            sink: saved.sink.take(),
+            notices: saved.notices,
+            buffer,
+            held,
+            full_since: None,
+            dropped: saved.dropped,
+        }
     }
 
     /// Leaves these texts out of all quotations. The output itself isn't changed.

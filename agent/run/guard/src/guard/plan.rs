@@ -4,9 +4,15 @@
 use super::{StartFailed, secrets};
 use crate::spec::{GuardSpec, Step};
 use cluster_core::text::{Text, catalogue::starts};
-use holdfast_common::user::{DEFAULT_PATH, User, find_group};
+use holdfast_common::{
+    service::{self, Limits},
+    user::{DEFAULT_PATH, User, find_group},
+};
+use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, ffi::CString};
 
+/// Part of the record of a handover: a new field needs a default.
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Plan {
     pub workload: String,
     pub program: String,
@@ -20,6 +26,8 @@ pub struct Plan {
     pub working_dir: CString,
     /// `None`: the workload runs as the guard's user.
     pub switch: Option<User>,
+    #[serde(skip, default = "Limits::of_host")]
+    pub default_limits: Limits,
     /// Soft and hard limit of open files.
     pub open_files: Option<libc::rlim_t>,
     /// Texts that no message may quote.
@@ -47,6 +55,7 @@ impl Plan {
             path,
             working_dir: c_string(spec.working_dir.as_deref().unwrap_or("/")),
             switch: user.filter(User::needs_switch),
+            default_limits: Limits::of_host(),
             open_files: Some(spec.resources.open_files.into()).filter(|most| *most > 0),
             secrets: secrets::to_hide(secrets.values()),
         })
@@ -79,6 +88,7 @@ impl Plan {
             path: self.path.clone(),
             working_dir: self.working_dir.clone(),
             switch: self.switch.clone().filter(|_| !step.privileged),
+            default_limits: self.default_limits,
             open_files: self.open_files,
             secrets: Vec::new(),
         }
@@ -112,8 +122,14 @@ pub fn find_user(spec: &GuardSpec) -> Result<Option<User>, StartFailed> {
     if own_uid != 0 && gid != own_gid {
         return Err(not_root("group", starts::CHANGE_GROUP.with(&[&name])));
     }
-    let unlisted =
-        || User { name: own_uid.to_string(), home: "/".into(), uid: own_uid, gid, groups: Vec::new() };
+    let unlisted = || User {
+        name: own_uid.to_string(),
+        home: "/".into(),
+        shell: String::new(),
+        uid: own_uid,
+        gid,
+        groups: Vec::new(),
+    };
     Ok(Some(user.unwrap_or_else(unlisted).with_group(gid)))
 }
 
@@ -136,13 +152,7 @@ pub fn environment(
     secrets: &BTreeMap<String, String>,
     user: Option<&User>,
 ) -> BTreeMap<String, String> {
-    let mut all = BTreeMap::from([("PATH".to_owned(), DEFAULT_PATH.to_owned())]);
-    if let Some(user) = user {
-        all.insert("HOME".into(), user.home.clone());
-        all.insert("USER".into(), user.name.clone());
-        all.insert("LOGNAME".into(), user.name.clone());
-    }
-    all.extend(spec.env.clone());
+    let mut all = service::environment(user, &spec.env);
     all.extend(secrets.clone());
     all.extend(spec.instance_variables());
     all

@@ -11,7 +11,9 @@
 //! ```
 
 use super::{
-    StartFailed, harden,
+    StartFailed,
+    handover::{self, Descriptors, Fd, Program, Record, children},
+    harden,
     lease::{Lease, Verdict},
     watch::Watch,
 };
@@ -25,6 +27,7 @@ use crate::{
 };
 use cluster_core::{
     ids::LeaseEpoch,
+    instance::Exit,
     text::{Text, catalogue::starts},
 };
 use rustix::{
@@ -32,6 +35,7 @@ use rustix::{
     io::Errno,
     net::{RecvFlags, SendFlags, recv, send},
 };
+use serde::{Deserialize, Serialize};
 use std::{
     os::fd::{AsRawFd as _, OwnedFd},
     path::Path,
@@ -75,13 +79,21 @@ impl Outside {
         let (link, end) = disk_process::packets()?;
         disk_process::start(&[end.as_raw_fd()], move || run(dir, spec, &end))?;
         let reaper = await_reaper(&link, watch)?;
-        Ok(Some(Self {
+        Ok(Some(Self::new(groups, reaper, link)))
+    }
+
+    pub fn new(groups: Groups, reaper: ProcessId, link: OwnedFd) -> Self {
+        Self {
             freezers: groups.freezers(),
             ending: Ending::new(groups, false),
             has_ended: false,
             reaper,
             link,
-        }))
+        }
+    }
+
+    pub fn link(&self) -> &OwnedFd {
+        &self.link
     }
 
     pub fn reaper(&self) -> ProcessId {
@@ -167,16 +179,78 @@ fn wait(link: &OwnedFd, max_wait: Duration) {
 
 /// The reaper's process. Returns once the workload has ended.
 fn run(dir: &Path, spec: &GuardSpec, link: &OwnedFd) {
-    // SAFETY: a static string.
-    unsafe { libc::prctl(libc::PR_SET_NAME, disk_process::REAPER_NAME.as_ptr()) };
-    // The guard has reported what isn't permitted.
-    let _reported = harden::harden("reaper");
     let prepared = prepare(dir, spec);
     let message = prepared.as_ref().map(|(id, ..)| *id).map_err(String::clone);
     let message = serde_json::to_vec(&message).expect("numbers and text become JSON");
     // If this fails, the guard has died, which is noticed below.
     let _gone = send(link, &message, SendFlags::NOSIGNAL);
-    let Ok((_, mut lease, mut ending)) = prepared else { return };
+    if let Ok((_, lease, ending)) = prepared {
+        serve(spec, link, lease, ending);
+    }
+}
+
+/// The reaper's record of a handover.
+#[derive(Serialize, Deserialize)]
+pub struct Saved {
+    spec: GuardSpec,
+    link: Fd,
+    /// The fork of the old reaper that does its job meanwhile.
+    copy: libc::pid_t,
+}
+
+/// Continues as the reaper after a handover.
+pub fn resume(dir: &Path, saved: Saved) {
+    let link = saved.link.take();
+    if let Ok((_, mut lease, ending)) = prepare(dir, &saved.spec) {
+        if relieve(saved.copy, &mut lease) {
+            serve(&saved.spec, &link, lease, ending);
+        }
+    } else {
+        // The copy remains the reaper. The agent knows it by the pid of this process.
+        drop(link);
+        let _exited = rustix::process::wait(rustix::process::WaitOptions::empty());
+    }
+}
+
+/// Kills the copy once this process has a deadline. Returns false if the copy has finished the job instead.
+fn relieve(copy: libc::pid_t, lease: &mut PageLease) -> bool {
+    let exit = loop {
+        lease.resume();
+        if lease.left().is_some() {
+            break children::kill_child(copy);
+        }
+        if let Some(exit) = children::try_reap(copy) {
+            break Some(exit);
+        }
+        thread::sleep(END_CHECK_EVERY);
+    };
+    !matches!(exit, Some(Exit::Code(_)))
+}
+
+/// Enforces the lease until the workload has ended, and carries out handovers.
+fn serve(spec: &GuardSpec, link: &OwnedFd, mut lease: PageLease, mut ending: Ending) {
+    while let Some(program) = enforce(link, &mut lease, &mut ending) {
+        // SAFETY: this process has one thread; the child never returns.
+        let copy = match unsafe { libc::fork() } {
+            -1 => continue,
+            0 => children::exit_after(|| {
+                let _reported = harden::harden("reaper");
+                while enforce(link, &mut lease, &mut ending).is_some() {}
+            }),
+            copy => copy,
+        };
+        let mut fds = Descriptors::default();
+        let saved = Saved { spec: spec.clone(), link: fds.pass(link), copy };
+        let Err(error) = program.execute(&Record::Reaper(Box::new(saved)), fds);
+        handover::report("reaper", &error);
+        if !relieve(copy, &mut lease) {
+            return;
+        }
+    }
+}
+
+/// Returns `None` once the workload has ended, or earlier with the program of a handover.
+fn enforce(link: &OwnedFd, lease: &mut PageLease, ending: &mut Ending) -> Option<Program> {
     // The socket is checked after the lease. So a reaper that was stopped meanwhile doesn't kill a later instance.
     while let Some(left) = lease.left() {
         wait(link, left.min(CHECK_EVERY));
@@ -186,17 +260,22 @@ fn run(dir: &Path, spec: &GuardSpec, link: &OwnedFd) {
             Guard::Runs if has_escaped => break,
             Guard::Runs => {}
             Guard::Paused => lease.is_paused = true,
-            Guard::Resumed => lease.resume(spec),
-            Guard::Ended => return,
+            Guard::Resumed => lease.resume(),
+            Guard::HandedOver(program) => return Some(program),
+            Guard::Ended => return None,
             Guard::Died => break,
         }
     }
     while guard(link) != Guard::Ended && !ending.step(holdfast_common::clock::now().boot) {
         thread::sleep(END_CHECK_EVERY);
     }
+    None
 }
 
 fn prepare(dir: &Path, spec: &GuardSpec) -> Result<(ProcessId, PageLease, Ending), String> {
+    let _unnamed = rustix::thread::set_name(disk_process::REAPER_NAME);
+    // The guard has reported what isn't permitted.
+    let _reported = harden::harden("reaper");
     let identity = ProcessId::of(std::process::id());
     let identity = identity.map_err(|e| format!("cannot read the reaper's identity under /proc: {e}"))?;
     let page = (spec.epoch != LeaseEpoch::NONE).then(|| PageReader::open(dir, spec.epoch)).transpose();
@@ -216,9 +295,9 @@ struct PageLease {
 }
 
 impl PageLease {
-    /// Forgets the deadline that has passed during the pause.
-    fn resume(&mut self, spec: &GuardSpec) {
-        self.lease = Lease::new(spec.epoch, spec.boot, Duration::from_millis(spec.lease_ms));
+    /// Forgets the deadline that has passed during a pause or a handover.
+    fn resume(&mut self) {
+        self.lease.reset();
         self.is_paused = false;
     }
 
@@ -234,23 +313,28 @@ impl PageLease {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 enum Guard {
     Runs,
     Paused,
     Resumed,
+    /// The reaper must change to this program, too.
+    HandedOver(Program),
     /// Its workload has ended, and the groups are closed and empty.
     Ended,
     Died,
 }
 
 fn guard(link: &OwnedFd) -> Guard {
-    let mut message = [0; ENDED.len()];
+    let mut message = [0; Program::ORDER_BYTES];
     match recv(link, &mut message, RecvFlags::DONTWAIT) {
         Err(Errno::WOULDBLOCK | Errno::INTR) => Guard::Runs,
-        Ok((1.., _)) if message == PAUSED => Guard::Paused,
-        Ok((1.., _)) if message == RESUMED => Guard::Resumed,
-        Ok((1.., _)) => Guard::Ended,
+        Ok((length @ 1.., _)) => match &message[..length] {
+            PAUSED => Guard::Paused,
+            RESUMED => Guard::Resumed,
+            ENDED => Guard::Ended,
+            other => Program::from_order(other).map_or(Guard::Runs, Guard::HandedOver),
+        },
         Ok(_) | Err(_) => Guard::Died,
     }
 }

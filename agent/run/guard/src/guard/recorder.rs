@@ -10,11 +10,12 @@
 //!                            └ standard error ───┘
 //! ```
 
+use super::handover::{self, Descriptors, Fd, Program, Record};
 use crate::{
     disk_process,
     logs::{self, Writer},
     page,
-    spec::Confinement,
+    spec::{Confinement, GuardSpec, LogLimits},
     state::{Killed, Lock, Phase, State},
     sys::ProcessId,
 };
@@ -26,13 +27,13 @@ use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
     net::{RecvFlags, SendFlags, recv, send},
-    process::{Signal, pidfd_send_signal},
+    process::Signal,
 };
 use serde::{Deserialize, Serialize};
 use std::{
     fs, io,
     os::fd::{AsRawFd as _, OwnedFd},
-    path::Path,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -99,14 +100,24 @@ impl Recorder {
         let keep = [orders_end.as_raw_fd(), output_end.as_raw_fd(), stderr_end.as_raw_fd(), lock.as_raw_fd()];
         let (dir, state) = (dir.to_owned(), state.clone());
         disk_process::start(&keep, move || {
-            let ends = Ends { orders: orders_end, output: output_end, stderr: stderr_end };
-            ends.record(&dir, state);
-            // The lock is released before the guard sees that this process ends.
-            drop(lock);
-            drop(ends);
+            let ends = Ends { lock: lock.into(), orders: orders_end, output: output_end, stderr: stderr_end };
+            ends.begin(&dir, state);
         })?;
         disk_process::redirect_stderr(&stderr)?;
         Ok((Self { orders, unanswered: 1 }, output))
+    }
+
+    /// The connection that a handover has passed on while it was idle.
+    pub fn restore(orders: OwnedFd) -> Self {
+        Self { orders, unanswered: 0 }
+    }
+
+    pub fn link(&self) -> &OwnedFd {
+        &self.orders
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.unanswered == 0
     }
 
     /// Orders the recorder to write the state. Doesn't wait for the answer.
@@ -189,36 +200,74 @@ fn wait(fds: &mut [PollFd<'_>], patience: Option<Duration>) {
     let _ready = poll(fds, timeout.as_ref());
 }
 
+/// The recorder's record of a handover.
+#[derive(Serialize, Deserialize)]
+pub struct Saved {
+    state: State,
+    epoch: LeaseEpoch,
+    lost: Option<Lost>,
+    lock: Fd,
+    orders: Fd,
+    output: Fd,
+    stderr: Fd,
+}
+
+/// Continues as the recorder after a handover.
+pub fn resume(dir: &Path, saved: Saved) {
+    let _unnamed = rustix::thread::set_name(disk_process::NAME);
+    let Saved { state, epoch, lost, lock, orders, output, stderr } = saved;
+    let ends =
+        Ends { lock: lock.take(), orders: orders.take(), output: output.take(), stderr: stderr.take() };
+    let store = Store { lost, ..Store::new(dir, &state.spec) };
+    ends.record(dir, state, epoch, store);
+}
+
 /// The recorder's ends of its connections to the guard.
 struct Ends {
+    /// The first field, so that the lock is released before the guard sees that this process exits.
+    lock: OwnedFd,
     orders: OwnedFd,
     output: OwnedFd,
     stderr: OwnedFd,
 }
 
 impl Ends {
-    /// Writes the guard's state and output until the guard has ended.
-    fn record(&self, dir: &Path, mut state: State) {
-        let spec = &state.spec;
-        let slot = logs::slot_dir(dir, &spec.workload, spec.index);
-        let mut store = match Writer::open(&slot, spec.logs) {
+    fn begin(&self, dir: &Path, state: State) {
+        let mut store = Store::new(dir, &state.spec);
+        match store.writer() {
             Ok(writer) => {
                 // Output without its mark is better than none.
-                let _ = writer.begin(spec.origin);
-                Some(Store { writer, lost: None, buffer: vec![0; READ_BYTES] })
+                let _ = writer.begin(state.spec.origin);
+                self.answer(DONE);
             }
-            Err(e) => {
-                self.answer(format!("cannot store output in {}: {e}", slot.display()).as_bytes());
-                None
-            }
-        };
-        if store.is_some() {
-            self.answer(DONE);
+            Err(e) => self.answer(format!("cannot store output in {}: {e}", store.slot.display()).as_bytes()),
         }
+        let epoch = state.spec.epoch;
+        self.record(dir, state, epoch, store);
+    }
+
+    /// Returns only if this process keeps its program.
+    fn hand_over(&self, program: &Program, state: &State, epoch: LeaseEpoch, store: &Store) {
+        let mut fds = Descriptors::default();
+        let saved = Saved {
+            state: state.clone(),
+            epoch,
+            lost: store.lost.clone(),
+            lock: fds.pass(&self.lock),
+            orders: fds.pass(&self.orders),
+            output: fds.pass(&self.output),
+            stderr: fds.pass(&self.stderr),
+        };
+        let Err(error) = program.execute(&Record::Recorder(Box::new(saved)), fds);
+        handover::report("recorder", &error);
+    }
+
+    /// Writes the guard's state and output until the guard has ended.
+    fn record(&self, dir: &Path, mut state: State, mut epoch: LeaseEpoch, mut store: Store) {
         // Without its directory, no agent can find the instance any more. The keeper ends then, and a short lease with it.
-        let outlives_keeper = !spec.epoch.is_short();
-        let mut epoch = spec.epoch;
+        let outlives_keeper = !state.spec.epoch.is_short();
         let mut packet = vec![0; PACKET_BYTES];
+        let mut buffer = vec![0; READ_BYTES];
         let (mut output_open, mut stderr_open) = (true, true);
         loop {
             let mut fds = vec![PollFd::new(&self.orders, PollFlags::IN)];
@@ -246,9 +295,7 @@ impl Ends {
             let reads = if order.is_some() { READS_BEFORE_ORDER } else { 1 };
             for _ in 0..reads {
                 if output_open && ready(&self.output) {
-                    output_open = store
-                        .as_mut()
-                        .map_or_else(|| discard(&self.output), |store| store.take(&self.output));
+                    output_open = store.take(&self.output, &mut buffer);
                 }
             }
             match order {
@@ -269,7 +316,10 @@ impl Ends {
                             Err(e) => self.answer(e.to_string().as_bytes()),
                         }
                     }
-                    Err(e) => self.answer(format!("the guard's order is damaged: {e}").as_bytes()),
+                    Err(e) => match Program::from_order(&packet[..length]) {
+                        Some(program) => self.hand_over(&program, &state, epoch, &store),
+                        None => self.answer(format!("the guard's order is damaged: {e}").as_bytes()),
+                    },
                 },
             }
         }
@@ -283,7 +333,7 @@ impl Ends {
 
 fn stop_guard(state: &State) {
     if let Some(Ok(Some(guard))) = state.guard.map(|guard| guard.open()) {
-        let _gone = pidfd_send_signal(guard, Signal::TERM);
+        let _gone = guard.signal(Signal::TERM);
     }
 }
 
@@ -306,38 +356,58 @@ fn read(from: &OwnedFd, buffer: &mut [u8]) -> Option<usize> {
     }
 }
 
-fn discard(output: &OwnedFd) -> bool {
-    read(output, &mut [0; 4_096]).is_some()
-}
-
 /// Stores the slot's output on the disk.
 struct Store {
-    writer: Writer,
-    /// Bytes that couldn't be stored since the last successful write, and the error.
-    lost: Option<(u64, io::Error)>,
-    buffer: Vec<u8>,
+    dir: PathBuf,
+    slot: PathBuf,
+    limits: LogLimits,
+    /// `None` until it could be opened.
+    writer: Option<Writer>,
+    lost: Option<Lost>,
+}
+
+/// Output that couldn't be stored since the last successful write.
+#[derive(Clone, Serialize, Deserialize)]
+struct Lost {
+    bytes: u64,
+    why: String,
 }
 
 impl Store {
+    fn new(dir: &Path, spec: &GuardSpec) -> Self {
+        Self {
+            dir: dir.to_owned(),
+            slot: logs::slot_dir(dir, &spec.workload, spec.index),
+            limits: spec.logs,
+            writer: None,
+            lost: None,
+        }
+    }
+
+    fn writer(&mut self) -> io::Result<&mut Writer> {
+        let writer = match self.writer.take() {
+            Some(writer) => writer,
+            // Opening would create a removed directory again, and so hide that the instance must stop.
+            None if !self.dir.exists() => return Err(io::ErrorKind::NotFound.into()),
+            None => Writer::open(&self.slot, self.limits)?,
+        };
+        Ok(self.writer.insert(writer))
+    }
+
     /// Reads once and stores the result. Returns false at the end of the output.
-    fn take(&mut self, output: &OwnedFd) -> bool {
-        let Some(bytes) = read(output, &mut self.buffer) else { return false };
-        self.store(bytes);
+    fn take(&mut self, output: &OwnedFd, buffer: &mut [u8]) -> bool {
+        let Some(bytes) = read(output, buffer) else { return false };
+        let before = self.lost.as_ref().map_or(0, |lost| lost.bytes);
+        let failure = self.write(&buffer[..bytes]).err();
+        self.lost = failure.map(|why| Lost { bytes: before + bytes as u64, why: why.to_string() });
         true
     }
 
-    fn store(&mut self, bytes: usize) {
-        let mut result = Ok(());
-        if let Some((lost, why)) = &self.lost {
-            result =
-                self.writer.write(format!("\n[holdfast: {lost} bytes of output lost: {why}]\n").as_bytes());
+    fn write(&mut self, output: &[u8]) -> io::Result<()> {
+        if let Some(Lost { bytes, why }) = &self.lost {
+            let notice = format!("\n[holdfast: {bytes} bytes of output lost: {why}]\n");
+            self.writer()?.write(notice.as_bytes())?;
         }
-        match result.and_then(|()| self.writer.write(&self.buffer[..bytes])) {
-            Ok(()) => self.lost = None,
-            Err(why) => {
-                let before = self.lost.take().map_or(0, |(lost, _)| lost);
-                self.lost = Some((before + bytes as u64, why));
-            }
-        }
+        self.writer()?.write(output)
     }
 }

@@ -1,7 +1,7 @@
 //! Confines, starts and kills the process tree of a workload, and proves that it is empty.
 //!
 //! The guard creates a PID namespace. It forks the namespace's init first, and then the workload as a second child in
-//! the namespace. If the guard dies, its init is killed by a parent-death signal, and also ends when a pipe is closed.
+//! the namespace. If the guard dies, its init is killed by a parent-death signal, and also ends when a socket is closed.
 //! If the init dies, the kernel kills everything in the namespace. The workload is a child of the guard itself, so the
 //! guard knows its host pid and its exit status.
 //!
@@ -13,12 +13,14 @@
 
 use super::{
     StartFailed, child, escape,
-    fork::{exit, fork_as, pipe, run_in_child},
+    fork::{exit, pipe, run_in_child},
+    handover::{Descriptors, Fd},
     members::{self, Member},
     namespace::unshare,
     output::Output,
     plan::Plan,
     reaper::Outside,
+    same_pid::SamePid,
     watch::Watch,
 };
 use crate::{
@@ -26,8 +28,8 @@ use crate::{
     spec::{Confinement, GuardSpec, Namespace},
 };
 use cluster_core::{ids::InstanceId, instance::Exit, text::catalogue::starts};
+use serde::{Deserialize, Serialize};
 use std::{
-    ffi::CString,
     fs, io,
     os::fd::{AsRawFd, OwnedFd, RawFd},
     thread,
@@ -60,10 +62,22 @@ pub struct Tree {
     pub outside: Option<Outside>,
     /// Whether the workload gets a /proc of its PID namespace.
     own_proc: bool,
-    /// A host pid that was just released.
-    free_pid: Option<libc::pid_t>,
+    /// `None` without a namespace.
+    same_pid: Option<SamePid>,
     /// Closed when the guard dies, which ends the init.
-    _life: OwnedFd,
+    life: OwnedFd,
+}
+
+/// `Tree` in the record of a handover, during which the workload runs and no step does.
+#[derive(Serialize, Deserialize)]
+pub struct Saved {
+    namespace: Namespace,
+    cgroup: Option<Cgroup>,
+    limits: Limits,
+    init: Option<libc::pid_t>,
+    workload: Option<libc::pid_t>,
+    own_proc: bool,
+    life: Fd,
 }
 
 impl Tree {
@@ -71,7 +85,7 @@ impl Tree {
     /// isn't available. Fails if a limit can't be set.
     pub fn prepare(spec: &GuardSpec, missing: &mut Vec<String>) -> Result<Self, StartFailed> {
         let instance = spec.instance;
-        let (init_end, life) = pipe()?;
+        let (init_end, life) = crate::disk_process::packets()?;
         let namespace = unshare(missing);
         let mut tree = Self {
             namespace,
@@ -83,8 +97,8 @@ impl Tree {
             step: None,
             outside: None,
             own_proc: false,
-            free_pid: None,
-            _life: life,
+            same_pid: None,
+            life,
         };
         if namespace == Namespace::None {
             // SAFETY: no pointers. Processes that detach themselves from the workload become children of the guard.
@@ -116,9 +130,9 @@ impl Tree {
             fs::read_to_string("/proc/sys/kernel/pid_max").ok().and_then(|text| text.trim().parse().ok());
         let half = pid_max.unwrap_or(PID_MAX_DEFAULT) / 2;
         let last_pid = half + instance.0 % half.saturating_sub(PIDS_BELOW_MAX).max(1);
-        let last_pid = CString::new(last_pid.to_string()).expect("digits");
+        let last_pid = last_pid.to_string();
         let (pid, status) = run_in_child(|| child::set_up(&last_pid))?;
-        self.free_pid = Some(pid);
+        self.same_pid = Some(SamePid { free: pid, last_in_namespace: last_pid });
         self.own_proc = status & child::NO_PROC == 0;
         if !self.own_proc {
             missing.push(
@@ -132,6 +146,33 @@ impl Tree {
             );
         }
         Ok(())
+    }
+
+    pub fn save(&self, fds: &mut Descriptors) -> Saved {
+        let Self { namespace, init, workload, own_proc, .. } = *self;
+        let (cgroup, limits) = (self.cgroup.clone(), self.limits.clone());
+        Saved { namespace, cgroup, limits, init, workload, own_proc, life: fds.pass(&self.life) }
+    }
+
+    pub fn restore(saved: Saved) -> Self {
+        let Saved { namespace, cgroup, limits, init, workload, own_proc, life } = saved;
+        Self {
+            namespace,
+            cgroup,
+            limits,
+            init,
+            workload,
+            exit: None,
+            step: None,
+            outside: None,
+            own_proc,
+            same_pid: None,
+            life: life.take(),
+        }
+    }
+
+    pub fn init_link(&self) -> &OwnedFd {
+        &self.life
     }
 
     pub fn init(&self) -> Option<u32> {
@@ -152,7 +193,7 @@ impl Tree {
         output: &Output,
         watch: &mut Watch,
     ) -> Result<u32, StartFailed> {
-        let (pid, failure) = self.fork(plan, input, output.write_fd(), self.free_pid)?;
+        let (pid, failure) = self.fork(plan, input, output.write_fd(), self.same_pid.as_ref())?;
         self.workload = Some(pid);
         match await_exec(&failure, watch)? {
             None => Ok(pid.cast_unsigned()),
@@ -187,7 +228,7 @@ impl Tree {
         plan: &Plan,
         input: Option<RawFd>,
         output: RawFd,
-        wanted: Option<libc::pid_t>,
+        same_pid: Option<&SamePid>,
     ) -> io::Result<(libc::pid_t, OwnedFd)> {
         let (failure, failure_write) = pipe()?;
         let groups = self.cgroup.iter().chain(&self.limits.others);
@@ -206,7 +247,7 @@ impl Tree {
             environment: child::pointers(&plan.environment),
         };
         // SAFETY: this process has one thread; the child never returns.
-        match unsafe { fork_as(wanted) } {
+        match unsafe { same_pid.map_or_else(|| libc::fork(), |same_pid| same_pid.fork()) } {
             0 => child::program(&job),
             -1 => {
                 let error = io::Error::last_os_error();

@@ -11,7 +11,10 @@ use rustix::{
 use std::{
     fs,
     net::Shutdown,
-    os::unix::{fs::MetadataExt as _, net::UnixStream},
+    os::{
+        fd::{AsRawFd, OwnedFd, RawFd},
+        unix::{fs::MetadataExt as _, net::UnixStream},
+    },
 };
 
 pub struct VolumeLink(UnixStream);
@@ -28,6 +31,18 @@ impl VolumeLink {
 
     pub fn is_lost(&self) -> bool {
         !matches!(recv(&self.0, &mut [0; 1], RecvFlags::DONTWAIT), Err(Errno::WOULDBLOCK | Errno::INTR))
+    }
+}
+
+impl From<OwnedFd> for VolumeLink {
+    fn from(fd: OwnedFd) -> Self {
+        Self(fd.into())
+    }
+}
+
+impl AsRawFd for VolumeLink {
+    fn as_raw_fd(&self) -> RawFd {
+        self.0.as_raw_fd()
     }
 }
 

@@ -23,6 +23,9 @@ use std::{
 
 /// Smaller changes of `kill_at` don't set the timer again. They come from the time between reading the two clocks.
 const TIMER_SLACK: Duration = Duration::from_millis(1);
+/// How long a start waits for a deadline that the guard accepts.
+const START_WAIT: Duration = Duration::from_secs(1);
+const START_CHECK_EVERY: Duration = Duration::from_millis(5);
 /// Signals that are read in one round. The rest waits for the next one.
 const MAX_SIGNALS_A_ROUND: u32 = 64;
 
@@ -130,6 +133,44 @@ impl Watch {
         self.epoch
     }
 
+    pub fn epoch(&self) -> LeaseEpoch {
+        self.epoch
+    }
+
+    /// For a fork of the guard, which inherits no timer and has another parent.
+    pub fn continue_in_child(&mut self) -> io::Result<()> {
+        self.timer = KillTimer::new()?;
+        self.ends_with = None;
+        Ok(())
+    }
+
+    /// Runs `work`, which may outlast the present deadline. Only while a stand-in enforces the lease.
+    pub fn without_timer<T>(&mut self, dir: &Path, work: impl FnOnce() -> T) -> T {
+        self.disarm();
+        let result = work();
+        self.restart(dir);
+        result
+    }
+
+    /// Waits for a deadline as at a start. Only while a stand-in enforces the lease. `is_over` has the result.
+    pub fn restart(&mut self, dir: &Path) {
+        self.lease.reset();
+        self.timer.armed = None;
+        let _never = self.await_deadline(dir);
+    }
+
+    /// As `evaluate`, but waits a while for the first deadline.
+    pub fn await_deadline(&mut self, dir: &Path) -> io::Result<Verdict> {
+        let give_up = holdfast_common::clock::now().boot + START_WAIT;
+        loop {
+            let verdict = self.evaluate(dir)?;
+            if verdict != Verdict::Never || holdfast_common::clock::now().boot >= give_up {
+                return Ok(verdict);
+            }
+            std::thread::sleep(START_CHECK_EVERY);
+        }
+    }
+
     pub fn within_grace(&self, grace: Duration) -> bool {
         self.lease.within_grace(holdfast_common::clock::now(), grace)
     }
@@ -193,6 +234,7 @@ pub struct Signals {
     pub stop_timeout: Duration,
     /// Also ends a wait when it can be read. Negative: none.
     pub requests: RawFd,
+    pub is_handover_ordered: bool,
 }
 
 impl Signals {
@@ -213,6 +255,7 @@ impl Signals {
                 stop_method: spec.stop_method,
                 stop_timeout: Duration::from_millis(spec.stop_timeout_ms),
                 requests: -1,
+                is_handover_ordered: false,
             })
         }
     }
@@ -241,6 +284,7 @@ impl Signals {
                     terminated = true;
                     ordered = ordered.into_iter().chain(timeout).min();
                 }
+                super::handover::ORDER => self.is_handover_ordered = true,
                 _ if self.stop_method.is_none() => {}
                 sys::SET_STOP_METHOD => {
                     self.stop_method = StopMethod::decode(info.ssi_int).or(self.stop_method)

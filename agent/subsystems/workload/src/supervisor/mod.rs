@@ -6,10 +6,12 @@
 //!
 //! `cluster_core::instance` decides what runs, and `page` holds the deadlines.
 
+mod exit_watch;
 mod follow_instance;
 mod prove_tree_empty;
 mod release_container;
 mod remains;
+mod replace_guards;
 mod search;
 
 use cluster_core::{
