@@ -23,7 +23,13 @@ use cluster_core::{
 use holdfast_common::clock;
 use holdfast_consensus::Role;
 use holdfast_peer::{findings::SentReport, recording::Observation};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock},
+};
+
+/// Stands in for the ledger in steps that don't read it. There is such a step after each input.
+static NO_LEDGER: LazyLock<Ledger> = LazyLock::new(Ledger::default);
 
 pub struct Leadership {
     context: Arc<LoopContext>,
@@ -86,7 +92,7 @@ impl Leadership {
             let replica = self.context.replica.clone();
             replica.read(|ledger| self.step_with(now, ledger, event, signals));
         } else {
-            self.step_with(now, &Ledger::default(), event, signals);
+            self.step_with(now, &NO_LEDGER, event, signals);
         }
     }
 

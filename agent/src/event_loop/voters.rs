@@ -26,16 +26,15 @@ impl Voters {
         let status = context.consensus.status();
         let feed = context.feed.borrow();
         let logged = status.voter_config.unwrap_or_default();
-        let differs = |config: &VoterConfig, nodes: usize| {
-            (config.at, nodes) != (self.config.at, self.addresses.len() + self.learners.len())
-        };
+        let differs =
+            |at, nodes: usize| (at, nodes) != (self.config.at, self.addresses.len() + self.learners.len());
         if status.voters.is_empty() || feed.config.at > logged {
-            return differs(&feed.config, feed.nodes.len())
+            return differs(feed.config.at, feed.nodes.len())
                 .then(|| Self::new(feed.config.clone(), feed.nodes.clone()));
         }
-        let config = VoterConfig { at: logged, groups: status.groups.clone() };
+        let config = || VoterConfig { at: logged, groups: status.groups.clone() };
         let nodes = status.voters.iter().chain(&status.learners);
-        differs(&config, nodes.clone().count()).then(|| Self::new(config, nodes.cloned()))
+        differs(logged, nodes.clone().count()).then(|| Self::new(config(), nodes.cloned()))
     }
 
     pub fn contains(&self, node: NodeId) -> bool {

@@ -36,12 +36,7 @@ impl Meter {
     pub fn read(pids: &[u32], traffic: Traffic) -> Result<Self, LabError> {
         let mut meter = Self { at: Instant::now(), resident_kb: 0, cpu_ticks: 0, traffic };
         for pid in pids {
-            let path = format!("/proc/{pid}/status");
-            let status = fs::read_to_string(&path).map_err(LabError::io(format!("read {path}")))?;
-            let resident = status
-                .lines()
-                .find_map(|l| l.strip_prefix("VmRSS:")?.split_whitespace().next()?.parse::<u64>().ok());
-            meter.resident_kb += resident.unwrap_or(0);
+            meter.resident_kb += memory_kb(*pid, "VmRSS:")?.unwrap_or(0);
             meter.cpu_ticks += cpu_ticks(*pid)?;
         }
         Ok(meter)
@@ -91,13 +86,20 @@ impl Cost {
     }
 }
 
-/// User and system time of all threads so far.
+/// A size in `/proc/PID/status`, such as `VmLck:`. A zombie has none.
+pub fn memory_kb(pid: u32, label: &str) -> Result<Option<u64>, LabError> {
+    let path = format!("/proc/{pid}/status");
+    let status = fs::read_to_string(&path).map_err(LabError::io(format!("read {path}")))?;
+    Ok(status.lines().find_map(|line| line.strip_prefix(label)?.split_whitespace().next()?.parse().ok()))
+}
+
+/// User and system time so far, of all threads and of the children that have exited.
 pub fn cpu_ticks(pid: u32) -> Result<u64, LabError> {
     let path = format!("/proc/{pid}/stat");
     let stat = fs::read_to_string(&path).map_err(LabError::io(format!("read {path}")))?;
-    // The name in parentheses may contain spaces. The two times are the 12th and 13th fields after it.
+    // The name in parentheses may contain spaces. The times are the 12th to 15th fields after it.
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    Ok(fields.skip(11).take(2).filter_map(|t| t.parse::<u64>().ok()).sum())
+    Ok(fields.skip(11).take(4).filter_map(|t| t.parse::<u64>().ok()).sum())
 }
 
 #[must_use]

@@ -54,6 +54,8 @@ impl Alarm {
             let mut rung = [0; 8];
             let read = ready.try_io(|timer| Ok(rustix::io::read(timer.get_ref(), &mut rung)?));
             if matches!(read, Ok(Ok(_))) {
+                // The timer rings only once, so another read would find nothing.
+                ready.clear_ready();
                 self.rings_at = None;
                 return;
             }

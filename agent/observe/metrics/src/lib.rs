@@ -17,6 +17,7 @@ mod text;
 
 pub use host::{DEVICES_EVERY, Devices, Host, Source, device_sources, host_sources, pressure_of_last_minute};
 pub use instance::{Instance, Members, ProcessTable};
+pub use kernel_file::KernelFile;
 pub use kernel_log::{KernelLog, Level, LogError, Record, Records, kernel_time};
 pub use readings::{Reading, Readings};
 pub use roots::Roots;

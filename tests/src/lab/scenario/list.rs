@@ -1,8 +1,8 @@
 //! Every scenario of the lab, with what it needs and how often it runs.
 
 use super::{
-    Scenario, agents, campaign, causes, cluster, databases, detect, doctor, drill, hosts, idle, many,
-    network, providers, simulate, teller, volumes, workloads,
+    Scenario, agents, campaign, causes, cluster, databases, detect, doctor, drill, footprint, hosts, idle,
+    many, network, providers, simulate, teller, volumes, workloads,
 };
 
 pub const ALL: &[Scenario] = &[
@@ -509,6 +509,15 @@ pub const ALL: &[Scenario] = &[
         namespaces: true,
         peer: None,
         run: idle::idle,
+    },
+    Scenario {
+        name: "footprint",
+        about: "memory and CPU time of ten idle agents beside serf, against the limits for the packaged build",
+        short: 0,
+        usual: 1,
+        namespaces: true,
+        peer: Some("serf"),
+        run: footprint::run,
     },
     Scenario {
         name: "writes",

@@ -8,6 +8,7 @@ mod databases;
 mod detect;
 mod doctor;
 mod drill;
+mod footprint;
 mod hosts;
 mod idle;
 mod list;

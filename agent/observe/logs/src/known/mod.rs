@@ -25,16 +25,17 @@
 //! ```
 
 mod file;
+mod prefilter;
 mod summary;
 
 use std::sync::OnceLock;
 
-use aho_corasick::{AhoCorasick, AhoCorasickKind, MatchKind};
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 
 use file::Definition;
 pub use file::Error;
+use prefilter::Prefilter;
 use summary::Summary;
 
 use crate::Line;
@@ -166,7 +167,7 @@ impl Rule {
 pub struct Rules {
     rules: Vec<Rule>,
     /// Finds the texts that a message must contain for a rule to be tried.
-    texts: AhoCorasick,
+    texts: Prefilter,
     /// The rule of each text.
     owners: Vec<usize>,
     definitions: Vec<Vec<String>>,
@@ -231,8 +232,8 @@ impl Rules {
     ) -> Option<Match<'_>> {
         let message = &message[..message.floor_char_boundary(MAX_MESSAGE)];
         let mut candidates: Vec<usize> = Vec::new();
-        for found in self.texts.find_overlapping_iter(message) {
-            let rule = self.owners[found.pattern().as_usize()];
+        for text in self.texts.find_all(message) {
+            let rule = self.owners[text];
             if !candidates.contains(&rule) {
                 candidates.push(rule);
             }
@@ -275,12 +276,7 @@ impl Rules {
             .enumerate()
             .flat_map(|(rule, texts)| texts.iter().map(move |_| rule))
             .collect();
-        let texts = AhoCorasick::builder()
-            .ascii_case_insensitive(true)
-            .match_kind(MatchKind::Standard)
-            .kind(Some(AhoCorasickKind::DFA))
-            .build(definitions.iter().flatten())
-            .map_err(|_| Error::TooMany)?;
+        let texts = Prefilter::new(definitions.concat()).map_err(|_| Error::TooMany)?;
         Ok(Rules { rules, texts, owners, definitions })
     }
 }

@@ -26,7 +26,7 @@ impl Source for HeatThrottling {
     /// Gives the value of the processor that was slowed down for longest.
     fn read(&mut self, now: Instant, out: &mut Readings) {
         let mut longest: Option<f64> = None;
-        for name in entries(&self.directory) {
+        for name in entries(&self.directory).into_iter().filter(|name| name.starts_with("cpu")) {
             let directory = self.directory.join(&name).join("thermal_throttle");
             if !directory.exists() {
                 continue;

@@ -14,16 +14,11 @@ use crate::{
     snapshot,
 };
 use cluster_core::text::{Text, ToText, catalogue::backups};
-use holdfast_common::children;
+use holdfast_common::program::version;
 use locks::holder_name;
 use process::Job;
 use repository::Repository;
-use std::{
-    fs::File,
-    io,
-    process::{Command, ExitStatus},
-    time::Duration,
-};
+use std::{fs::File, io, process::ExitStatus, time::Duration};
 use variables::secrets;
 
 /// The first version with today's format of repositories, and the one in Debian 12.
@@ -66,12 +61,10 @@ pub fn available() -> Result<String, ResticUnavailable> {
 }
 
 fn installed() -> Result<(Version, String), ResticUnavailable> {
-    let output =
-        children::output(Command::new("restic").arg("version")).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => ResticUnavailable::NotInstalled,
-            _ => ResticUnavailable::NotStarted(error),
-        })?;
-    let text = String::from_utf8_lossy(&output.stdout);
+    let text = version::ask("restic".as_ref(), "version").map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => ResticUnavailable::NotInstalled,
+        _ => ResticUnavailable::NotStarted(error),
+    })?;
     let word = text.split_whitespace().nth(1).unwrap_or_default();
     let mut numbers = word.split('.').map_while(|part| part.parse().ok());
     match (numbers.next(), numbers.next()) {

@@ -6,7 +6,10 @@ use super::{
 };
 use crate::protocol::Settings;
 use cluster_core::ledger::DATABASE_VERSIONS;
-use holdfast_common::user::{self, User};
+use holdfast_common::{
+    program,
+    user::{self, User},
+};
 use std::{
     fs, io,
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown},
@@ -62,10 +65,8 @@ fn programs(version: u32) -> Result<PathBuf> {
     ];
     // Distributions with one version have it among all other programs.
     let is_only_one = |dir: &PathBuf| {
-        let output = Command::new(dir.join("postgres")).arg("--version").output();
-        output.is_ok_and(|output| {
-            String::from_utf8_lossy(&output.stdout).contains(&format!("(PostgreSQL) {version}."))
-        })
+        let answer = program::version::ask(&dir.join("postgres"), "--version");
+        answer.is_ok_and(|text| text.contains(&format!("(PostgreSQL) {version}.")))
     };
     let found = known.into_iter().map(PathBuf::from).find(|dir| dir.join("postgres").exists());
     let found =

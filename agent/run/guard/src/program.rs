@@ -1,0 +1,108 @@
+//! Chooses the program that runs guards, the keeper and the address holder.
+//!
+//! These processes lock their whole program in memory, so they have a small one: `holdfast-guard`, in the directory of
+//! `holdfast`. If that file is absent or can't be used, `holdfast` runs the same code.
+
+use crate::sys;
+use holdfast_common::program::version;
+use std::{
+    fs, io,
+    os::unix::{fs::MetadataExt as _, process::CommandExt as _},
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+/// The file name of the small program.
+pub const NAME: &str = "holdfast-guard";
+/// What the small program prints for `--version`. A guard of another build might ignore a part of its orders.
+pub const VERSION: &str =
+    concat!("holdfast-guard ", env!("CARGO_PKG_VERSION"), " (", env!("HOLDFAST_GUARD_SOURCES"), ")");
+
+/// Why the small program isn't used.
+#[derive(Debug, thiserror::Error)]
+pub enum Unusable {
+    #[error("{NAME} isn't installed in the directory of holdfast")]
+    Absent,
+    #[error("{NAME} must be a regular file with the owner, group and mode of holdfast")]
+    Untrusted,
+    #[error("{NAME} is from another build; install both programs together")]
+    OtherBuild,
+    #[error("{NAME} can't be started: {0}")]
+    Failed(#[from] io::Error),
+}
+
+/// The small program that belongs to this agent. Blocks on the disk.
+pub fn find_small(agent_program: &Path) -> Result<PathBuf, Unusable> {
+    let path = agent_program.with_file_name(NAME);
+    let file = match fs::symlink_metadata(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(Unusable::Absent),
+        result => result?,
+    };
+    let agent = Access::of(&fs::metadata(sys::program(agent_program))?);
+    if !file.is_file() || !Access::of(&file).is_as_strict_as(agent) {
+        return Err(Unusable::Untrusted);
+    }
+    if version::ask(&path, "--version")?.trim_end() != VERSION {
+        return Err(Unusable::OtherBuild);
+    }
+    Ok(path)
+}
+
+/// The small program if it can be used, and otherwise the agent's. Blocks on the disk.
+#[must_use]
+pub fn for_guards(agent_program: &Path) -> PathBuf {
+    find_small(agent_program).unwrap_or_else(|_| agent_program.to_owned())
+}
+
+/// A command that starts the program of [`for_guards`]. The command line is the same with either program, so scripts
+/// that search for `holdfast keeper` find it. Blocks on the disk.
+#[must_use]
+pub fn command(agent_program: &Path) -> Command {
+    let mut command = Command::new(sys::program(&for_guards(agent_program)));
+    command.arg0(agent_program);
+    command
+}
+
+/// Who may change a file.
+#[derive(Clone, Copy, Debug)]
+struct Access {
+    owner: u32,
+    group: u32,
+    mode: u32,
+}
+
+impl Access {
+    fn of(file: &fs::Metadata) -> Self {
+        Self { owner: file.uid(), group: file.gid(), mode: file.mode() }
+    }
+
+    /// Whether all who can change this file can change the agent's program, too. The directory needs no check, because
+    /// both files are in it.
+    const fn is_as_strict_as(self, agent: Self) -> bool {
+        let trusts_owner = self.owner == 0 || self.owner == agent.owner;
+        let trusts_group = self.group == agent.group && agent.mode & libc::S_IWGRP != 0;
+        let forbidden = libc::S_IWOTH | libc::S_ISUID | libc::S_ISGID;
+        trusts_owner && (trusts_group || self.mode & libc::S_IWGRP == 0) && self.mode & forbidden == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_those_who_can_change_the_agent_may_change_the_small_program() {
+        let file = |owner, group, mode| Access { owner, group, mode };
+        for (small, agent, is_trusted) in [
+            (file(0, 0, 0o755), file(7, 7, 0o755), true),
+            (file(7, 7, 0o775), file(7, 7, 0o775), true),
+            (file(7, 0, 0o755), file(0, 0, 0o755), false),
+            (file(7, 8, 0o775), file(7, 7, 0o775), false),
+            (file(0, 0, 0o775), file(0, 0, 0o755), false),
+            (file(0, 0, 0o757), file(0, 0, 0o755), false),
+            (file(7, 7, 0o4755), file(7, 7, 0o755), false),
+        ] {
+            assert_eq!(small.is_as_strict_as(agent), is_trusted, "{small:?} beside {agent:?}");
+        }
+    }
+}
