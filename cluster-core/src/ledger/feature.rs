@@ -128,6 +128,10 @@ features! {
         DataLinks,
         /// Hosts report which workloads they couldn't start.
         HostExaminations,
+        /// Hosts report the processes that still run replaced files, and single instances can be restarted.
+        OutdatedProcesses,
+        /// Agents accept `z` and `Z` in the volumes of containers.
+        RelabeledVolumes,
         /// The event about a deleted address recommends no setting of systemd-networkd.
         RestoredAddressText,
         /// A change or a start of a workload resets its retry counters, also while an attempt is under way.

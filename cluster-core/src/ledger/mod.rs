@@ -70,6 +70,7 @@ pub use maintenance::{MaintenanceMode, MaintenancePeriod};
 pub use nodes::{
     agent_process::{AgentProcess, AgentRestart},
     examination::{Examination, Obstacle},
+    outdated::{Outdated, OutdatedPart},
 };
 pub use proposer::AllowedProposer;
 pub use rejection::{Rejection, RejectionReason};
@@ -82,4 +83,4 @@ pub use volumes::state::*;
 #[cfg(test)]
 pub(crate) use workloads::index::reads_of_workloads;
 pub use workloads::index::{Mark, Sizes, Workloads};
-pub use workloads::{recovery_spec::*, spec::*, start_waits::*, state::*};
+pub use workloads::{bind_mount::*, recovery_spec::*, spec::*, start_waits::*, state::*};

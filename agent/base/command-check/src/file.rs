@@ -47,7 +47,7 @@ pub fn fault(file: &Path, dir: &Path) -> Option<Fault> {
     if !about.is_file() {
         return None;
     }
-    if rustix::fs::statvfs(file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::NOEXEC)) {
+    if is_on_noexec(file) {
         return certain(starts::NOEXEC.with(&[&name]));
     }
     let start = read_start(file).unwrap_or_default();
@@ -77,6 +77,27 @@ pub fn fault(file: &Path, dir: &Path) -> Option<Fault> {
     Some(Fault { text, certain: false })
 }
 
+/// The program that the first line of a script names.
+#[must_use]
+pub fn interpreter(script: &Path) -> Option<String> {
+    let start = script.is_file().then(|| read_start(script))??;
+    first_word(first_line(&start)?).map(str::to_owned)
+}
+
+/// What follows `#!`.
+fn first_line(start: &[u8]) -> Option<&str> {
+    let rest = start[..start.len().min(FIRST_LINE_BYTES)].strip_prefix(b"#!")?;
+    str::from_utf8(rest.split(|byte| *byte == b'\n').next()?).ok()
+}
+
+fn first_word(line: &str) -> Option<&str> {
+    line.split([' ', '\t']).find(|word| !word.is_empty())
+}
+
+fn is_on_noexec(file: &Path) -> bool {
+    rustix::fs::statvfs(file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::NOEXEC))
+}
+
 fn read_start(file: &Path) -> Option<Vec<u8>> {
     // The file may have been replaced by a pipe.
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY;
@@ -99,9 +120,11 @@ fn foreign_format(start: &[u8], name: &str) -> Option<Text> {
 }
 
 fn script_fault(start: &[u8], dir: &Path, name: &str, word: &str) -> Option<Fault> {
-    let line = start[2..start.len().min(FIRST_LINE_BYTES)].split(|byte| *byte == b'\n').next()?;
-    let line = str::from_utf8(line).ok()?;
-    let interpreter = line.split([' ', '\t']).find(|word| !word.is_empty())?;
+    let line = first_line(start)?;
+    let interpreter = first_word(line)?;
+    if is_on_noexec(&dir.join(interpreter)) {
+        return Some(Fault { text: starts::NOEXEC.with(&[&shown(interpreter)]), certain: true });
+    }
     let is_missing = dir.join(interpreter).try_exists().is_ok_and(|exists| !exists);
     // Other interpreters may accept a carriage return after an option.
     let minds = is_missing || is_shell(interpreter) || file_name(interpreter) == "env";

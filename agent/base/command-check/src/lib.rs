@@ -6,6 +6,7 @@ pub mod command;
 pub mod file;
 
 use cluster_core::text::{Text, catalogue::starts};
+use holdfast_common::{hardening, user::User};
 use rustix::io::Errno;
 use std::{
     io,
@@ -17,6 +18,36 @@ use std::{
 /// The text has none of the arguments, as it is sent in alerts.
 #[must_use]
 pub fn explain(command: &[String], dir: &Path, path: &str, error: &io::Error) -> Option<Text> {
+    explain_as(None, command, dir, path, error)
+}
+
+/// As [`explain`], for a command of this user. `None` is the caller's user.
+#[must_use]
+pub fn explain_as(
+    user: Option<&User>,
+    command: &[String],
+    dir: &Path,
+    path: &str,
+    error: &io::Error,
+) -> Option<Text> {
+    mistake(command, dir, path, error).or_else(|| denial(user, command.first()?, dir, path, error))
+}
+
+/// The mode or the security policy that denies a program which is correct in itself.
+fn denial(user: Option<&User>, program: &str, dir: &Path, path: &str, error: &io::Error) -> Option<Text> {
+    let by_mode = || {
+        let user = user.cloned().or_else(User::current)?;
+        let file = if program.contains('/') { dir.join(program) } else { find(program, dir, path)? };
+        let interpreter = file::interpreter(&file).map(|name| dir.join(name));
+        [file].iter().chain(&interpreter).find_map(|file| hardening::closed_mode(file, &user))
+    };
+    let closed = (Errno::from_io_error(error)? == Errno::ACCESS).then(by_mode).flatten();
+    closed.or_else(|| {
+        Some(starts::CANNOT_EXECUTE.with(&[&command::shown(program), &hardening::policy(error)?]))
+    })
+}
+
+fn mistake(command: &[String], dir: &Path, path: &str, error: &io::Error) -> Option<Text> {
     let program = command.first()?;
     let errno = Errno::from_io_error(error)?;
     if ![Errno::NOENT, Errno::NOTDIR, Errno::ACCESS, Errno::NOEXEC, Errno::NAMETOOLONG].contains(&errno) {

@@ -3,12 +3,9 @@
 //! The agent's systemd unit raises some of these for the agent alone. A workload gets the defaults that a service
 //! manager gives a service. The functions only make system calls, so that they can be used between fork and exec.
 
+use crate::service::{Limit, Limits};
 use std::{ffi::CStr, io, mem, ptr};
 
-/// Soft and hard limit of open files. select(2) can't handle descriptors above the soft limit. A program may raise its
-/// soft limit up to the hard one.
-const OPEN_FILES: (libc::rlim_t, libc::rlim_t) = (1_024, 524_288);
-const LOCKED_MEMORY_BYTES: libc::rlim_t = 8 << 20;
 const UMASK: libc::mode_t = 0o022;
 const LAST_SIGNAL: libc::c_int = 64;
 /// The `which` argument of ioprio_set(2) for a single process.
@@ -17,15 +14,18 @@ const IOPRIO_WHO_PROCESS: libc::c_int = 1;
 /// Marks all descriptors except the standard streams as close-on-exec. Otherwise a file that the agent was started
 /// with, such as the lock of a start script, would stay open in its children after the agent has ended.
 pub fn close_on_exec() -> io::Result<()> {
-    // SAFETY: numbers only.
-    let done = unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, libc::CLOSE_RANGE_CLOEXEC) };
-    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    crate::kernel::descriptors::close_on_exec_from(3)
 }
 
 /// Gives the calling process the settings of an ordinary service. Call it before the process changes its user, because
 /// some settings need the agent's privileges. A setting that may not be changed stays as it is.
 pub fn reset() {
-    let _old_kernel = close_on_exec();
+    reset_to(Limits::USUAL);
+}
+
+/// As [`reset`], with other limits.
+pub fn reset_to(limits: Limits) {
+    let _no_proc = close_on_exec();
     write_file(c"/proc/self/oom_score_adj", b"0");
     // SAFETY: numbers, and structures that live through the calls.
     unsafe {
@@ -41,8 +41,10 @@ pub fn reset() {
         libc::sigemptyset(&raw mut none);
         libc::sigprocmask(libc::SIG_SETMASK, &raw const none, ptr::null_mut());
     }
-    set_limit(libc::RLIMIT_NOFILE, OPEN_FILES);
-    set_limit(libc::RLIMIT_MEMLOCK, (LOCKED_MEMORY_BYTES, LOCKED_MEMORY_BYTES));
+    if let Some(limit) = limits.open_files {
+        set_limit(libc::RLIMIT_NOFILE, limit);
+    }
+    set_limit(libc::RLIMIT_MEMLOCK, limits.locked_bytes);
 }
 
 #[cfg(target_env = "musl")]
@@ -51,7 +53,7 @@ type Resource = libc::c_int;
 type Resource = libc::__rlimit_resource_t;
 
 /// Sets both limits. If the hard limit may not be raised, its present value caps both.
-fn set_limit(resource: Resource, (soft, hard): (libc::rlim_t, libc::rlim_t)) {
+fn set_limit(resource: Resource, Limit { soft, hard }: Limit) {
     // SAFETY: structures that live through the calls.
     unsafe {
         let wanted = libc::rlimit { rlim_cur: soft, rlim_max: hard };

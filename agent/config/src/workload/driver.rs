@@ -7,7 +7,7 @@ use crate::{
     mistakes::Mistakes,
     wording::not_absolute,
 };
-use cluster_core::ledger::{DockerSpec, Driver, ExecSpec, Pull, Secret, SecretRef};
+use cluster_core::ledger::{BindMount, DockerSpec, Driver, ExecSpec, Pull, Secret, SecretRef};
 use holdfast_common::nearest::distance;
 use std::collections::BTreeMap;
 
@@ -123,19 +123,20 @@ fn docker(section: &Section<'_>, workload: &Section<'_>, mistakes: &mut Mistakes
 
 fn volumes(section: &Section<'_>, mistakes: &mut Mistakes) -> Vec<String> {
     let volumes = mistakes.or_default(section.texts("volumes")).unwrap_or_default();
+    let mut valid = Vec::new();
     for volume in &volumes {
-        let parts: Vec<&str> = volume.split(':').collect();
-        let paths = parts.len() >= 2 && parts[..2].iter().all(|path| path.starts_with('/'));
-        if !paths || parts.len() > 3 || parts.get(2).is_some_and(|mode| !["ro", "rw"].contains(mode)) {
+        if let Some(mount) = BindMount::parse(volume) {
+            valid.push(mount.to_string());
+        } else {
             let what = format!(
-                "\"{}\" isn't a volume; write \"/HOST/PATH:/CONTAINER/PATH\", with \":ro\" if it is read only",
+                "\"{}\" isn't a volume; write \"/HOST/PATH:/CONTAINER/PATH\", with \":ro\" if it is read only, \
+                 and \":z\", \":Z\" or \":ro,Z\" for SELinux",
                 volume.escape_debug()
             );
             mistakes.add(section.bad("volumes", what));
         }
     }
-    // Volumes are writable unless they say otherwise.
-    volumes.iter().map(|volume| volume.trim_end_matches(":rw").to_owned()).collect()
+    valid
 }
 
 fn container_ports(

@@ -107,7 +107,7 @@ fn every_mistake_has_an_error() {
         ),
         (
             "docker.image = \"nginx\"\ndocker.volumes = [\"data:/srv\"]",
-            "w.toml:3: workload.web.docker.volumes: \"data:/srv\" isn't a volume; write \"/HOST/PATH:/CONTAINER/PATH\", with \":ro\" if it is read only",
+            "w.toml:3: workload.web.docker.volumes: \"data:/srv\" isn't a volume; write \"/HOST/PATH:/CONTAINER/PATH\", with \":ro\" if it is read only, and \":z\", \":Z\" or \":ro,Z\" for SELinux",
         ),
         (
             "kind = \"replicas\"\nexec.command = [\"a\"]",

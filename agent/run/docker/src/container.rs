@@ -5,6 +5,7 @@ use bollard::models::{
     ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType, PortBinding, PortMap,
     ResourcesUlimits, RestartPolicy, RestartPolicyNameEnum,
 };
+use cluster_core::ledger::BindMount;
 use std::{collections::HashMap, ffi::OsString, path::Path, time::Duration};
 
 /// Marks the containers that Holdfast created and may remove.
@@ -30,6 +31,9 @@ pub fn body(
     labels.insert(LABEL.into(), "true".into());
     let (ports, stop) = (ports(settings), settings.stop());
     let stop_timeout_ms = stop.timeout_ms.or(image.stop_timeout_ms).unwrap_or(settings.stop_timeout_ms);
+    let volumes = settings.volumes.iter().map(|volume| existing(volume)).collect::<Result<Vec<_>, _>>()?;
+    // Engines relabel only `binds`. Otherwise `mounts` are safer, because they never create a directory.
+    let (binds, mounts): (Vec<_>, Vec<_>) = volumes.into_iter().partition(|volume| volume.relabel.is_some());
     Ok(ContainerCreateBody {
         image: Some(settings.image.clone()),
         cmd: (!settings.command.is_empty()).then(|| settings.command.clone()),
@@ -43,7 +47,8 @@ pub fn body(
         stop_signal: stop.signal.map(|signal| signal.name().to_owned()),
         host_config: Some(HostConfig {
             port_bindings: Some(ports),
-            mounts: Some(settings.volumes.iter().map(|volume| mount(volume)).collect::<Result<_, _>>()?),
+            mounts: Some(mounts.into_iter().map(mount).collect()),
+            binds: (!binds.is_empty()).then(|| binds.iter().map(ToString::to_string).collect()),
             // Holdfast restarts instances. The engine would do it without a lease.
             restart_policy: Some(RestartPolicy {
                 name: Some(RestartPolicyNameEnum::NO),
@@ -87,29 +92,23 @@ fn environment(names: &[String], variable: impl Fn(&str) -> Option<OsString>) ->
         .collect()
 }
 
-/// With `volumes` the engine would create a missing directory, and a service would start without its data.
-fn mount(volume: &str) -> Result<Mount, Error> {
-    let invalid = || Error::Volume(volume.to_owned());
-    let mut parts = volume.split(':');
-    let (host, container) = parts.next().zip(parts.next()).ok_or_else(invalid)?;
-    let read_only = match (parts.next(), parts.next()) {
-        (None, None) => false,
-        (Some("ro"), None) => true,
-        _ => return Err(invalid()),
-    };
-    if !host.starts_with('/') || !container.starts_with('/') {
-        return Err(invalid());
+/// If the engine created a missing directory, a service would start without its data.
+fn existing(volume: &str) -> Result<BindMount<'_>, Error> {
+    let mount = BindMount::parse(volume).ok_or_else(|| Error::Volume(volume.to_owned()))?;
+    if !Path::new(mount.host).exists() {
+        return Err(Error::VolumeMissing { volume: volume.to_owned(), host: mount.host.into() });
     }
-    if !Path::new(host).exists() {
-        return Err(Error::VolumeMissing { volume: volume.to_owned(), host: host.into() });
-    }
-    Ok(Mount {
+    Ok(mount)
+}
+
+fn mount(volume: BindMount<'_>) -> Mount {
+    Mount {
         typ: Some(MountType::BIND),
-        source: Some(host.to_owned()),
-        target: Some(container.to_owned()),
-        read_only: Some(read_only),
+        source: Some(volume.host.to_owned()),
+        target: Some(volume.container.to_owned()),
+        read_only: Some(volume.read_only),
         ..Mount::default()
-    })
+    }
 }
 
 fn ports(settings: &Settings) -> PortMap {

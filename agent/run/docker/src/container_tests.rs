@@ -16,7 +16,7 @@ fn converts_all_settings() {
         command: vec!["serve".into()],
         user: Some("app".into()),
         env: vec!["MODE".into(), "NOT_SET".into()],
-        volumes: vec![format!("{host}:/data"), format!("{host}:/config:ro")],
+        volumes: vec![format!("{host}:/data"), format!("{host}:/config:ro"), format!("{host}:/keys:ro,Z")],
         ports: [(8080, 80), (8081, 80)].into(),
         udp_ports: [(8080, 80)].into(),
         resources: Resources { cpu_millis: 1500, memory_bytes: 64 << 20, tasks: 20, open_files: 100 },
@@ -45,6 +45,8 @@ fn converts_all_settings() {
     assert_eq!(host_config["Mounts"][0]["ReadOnly"], false);
     assert_eq!(host_config["Mounts"][1]["ReadOnly"], true);
     assert_eq!(host_config["Mounts"][1]["Target"], "/config");
+    assert_eq!(host_config["Mounts"][2], Value::Null);
+    assert_eq!(host_config["Binds"], json!([format!("{host}:/keys:ro,Z")]));
 }
 
 #[test]
@@ -77,9 +79,10 @@ fn publishes_no_ports_in_the_hosts_network() {
 
 #[test]
 fn refuses_other_volumes() {
-    for volume in ["", "/a", "/a:b", "data:/b", "/a:/b:rw", "/a:/b:ro:ro"] {
-        assert!(matches!(mount(volume), Err(Error::Volume(_))), "{volume}");
+    for volume in ["", "/a", "/a:b", "data:/b", "/a:/b:z,Z", "/a:/b:ro:ro"] {
+        assert!(matches!(existing(volume), Err(Error::Volume(_))), "{volume}");
     }
-    let missing = mount("/no/such/directory:/data").unwrap_err().to_string();
+    assert!(matches!(existing("/no/such/directory:/data:Z"), Err(Error::VolumeMissing { .. })));
+    let missing = existing("/no/such/directory:/data").unwrap_err().to_string();
     assert!(missing.contains("/no/such/directory doesn't exist on this node"), "{missing}");
 }

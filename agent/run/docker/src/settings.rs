@@ -31,7 +31,7 @@ pub struct Settings {
     /// Names of variables that this process passes on to the container, if they are set. Everyone with access to the
     /// engine can read their values.
     pub env: Vec<String>,
-    /// `/HOST:/CONTAINER`, or `/HOST:/CONTAINER:ro`. The path on the host must exist.
+    /// Each is the text of a `BindMount`. The path on the host must exist.
     pub volumes: Vec<String>,
     /// `None`: the engine's usual network.
     pub network: Option<String>,

@@ -24,7 +24,8 @@ pub struct FileError {
 
 impl ToText for FileError {
     fn to_text(&self) -> Text {
-        files::NOT_WRITTEN.with(&[&self.path, &self.source])
+        let why = holdfast_common::hardening::describe(Path::new(&self.path), &self.source);
+        files::NOT_WRITTEN.with(&[&self.path, &why])
     }
 }
 

@@ -71,6 +71,7 @@ pub async fn release(unit: &str) -> Result<(), SystemdError> {
 
 pub(crate) async fn take_over_through(manager: &Manager, unit: &str) -> Result<(), SystemdError> {
     let loaded = manager.find(unit).await?;
+    manager.check_conditions(&loaded).await?;
     // The unit's files may have changed, or an earlier process wrote the drop-in and ended before systemd read it.
     if manager.unit_property(&loaded, "NeedDaemonReload").await? {
         manager.reload().await?;

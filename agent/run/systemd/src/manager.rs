@@ -72,6 +72,10 @@ impl ToText for SystemdError {
 pub(crate) struct Properties(HashMap<String, OwnedVariant>);
 
 impl Properties {
+    fn missing_condition(&self) -> Option<SystemdError> {
+        (!self.0.contains_key("ExecCondition")).then(|| SystemdError::Unit(starts::SYSTEMD_TOO_OLD.text()))
+    }
+
     pub(crate) fn get<T: TryFrom<OwnedVariant>>(&mut self, name: &str) -> Result<T, SystemdError> {
         let value = self.0.remove(name).and_then(|value| T::try_from(value).ok());
         value.ok_or_else(|| SystemdError::Refused {
@@ -284,6 +288,18 @@ impl Manager {
         Ok(commands.into_iter().map(convert).collect())
     }
 
+    /// Fails if systemd can't ask Holdfast before a start. The version doesn't tell, because distributions backport
+    /// `ExecCondition=`.
+    pub(crate) async fn check_conditions(&self, unit: &OwnedObjectPath) -> Result<(), SystemdError> {
+        match self.commands(unit, "ExecCondition").await {
+            Err(refusal @ SystemdError::Refused { .. }) => {
+                let all = Properties(self.call(unit.as_str(), PROPERTIES, "GetAll", &(SERVICE,)).await?);
+                Err(all.missing_condition().unwrap_or(refusal))
+            }
+            other => other.map(drop),
+        }
+    }
+
     pub(crate) async fn success_status(&self, unit: &OwnedObjectPath) -> Result<SuccessStatus, SystemdError> {
         let (codes, signals): (Vec<i32>, Vec<i32>) = self.service_property(unit, "SuccessExitStatus").await?;
         Ok(SuccessStatus { codes, signals })
@@ -348,12 +364,9 @@ pub async fn available(unit: Option<&str>) -> Result<(), SystemdError> {
     }
     let manager = Manager::connect(None).await?;
     match unit {
-        None => manager.control_group().await.map(drop),
-        Some(unit) => {
-            let unit = manager.find(unit).await?;
-            // Versions of systemd without `ExecCondition=` can't ask Holdfast.
-            manager.commands(&unit, "ExecCondition").await.map(drop)
-        }
+        // Every service has the same properties, even one that doesn't exist.
+        None => manager.check_conditions(&manager.load("systemd-journald.service").await?).await,
+        Some(unit) => manager.check_conditions(&manager.find(unit).await?).await,
     }
 }
 
@@ -370,6 +383,12 @@ fn refusal(unit: &str, load_state: &str) -> Option<Text> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_systemd_without_conditions_is_explained() {
+        let error = Properties(HashMap::new()).missing_condition().unwrap().to_string();
+        assert!(error.contains("has no ExecCondition=") && error.contains("243"), "{error}");
+    }
 
     #[test]
     fn a_load_state_is_explained() {

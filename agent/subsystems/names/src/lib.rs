@@ -5,12 +5,14 @@
 
 pub mod client;
 mod datagram;
+mod host_only;
 mod hosts;
 mod link;
 mod message;
 mod node_names;
 mod ports;
 pub mod resolved;
+mod resolved_version;
 mod serve;
 mod socket_store;
 #[cfg(test)]
@@ -19,14 +21,15 @@ mod zone;
 
 use holdfast_config::Listen;
 use holdfast_node::{LocalNode, directory};
-use tokio::{runtime::Handle, task::JoinSet};
+use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 /// Starts the server on `runtime`. A port that can't be opened is tried again, and doesn't keep the agent from running.
 pub fn start(tasks: &mut JoinSet<()>, local: &LocalNode, listen: &Listen, runtime: &Handle) {
     let server = serve::Server::new(local.clone());
-    tasks.spawn_on(ports::run(server, listen.dns, listen.grpc.ip()), runtime);
+    let (link_port, wanted_link_port) = watch::channel(None);
+    tasks.spawn_on(ports::run(server, listen.dns, listen.grpc.ip(), wanted_link_port), runtime);
     if resolved::is_wanted() {
         let domain = directory::domain(&local.identity.cluster_name);
-        tasks.spawn_on(resolved::keep_set_up(domain, local.identity.dns), runtime);
+        tasks.spawn_on(resolved::keep_set_up(domain, local.identity.dns, link_port), runtime);
     }
 }

@@ -10,7 +10,7 @@ use std::{net::Ipv4Addr, os::fd::OwnedFd};
 pub const NAME: &str = "holdfast-dns";
 /// systemd-resolved ignores an interface without an address. The kernel doesn't choose one with the scope `site` as the
 /// source for other networks, and agents announce no link-local one.
-const ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 74, 53);
+pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 74, 53);
 /// Numbers of rtnetlink(7).
 const FAMILY_IPV4: u8 = 2;
 const UP: u32 = 1;

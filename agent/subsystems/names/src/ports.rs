@@ -1,6 +1,6 @@
-//! Keeps the port open on 127.0.0.1 and on the host's address, which may change.
+//! Keeps the port open on 127.0.0.1, on the host's address, which may change, and where systemd-resolved needs it.
 
-use crate::{datagram, hosts, serve::Server, socket_store};
+use crate::{datagram, host_only, hosts, link, serve::Server, socket_store};
 use holdfast_common::{interfaces, listening};
 use holdfast_config::DnsListen;
 use holdfast_node::own_address::Announced;
@@ -13,8 +13,9 @@ use std::{
     time::Duration,
 };
 use tokio::{
+    sync::watch,
     task::{AbortHandle, JoinSet},
-    time::timeout,
+    time::sleep,
 };
 
 /// The first and the longest pause before a port is tried again.
@@ -29,6 +30,10 @@ struct Port {
 
 impl Port {
     fn open(address: SocketAddr, inherited: Option<UdpSocket>) -> io::Result<Self> {
+        if address.ip() == link::ADDRESS {
+            let udp = inherited.map_or_else(|| host_only::udp(address), Ok)?;
+            return Ok(Self { udp, tcp: host_only::tcp(address)? });
+        }
         Ok(Self {
             udp: inherited.map_or_else(|| listening::udp(address), Ok)?,
             tcp: listening::tcp(address)?,
@@ -45,16 +50,28 @@ impl Port {
     }
 }
 
-/// `grpc` is the address of `listen.grpc`.
-pub async fn run(server: Arc<Server>, listen: Option<DnsListen>, grpc: IpAddr) {
+/// `grpc` is the address of `listen.grpc`. `wanted_link_port` is the port to open on `link::ADDRESS`.
+pub async fn run(
+    server: Arc<Server>,
+    listen: Option<DnsListen>,
+    grpc: IpAddr,
+    mut wanted_link_port: watch::Receiver<Option<u16>>,
+) {
     let mut inherited = socket_store::take();
     let Some(listen) = listen else { return socket_store::replace(&[]) };
     let mut announced = server.local.identity.address.subscribe();
     let (mut tasks, mut open) = (JoinSet::new(), BTreeMap::<SocketAddr, (Port, AbortHandle)>::new());
     let (mut stored, mut reported, mut pause) = (None, BTreeSet::new(), RETRY_FIRST);
+    // The previous agent's port stays open until this one has examined resolved.
+    let mut link_port = inherited.keys().find(|address| address.ip() == link::ADDRESS).map(SocketAddr::port);
+    let mut link_port_may_change = true;
+    let port_of_all_addresses = listen.ip.filter(IpAddr::is_unspecified).map(|_| listen.port);
     loop {
         let own = announced.borrow_and_update().clone();
-        let (wanted, mut is_complete) = addresses(listen, &own, grpc).await;
+        let (mut wanted, mut is_complete) = addresses(listen, &own, grpc).await;
+        if link_port != port_of_all_addresses {
+            wanted.extend(link_port.map(|port| SocketAddr::from((link::ADDRESS, port))));
+        }
         for (_, (_, task)) in open.extract_if(.., |address, _| !wanted.contains(address)) {
             task.abort();
         }
@@ -87,14 +104,18 @@ pub async fn run(server: Arc<Server>, listen: Option<DnsListen>, grpc: IpAddr) {
             socket_store::replace(&sockets.collect::<Vec<_>>());
             stored = Some(now);
         }
-        // The server has the sender of the announcements, so `changed` doesn't fail.
-        if is_complete {
-            pause = RETRY_FIRST;
-            let _changed = announced.changed().await;
-        } else {
-            let _changed = timeout(pause, announced.changed()).await;
-            pause = (pause * 2).min(RETRY_MAX);
+        tokio::select! {
+            // The server has the sender of the announcements, so `changed` doesn't fail.
+            _changed = announced.changed() => {}
+            changed = wanted_link_port.changed(), if link_port_may_change => {
+                link_port_may_change = changed.is_ok();
+                link_port = *wanted_link_port.borrow_and_update();
+                // No pause has passed, so the next failure isn't worth a warning yet.
+                continue;
+            }
+            () = sleep(pause), if !is_complete => {}
         }
+        pause = if is_complete { RETRY_FIRST } else { (pause * 2).min(RETRY_MAX) };
     }
 }
 

@@ -4,7 +4,10 @@
 //! which resolved takes for equals. They stay while the agent is off, so that the cluster's names aren't sent to other
 //! servers, and end with the interface.
 
-use crate::link;
+use crate::{
+    link,
+    resolved_version::{self, Version},
+};
 use holdfast_process::Kill;
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use std::{
@@ -18,6 +21,7 @@ use std::{
 };
 use tokio::{
     io::{Interest, unix::AsyncFd},
+    sync::watch,
     time::{sleep, timeout},
 };
 
@@ -25,10 +29,13 @@ use tokio::{
 pub const REMOVE_COMMAND: &str = "remove-resolver";
 /// Set by the unit. Agents that are started in other ways leave the host's resolver alone.
 const VARIABLE: &str = "HOLDFAST_SET_UP_RESOLVED";
-/// resolved creates its directory at its first start, and its socket at each.
+/// resolved creates its directory at its first start, and from version 247 on its socket at each.
 const SYSTEMD_DIRECTORY: &str = "/run/systemd";
 const DIRECTORY: &str = "/run/systemd/resolve";
 const SOCKET: &str = "io.systemd.Resolve";
+/// All versions write this file, but also at each change of their settings.
+const SERVER_LIST: &str = "resolv.conf";
+const NEW_FILES: WatchFlags = WatchFlags::CREATE.union(WatchFlags::MOVED_TO);
 const COMMAND_WITHIN: Duration = Duration::from_secs(10);
 /// resolved may need a moment to learn of the interface, or to start. The pause doubles with each attempt.
 const ATTEMPTS: u32 = 8;
@@ -38,6 +45,12 @@ pub(crate) fn is_wanted() -> bool {
     std::env::var(VARIABLE).is_ok_and(|value| matches!(value.as_str(), "true" | "1"))
 }
 
+/// Whether systemd-resolved has run since the boot.
+#[must_use]
+pub fn has_started() -> bool {
+    [SOCKET, SERVER_LIST].iter().any(|file| Path::new(DIRECTORY).join(file).exists())
+}
+
 #[must_use]
 pub fn remove_main() -> ExitCode {
     let Err(error) = link::remove() else { return ExitCode::SUCCESS };
@@ -45,34 +58,49 @@ pub fn remove_main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Sets resolved up now, and whenever it starts. Without a `server`, undoes that.
-pub(crate) async fn keep_set_up(domain: String, server: Option<SocketAddr>) {
+/// Sets resolved up now, and whenever it starts. Without a `server`, undoes that. `link_port` gets the port that
+/// resolved asks on the interface's address.
+pub(crate) async fn keep_set_up(
+    domain: String,
+    server: Option<SocketAddr>,
+    link_port: watch::Sender<Option<u16>>,
+) {
     let Some(server) = server else {
         let _not_permitted = link::remove();
         return;
     };
     let starts = Starts::watch();
     loop {
-        if Path::new(DIRECTORY).join(SOCKET).exists() {
-            set_up(&domain, server).await;
+        let was_started = has_started();
+        if was_started {
+            set_up(&domain, server, &link_port).await;
         }
         let Ok(starts) = &starts else { return };
-        if starts.next().await.is_err() {
+        // Versions without the socket keep the settings in their directory when they restart.
+        if starts.next(if was_started { SOCKET } else { SERVER_LIST }).await.is_err() {
             return;
         }
     }
 }
 
-async fn set_up(domain: &str, server: SocketAddr) {
-    if searches_in(&std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default(), domain) {
+async fn set_up(domain: &str, local: SocketAddr, link_port: &watch::Sender<Option<u16>>) {
+    let resolv_conf =
+        String::from_utf8_lossy(&std::fs::read("/etc/resolv.conf").unwrap_or_default()).into_owned();
+    if searches_in(&resolv_conf, domain) {
+        link_port.send_replace(None);
         let _not_permitted = link::remove();
         return tracing::warn!(
             "this host's network uses {domain} itself, so systemd-resolved isn't set up for it"
         );
     }
     for attempt in 1..=ATTEMPTS {
-        match configure(domain, server).await {
-            Ok(()) => return tracing::info!("systemd-resolved asks {server} for the names in {domain}"),
+        match configure(domain, local, &resolv_conf, link_port).await {
+            Ok(None) => {
+                return tracing::info!("systemd-resolved isn't set up: /etc/resolv.conf doesn't name it");
+            }
+            Ok(Some(server)) => {
+                return tracing::info!("systemd-resolved asks {server} for the names in {domain}");
+            }
             Err(error) if attempt == ATTEMPTS => {
                 tracing::warn!(
                     "systemd-resolved can't be set up for {domain}: {error}; see `holdfast doctor`"
@@ -90,27 +118,48 @@ fn searches_in(file: &str, domain: &str) -> bool {
     searched.any(|name| format!(".{name}").to_ascii_lowercase().ends_with(&format!(".{domain}")))
 }
 
-async fn configure(domain: &str, server: SocketAddr) -> io::Result<()> {
+/// Returns the address that resolved asks.
+async fn configure(
+    domain: &str,
+    local: SocketAddr,
+    resolv_conf: &str,
+    link_port: &watch::Sender<Option<u16>>,
+) -> io::Result<Option<SocketAddr>> {
+    let version = Version::parse(&resolvectl("--version", &[]).await?)
+        .ok_or_else(|| io::Error::other("`resolvectl --version` prints no version"))?;
+    let server = version.server(local, resolv_conf);
+    link_port.send_replace(server.filter(|server| server.ip() == link::ADDRESS).map(|server| server.port()));
+    let Some(server) = server else {
+        let _not_permitted = link::remove();
+        return Ok(None);
+    };
     link::create().map_err(|errno| io::Error::other(format!("can't create {}: {errno}", link::NAME)))?;
+    if version.has_default_route() {
+        resolvectl("default-route", &[link::NAME, "no"]).await?;
+    }
     // The server comes last. Before the other settings it would get questions for all names.
     let settings = [
-        ("default-route", "no".to_owned()),
         ("domain", format!("~{domain}")),
         ("dnssec", "no".to_owned()),
         ("dnsovertls", "no".to_owned()),
         ("llmnr", "no".to_owned()),
-        ("dns", server.to_string()),
+        ("dns", resolved_version::argument(server)),
     ];
     for (setting, value) in settings {
-        let mut command = Command::new("resolvectl");
-        command.args([setting, link::NAME, &value]).env_remove("NOTIFY_SOCKET");
-        let output = timeout(COMMAND_WITHIN, holdfast_process::output(command, Kill::Process)).await??;
-        if !output.status.success() {
-            let said = String::from_utf8_lossy(&output.stderr);
-            return Err(io::Error::other(format!("`resolvectl {setting}` says: {}", said.trim())));
-        }
+        resolvectl(setting, &[link::NAME, &value]).await?;
     }
-    Ok(())
+    Ok(Some(server))
+}
+
+async fn resolvectl(verb: &str, arguments: &[&str]) -> io::Result<String> {
+    let mut command = Command::new("resolvectl");
+    command.arg(verb).args(arguments).env_remove("NOTIFY_SOCKET").env("SYSTEMD_COLORS", "0");
+    let output = timeout(COMMAND_WITHIN, holdfast_process::output(command, Kill::Process)).await??;
+    if !output.status.success() {
+        let said = String::from_utf8_lossy(&output.stderr);
+        return Err(io::Error::other(format!("`resolvectl {verb}` says: {}", said.trim())));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// The kernel's notices that resolved has started.
@@ -120,24 +169,25 @@ impl Starts {
     fn watch() -> io::Result<Self> {
         let notices = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?;
         inotify::add_watch(&notices, SYSTEMD_DIRECTORY, WatchFlags::CREATE)?;
-        let _not_there_yet = inotify::add_watch(&notices, DIRECTORY, WatchFlags::CREATE);
+        let _not_there_yet = inotify::add_watch(&notices, DIRECTORY, NEW_FILES);
         // SAFETY: an `OwnedFd` keeps its descriptor open and unchanged for as long as it lives.
         Ok(Self(unsafe { AsyncFd::register_with_interest(notices, Interest::READABLE) }?))
     }
 
-    async fn next(&self) -> io::Result<()> {
-        while !self.0.async_io(Interest::READABLE, Self::read).await? {}
-        let _gone_again = inotify::add_watch(self.0.get_ref(), DIRECTORY, WatchFlags::CREATE);
+    /// Waits until resolved's directory, its socket or `file` appears.
+    async fn next(&self, file: &str) -> io::Result<()> {
+        while !self.0.async_io(Interest::READABLE, |notices| Self::read(notices, file)).await? {}
+        let _gone_again = inotify::add_watch(self.0.get_ref(), DIRECTORY, NEW_FILES);
         Ok(())
     }
 
     /// Whether one of the waiting notices is about resolved.
-    fn read(notices: &OwnedFd) -> io::Result<bool> {
+    fn read(notices: &OwnedFd, file: &str) -> io::Result<bool> {
         let mut buffer = [MaybeUninit::uninit(); 1_024];
         let (mut reader, mut has_started) = (inotify::Reader::new(notices, &mut buffer), false);
         loop {
             let name = reader.next()?.file_name().map(|name| name.to_string_lossy().into_owned());
-            has_started |= matches!(name.as_deref(), Some("resolve" | SOCKET));
+            has_started |= name.is_some_and(|name| ["resolve", SOCKET, file].contains(&name.as_str()));
             if reader.is_buffer_empty() {
                 return Ok(has_started);
             }

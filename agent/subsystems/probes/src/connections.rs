@@ -148,6 +148,8 @@ fn judge_own_address(address: &str, attempts: &[ConnectAttempt]) -> Option<Findi
         format!("Other nodes can't connect to {address}, which this node announces ({}).", failed.join("; "));
     let advice = "Behind NAT, forward the port for TCP and UDP, and set listen.advertise to the outer address. Otherwise \
                   check the firewalls, and DNS if the address is a name.";
+    let port = address.rsplit(':').next().and_then(|port| port.parse().ok());
+    let advice = crate::firewall::with_command(advice, port, &["tcp", "udp"]);
     match failed.len() {
         0 => None,
         count if count < attempts.len() => Some(Finding::warning(NAME, text, advice)),

@@ -11,6 +11,7 @@ mod connections;
 pub mod data_links;
 mod disk_space;
 mod disk_write;
+mod firewall;
 mod heartbeats;
 pub mod host_name;
 mod keeper;
@@ -19,6 +20,7 @@ mod lease;
 mod limits;
 mod names;
 mod next_start;
+pub mod outdated;
 mod process;
 mod resolution;
 mod secret_files;
@@ -27,6 +29,7 @@ mod seeds;
 pub mod start_problems;
 mod thread;
 mod volumes;
+mod weaknesses;
 mod workload_addresses;
 mod workloads;
 
@@ -150,12 +153,14 @@ pub const PROBES: &[NodeProbe] = &[
     limits::PROBE,
     names::PROBE,
     next_start::PROBE,
+    outdated::PROBE,
     process::PROBE,
     resolution::PROBE,
     secret_files::PROBE,
     secrets::PROBE,
     seeds::PROBE,
     volumes::PROBE,
+    weaknesses::PROBE,
     workload_addresses::PROBE,
     workloads::PROBE,
 ];

@@ -5,7 +5,6 @@ use futures::{FutureExt as _, future::BoxFuture};
 use holdfast_node::directory;
 use std::{
     net::{IpAddr, SocketAddr, ToSocketAddrs as _},
-    path::Path,
     sync::Arc,
     time::Duration,
 };
@@ -52,7 +51,7 @@ async fn probe(context: &ProbeContext) -> Finding {
         Finding::warning(
             NAME,
             format!("The agent answers for {domain} on {server}, but this host's resolver doesn't ask it."),
-            advice(&domain, server, Path::new("/run/systemd/resolve/io.systemd.Resolve").exists()),
+            advice(&domain, server, holdfast_names::resolved::has_started()),
         )
     };
     // A cluster may do without names.
@@ -87,7 +86,8 @@ fn advice(domain: &str, server: SocketAddr, has_resolved: bool) -> String {
     let (ip, port) = (server.ip(), server.port());
     let first = if port == 53 { "" } else { "set listen.dns = 53, and " };
     format!(
-        "To use the names, install systemd-resolved. Or, for dnsmasq, add `server=/{domain}/{ip}#{port}`. For unbound, \
+        "To use the names, install systemd-resolved and start it. Or, for dnsmasq, add \
+         `server=/{domain}/{ip}#{port}`. For unbound, \
          add `stub-zone: name: \"{domain}\" stub-addr: {ip}@{port}` and `server: domain-insecure: \"{domain}\" \
          do-not-query-localhost: no`. With /etc/resolv.conf alone, {first}put `nameserver {ip}` before its other \
          servers. See reference/network.md."

@@ -7,21 +7,17 @@ use cluster_core::{
     ledger::{AddressProblem, DATABASE_PORT, Driver, FileSpec, Probe, Secret, WorkloadSpec},
     text::catalogue::secrets,
 };
-use holdfast_command_check::explain_missing;
+use holdfast_command_check::{explain_missing, file::interpreter};
 use holdfast_common::{
+    hardening,
     private::secret_directory,
     user::{DEFAULT_PATH, User, find_group},
 };
 use holdfast_database::{postgresql, protocol::Settings};
 use std::{
-    fs,
-    io::{self, Read as _},
-    os::unix::fs::MetadataExt as _,
+    fs, io,
     path::{Path, PathBuf},
 };
-
-/// How much of a script's first line Linux reads.
-const FIRST_LINE_BYTES: u64 = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
@@ -299,17 +295,11 @@ impl<'s> Search<'s> {
         Some(Fault { what: fault.text.into(), certain: fault.certain })
     }
 
-    /// Whether a mode keeps the user from executing or entering `path`, or a directory above it.
+    /// Whether a mode or a restriction of setuid programs keeps the user from using `path`.
     fn forbidden(&self, path: &Path) -> Option<Fault> {
-        let user = self.user.as_ref().filter(|user| user.uid != 0)?;
-        let is_closed = |about: fs::Metadata| {
-            let for_others = if user.groups.contains(&about.gid()) { 0o010 } else { 0o001 };
-            about.mode() & (if about.uid() == user.uid { 0o100 } else { for_others }) == 0
-        };
-        let closed = path.ancestors().find(|path| fs::metadata(path).is_ok_and(is_closed))?;
-        let what =
-            format!("the mode of {} doesn't permit user \"{}\" to use it", closed.display(), user.name);
-        Some(Fault { what, certain: false })
+        let user = self.user.as_ref()?;
+        let what = hardening::closed_mode(path, user).or_else(|| hardening::ignored_setuid(path, user))?;
+        Some(Fault { what: what.into(), certain: false })
     }
 
     /// `paths`: the files of which one could correct the fault.
@@ -376,15 +366,6 @@ fn unreadable(path: &Path, error: &io::Error) -> Fault {
         }
         _ => Fault { what: format!("{} can't be examined: {error}", path.display()), certain: false },
     }
-}
-
-/// The program after `#!`. A carriage return belongs to its name, as for Linux.
-fn interpreter(script: &Path) -> Option<String> {
-    let mut begin = Vec::new();
-    fs::File::open(script).ok()?.take(FIRST_LINE_BYTES).read_to_end(&mut begin).ok()?;
-    let line = begin.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
-    let name = line.split(|byte| b" \t".contains(byte)).find(|word| !word.is_empty())?;
-    String::from_utf8(name.to_vec()).ok()
 }
 
 #[cfg(test)]
@@ -482,8 +463,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o700)).unwrap();
         let spec = WorkloadSpec::new("w", cluster_core::ledger::Kind::Once, &["sh"]);
-        let user =
-            User { name: "shop".into(), home: "/".into(), uid: 54_321, gid: 54_321, groups: Vec::new() };
+        let user = User {
+            name: "shop".into(),
+            home: "/".into(),
+            shell: String::new(),
+            uid: 54_321,
+            gid: 54_321,
+            groups: Vec::new(),
+        };
         let search = Search { spec: &spec, user: Some(user), dir: Path::new("/"), found: Vec::new() };
         assert!(search.forbidden(&dir.path().join("run")).is_some_and(|fault| !fault.certain));
         assert!(search.forbidden(Path::new("/bin/sh")).is_none());

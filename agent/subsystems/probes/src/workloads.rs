@@ -134,7 +134,7 @@ fn judge(
         return Finding::warning(
             name,
             format!("Port {port} of {name} is open here, but not from {}: {why}.", names(&missed)),
-            "Check the firewalls between the hosts.",
+            crate::firewall::with_command("Check the firewalls between the hosts.", Some(port), &["tcp"]),
         );
     }
     let from = if reached.is_empty() { String::new() } else { format!(", and from {}", names(&reached)) };

@@ -11,7 +11,10 @@ use cluster_core::{
     ledger::{Driver, Secret},
     text::catalogue::{checks, general, records},
 };
-use holdfast_common::user::{self, User};
+use holdfast_common::{
+    service::{self, Limits},
+    user::{self, User},
+};
 use holdfast_docker::CheckedContainer;
 use holdfast_guard::{
     guard::check::{self, Answer, Output, Reply, Request, Service},
@@ -213,10 +216,11 @@ async fn run_on_host(command: &[String], process: &Process, limit: Duration) -> 
         let user = process.user.as_ref().map(find).transpose()?;
         let not_started = |error: io::Error| {
             let path = process.env.get("PATH").map_or(user::DEFAULT_PATH, String::as_str);
-            holdfast_command_check::explain(command, Path::new("/"), path, &error)
+            holdfast_command_check::explain_as(user.as_ref(), command, Path::new("/"), path, &error)
                 .unwrap_or_else(|| checks::CANNOT_START.with(&[&program, &error]))
         };
-        let mut command = user::command(program, arguments, user, &process.env);
+        let mut command = Command::new(program);
+        service::run_as(command.args(arguments), user.clone(), &process.env, Limits::of_host());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let started = holdfast_process::start(command, Kill::GroupAlways).await;
         let mut child = started.map_err(not_started)?;

@@ -1,6 +1,7 @@
 //! Workloads: their specifications and versions, and operators' commands to them.
 
 mod apply;
+pub(super) mod bind_mount;
 pub(super) mod index;
 pub(super) mod recovery_spec;
 pub(super) mod spec;

@@ -459,7 +459,7 @@ pub enum Driver {
 pub struct DockerSpec {
     pub image: String,
     pub pull: Pull,
-    /// `/HOST:/CONTAINER`, or `/HOST:/CONTAINER:ro`.
+    /// Each is the text of a `BindMount`.
     pub volumes: Vec<String>,
     /// The engine's usual network if it isn't set.
     pub network: Option<String>,

@@ -45,7 +45,7 @@ templates! {
     3731 RESTIC_NOT_STARTED "can't run restic ({0}): {1}"
     3732 RESTIC_TOO_OLD "restic {0} on this host is too old: {1}"
     3733 RESTIC_NO_VERSION "the program restic on this host doesn't report its version: {0}"
-    3734 INSTALL_RESTIC "install version 0.14 or later, such as Debian's package restic"
+    3734 INSTALL_RESTIC "install version 0.14 or later, such as the package restic of Debian or EPEL"
     3735 NO_PROGRESS "no progress for {0}"
     3736 DISK_SILENT "{0} doesn't answer within {1}"
     3737 FSTAB_NOT_MOUNTED "{0} is in /etc/fstab and isn't mounted"

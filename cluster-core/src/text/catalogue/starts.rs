@@ -155,4 +155,23 @@ templates! {
     3539 CANNOT_REMOVE_CGROUP "cannot remove a cgroup: {0}"
     3540 ENGINE_WITHOUT_FREEZER "uses cgroup v1, and the agent can't kill its containers: mount the \
         controllers freezer and pids, and run the agent as root in the host's PID namespace"
+    3541 DIRECTORY_CLOSED "the mode {2} of the directory {1} keeps user \"{0}\" out: change its mode or its group"
+    3542 PROGRAM_CLOSED "the mode {2} of {1} doesn't let user \"{0}\" execute it: change its mode or its group"
+    3543 DENIED_BY_SELINUX "{0}; SELinux is enforcing, and may be the cause: see `ausearch -m avc -ts recent`"
+    3544 DENIED_BY_APPARMOR "{0}; the agent's AppArmor profile {1} may be the cause: look for DENIED in `journalctl \
+        -k`"
+    3545 DENIED_BY_FAPOLICYD "{0}; fapolicyd is running, and may not trust the file: see `ausearch -m fanotify -ts \
+        recent`"
+    3546 READ_ONLY_MOUNT "{0}; {1} is mounted read-only: check /etc/fstab, disk errors in `dmesg`, and \
+        ProtectSystem=, ProtectHome= and ReadOnlyPaths= in the agent's unit"
+    3547 SETUID_WITHOUT_PRIVILEGES "{0} is setuid, which has no effect because the agent runs with NoNewPrivileges: \
+        remove that setting from the agent's unit, or set exec.user"
+    3548 SETUID_ON_NOSUID "{0} is setuid, which has no effect on a file system that is mounted with nosuid: move it \
+        to another one"
+    3549 ROOT_CANNOT_BECOME "cannot become \"{0}\": {1}; the agent needs CAP_SETUID, CAP_SETGID and CAP_CHOWN: check \
+        CapabilityBoundingSet=, SystemCallFilter= and PrivateUsers= in its unit"
+    3550 SYSTEMD_TOO_OLD "this host's systemd has no ExecCondition=, which Holdfast needs to control the starts of a \
+        unit: update to systemd 243 or later, or run the program with exec.command"
+    3551 RELABEL_NEEDS_UPGRADE "the options z and Z of docker.volumes need Holdfast 0.3.0 or later on all nodes: \
+        finish the upgrade first"
 }

@@ -6,6 +6,7 @@ mod databases;
 mod maintenance;
 pub mod moves;
 pub(super) mod plan;
+mod plan_abilities;
 mod plan_files;
 mod plan_hosts;
 mod plan_links;
@@ -22,7 +23,10 @@ use crate::{
     },
     view::answer_size::without_excess_facts,
 };
-use cluster_core::ledger::{Body, Ledger, LossScope, Reply, Workload};
+use cluster_core::{
+    ledger::{Body, Feature, Ledger, LossScope, Reply, Workload},
+    text::catalogue::starts,
+};
 use futures::stream::BoxStream;
 use holdfast_config::workload::message::from_wire;
 use holdfast_proto::v1::{
@@ -43,6 +47,15 @@ impl WorkloadService for WorkloadApi {
         request: Request<v1::ApplyWorkloadsRequest>,
     ) -> Result<Response<v1::ApplyWorkloadsResponse>, Status> {
         let readable = request.get_ref().specs.iter().filter_map(|spec| from_wire(spec).ok());
+        if readable.clone().any(|spec| spec.relabels_volumes())
+            && self
+                .0
+                .backend
+                .read(|ledger| ledger.cluster.is_some() && !ledger.may_use(Feature::RelabeledVolumes))
+        {
+            let why = starts::RELABEL_NEEDS_UPGRADE.text();
+            return Err(errors::status(Code::FailedPrecondition, "UPGRADE_UNFINISHED", why));
+        }
         let specs = readable.filter(|spec| spec.needed_level() >= 4).take(1).collect();
         self.0.check_upgraded(&Body::WorkloadsApplied { specs, if_version: None })?;
         let handle = async |call: Call, message: v1::ApplyWorkloadsRequest| self.apply(&call, message).await;
@@ -115,9 +128,19 @@ impl WorkloadService for WorkloadApi {
         &self,
         request: Request<v1::RestartWorkloadRequest>,
     ) -> Result<Response<v1::RestartWorkloadResponse>, Status> {
+        let command = |v1::RestartWorkloadRequest { name, generation }| match generation
+            .map(cluster_core::ids::Generation)
+        {
+            Some(generation) => Body::InstanceRestartOrdered { name, generation },
+            None => Body::WorkloadRestarted { name },
+        };
+        if request.get_ref().generation.is_some() {
+            // An older leader would restart all instances.
+            self.0.check_upgraded(&command(request.get_ref().clone()))?;
+        }
         let handle = async |call: Call, message: v1::RestartWorkloadRequest| {
-            let name = message.name;
-            self.write_command(&call, &name, Body::WorkloadRestarted { name: name.clone() }).await?;
+            let name = message.name.clone();
+            self.write_command(&call, &name, command(message)).await?;
             Ok(v1::RestartWorkloadResponse { workload: Some(self.show(&name)?) })
         };
         let forward = |channel, request| async move { at(channel).restart_workload(request).await };
@@ -451,7 +474,8 @@ impl WorkloadApi {
         let found = self.0.with_view(|view| {
             let workload = view.ledger.workloads.get(name)?;
             let placement = moves::unplaced(view.ledger, &live, name);
-            Some(v1::Workload { placement, ..view.workload(name, workload) })
+            let partition_handling = Some(view.partition_handling(workload));
+            Some(v1::Workload { placement, partition_handling, ..view.workload(name, workload) })
         });
         found.map(without_excess_facts).ok_or_else(|| errors::workload_not_found(name))
     }

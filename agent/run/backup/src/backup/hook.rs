@@ -5,7 +5,11 @@ use cluster_core::{
     ledger::Hook,
     text::{Text, ToText, catalogue::backups},
 };
-use holdfast_common::{files::sync_parent, user};
+use holdfast_common::{
+    files::sync_parent,
+    service::{self, Limits},
+    user,
+};
 use std::{
     fs, io,
     os::unix::process::CommandExt as _,
@@ -78,7 +82,10 @@ pub(crate) fn command(
     arguments: &[String],
     settings: &Settings,
 ) -> Result<Command, DataError> {
-    let mut command = user::command(program, arguments, settings.find_user()?, &settings.env);
+    let mut command = Command::new(program);
+    // Dump programs open a file for each table, so they keep the agent's higher limit.
+    let limits = Limits { open_files: None, ..Limits::of_host() };
+    service::run_as(command.args(arguments), settings.find_user()?, &settings.env, limits);
     command
         .env("HOLDFAST_WORKLOAD", &settings.workload)
         .env("HOLDFAST_INDEX", settings.index.to_string())
@@ -102,7 +109,8 @@ fn run(name: &'static str, hook: Option<&Hook>, settings: &Settings) -> Result<(
     let mut child = command.spawn().map_err(|error| {
         let dir = command.get_current_dir().unwrap_or(Path::new("/"));
         let path = settings.env.get("PATH").map_or(user::DEFAULT_PATH, String::as_str);
-        let why = holdfast_command_check::explain(&hook.command, dir, path, &error);
+        let user = settings.find_user().ok().flatten();
+        let why = holdfast_command_check::explain_as(user.as_ref(), &hook.command, dir, path, &error);
         failed(
             backups::HOOK_NOT_RUN.with(&[&format!("{program:?}"), &why.unwrap_or_else(|| error.to_text())]),
         )

@@ -1,10 +1,11 @@
-//! The servers that Debian's packages start by themselves.
+//! The servers that the units of .deb and RPM packages start.
 
 use super::{
     config::parse::Reader,
     control::LockFile,
     error::{Error, Result},
     files::GENERATION,
+    rpm_units,
 };
 use crate::{protocol::Settings, say};
 use std::{
@@ -22,21 +23,44 @@ const FIRST_OF_USERS: u32 = 16_384;
 const DISABLED: &str =
     "# Holdfast runs PostgreSQL here. To undo this, delete its workload and write auto.\ndisabled\n";
 
-/// A server with its settings in a directory below `CLUSTERS`.
+/// A server of a package.
 pub struct Cluster {
+    /// The directory of its settings.
     dir: PathBuf,
     data: PathBuf,
-    port: u16,
+    /// `None` if it has no settings yet.
+    port: Option<u16>,
+    package: Package,
+}
+
+enum Package {
+    /// `start.conf` says whether the server starts at a boot.
+    Debian,
+    Rpm(rpm_units::Unit),
 }
 
 impl Cluster {
     fn all() -> impl Iterator<Item = Self> {
         let dirs = entries(Path::new(CLUSTERS)).into_iter().flat_map(|version| entries(&version));
-        dirs.filter_map(|dir| {
-            let values = Reader::default().settings(&dir.join("postgresql.conf"));
-            let port = values.get("port").and_then(|port| port.parse().ok()).unwrap_or(USUAL_PORT);
-            Some(Self { dir, data: values.get("data_directory")?.into(), port })
-        })
+        dirs.filter_map(Self::of_debian).chain(rpm_units::all(Path::new("/")).into_iter().map(Self::of_rpm))
+    }
+
+    fn of_debian(dir: PathBuf) -> Option<Self> {
+        let values = Reader::default().settings(&dir.join("postgresql.conf"));
+        let port = values.get("port").and_then(|port| port.parse().ok()).or(Some(USUAL_PORT));
+        Some(Self { dir, data: values.get("data_directory")?.into(), port, package: Package::Debian })
+    }
+
+    fn of_rpm(unit: rpm_units::Unit) -> Self {
+        let dir = unit.data.clone();
+        let file = dir.join("postgresql.conf");
+        let mut values = Reader::default().settings(&file);
+        let data = values.get("data_directory").map_or_else(|| dir.clone(), PathBuf::from);
+        values.extend(Reader::default().settings(&data.join("postgresql.auto.conf")));
+        let port = values.get("port").and_then(|port| port.parse().ok()).or(unit.port).unwrap_or(USUAL_PORT);
+        // The port of a directory that Holdfast manages is that of its workload.
+        let has_port = file.exists() && !data.join(GENERATION).exists();
+        Self { dir, data, port: has_port.then_some(port), package: Package::Rpm(unit) }
     }
 
     pub fn with_data(data: &Path) -> Option<Self> {
@@ -52,6 +76,9 @@ impl Cluster {
     }
 
     fn unit(&self) -> String {
+        if let Package::Rpm(unit) = &self.package {
+            return unit.name.clone();
+        }
         let name = self.dir.strip_prefix(CLUSTERS).unwrap_or(&self.dir).to_string_lossy().replace('/', "-");
         format!("postgresql@{name}")
     }
@@ -61,8 +88,11 @@ impl Cluster {
         options.custom_flags(libc::O_NOFOLLOW).open(self.dir.join("start.conf"))
     }
 
-    /// The text of `start.conf`.
+    /// The text of `start.conf`, or its equivalent for the unit of an RPM.
     pub fn start_mode(&self) -> Result<String> {
+        if let Package::Rpm(unit) = &self.package {
+            return Ok(if unit.link.is_symlink() { "auto" } else { "manual" }.to_owned());
+        }
         match self.open_start_file(fs::File::options().read(true)).and_then(io::read_to_string) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok("auto\n".to_owned()),
             text => text.map_err(Error::file(&self.dir.join("start.conf"))),
@@ -70,14 +100,21 @@ impl Cluster {
     }
 
     pub fn set_start_mode(&self, text: &str) -> Result<()> {
+        if let Package::Rpm(unit) = &self.package {
+            let verb = if is_auto(text) { "enable" } else { "disable" };
+            self.systemctl(verb);
+            if unit.link.is_symlink() == is_auto(text) {
+                return Ok(());
+            }
+            return Err(Error::file(&unit.link)(io::Error::other(format!("`systemctl {verb}` failed"))));
+        }
         self.open_start_file(fs::File::options().write(true).create(true).truncate(true))
             .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))
             .map_err(Error::file(&self.dir.join("start.conf")))
     }
 
     fn is_active(&self) -> Result<bool> {
-        let is_auto = |line: &str| line.split('#').next().is_some_and(|mode| mode.trim() == "auto");
-        Ok(self.start_mode()?.lines().any(is_auto) || LockFile::read(&self.data).is_live())
+        Ok(is_auto(&self.start_mode()?) || LockFile::read(&self.data).is_live())
     }
 
     pub fn start(&self) {
@@ -98,7 +135,7 @@ pub fn in_the_way(settings: &Settings, adopts: bool) -> Result<Vec<Cluster>> {
     let mut found = Vec::new();
     for cluster in Cluster::all() {
         let is_same = cluster.has_data(&settings.path);
-        if !(is_same || cluster.port == settings.port) || !cluster.is_active()? {
+        if !(is_same || cluster.port == Some(settings.port)) || !cluster.is_active()? {
             continue;
         }
         let is_ours = is_same && (adopts || cluster.data.join(GENERATION).exists());
@@ -114,17 +151,21 @@ pub fn in_the_way(settings: &Settings, adopts: bool) -> Result<Vec<Cluster>> {
 pub fn make_way(settings: &Settings, adopts: bool) -> Result<()> {
     for cluster in in_the_way(settings, adopts)? {
         cluster.set_start_mode(DISABLED)?;
-        say(&format!(
-            "the server {} is stopped, and disabled in {}/start.conf",
-            cluster.unit(),
-            cluster.dir.display()
-        ));
+        let place = match cluster.package {
+            Package::Debian => format!("{}/start.conf", cluster.dir.display()),
+            Package::Rpm(_) => "systemd".to_owned(),
+        };
+        say(&format!("the server {} is stopped, and disabled in {place}", cluster.unit()));
         cluster.systemctl("stop");
     }
     Ok(())
 }
 
-fn entries(dir: &Path) -> Vec<PathBuf> {
+fn is_auto(start_mode: &str) -> bool {
+    start_mode.lines().any(|line| line.split('#').next().is_some_and(|mode| mode.trim() == "auto"))
+}
+
+pub(super) fn entries(dir: &Path) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> =
         fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     found.sort();

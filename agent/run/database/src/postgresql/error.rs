@@ -34,7 +34,9 @@ pub enum Error {
     NoUser,
     #[error("can't become {USER}: {0}")]
     SwitchUser(io::Error),
-    #[error("PostgreSQL {0} isn't installed: install the package postgresql-{0}")]
+    #[error(
+        "PostgreSQL {0} isn't installed: install the package postgresql-{0} (apt) or postgresql{0}-server (dnf)"
+    )]
     NotInstalled(u32),
     #[error("the image {0} has no PostgreSQL {1}")]
     NotInImage(String, u32),

@@ -19,6 +19,7 @@ mod process;
 mod process_tree;
 mod remote;
 mod rewind;
+mod rpm_units;
 mod server;
 mod session;
 pub(crate) mod snapshot;

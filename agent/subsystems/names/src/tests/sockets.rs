@@ -16,7 +16,13 @@ use tokio::{
 
 fn start(ip: Option<IpAddr>, port: u16) -> Arc<Server> {
     let server = server(&shop(3));
-    tokio::spawn(ports::run(server.clone(), Some(DnsListen { ip, port }), Ipv4Addr::UNSPECIFIED.into()));
+    let (_, link_port) = tokio::sync::watch::channel(None);
+    tokio::spawn(ports::run(
+        server.clone(),
+        Some(DnsListen { ip, port }),
+        Ipv4Addr::UNSPECIFIED.into(),
+        link_port,
+    ));
     server
 }
 

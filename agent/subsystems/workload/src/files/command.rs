@@ -7,13 +7,18 @@ use cluster_core::{
     ledger::ExecSpec,
     text::{Text, ToText as _, catalogue::checks},
 };
-use holdfast_common::user::{self, User, find_group};
+use holdfast_common::{
+    service::{self, Limits},
+    user::{DEFAULT_PATH, User, find_group},
+};
 use holdfast_files::Preview;
 use holdfast_guard::guard::read_secret;
 use holdfast_process::{Kill, Process};
 use std::{
     collections::BTreeMap,
+    io,
     os::unix::process::{CommandExt as _, ExitStatusExt as _},
+    path::Path,
     process::{Command, Stdio},
     time::Duration,
 };
@@ -41,13 +46,20 @@ impl HostCommand<'_> {
     pub async fn start(&self, preview: Option<Preview>) -> Result<Started, Text> {
         let (words, exec, env) =
             (self.words.to_vec(), self.of.spec.exec.clone(), self.of.process.env.clone());
-        let built = tokio::task::spawn_blocking(move || build(&words, &exec, env, preview)).await;
+        let open_files = self.of.spec.resources.open_files;
+        let built = tokio::task::spawn_blocking(move || build(&words, &exec, env, open_files, preview)).await;
         let (command, hidden) = built.map_err(|error| error.to_string())??;
         let started = holdfast_process::start(command, Kill::GroupAlways).await;
-        Ok(Started {
-            process: started.map_err(|error| checks::CANNOT_START.with(&[&self.words[0], &error]))?,
-            hidden,
-        })
+        Ok(Started { process: started.map_err(|error| self.explain(&error))?, hidden })
+    }
+
+    fn explain(&self, error: &io::Error) -> Text {
+        let exec = &self.of.spec.exec;
+        let user = exec.user.as_deref().and_then(User::find);
+        let dir = Path::new(exec.working_dir.as_deref().unwrap_or("/"));
+        let path = exec.env.get("PATH").map_or(DEFAULT_PATH, String::as_str);
+        holdfast_command_check::explain_as(user.as_ref(), self.words, dir, path, error)
+            .unwrap_or_else(|| checks::CANNOT_START.with(&[&self.words[0], error]))
     }
 
     pub async fn finish(&self, Started { mut process, hidden }: Started) -> Result<(), Text> {
@@ -81,6 +93,7 @@ fn build(
     words: &[String],
     exec: &ExecSpec,
     mut env: BTreeMap<String, String>,
+    open_files: u32,
     preview: Option<Preview>,
 ) -> Result<(Command, Vec<String>), Text> {
     let [program, arguments @ ..] = words else { return Err(checks::EMPTY_COMMAND.text()) };
@@ -101,7 +114,7 @@ fn build(
         unsafe { command.pre_exec(move || preview.enter()) };
     }
     command.args(arguments);
-    user::run_as(&mut command, user, &env);
+    service::run_as(&mut command, user, &env, Limits::of_host().with_open_files(open_files));
     command
         .current_dir(exec.working_dir.as_deref().unwrap_or("/"))
         .stdout(Stdio::piped())

@@ -6,12 +6,11 @@ use super::{
     site::{Site, WorkingDir},
 };
 use cluster_core::text::{Text, catalogue::checks};
+use holdfast_common::kernel::ProcessHandle;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
-    process::{
-        Pid, PidfdFlags, Signal, WaitOptions, kill_process_group, pidfd_open, pidfd_send_signal, wait,
-    },
+    process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, wait},
 };
 use std::{
     ffi::OsStr,
@@ -27,8 +26,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How much output is read at once. It is the usual size of a pipe.
-const READ_BYTES: usize = 64 << 10;
+/// How much output is read at once. It is the usual size of a pipe, so one read after the exit gets the rest.
+const READ_PAGES: usize = 16;
 const END_CHECK_EVERY: Duration = Duration::from_millis(2);
 
 enum End {
@@ -73,13 +72,11 @@ pub fn run(request: &Request, site: Site) -> Answer {
 /// The mistake in a command that couldn't be started.
 fn explain(request: &Request, site: &Site, error: &io::Error) -> Option<Text> {
     let path = site.env.get(OsStr::new("PATH")).and_then(|path| path.to_str()).unwrap_or_default();
-    match &site.working_dir {
-        WorkingDir::Path(dir) => holdfast_command_check::explain(&request.command, dir, path, error),
-        WorkingDir::Open(dir) => {
-            let dir = fs::read_link(format!("/proc/self/fd/{}", dir.as_raw_fd())).ok()?;
-            holdfast_command_check::explain(&request.command, &dir, path, error)
-        }
-    }
+    let dir = match &site.working_dir {
+        WorkingDir::Path(dir) => dir.clone(),
+        WorkingDir::Open(dir) => fs::read_link(format!("/proc/self/fd/{}", dir.as_raw_fd())).ok()?,
+    };
+    holdfast_command_check::explain_as(site.switch.as_ref(), &request.command, &dir, path, error)
 }
 
 /// Makes this process the parent of the command's orphans. Signals to the processes of the service don't end it.
@@ -95,21 +92,23 @@ fn prepare() {
     }
 }
 
-/// Reads the output until the command must end. `main` is the pidfd of the service.
-fn follow(child: &mut Child, main: &OwnedFd, limit: Duration, output: &mut Output) -> io::Result<End> {
+/// Reads the output until the command must end. `main` is the main process of the service.
+fn follow(child: &mut Child, main: &ProcessHandle, limit: Duration, output: &mut Output) -> io::Result<End> {
     let (until, stdin) = (Instant::now() + limit, io::stdin());
-    let pidfd = pidfd_open(Pid::from_child(child), PidfdFlags::empty())?;
+    let command = ProcessHandle::of_child(Pid::from_child(child));
     let mut pipes = [child.stdout.take().map(OwnedFd::from), child.stderr.take().map(OwnedFd::from)];
     pipes.iter().flatten().try_for_each(|pipe| rustix::io::ioctl_fionbio(pipe, true))?;
-    let mut buffer = vec![0; READ_BYTES];
+    let mut buffer = vec![0; READ_PAGES * rustix::param::page_size()];
     loop {
         let left = until.saturating_duration_since(Instant::now());
-        let watched = [pidfd.as_fd(), main.as_fd(), stdin.as_fd()].into_iter();
+        let sleep = left.min(command.longest_sleep()).min(main.longest_sleep());
+        let watched = [stdin.as_fd()].into_iter().chain(command.pidfd()).chain(main.pidfd());
         let watched = watched.chain(pipes.iter().flatten().map(OwnedFd::as_fd));
         let mut fds: Vec<_> = watched.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
         // The result is ignored, because everything is checked below.
-        let _ready = poll(&mut fds, Timespec::try_from(left).ok().as_ref());
-        let [exited, main_ended, input_closed] = [0, 1, 2].map(|at| !fds[at].revents().is_empty());
+        let _ready = poll(&mut fds, Timespec::try_from(sleep).ok().as_ref());
+        let input_closed = !fds[0].revents().is_empty();
+        let exited = command.has_exited();
         for (pipe, push) in pipes.iter_mut().zip([Output::push_stdout, Output::push_stderr]) {
             match pipe.as_ref().map(|pipe| rustix::io::read(pipe, &mut buffer[..])) {
                 Some(Ok(length @ 1..)) => push(output, &buffer[..length]),
@@ -119,7 +118,7 @@ fn follow(child: &mut Child, main: &OwnedFd, limit: Duration, output: &mut Outpu
         }
         if exited {
             return Ok(End::Exited);
-        } else if main_ended || input_closed {
+        } else if main.has_exited() || input_closed {
             return Ok(End::Cancelled);
         } else if left.is_zero() {
             return Ok(End::Late);
@@ -129,17 +128,31 @@ fn follow(child: &mut Child, main: &OwnedFd, limit: Duration, output: &mut Outpu
 
 /// Kills and reaps the processes that have left the command's group.
 fn kill_orphans() {
-    // /proc is that of the host. Its process ids aren't valid in this namespace, but its directories are pidfds.
+    // /proc is that of the host. Its process ids aren't valid in this namespace.
     let own = fs::read_link("/proc/self").ok().and_then(|link| link.to_str()?.parse().ok());
     while let Ok(reaped) = wait(WaitOptions::NOHANG) {
         if reaped.is_some() {
             continue;
         }
-        for child in own.into_iter().flat_map(members::children_of) {
-            if let Ok(directory) = fs::File::open(format!("/proc/{}", child.id.pid)) {
-                let _gone = pidfd_send_signal(directory, Signal::KILL);
-            }
+        for pid in own.into_iter().flat_map(members::children_of).filter_map(|child| local_pid(&child)) {
+            // A child keeps its pid until it is reaped above.
+            let _gone = kill_process(pid, Signal::KILL);
         }
         thread::sleep(END_CHECK_EVERY);
     }
+}
+
+/// The pid of a child in the namespace of this process. The child may be in a namespace further inside.
+fn local_pid(child: &members::Member) -> Option<Pid> {
+    let depth = pids_by_namespace(child.parent)?.len().checked_sub(1)?;
+    Pid::from_raw(*pids_by_namespace(child.id.pid)?.get(depth)?)
+}
+
+/// The pids of a process, from the host's namespace to its own.
+fn pids_by_namespace(host_pid: u32) -> Option<Vec<i32>> {
+    let status = fs::read(format!("/proc/{host_pid}/status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let field = |name| status.lines().find_map(|line| line.strip_prefix(name));
+    // A kernel without PID namespaces has only the second field.
+    field("NSpid:").or_else(|| field("Pid:"))?.split_whitespace().map(|pid| pid.parse().ok()).collect()
 }

@@ -8,14 +8,14 @@ use crate::{
     state::{Phase, State},
     sys::ProcessId,
 };
-use holdfast_common::{inherited, user::User};
+use holdfast_common::{inherited, kernel::ProcessHandle, service::Limits, user::User};
 use std::{
     collections::BTreeMap,
     ffi::{OsStr, OsString},
     fs::{self, File},
     io,
     os::{
-        fd::{AsRawFd as _, OwnedFd},
+        fd::AsRawFd as _,
         unix::{
             ffi::OsStrExt as _,
             fs::{MetadataExt as _, OpenOptionsExt as _},
@@ -25,8 +25,8 @@ use std::{
 };
 
 pub struct Site {
-    /// The main process of the service, and its pidfd.
-    pub main: (ProcessId, OwnedFd),
+    /// The main process of the service, and its handle.
+    pub main: (ProcessId, ProcessHandle),
     /// The user namespace and the PID namespace, in this order, as far as they differ from the caller's.
     pub outer: Vec<File>,
     /// The other namespaces.
@@ -39,6 +39,7 @@ pub struct Site {
     pub switch: Option<User>,
     /// Whether setuid programs must give the command no further rights.
     pub no_new_privileges: bool,
+    pub limits: Limits,
     pub env: BTreeMap<OsString, OsString>,
     /// Values that the answer must not quote.
     pub secrets: Vec<String>,
@@ -85,6 +86,7 @@ impl Site {
             working_dir: WorkingDir::Path(spec.working_dir.as_deref().unwrap_or("/").into()),
             switch: user.filter(User::needs_switch),
             no_new_privileges: false,
+            limits: Limits::of_host().with_open_files(spec.resources.open_files),
             env: env.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
             secrets: hidden,
         })
@@ -105,7 +107,7 @@ impl Site {
     /// Moves the calling process to the site. It executes the command next.
     pub fn enter(&self) -> io::Result<()> {
         rustix::process::setsid()?;
-        inherited::reset();
+        inherited::reset_to(self.limits);
         self.inner.iter().try_for_each(enter)?;
         if let Some(root) = &self.root {
             rustix::process::fchdir(root)?;
@@ -131,9 +133,9 @@ impl Site {
 }
 
 /// Call it last: if the process still runs then, all that was read under its pid was its own.
-pub fn open_main(main: ProcessId) -> Result<(ProcessId, OwnedFd), Answer> {
+pub fn open_main(main: ProcessId) -> Result<(ProcessId, ProcessHandle), Answer> {
     match main.open() {
-        Ok(Some(pidfd)) => Ok((main, pidfd)),
+        Ok(Some(handle)) => Ok((main, handle)),
         Ok(None) => Err(Answer::Unknown),
         Err(error) => Err(Answer::NotRun(format!("cannot open the service's process: {error}").into())),
     }

@@ -9,7 +9,10 @@ use super::{
     site::{self, Site, WorkingDir},
 };
 use crate::cgroup::EngineGroup;
-use holdfast_common::user::{DEFAULT_PATH, User};
+use holdfast_common::{
+    service::Limits,
+    user::{DEFAULT_PATH, User},
+};
 use std::{collections::BTreeMap, ffi::OsString, fs};
 
 /// Variables by which systemd talks to the main process only.
@@ -47,6 +50,7 @@ pub fn site(cgroup: &str, added: &BTreeMap<String, String>) -> Result<Site, Answ
         working_dir: WorkingDir::Open(site::open_directory(pid, "cwd").map_err(failed)?),
         switch: Some(user),
         no_new_privileges: true,
+        limits: Limits::of_host(),
         secrets: secrets.map(|(_, value)| value.to_string_lossy().into_owned()).collect(),
         env,
         main: site::open_main(main)?,
@@ -75,7 +79,14 @@ fn user_of(status: &str) -> Option<User> {
         field(status, name)?.split_whitespace().map(|number| number.parse().ok()).collect()
     };
     let (uid, gid) = (*numbers("Uid")?.get(1)?, *numbers("Gid")?.get(1)?);
-    Some(User { name: String::new(), home: String::new(), uid, gid, groups: numbers("Groups")? })
+    Some(User {
+        name: uid.to_string(),
+        home: String::new(),
+        shell: String::new(),
+        uid,
+        gid,
+        groups: numbers("Groups")?,
+    })
 }
 
 /// Whether a child of the caller would have more rights than the process, once it has the process's user. Only root
