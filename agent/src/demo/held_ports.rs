@@ -101,12 +101,13 @@ impl HeldPorts {
 /// Duplicates the sockets of a process, as far as that is allowed.
 fn sockets_of(pid: i32) -> Vec<OwnedFd> {
     let Some(process) = processes::handle(pid) else { return Vec::new() };
+    let Some(pidfd) = process.pidfd() else { return Vec::new() };
     let Ok(listed) = fs::read_dir(format!("/proc/{pid}/fd")) else { return Vec::new() };
     let is_socket = |entry: &fs::DirEntry| {
         fs::read_link(entry.path()).is_ok_and(|to| to.to_string_lossy().starts_with("socket:"))
     };
     let numbers = listed.flatten().filter(is_socket).filter_map(|e| e.file_name().to_str()?.parse().ok());
-    numbers.filter_map(|number| pidfd_getfd(&process, number, PidfdGetfdFlags::empty()).ok()).collect()
+    numbers.filter_map(|number| pidfd_getfd(pidfd, number, PidfdGetfdFlags::empty()).ok()).collect()
 }
 
 #[cfg(test)]

@@ -1,15 +1,13 @@
-//! Finds the demo's processes by their parents, and kills them through pidfds.
+//! Finds the demo's processes by their parents, and kills them.
 //!
 //! The guards are children of their agent, and workloads are below the guards. A process that loses its parent becomes
 //! a child of the demo, which is a subreaper. So only processes that the demo started can be killed.
 
-use holdfast_common::proc_stat;
-use rustix::process::{Pid, PidfdFlags, Signal, WaitOptions, pidfd_open, pidfd_send_signal, wait};
+use holdfast_common::{kernel::ProcessHandle, proc_stat};
+use rustix::process::{Signal, WaitOptions, wait};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
-    os::fd::OwnedFd,
-    thread,
+    fs, thread,
     time::{Duration, Instant},
 };
 
@@ -45,17 +43,17 @@ pub fn descendants(root: i32, spared: &BTreeSet<i32>) -> BTreeSet<i32> {
     found
 }
 
-/// A pidfd of a process below the demo. It is opened before the check, so that a reused process id can't lead to
+/// A handle of a process below the demo. It is opened before the check, so that a reused process id can't lead to
 /// another process.
-pub fn handle(pid: i32) -> Option<OwnedFd> {
-    let handle = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;
+pub fn handle(pid: i32) -> Option<ProcessHandle> {
+    let handle = ProcessHandle::open(pid.try_into().ok()?).ok()??;
     is_below_us(pid).then_some(handle)
 }
 
 fn send(pid: i32, signal: Signal) {
     if let Some(handle) = handle(pid) {
         // A process that has ended in the meantime needs no signal.
-        let _gone = pidfd_send_signal(handle, signal);
+        let _gone = handle.signal(signal);
     }
 }
 

@@ -1,7 +1,8 @@
 //! File systems that should be mounted, and those that are.
 
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use std::{
-    fs,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -22,6 +23,17 @@ pub fn missing(path: &Path) -> Option<PathBuf> {
 #[must_use]
 pub fn mounted() -> Vec<PathBuf> {
     mount_points(&read(MOUNTED), 4).collect()
+}
+
+/// Whether a file system is mounted at this path, which has no symbolic links.
+pub fn is_mount_point(path: &Path) -> io::Result<bool> {
+    match statx(CWD, path, AtFlags::empty(), StatxFlags::empty()) {
+        Ok(about) if about.stx_attributes_mask.contains(StatxAttributes::MOUNT_ROOT) => {
+            Ok(about.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+        }
+        // Linux before 5.8 doesn't have the attribute.
+        _ => Ok(mount_points(&String::from_utf8_lossy(&fs::read(MOUNTED)?), 4).any(|point| point == path)),
+    }
 }
 
 /// The mount points in such a table. Each is the field of this number, with blanks as `\040`.
@@ -65,6 +77,13 @@ fn read(file: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mount_point_is_recognized_without_statx() {
+        let ask = || ["/proc", "/proc/1"].map(|path| is_mount_point(Path::new(path)).unwrap());
+        assert_eq!(ask(), [true, false]);
+        assert_eq!(holdfast_old_kernel::Refusal::of(libc::SYS_statx, libc::EPERM).run(ask), [true, false]);
+    }
 
     #[test]
     fn mount_points_are_read_from_both_tables() {

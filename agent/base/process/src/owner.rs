@@ -1,13 +1,11 @@
 //! The thread of a process: starts it, waits for it, and kills it when its [`Handle`] is dropped.
 
 use crate::{Kill, PROCESSES_MAX};
-use holdfast_common::children;
+use holdfast_common::{children, kernel::ProcessHandle};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
-    process::{
-        Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, pidfd_open, waitid,
-    },
+    process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid},
 };
 use std::{
     ffi::OsStr,
@@ -121,7 +119,7 @@ fn run(mut command: Command, kill: Kill, started: oneshot::Sender<io::Result<Sta
 
 /// Returns once the process has ended. It stays a zombie, so that its id isn't reused.
 fn await_end(pid: Pid, program: &OsStr, state: &Mutex<State>) {
-    if let Ok(pidfd) = pidfd_open(pid, PidfdFlags::empty()) {
+    if let Some(pidfd) = ProcessHandle::of_child(pid).pidfd() {
         let timeout = Timespec { tv_sec: ENDS_WITHIN.as_secs().cast_signed(), tv_nsec: 0 };
         let mut named = false;
         while !matches!(poll(&mut [PollFd::new(&pidfd, PollFlags::IN)], Some(&timeout)), Ok(1..)) {

@@ -1,9 +1,8 @@
-//! Process identities, pidfds and signals: Linux functions that neither std nor rustix has in the form needed here.
+//! Process identities, and the signals that a guard understands.
 
-use holdfast_common::proc_stat;
-use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use holdfast_common::{kernel::ProcessHandle, proc_stat};
 use serde::{Deserialize, Serialize};
-use std::{fs, io, os::fd::OwnedFd, path::Path};
+use std::{fs, io, path::Path};
 
 /// Identifies a process among all processes of the same boot. A pid can be reused, but not with the same start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,16 +29,11 @@ impl ProcessId {
         }
     }
 
-    /// Opens a pidfd of exactly this process. Returns `None` if it has ended.
-    pub fn open(&self) -> io::Result<Option<OwnedFd>> {
-        let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw) else { return Ok(None) };
-        let fd = match pidfd_open(pid, PidfdFlags::NONBLOCK) {
-            Ok(fd) => fd,
-            Err(rustix::io::Errno::SRCH) => return Ok(None),
-            Err(e) => return Err(e.into()),
-        };
-        // The pid may have been reused before the pidfd was opened. The pidfd itself always refers to the same process.
-        Ok(self.is_alive()?.then_some(fd))
+    /// Opens a handle of exactly this process. Returns `None` if it has ended.
+    pub fn open(&self) -> io::Result<Option<ProcessHandle>> {
+        let Some(handle) = ProcessHandle::open(self.pid)? else { return Ok(None) };
+        // The pid may have been reused before the handle was opened.
+        Ok(self.is_alive()?.then_some(handle))
     }
 }
 
@@ -80,37 +74,6 @@ pub const STOP_ORDER: i32 = 40;
 pub const SET_STOP_METHOD: i32 = 39;
 /// The same for `GuardSpec::stop_timeout_ms`.
 pub const SET_STOP_TIMEOUT: i32 = 38;
-
-/// Sends `signal` with a value to the process of `pidfd`, as sigqueue(3) does.
-pub fn queue_signal(pidfd: &OwnedFd, signal: i32, value: i32) -> io::Result<()> {
-    use std::os::fd::AsRawFd;
-    /// The first fields of `siginfo_t` for queued signals, which the libc crate doesn't let a caller set.
-    #[repr(C)]
-    struct Queued {
-        signo: i32,
-        errno: i32,
-        code: i32,
-        pad: i32,
-        pid: i32,
-        uid: u32,
-        value: libc::sigval,
-    }
-    // SAFETY: all-zero is a valid siginfo_t, and `Queued` is the kernel's layout of its head on 64-bit Linux.
-    let info = unsafe {
-        let mut info: libc::siginfo_t = std::mem::zeroed();
-        let head = (&raw mut info).cast::<Queued>();
-        (*head).signo = signal;
-        (*head).code = libc::SI_QUEUE;
-        (*head).pid = libc::getpid();
-        (*head).uid = libc::getuid();
-        (*head).value = libc::sigval { sival_ptr: value as usize as *mut libc::c_void };
-        info
-    };
-    // SAFETY: the descriptor and the siginfo_t live through the call.
-    let rc =
-        unsafe { libc::syscall(libc::SYS_pidfd_send_signal, pidfd.as_raw_fd(), signal, &raw const info, 0) };
-    if rc == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-}
 
 /// Reaps a child that has ended. Does nothing if the process isn't a child or still runs.
 pub fn reap(pid: u32) {

@@ -7,11 +7,11 @@
 
 use crate::Confirmation;
 use cluster_core::ids::{ClusterId, NodeId};
-use holdfast_common::TlsFiles;
+use holdfast_common::{TlsFiles, kernel::ProcessHandle};
 use holdfast_guard::sys::{ProcessId, program};
 use holdfast_process::Kill;
 use holdfast_transport::{client::Peers, tls::Tls};
-use rustix::process::{Signal, pidfd_send_signal};
+use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -136,20 +136,20 @@ async fn continues(process: ProcessId) {
 }
 
 /// A stopped process. It continues when this is dropped.
-struct Frozen(OwnedFd);
+struct Frozen(ProcessHandle);
 
 impl Frozen {
     fn stop(process: ProcessId) -> io::Result<Self> {
-        let pidfd = process.open()?.ok_or_else(|| io::Error::other("it has ended"))?;
-        pidfd_send_signal(&pidfd, Signal::STOP)?;
-        Ok(Self(pidfd))
+        let handle = process.open()?.ok_or_else(|| io::Error::other("it has ended"))?;
+        handle.signal(Signal::STOP)?;
+        Ok(Self(handle))
     }
 }
 
 impl Drop for Frozen {
     fn drop(&mut self) {
         // It may have ended.
-        let _gone = pidfd_send_signal(&self.0, Signal::CONT);
+        let _gone = self.0.signal(Signal::CONT);
     }
 }
 

@@ -72,12 +72,21 @@ impl Victim {
                 cgroup: cgroup.map(str::to_owned),
             });
         }
+        if let Some(rest) = kill_without_reason(message) {
+            return Some(Self { pid: number(rest)?, cgroup: None });
+        }
         let (reason, rest) = message.split_once(": Killed process ")?;
         reason
             .to_ascii_lowercase()
             .contains("out of memory")
             .then_some(Self { pid: number(rest)?, cgroup: None })
     }
+}
+
+/// Linux before 5.1 names the victim in a message of its own, after the one with the reason. Returns the text from the
+/// pid on.
+fn kill_without_reason(message: &str) -> Option<&str> {
+    message.strip_prefix("Killed process ").filter(|rest| rest.contains(" total-vm:"))
 }
 
 #[derive(Default)]
@@ -205,6 +214,12 @@ mod tests {
             format!("Out of memory: Killed process {pid} (a,b) total-vm:5kB"),
         ];
         messages.iter().map(|message| Victim::of(message).unwrap()).collect()
+    }
+
+    #[test]
+    fn linux_4_19_names_the_victim_in_its_second_message() {
+        assert_eq!(Victim::of("Out of memory: Kill process 7 (db) score 812 or sacrifice child"), None);
+        assert_eq!(Victim::of("Killed process 8 (db) total-vm:5kB"), Some(Victim { pid: 8, cgroup: None }));
     }
 
     #[test]

@@ -16,7 +16,8 @@ use std::{
 /// The largest read or write. With `REQUESTS_MAX`, it limits the memory for requests.
 pub const TRANSFER_MAX: u32 = 512 << 10;
 const REQUESTS_MAX: u16 = 16;
-/// Enough that the kernel never splits a request inside a block, however its memory is scattered.
+/// Enough that the kernel never splits a request inside a block, however its memory is scattered. Linux before 4.20
+/// ignores it and splits after 32 pages, but also accepts only memory that is aligned to blocks.
 const PAGES_MAX: u16 = 256;
 
 const FORGET: u32 = 2;

@@ -14,6 +14,7 @@ use rustix::thread::{CapabilitySet, capabilities};
 use std::{
     fs::{self, File},
     os::{fd::AsRawFd as _, unix::fs::FileExt as _},
+    path::Path,
     process::{Command, Stdio},
 };
 
@@ -23,13 +24,13 @@ const FEATURES: &str = "none,has_journal,ext_attr,dir_index,filetype,extent,64bi
 pub const BYTES_PER_INODE: u64 = 8_192;
 const RESIZE: libc::Ioctl = libc::_IOW::<u64>(b'f' as u32, 16);
 
-pub fn format(device: &LoopDevice) -> Result<(), Error> {
+pub fn format(device: &Path) -> Result<(), Error> {
     // A new image has only zeros, so nothing needs to be cleared.
     let options = format!(
         "-q -F -t ext4 -b {BLOCK_BYTES} -I 256 -i {BYTES_PER_INODE} -m 0 -e remount-ro -O {FEATURES} \
          -E nodiscard,lazy_itable_init=1,lazy_journal_init=1"
     );
-    run("mke2fs", &format!("{options} {}", device.path.display()), 0)
+    run("mke2fs", &format!("{options} {}", device.display()), 0)
 }
 
 /// Repairs a file system that is marked as damaged. Grows it, if that isn't possible later and delays no failover.
@@ -134,4 +135,21 @@ fn run(program: &'static str, arguments: &str, last_success: i32) -> Result<(), 
         .collect::<Vec<_>>()
         .join(" ");
     Err(Error::Program { program, output })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_file_system_has_only_features_that_linux_4_18_knows() {
+        const FEATURE_FIELDS: u64 = 1_024 + 0x5c;
+        let image = tempfile::NamedTempFile::new().unwrap();
+        image.as_file().set_len(16 << 20).unwrap();
+        format(image.path()).unwrap();
+        let mut fields = [[0; 4]; 3];
+        image.as_file().read_exact_at(fields.as_flattened_mut(), FEATURE_FIELDS).unwrap();
+        // Compatible, incompatible, and compatible if read-only. Newer defaults, such as `orphan_file`, would add bits.
+        assert_eq!(fields.map(u32::from_le_bytes), [0x2c, 0x2d2, 0x46b]);
+    }
 }

@@ -68,7 +68,7 @@ impl Worker {
                 .and_then(|()| user.map_or(Ok(()), |user| chown(data, Some(user.uid), Some(user.gid))))
                 .at("create", &self.path)?;
         }
-        rustix::fs::syncfs(root).to("sync the volume")
+        holdfast_common::kernel::sync_tree(root).to("sync the volume")
     }
 
     /// Returns once the path is a plain directory. Until the last step, a failure leaves the volume mounted.
@@ -83,7 +83,7 @@ impl Worker {
         let is_cancelled = || self.is_cancelled() || self.state().orders.task != Task::GiveBack;
         let copy = || {
             mirror(&source, &target, &is_cancelled)?;
-            rustix::fs::syncfs(&staging.directory).at("sync", &staging.path)
+            holdfast_common::kernel::sync_tree(&staging.directory).at("sync", &staging.path)
         };
         copy()?;
         self.state().progress.is_copied = true;

@@ -5,6 +5,7 @@
 
 mod ext4;
 pub mod handover;
+mod loop_setup;
 mod mirror;
 pub mod mount;
 mod owners;
@@ -143,7 +144,7 @@ impl Worker {
         let device = LoopDevice::attach(&self.run, blocks)?;
         let usable_bytes = self.state().orders.usable_bytes;
         if matches!(start, Start::Adoption { .. }) {
-            ext4::format(&device)?;
+            ext4::format(&device.path)?;
         }
         // The device stays meanwhile, so that a person can repair the file system on it.
         let root = self

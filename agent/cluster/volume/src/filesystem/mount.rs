@@ -1,10 +1,10 @@
 //! The system calls for mounts and loop devices.
 
+use super::loop_setup;
 use crate::{
     blocks::fuse::TRANSFER_MAX,
     error::{Context as _, Error, checked, if_exists},
     host,
-    image::BLOCK_BYTES,
     settings::RunDirectory,
 };
 use holdfast_common::mounts;
@@ -24,10 +24,7 @@ use std::{
 };
 
 const LOOP_SET_CAPACITY: libc::Ioctl = 0x4c07;
-const LOOP_CONFIGURE: libc::Ioctl = 0x4c0a;
 const LOOP_GET_FREE: libc::Ioctl = 0x4c82;
-const AUTOCLEAR: u32 = 4;
-const DIRECT_IO: u32 = 16;
 /// Another process may take a free loop device first.
 const LOOP_ATTEMPTS: u32 = 32;
 
@@ -121,14 +118,22 @@ fn open_abort(run: &RunDirectory, file: &File) -> io::Result<File> {
     detach(&point).and(abort)
 }
 
-/// `struct loop_config`.
-#[repr(C, align(8))]
-struct LoopConfig {
-    file: u32,
-    block_bytes: u32,
-    before_flags: [u8; 52],
-    flags: u32,
-    after_flags: [u8; 240],
+/// Returns the path of the loop device, and the open device.
+pub(super) fn connect_free_device(backing: &File) -> Result<(PathBuf, File), Error> {
+    let control = host::open_loop_control()?;
+    for _ in 0..LOOP_ATTEMPTS {
+        // SAFETY: numbers only.
+        let number =
+            checked(unsafe { libc::ioctl(control.as_raw_fd(), LOOP_GET_FREE) }).to("find a loop device")?;
+        let path = PathBuf::from(format!("/dev/loop{number}"));
+        let device = File::options().read(true).write(true).open(&path).at("open", &path)?;
+        match loop_setup::connect(&device, backing) {
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => continue,
+            other => other.at("set up", &path)?,
+        }
+        return Ok((path, device));
+    }
+    Err(io::ErrorKind::ResourceBusy).to("find a loop device")
 }
 
 /// The kernel frees it when it is neither open nor mounted.
@@ -148,39 +153,18 @@ impl Drop for LoopDevice {
 
 impl LoopDevice {
     pub fn attach(run: &RunDirectory, fuse_file: &File) -> Result<Self, Error> {
-        let mut options = File::options();
-        options.read(true).write(true);
-        let backing = options
-            .clone()
+        let backing = File::options()
+            .read(true)
+            .write(true)
             .custom_flags(libc::O_DIRECT)
             .open(host::path_of(fuse_file))
             .to("open the volume")?;
         // The kernel learns the size by this request.
         backing.metadata().to("open the volume")?;
-        let config = LoopConfig {
-            file: backing.as_raw_fd().cast_unsigned(),
-            block_bytes: BLOCK_BYTES as u32,
-            before_flags: [0; _],
-            flags: AUTOCLEAR | DIRECT_IO,
-            after_flags: [0; _],
-        };
-        let control = host::open_loop_control()?;
-        for _ in 0..LOOP_ATTEMPTS {
-            // SAFETY: numbers only.
-            let number = checked(unsafe { libc::ioctl(control.as_raw_fd(), LOOP_GET_FREE) })
-                .to("find a loop device")?;
-            let path = PathBuf::from(format!("/dev/loop{number}"));
-            let device = options.open(&path).at("open", &path)?;
-            // SAFETY: the configuration has the kernel's layout, and lives through the call.
-            match checked(unsafe { libc::ioctl(device.as_raw_fd(), LOOP_CONFIGURE, &raw const config) }) {
-                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => continue,
-                other => other.at("set up", &path)?,
-            };
-            let link = run.disk();
-            if_exists(fs::remove_file(&link)).and_then(|_| symlink(&path, &link)).at("create", &link)?;
-            return Ok(Self { path, device, backing, link });
-        }
-        Err(io::ErrorKind::ResourceBusy).to("find a loop device")
+        let (path, device) = connect_free_device(&backing)?;
+        let link = run.disk();
+        if_exists(fs::remove_file(&link)).and_then(|_| symlink(&path, &link)).at("create", &link)?;
+        Ok(Self { path, device, backing, link })
     }
 
     /// Adapts the device to an image that has grown. Returns its size.

@@ -47,7 +47,7 @@ impl Directory {
             command.arg("-a").arg(kept.join(".")).arg("/proc/self/fd/0/").stdin(target.try_clone()?);
             Ok(space.f_bavail * space.f_frsize > 2 * size
                 && command.status()?.success()
-                && rustix::fs::syncfs(&target).is_ok())
+                && holdfast_common::kernel::sync_tree(&target).is_ok())
         };
         let (complete, surplus) = if copy().unwrap_or(false) { (beside, kept) } else { (kept, beside) };
         let _stays = fs::remove_dir_all(surplus);

@@ -14,13 +14,10 @@ pub(super) mod walk;
 use crate::{DataError, Settings};
 use access::Access;
 use cluster_core::ids::Generation;
-use holdfast_common::files::sync_parent;
+use holdfast_common::{files::sync_parent, kernel::sync_tree, mounts::is_mount_point};
 use record::Record;
 use rustix::{
-    fs::{
-        AtFlags, CWD, FlockOperation, RenameFlags, StatVfs, StatVfsMountFlags, StatxAttributes, StatxFlags,
-        flock, renameat_with, statvfs, statx, syncfs,
-    },
+    fs::{CWD, FlockOperation, RenameFlags, StatVfs, StatVfsMountFlags, flock, renameat_with, statvfs},
     io::Errno,
 };
 use std::{
@@ -70,9 +67,7 @@ impl Directory {
         if !path.is_dir() {
             return Err(DataError::io("use", given)(io::ErrorKind::NotADirectory.into()));
         }
-        let about = statx(CWD, &path, AtFlags::empty(), StatxFlags::BASIC_STATS)
-            .map_err(|errno| DataError::io("read", given)(errno.into()))?;
-        let is_mount = about.stx_attributes.contains(StatxAttributes::MOUNT_ROOT);
+        let is_mount = is_mount_point(&path).map_err(DataError::io("read", given))?;
         let mut inner = mounts::mounted();
         inner.retain(|mount| mount.starts_with(&path) && *mount != path);
         inner.sort();
@@ -254,8 +249,7 @@ impl Directory {
     ) -> Result<Option<PathBuf>, DataError> {
         for new in inner.iter().map(|(_, new)| new.as_path()).chain([new]) {
             // restic doesn't wait until the disk has the data.
-            let sync = |file: File| syncfs(&file).map_err(io::Error::from);
-            File::open(new).and_then(sync).map_err(DataError::io("sync", new))?;
+            File::open(new).and_then(|new| sync_tree(&new)).map_err(DataError::io("sync", new))?;
         }
         let kept = self.name_for_kept();
         if self.is_mount || !self.inner.is_empty() {

@@ -76,7 +76,7 @@ fn unpack(mut export: Command, root: &Path) -> io::Result<()> {
         return Err(io::Error::other("its export has failed"));
     }
     fs::set_permissions(root, std::os::unix::fs::PermissionsExt::from_mode(0o755))
-        .and_then(|()| Ok(rustix::fs::syncfs(fs::File::open(root)?)?))
+        .and_then(|()| holdfast_common::kernel::sync_tree(&fs::File::open(root)?))
 }
 
 /// Makes the image's files the root of this process. It keeps the directories of the database. Needs a single thread.

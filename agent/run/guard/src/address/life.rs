@@ -7,9 +7,8 @@ use cluster_core::{
     lease::{self, LONG_LEASE, Page},
     time::Clocks,
 };
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use holdfast_common::kernel::ProcessHandle;
 use std::{
-    os::fd::{AsFd, BorrowedFd, OwnedFd},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -19,7 +18,7 @@ const LEAVES_BEFORE: Duration = Duration::from_millis(30);
 
 enum Guard {
     NotStarted,
-    Lives(OwnedFd),
+    Lives(ProcessHandle),
     Ended,
 }
 
@@ -40,17 +39,16 @@ impl Life {
         Self { guard, own: (order.epoch, boot), guards: guards.to_owned(), page: None, deadline: None }
     }
 
-    /// Becomes readable at the guard's end.
-    pub fn guard(&self) -> Option<BorrowedFd<'_>> {
-        if let Guard::Lives(pidfd) = &self.guard { Some(pidfd.as_fd()) } else { None }
+    /// The guard, until its exit is noticed.
+    pub fn guard(&self) -> Option<&ProcessHandle> {
+        if let Guard::Lives(guard) = &self.guard { Some(guard) } else { None }
     }
 
     /// Whether only a new order can bring the address back.
     pub fn has_ended(&mut self, has_agent: bool) -> bool {
-        let is_readable = |pidfd: BorrowedFd<'_>| {
-            poll(&mut [PollFd::from_borrowed_fd(pidfd, PollFlags::IN)], Some(&Timespec::default())) == Ok(1)
-        };
-        if self.guard().is_some_and(is_readable) || (matches!(self.guard, Guard::NotStarted) && !has_agent) {
+        if self.guard().is_some_and(ProcessHandle::has_exited)
+            || (matches!(self.guard, Guard::NotStarted) && !has_agent)
+        {
             self.guard = Guard::Ended;
         }
         matches!(self.guard, Guard::Ended)

@@ -229,10 +229,12 @@ impl Holder {
     fn sleep(&self) {
         let due = self.addresses.values().filter_map(Managed::wake_at).min();
         let wait = due.map_or(SLEEP_MAX, |due| due.since(clock::raw()).min(SLEEP_MAX));
+        let guards = || self.addresses.values().filter_map(|address| address.life.guard());
+        let wait = guards().fold(wait, |wait, guard| wait.min(guard.longest_sleep()));
         let watched = (self.agent.iter().map(|agent| agent.socket.as_fd()))
             .chain([self.netlink.notices()])
             .chain(self.neighbours.values().flatten().map(AsFd::as_fd))
-            .chain(self.addresses.values().filter_map(|address| address.life.guard()))
+            .chain(guards().filter_map(|guard| guard.pidfd()))
             .chain(self.ports.listeners());
         let mut watched: Vec<_> = watched.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
         let _interrupted = poll(&mut watched, Some(&Timespec::try_from(wait).unwrap_or_default()));

@@ -3,7 +3,7 @@
 use cluster_core::instance::Exit;
 use std::{
     convert::Infallible,
-    io, mem,
+    io,
     os::fd::{FromRawFd, OwnedFd},
 };
 
@@ -26,46 +26,6 @@ pub fn pipe() -> io::Result<(OwnedFd, OwnedFd)> {
         }
         Ok((OwnedFd::from_raw_fd(ends[0]), OwnedFd::from_raw_fd(ends[1])))
     }
-}
-
-/// Forks. If the host pid `wanted` is free, the child gets it on the host and in its namespace. Then a PID file that
-/// the workload writes is also right on the host.
-///
-/// # Safety
-/// As for fork(2): this process has one thread.
-pub unsafe fn fork_as(wanted: Option<libc::pid_t>) -> libc::pid_t {
-    /// `struct clone_args` of clone3(2).
-    #[repr(C)]
-    #[derive(Default)]
-    struct CloneArgs {
-        flags: u64,
-        pidfd: u64,
-        child_tid: u64,
-        parent_tid: u64,
-        exit_signal: u64,
-        stack: u64,
-        stack_size: u64,
-        tls: u64,
-        set_tid: u64,
-        set_tid_size: u64,
-    }
-    if let Some(pid) = wanted {
-        let pids = [pid, pid];
-        let arguments = CloneArgs {
-            exit_signal: u64::from(libc::SIGCHLD.cast_unsigned()),
-            set_tid: pids.as_ptr() as u64,
-            set_tid_size: pids.len() as u64,
-            ..CloneArgs::default()
-        };
-        // SAFETY: the structure and the pids live through the call; without flags it is a fork.
-        let forked =
-            unsafe { libc::syscall(libc::SYS_clone3, &raw const arguments, mem::size_of::<CloneArgs>()) };
-        if let Ok(pid @ 0..) = libc::pid_t::try_from(forked) {
-            return pid;
-        }
-    }
-    // SAFETY: the caller guarantees that this process has one thread.
-    unsafe { libc::fork() }
 }
 
 /// Runs `child` in a forked process. Returns its pid, which is free again, and its exit code.

@@ -2,7 +2,7 @@
 
 use crate::sys::ProcessId;
 use holdfast_common::proc_stat;
-use rustix::process::{Signal, pidfd_send_signal};
+use rustix::process::Signal;
 use std::{collections::BTreeSet, fs};
 
 /// The most parents that are followed from a process.
@@ -32,8 +32,8 @@ impl Member {
 
     /// Does nothing if the process has ended, even if another one has its pid by now.
     pub fn signal(&self, signal: libc::c_int) {
-        if let (Ok(Some(pidfd)), Some(signal)) = (self.id.open(), Signal::from_named_raw(signal)) {
-            let _gone = pidfd_send_signal(pidfd, signal);
+        if let (Ok(Some(handle)), Some(signal)) = (self.id.open(), Signal::from_named_raw(signal)) {
+            let _gone = handle.signal(signal);
         }
     }
 }

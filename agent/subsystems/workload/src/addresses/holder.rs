@@ -3,9 +3,9 @@
 use super::Setup;
 use holdfast_guard::{
     address::protocol::{COMMAND, Held, NAME, Order},
-    sys::{self, ProcessId},
+    sys::ProcessId,
 };
-use rustix::process::{Signal, geteuid, pidfd_send_signal};
+use rustix::process::{Signal, geteuid};
 use std::{
     fs, io,
     os::{
@@ -13,7 +13,7 @@ use std::{
         unix::{ffi::OsStrExt as _, fs::MetadataExt as _, process::CommandExt as _},
     },
     path::Path,
-    process::{Command, Stdio},
+    process::Stdio,
 };
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
@@ -37,7 +37,7 @@ impl Holder {
         own.set_nonblocking(true)?;
         let (exe, guards) = (setup.exe.clone(), setup.guards.clone());
         let spawn = move || {
-            let mut command = Command::new(sys::program(&exe));
+            let mut command = holdfast_guard::program::command(&exe);
             command.arg(COMMAND).arg(guards).env_clear().current_dir("/");
             // A program that reads the agent's output to its end must not wait for this process.
             command.stdin(OwnedFd::from(other)).stdout(Stdio::null()).stderr(Stdio::null());
@@ -94,9 +94,9 @@ pub fn end_others(guards: &Path, own: Option<u32>) {
             && fs::read(path.join("comm")).is_ok_and(|name| name.trim_ascii_end() == NAME.to_bytes())
             && network(&path) == own_network
             && fs::read(path.join("cmdline")).is_ok_and(|line| line.ends_with(&arguments))
-            && let Ok(Some(pidfd)) = process.open()
+            && let Ok(Some(handle)) = process.open()
         {
-            let _ended = pidfd_send_signal(pidfd, Signal::KILL);
+            let _ended = handle.signal(Signal::KILL);
         }
     }
 }

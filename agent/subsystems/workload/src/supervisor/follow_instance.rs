@@ -1,10 +1,11 @@
 //! Follows an instance from the start or adoption of its guard to the end of its process tree.
 //!
-//! A pidfd shows at once that the guard has ended, even if it isn't a child of this agent. `prove_tree_empty` proves
+//! A process handle shows that the guard has ended, even if it isn't a child of this agent. `prove_tree_empty` proves
 //! that the process tree is gone, too.
 
 use super::{
     Orders, Shared, blocking,
+    exit_watch::exit_of,
     prove_tree_empty::{EndProof, prove_tree_empty},
     remains,
     search::search,
@@ -14,18 +15,18 @@ use cluster_core::{
     instance::{Cause, Outcome},
     text::{Text, catalogue::starts},
 };
-use holdfast_common::{clock, priority};
+use holdfast_common::{clock, kernel::ProcessHandle, priority};
 use holdfast_guard::{
     spec::{GuardEvent, GuardSpec},
     state::{self, Lock, Phase, State, StateError},
     sys::{self, ProcessId},
 };
-use rustix::process::{Signal, pidfd_send_signal};
+use rustix::process::Signal;
 use std::{
     ffi::OsString,
     io,
-    os::{fd::OwnedFd, unix::process::CommandExt},
-    process::{Command, Stdio},
+    os::unix::process::CommandExt,
+    process::Stdio,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -33,7 +34,6 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    io::{Interest, unix::AsyncFd},
     sync::watch,
     time::{Instant, sleep},
 };
@@ -41,6 +41,8 @@ use tracing::{error, warn};
 
 /// How often the state file of an instance that starts is read.
 const START_CHECK_EVERY: Duration = Duration::from_millis(10);
+/// How often a guard is checked on a kernel without pidfds.
+const GUARD_CHECK_EVERY: Duration = Duration::from_millis(100);
 /// How often the process tree is checked once its guard has ended.
 const PROOF_CHECK_EVERY: Duration = Duration::from_millis(10);
 /// If the end isn't proven within this time, it is reported as unconfirmed.
@@ -171,29 +173,28 @@ impl Follower {
     /// Passes orders on and reports the start of the workload, until the guard has ended. If a run ends before the
     /// state file is read, its start isn't reported.
     async fn watch_guard(&mut self, guard: ProcessId) {
-        let opened = guard.open().and_then(|fd| fd.map(readiness).transpose());
-        let pidfd = match opened {
-            Ok(Some(pidfd)) => pidfd,
-            Ok(None) => {
-                return reap(guard);
-            }
-            Err(e) => {
-                error!(instance = %self.instance, "cannot watch guard {}: {e}", guard.pid);
-                return self.poll_guard(guard).await;
-            }
-        };
         let (began, mut next_check) = (Instant::now(), Some(START_CHECK_EVERY));
+        let handle = loop {
+            match guard.open() {
+                Ok(Some(handle)) => break handle,
+                Ok(None) => return reap(guard),
+                // No descriptor is left. Orders wait for the next attempt.
+                Err(e) => error!(instance = %self.instance, "cannot watch guard {}: {e}", guard.pid),
+            }
+            sleep(DISK_RETRY).await;
+        };
+        let mut guard_exit = std::pin::pin!(exit_of(&handle, GUARD_CHECK_EVERY));
         // The workload's own process, once it is started. The guard notices its end, unless another process must wait for
         // it first, such as a debugger.
         let mut workload = None;
         loop {
             tokio::select! {
-                _ = pidfd.readable() => return reap(guard),
+                () = &mut guard_exit => return reap(guard),
                 process = ended(workload.as_ref()), if workload.is_some() => {
                     workload = None;
                     self.report_zombie(process).await;
                 }
-                Ok(()) = self.orders.changed() => self.pass_orders_on(pidfd.get_ref()),
+                Ok(()) = self.orders.changed() => self.pass_orders_on(&handle),
                 () = sleep(next_check.unwrap_or_default()), if next_check.is_some() => {
                     // Downloading an image, or restoring data, may take hours.
                     let slower = (began.elapsed() / 20).min(DISK_RETRY);
@@ -206,18 +207,7 @@ impl Follower {
         }
     }
 
-    /// Does the same without a pidfd, if there are no descriptors left. It notices changes late and passes no orders
-    /// on.
-    async fn poll_guard(&mut self, guard: ProcessId) {
-        let mut reported = false;
-        while guard.is_alive().unwrap_or(true) {
-            reported = reported || self.report_start().await.is_none();
-            sleep(DISK_RETRY).await;
-        }
-        reap(guard);
-    }
-
-    fn pass_orders_on(&mut self, guard: &OwnedFd) {
+    fn pass_orders_on(&mut self, guard: &ProcessHandle) {
         let orders = *self.orders.borrow_and_update();
         let log_error = |result: io::Result<()>| {
             if let Err(e) = result
@@ -228,16 +218,16 @@ impl Follower {
         };
         let millis = |timeout: Duration| i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
         if let Some(method) = orders.method {
-            log_error(sys::queue_signal(guard, sys::SET_STOP_METHOD, method.encode()));
+            log_error(guard.queue_signal(sys::SET_STOP_METHOD, method.encode()));
         }
         if let Some(timeout) = orders.default_timeout {
-            log_error(sys::queue_signal(guard, sys::SET_STOP_TIMEOUT, millis(timeout)));
+            log_error(guard.queue_signal(sys::SET_STOP_TIMEOUT, millis(timeout)));
         }
         if orders.stop {
-            log_error(pidfd_send_signal(guard, Signal::TERM).map_err(io::Error::from));
+            log_error(guard.signal(Signal::TERM));
         }
         if let Some(timeout) = orders.stop_within {
-            log_error(sys::queue_signal(guard, sys::STOP_ORDER, millis(timeout)));
+            log_error(guard.queue_signal(sys::STOP_ORDER, millis(timeout)));
         }
     }
 
@@ -254,11 +244,11 @@ impl Follower {
         None
     }
 
-    /// The workload's own process, with a pidfd unless it has ended already.
-    async fn open_workload(&self) -> Option<(ProcessId, Option<AsyncFd<OwnedFd>>)> {
+    /// The workload's own process, with a handle unless it has ended already.
+    async fn open_workload(&self) -> Option<(ProcessId, Option<ProcessHandle>)> {
         let Phase::Running { workload, .. } = self.read().await.ok()?.phase else { return None };
-        let pidfd = workload.open().ok()?.map(readiness).transpose().ok()?;
-        Some((workload, pidfd))
+        let handle = workload.open().ok()?;
+        Some((workload, handle))
     }
 
     /// Reports the end of a workload that its guard can't see.
@@ -300,19 +290,13 @@ impl Follower {
 }
 
 /// Returns some time after the process has ended. Until then its guard has usually waited for it.
-async fn ended(process: Option<&(ProcessId, Option<AsyncFd<OwnedFd>>)>) -> ProcessId {
-    let Some((process, pidfd)) = process else { return std::future::pending().await };
-    if let Some(pidfd) = pidfd {
-        let _readable = pidfd.readable().await;
+async fn ended(process: Option<&(ProcessId, Option<ProcessHandle>)>) -> ProcessId {
+    let Some((process, handle)) = process else { return std::future::pending().await };
+    if let Some(handle) = handle {
+        exit_of(handle, UNPROVEN_AFTER).await;
     }
     sleep(UNPROVEN_AFTER).await;
     *process
-}
-
-/// Makes a pidfd awaitable. It is readable once the process has ended.
-fn readiness(pidfd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
-    // SAFETY: an `OwnedFd` keeps its descriptor open and unchanged for as long as it lives.
-    Ok(unsafe { AsyncFd::register_with_interest(pidfd, Interest::READABLE) }?)
 }
 
 /// Reaps a guard that this agent started. An adopted guard is a child of another process.
@@ -340,7 +324,7 @@ fn launch(shared: &Shared, spec: GuardSpec) -> Result<Option<ProcessId>, Text> {
 
 fn spawn(shared: &Shared, instance: InstanceId, inherited: Vec<(String, OsString)>) -> io::Result<u32> {
     let stderr = holdfast_common::files::create(&state::stderr_path(&shared.dir, instance))?;
-    let mut command = Command::new(sys::program(&shared.exe));
+    let mut command = holdfast_guard::program::command(&shared.exe);
     command.arg("guard").arg(state::path(&shared.dir, instance));
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
     command.env_clear().envs(inherited).current_dir("/");

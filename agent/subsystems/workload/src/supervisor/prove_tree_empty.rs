@@ -19,7 +19,7 @@ use holdfast_guard::{
     state::{self, Killed, Lock, Phase, State, StateError},
     sys::{self, ProcessId},
 };
-use rustix::process::{Signal, pidfd_send_signal};
+use rustix::process::Signal;
 use std::{fs, io};
 
 /// How many bytes of an ended guard's standard error go into the reason.
@@ -83,7 +83,7 @@ fn prove_end_without_state(shared: &Shared, instance: InstanceId) -> Result<EndP
     for process in &found.tree {
         // An unconfined process can outlive its guard.
         if let Some(handle) = process.open()? {
-            let _gone = pidfd_send_signal(handle, Signal::KILL);
+            let _gone = handle.signal(Signal::KILL);
         }
         reap_orphan(*process);
     }
@@ -114,7 +114,7 @@ fn end_outside(shared: &Shared, state: &State) -> Result<bool, EndProofError> {
 /// ended. Continued later, it would kill the next instance in the same groups.
 fn continue_reaper(reaper: Option<ProcessId>) -> io::Result<bool> {
     let Some(handle) = reaper.map(|reaper| reaper.open()).transpose()?.flatten() else { return Ok(false) };
-    let _gone = pidfd_send_signal(handle, Signal::CONT);
+    let _gone = handle.signal(Signal::CONT);
     Ok(true)
 }
 
