@@ -35,3 +35,4 @@ pub mod time_source;
 pub mod timing;
 pub mod volume;
 pub mod voters;
+pub mod weakness;

@@ -221,7 +221,7 @@ pub struct NodeProfile {
     #[serde(default, skip_serializing_if = "is_default")]
     pub memory_bytes: u64,
     /// What the node can't do, with a sentence that says why: `limits:cpu`, `limits:memory`, `limits:tasks`, `systemd`,
-    /// `systemd:UNIT`, `docker`, `backup`.
+    /// `systemd:UNIT`, `docker`, `backup`, `leases`. It also has the key of each `Weakness`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lacks: BTreeMap<String, Text>,
     /// The installed units of systemd that workloads name, and whether each runs without a lease.
@@ -351,6 +351,9 @@ pub struct Node {
     /// `None` until the host has examined the workloads. From feature level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub examination: Option<Examination>,
+    /// Its processes that still run replaced files. From feature level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub outdated: Vec<super::Outdated>,
 }
 
 /// The latest failed attempt to have the host of a node switched off, or to ask the device for its power state.

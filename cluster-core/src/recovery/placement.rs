@@ -407,6 +407,9 @@ pub fn lack(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
     living.map(lack).collect::<Option<Vec<Text>>>()?.into_iter().next()
 }
 
+/// The key in `NodeProfile::lacks` of a node on which the children of a plain process could outlive its lease.
+pub const LEASE_ABILITY: &str = "leases";
+
 /// What a node must have to run the workload, as `NodeProfile::lacks` names it.
 #[must_use]
 pub fn needs(spec: &WorkloadSpec) -> Vec<String> {
@@ -421,6 +424,11 @@ pub fn needs(spec: &WorkloadSpec) -> Vec<String> {
             ];
             let asked = asked.into_iter().filter(|(_, is_asked)| *is_asked);
             needs.extend(asked.map(|(what, _)| format!("limits:{what}")));
+            // The servers of a database take a lease when they become its primary.
+            let may_be_primary = spec.database.as_ref().is_some_and(|database| database.volume.is_none());
+            if spec.lease() != LeaseKind::None || may_be_primary {
+                needs.push(LEASE_ABILITY.to_owned());
+            }
         }
         Driver::Systemd { unit } => needs.extend(["systemd".to_owned(), format!("systemd:{unit}")]),
         Driver::Docker(_) => needs.push("docker".to_owned()),

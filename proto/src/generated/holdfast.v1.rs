@@ -102,6 +102,24 @@ pub struct Node {
     pub unreachable_fact: ::core::option::Option<Fact>,
     #[prost(enumeration = "Condition", tag = "25")]
     pub condition: i32,
+    /// What works less well on this host than on a current one. Only `GetNode` sets it. Agents before 0.3.0 report none.
+    #[prost(message, repeated, tag = "26")]
+    pub weaknesses: ::prost::alloc::vec::Vec<HostLimitation>,
+    /// What the host doesn't offer, so that it gets no workload that needs it. Only `GetNode` sets it.
+    #[prost(message, repeated, tag = "27")]
+    pub unavailable: ::prost::alloc::vec::Vec<HostLimitation>,
+}
+/// Something that a host can't do, or does less well.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HostLimitation {
+    /// What is missing, such as `pause` or `docker`. It doesn't change between releases.
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+    /// The cause and the consequence.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub text_fact: ::core::option::Option<Fact>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FenceFailure {
@@ -404,6 +422,47 @@ pub struct Workload {
     /// Set while the workload or the whole cluster is in maintenance.
     #[prost(message, optional, tag = "23")]
     pub maintenance_until: ::core::option::Option<::prost_types::Timestamp>,
+    /// Only `GetWorkload` sets it.
+    #[prost(message, optional, tag = "24")]
+    pub partition_handling: ::core::option::Option<PartitionHandling>,
+    /// Includes the servers of its volume. An instance is listed twice if its wrapper is outdated, too.
+    #[prost(message, repeated, tag = "25")]
+    pub outdated: ::prost::alloc::vec::Vec<OutdatedInstance>,
+}
+/// An instance of a service that still runs programs or libraries that an upgrade has replaced.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OutdatedInstance {
+    /// `NAME.data` for the server of a volume.
+    #[prost(string, tag = "1")]
+    pub workload: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub index: u32,
+    #[prost(string, tag = "3")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub generation: u64,
+    /// The names of the first few files.
+    #[prost(string, repeated, tag = "5")]
+    pub files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The outdated processes are Holdfast's own, such as the client of a unit.
+    #[prost(bool, tag = "6")]
+    pub wrapper: bool,
+    /// Only Holdfast's program was replaced, which needs no restart.
+    #[prost(bool, tag = "7")]
+    pub can_wait: bool,
+}
+/// What the hosts of a workload do with it in a network partition. If it isn't placed, these are all that could run it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionHandling {
+    /// The lease that its instances get in this cluster.
+    #[prost(enumeration = "LeaseKind", tag = "1")]
+    pub lease: i32,
+    /// The hosts that can't pause it. They kill it when a short lease expires.
+    #[prost(string, repeated, tag = "2")]
+    pub nodes_without_pause: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether it also has other hosts.
+    #[prost(bool, tag = "3")]
+    pub others_can_pause: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Volume {
@@ -2260,7 +2319,7 @@ pub struct PlannedChange {
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "5")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For a dry run: the start would fail on each node that was asked. `notes` says why.
+    /// For a dry run: no node can run it, or the start would fail on each node that was asked. `notes` says why.
     #[prost(bool, tag = "6")]
     pub cannot_start: bool,
     /// An operator has stopped the workload. It stays stopped.
@@ -2340,6 +2399,9 @@ pub struct DeleteWorkloadResponse {}
 pub struct RestartWorkloadRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// Restarts only the instance of a service that has this generation. Agents before 0.3 ignore it.
+    #[prost(uint64, optional, tag = "2")]
+    pub generation: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestartWorkloadResponse {
@@ -8124,6 +8186,9 @@ pub struct ExamineNodeRequest {
     /// Name or id. Empty: the agent that is asked.
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
+    /// Only updates `Workload.outdated`. The answer has the findings that no restart of an instance would fix.
+    #[prost(bool, tag = "2")]
+    pub only_outdated: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExamineNodeResponse {

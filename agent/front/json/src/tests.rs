@@ -166,7 +166,8 @@ fn a_node_reads_as_documented_and_in_order() {
          \"lease_remaining_ms\": null, \"safe_to_start_in_ms\": 0, \"version\": \"\", \
          \"labels\": {\"a\": \"\\\"1\\\"\\n\", \"b\": \"2\"}, \"changed_at\": \"2026-11-24T23:38:05.042Z\", \
          \"workloads\": [], \"unreachable\": null, \"confirmed_off\": null, \"fence_failure\": null, \"stale\": false, \
-         \"shuts_down\": false, \"unreachable_fact\": null, \"condition\": null}"
+         \"shuts_down\": false, \"unreachable_fact\": null, \"condition\": null, \
+         \"weaknesses\": [], \"unavailable\": []}"
     );
 }
 

@@ -1,15 +1,19 @@
 //! What this host can run. The node publishes it, so that the cluster places no work where it couldn't start.
 
-use crate::units::{self, ADOPTED_WITHIN, Named, Permitted, Place};
+use crate::{
+    units::{self, ADOPTED_WITHIN, Named, Permitted, Place},
+    weaknesses,
+};
 use cluster_core::{
     database::{Database, volume::Volume},
     ids::{NodeId, SessionId},
     ledger::{Ledger, Resources, VOLUME_ABILITY},
     limits::SENTENCE_BYTES,
+    recovery::placement::LEASE_ABILITY,
     text::{Text, ToText},
 };
 use holdfast_docker::{CgroupDriver, Engine};
-use holdfast_guard::{cgroup::limits, outside};
+use holdfast_guard::{cgroup::limits, host::Host, outside};
 use holdfast_node::LocalNode;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -47,7 +51,12 @@ pub struct Abilities {
 /// Examines the host until the agent ends. `stored`: the units that were last placed here. They may start before the
 /// ledger is known.
 pub fn start(tasks: &mut JoinSet<()>, local: &LocalNode, stored: Vec<String>) -> watch::Receiver<Abilities> {
-    let (found, abilities) = watch::channel(Abilities::default());
+    // Known before the node registers, so that it gets no work meanwhile whose lease it couldn't enforce.
+    let lacks = weaknesses::lacks(&Host::examined(), local);
+    for text in lacks.values() {
+        tracing::info!("weaker on this host: {text}");
+    }
+    let (found, abilities) = watch::channel(Abilities { lacks, ..Abilities::default() });
     let (examined, engine) = watch::channel(None);
     tasks.spawn(examine_engine(examined));
     tasks.spawn(examine(local.clone(), stored, engine, found));
@@ -96,6 +105,9 @@ async fn examine(
         let examined = found.borrow().units.keys().cloned().collect();
         let newest = engine.borrow_and_update().clone();
         let mut abilities = measure(&units, &examined, newest).await;
+        let host = Host::examined();
+        abilities.lacks.extend(weaknesses::lacks(&host, &local));
+        let refuses_leases = abilities.lacks.contains_key(LEASE_ABILITY);
         let versions = local.read(database_versions);
         // Opening the devices loads kernel modules, so only clusters with volumes do it.
         if local.read(|ledger| Volume::all(ledger).next().is_some())
@@ -130,6 +142,7 @@ async fn examine(
             permitted.update(&now).await;
             if now != units
                 || local.read(database_versions) != versions
+                || weaknesses::refuses_leases(&host, &local) != refuses_leases
                 || engine.has_changed().unwrap_or(false)
             {
                 units = now;

@@ -4,6 +4,7 @@
 //! `cluster_core::instance` decides what runs.
 
 pub mod abilities;
+mod weaknesses;
 pub mod addresses;
 pub mod backups;
 mod child;

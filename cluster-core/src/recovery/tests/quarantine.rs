@@ -251,6 +251,26 @@ fn the_last_node_that_may_run_a_workload_is_not_quarantined() {
 }
 
 #[test]
+fn a_node_that_cannot_enforce_leases_keeps_its_singleton_and_gets_no_other() {
+    let mut play = shop();
+    play.apply(vec![singleton("old")]);
+    play.run(1_000);
+    let host = play.where_is("old", 0);
+    for node in [1, 2, 3, 4].map(NodeId) {
+        let lacks = &mut play.ledger.nodes.get_mut(&node).expect("listed").profile.lacks;
+        lacks.insert(crate::recovery::placement::LEASE_ABILITY.to_owned(), "no namespaces".into());
+    }
+    let (mut changed, mut pool) = (singleton("old"), singleton("pool"));
+    changed.exec.command.push("--new".to_owned());
+    pool.kind = crate::ledger::Kind::Replicas;
+    pool.recovery.keep_on_isolation = true;
+    play.apply(vec![changed, singleton("new"), pool]);
+    play.run(5_000);
+    let placed = |name: &str| play.ledger.workloads[name].placed().count();
+    assert_eq!((play.where_is("old", 0), placed("new"), placed("pool")), (host, 0, 1));
+}
+
+#[test]
 fn what_other_nodes_lack_makes_a_node_the_last_one() {
     let mut play = shop();
     for node in [1, 2, 3].map(NodeId) {

@@ -62,7 +62,8 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<v1::GetNodeResponse>, Status> {
         let answer = |reading: &Reading<'_>, message: v1::GetNodeRequest| {
             check_age(reading)?;
-            let node = reading.view(|view| view.find_node(&message.node).map(|id| view.node(id)));
+            let node =
+                reading.view(|view| view.find_node(&message.node).map(|id| view.node_with_limitations(id)));
             let node = node.ok_or_else(|| errors::node_not_found(&message.node))?;
             Ok(v1::GetNodeResponse { node: Some(v1::Node { stale: reading.stale, ..node }) })
         };

@@ -15,7 +15,11 @@ use holdfast_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const fn lease_kind(epoch: LeaseEpoch) -> v1::LeaseKind {
-    match LeaseKind::of(epoch) {
+    lease_to_wire(LeaseKind::of(epoch))
+}
+
+pub(super) const fn lease_to_wire(kind: LeaseKind) -> v1::LeaseKind {
+    match kind {
         LeaseKind::Short => v1::LeaseKind::Short,
         LeaseKind::Long => v1::LeaseKind::Long,
         LeaseKind::None => v1::LeaseKind::None,

@@ -69,6 +69,8 @@ impl ApiView<'_> {
             changed_at: self.committed(id).map(|n| timestamp(n.changed_at)),
             workloads: Vec::new(),
             stale: false,
+            weaknesses: Vec::new(),
+            unavailable: Vec::new(),
             shuts_down: self.committed(id).is_some_and(|n| n.stops),
             condition: v1::Condition::Unspecified.into(),
             unreachable_fact: unreachable.as_ref().and_then(facts::of),

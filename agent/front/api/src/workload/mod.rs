@@ -140,6 +140,7 @@ impl WorkloadService for WorkloadApi {
         }
         let handle = async |call: Call, message: v1::RestartWorkloadRequest| {
             let name = message.name.clone();
+            self.0.backend.read(|ledger| plan_abilities::check_restart(ledger, &name))?;
             self.write_command(&call, &name, command(message)).await?;
             Ok(v1::RestartWorkloadResponse { workload: Some(self.show(&name)?) })
         };

@@ -1,5 +1,6 @@
 //! The changes that applying workloads makes. A dry run finds them on a copy of the ledger.
 
+use super::plan_abilities;
 use crate::{errors, request::leader::accepted};
 use cluster_core::{
     database::volume::Volume,
@@ -155,6 +156,7 @@ pub fn dry_run(
     let mut places = recovery::plan(&view);
     add_warnings(&copy, &mut planned);
     for change in &mut planned {
+        plan_abilities::check(&copy, change);
         add_nodes(&view, &mut places, change);
         change.notes.extend(repeats_job(ledger, &copy, &change.workload).map(str::to_owned));
         // The new version isn't known before the entry is written.
@@ -206,6 +208,8 @@ fn add_nodes(view: &RecoveryView<'_>, places: &mut Places, change: &mut v1::Plan
             // The instance stays on its node, or waits for something else than a node.
             None => change.nodes.push(String::new()),
             Some(Ok(node)) => change.nodes.push(ledger.node_name(node)),
+            // The notes have the causes already.
+            Some(Err(_)) if change.cannot_start => change.nodes.push(String::new()),
             Some(Err(why)) if why.is_unexamined() => {
                 let awaited = if matches!(workload.spec.driver, Driver::Systemd { .. }) {
                     "looked for its unit"

@@ -1,5 +1,6 @@
 //! Asks nodes whether their hosts have what workloads need: for a dry run, and before a database is adopted.
 
+use super::plan_abilities::why_unable;
 use crate::{
     errors,
     request::{
@@ -156,8 +157,10 @@ pub fn nodes_for(ledger: &Ledger, spec: &WorkloadSpec, change: &v1::PlannedChang
     let slots = ledger.workloads.get(&spec.name).into_iter().flat_map(|workload| workload.slots.values());
     let present = slots.filter_map(|slot| slot.placement.as_ref().map(|placement| placement.node));
     let others = ledger.nodes.iter().filter(|(_, node)| is_candidate(node)).map(|(id, _)| *id);
+    // An unable node mustn't pass for one on which the start succeeds. If all are unable, their other problems are named too.
+    let asks_unable = change.cannot_start || adopted_from(spec).is_some();
     let may_run = |id: &NodeId| {
-        let node = ledger.nodes.get(id);
+        let node = ledger.nodes.get(id).filter(|node| asks_unable || why_unable(spec, node).is_none());
         node.is_some_and(|node| node.state == NodeState::Alive && fulfils(&spec.placement.require, node))
     };
     let mut nodes = Vec::new();
@@ -208,7 +211,7 @@ fn add_answers(change: &mut v1::PlannedChange, answers: &BTreeMap<String, &Answe
             silent.entry(why).or_default().push(node);
         }
     }
-    change.cannot_start = fails_everywhere || fails_where_needed;
+    change.cannot_start |= fails_everywhere || fails_where_needed;
     for ((is_in_doubt, text), nodes) in problems {
         let level = if change.cannot_start && !is_in_doubt { "error" } else { "warning" };
         change.notes.push(format!("{level}: on {}: {text}", nodes.join(", ")));

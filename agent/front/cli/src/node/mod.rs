@@ -334,6 +334,9 @@ fn show(node: &Node, view: RenderContext) -> String {
         lines.push(("Host", why));
     }
     lines.push(("Workloads", or_dash(&node.workloads.join(" "))));
+    lines.extend(node.weaknesses.iter().map(|weakness| ("Weaker here", weakness.text.clone())));
+    lines
+        .extend(node.unavailable.iter().map(|what| ("Unavailable", format!("{}: {}", what.code, what.text))));
     field_lines(&lines)
 }
 

@@ -19,7 +19,7 @@ pub struct ApplyArgs {
     /// Files, directories with *.toml files, or - for standard input
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// Only show what would change; fail if no node has the user, program or directory of a workload
+    /// Only show what would change; fail if no node can run a workload
     #[arg(long)]
     pub dry_run: bool,
     /// Apply only if this is the workload's current version; 0: only if the workload is new

@@ -8,6 +8,8 @@ mod files;
 mod logs;
 mod migrate;
 mod order;
+mod outdated;
+mod partition_text;
 pub(super) mod progress;
 mod prune;
 pub(super) mod refresh;
@@ -62,7 +64,14 @@ pub enum WorkloadCommand {
     },
     /// Replace the instances one at a time, which also spreads them over the nodes again
     Restart {
-        workload: String,
+        #[arg(required_unless_present = "outdated")]
+        workload: Option<String>,
+        /// Restart the instances of all services that still run replaced programs or libraries, and wait for each
+        #[arg(long, conflicts_with = "workload")]
+        outdated: bool,
+        /// With --outdated: only list the instances, in the order of their restarts
+        #[arg(long, conflicts_with = "workload")]
+        dry_run: bool,
         /// Wait until all instances are replaced and healthy
         #[arg(long)]
         wait: bool,
@@ -124,7 +133,10 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
                 wait::wait_for_start(&client, &workload).await?;
             }
         }
-        WorkloadCommand::Restart { workload, wait } => {
+        WorkloadCommand::Restart { workload: None, dry_run, .. } => {
+            outdated::restart(session, &client, dry_run).await?
+        }
+        WorkloadCommand::Restart { workload: Some(workload), wait, .. } => {
             refresh::restart(session, &client, workload, wait).await?
         }
         WorkloadCommand::Reload { workload, .. } => refresh::reload(session, &client, workload).await?,

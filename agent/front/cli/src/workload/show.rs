@@ -124,9 +124,10 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
     lines.extend(
         workload.maintenance_until.iter().map(|until| ("Maintenance", format!("until {}", absolute(until)))),
     );
+    lines.extend(super::outdated::describe(workload));
     addresses::describe(workload, &mut lines);
     if let Some(spec) = &workload.spec {
-        describe(spec, &mut lines);
+        describe(spec, workload.partition_handling.as_ref(), &mut lines);
     }
     lines.extend(workload.volume.iter().map(|volume| ("Volume", super::volume::describe_usage(volume))));
     let mut out = field_lines(&lines);

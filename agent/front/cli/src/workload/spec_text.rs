@@ -1,16 +1,14 @@
 //! The lines of `holdfast workload show` about a workload's specification.
 
+use super::partition_text;
 use crate::text::{count, or_dash, span, word};
-use cluster_core::{
-    lease::{LONG_LEASE_MS, LeaseKind},
-    ledger::{self, Driver},
-};
+use cluster_core::ledger::{self, Driver};
 use holdfast_proto::v1::{
-    AddressSpec, CheckFailureAction, RecoverySpec, StepAction, WorkloadKind, WorkloadSpec, file_spec,
-    secret_source::Source,
+    AddressSpec, CheckFailureAction, PartitionHandling, RecoverySpec, StepAction, WorkloadKind, WorkloadSpec,
+    file_spec, secret_source::Source,
 };
 
-pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
+pub fn describe(spec: &WorkloadSpec, handling: Option<&PartitionHandling>, lines: &mut Vec<(&str, String)>) {
     lines.push(("Priority", spec.priority.to_string()));
     let protocols = holdfast_config::workload::message::from_wire(spec)
         .map(|spec| spec.port_protocols)
@@ -105,7 +103,7 @@ pub fn describe(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
     if let Ok(spec) = holdfast_config::workload::message::from_wire(spec) {
         lines.extend(drain_wait(&spec).map(|text| ("Drain wait", text)));
         lines.push(("Stop", how_it_stops(&spec)));
-        lines.push(("Cut off", when_cut_off(&spec)));
+        lines.push(("Cut off", partition_text::describe(&spec, handling)));
     }
 }
 
@@ -224,27 +222,6 @@ fn how_it_stops(spec: &ledger::WorkloadSpec) -> String {
     format!("{signal}{to}; SIGKILL after {time}")
 }
 
-/// What becomes of an instance whose host loses contact.
-fn when_cut_off(spec: &ledger::WorkloadSpec) -> String {
-    if spec.database.is_some() {
-        return "the primary is paused within seconds, and a standby takes over; standbys run on".to_owned();
-    }
-    let here = match (spec.lease(), spec.freeze_for_ms()) {
-        (LeaseKind::None, _) => "runs on".to_owned(),
-        (LeaseKind::Long, _) => format!("runs on for {}", span(LONG_LEASE_MS)),
-        (LeaseKind::Short, 0) => "ends within seconds".to_owned(),
-        (LeaseKind::Short, ms) => format!("is paused within seconds, for up to {}", span(ms)),
-    };
-    let next = match spec.move_after() {
-        _ if spec.kind == ledger::Kind::Daemon => return format!("an instance {here}"),
-        None => "once its host is known to be off".to_owned(),
-        Some(after) if !after.is_zero() => format!("after {}", cluster_core::time::span_of(after)),
-        Some(_) if spec.is_exclusive() => "once it certainly doesn't work any more".to_owned(),
-        Some(_) => "at once".to_owned(),
-    };
-    format!("an instance {here}; its replacement starts {next}")
-}
-
 fn limits(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
     let resources = spec.resources.unwrap_or_default();
     let asked = [
@@ -298,7 +275,7 @@ mod tests {
         let spec =
             holdfast_config::workload::parse("w.toml", &format!("[workload.w]\n{keys}")).unwrap().remove(0);
         let mut lines = Vec::new();
-        describe(&spec, &mut lines);
+        describe(&spec, None, &mut lines);
         lines.into_iter().find(|(found, _)| *found == name).unwrap_or_default().1
     }
 
@@ -370,7 +347,7 @@ mod tests {
             ));
             let says = |spec: &WorkloadSpec, words: &str| {
                 let mut lines = Vec::new();
-                describe(spec, &mut lines);
+                describe(spec, None, &mut lines);
                 lines.iter().any(|(_, text)| text.contains(words))
             };
 

@@ -5,16 +5,31 @@ use crate::spec::Namespace;
 use cluster_core::instance::Exit;
 use std::{fs, io, ptr};
 
+/// The namespaces with their flags for unshare(2), best first.
+pub const ATTEMPTS: [(Namespace, libc::c_int); 2] =
+    [(Namespace::Pid, libc::CLONE_NEWPID), (Namespace::UserAndPid, libc::CLONE_NEWUSER | libc::CLONE_NEWPID)];
+
+/// The lines that let a process keep its user and group in a user namespace.
+pub struct IdMaps {
+    user: String,
+    group: String,
+}
+
+impl IdMaps {
+    pub fn of_caller() -> Self {
+        // SAFETY: no pointers; numbers only.
+        let (uid, gid) = unsafe { (libc::geteuid(), libc::getegid()) };
+        Self { user: format!("{uid} {uid} 1"), group: format!("{gid} {gid} 1") }
+    }
+}
+
 /// Moves this process into the best available namespace. Each one is tried in a child first, because a partial failure
 /// would leave this process in a namespace that isn't set up.
 pub fn unshare(missing: &mut Vec<String>) -> Namespace {
-    let attempts = [
-        (Namespace::Pid, libc::CLONE_NEWPID),
-        (Namespace::UserAndPid, libc::CLONE_NEWUSER | libc::CLONE_NEWPID),
-    ];
+    let maps = IdMaps::of_caller();
     let mut reasons = Vec::new();
-    for (namespace, flags) in attempts {
-        match probe(flags).and_then(|()| enter(flags)) {
+    for (namespace, flags) in ATTEMPTS {
+        match probe(flags, &maps).and_then(|()| enter(flags, &maps)) {
             Ok(()) => return namespace,
             Err(e) => reasons.push(e.to_string()),
         }
@@ -27,27 +42,27 @@ pub fn unshare(missing: &mut Vec<String>) -> Namespace {
     Namespace::None
 }
 
-fn enter(flags: libc::c_int) -> io::Result<()> {
+/// Allocates no memory, so the child of a process with several threads may call it.
+pub fn enter(flags: libc::c_int, maps: &IdMaps) -> io::Result<()> {
     // SAFETY: no pointers; numbers only.
-    let (uid, gid) = unsafe { (libc::geteuid(), libc::getegid()) };
     if unsafe { libc::unshare(flags) } != 0 {
         return Err(io::Error::last_os_error());
     }
     if flags & libc::CLONE_NEWUSER != 0 {
         fs::write("/proc/self/setgroups", "deny")?;
-        fs::write("/proc/self/uid_map", format!("{uid} {uid} 1"))?;
-        fs::write("/proc/self/gid_map", format!("{gid} {gid} 1"))?;
+        fs::write("/proc/self/uid_map", &maps.user)?;
+        fs::write("/proc/self/gid_map", &maps.group)?;
     }
     Ok(())
 }
 
 /// Tries `enter`, and a fork after it, in a child.
-fn probe(flags: libc::c_int) -> io::Result<()> {
+fn probe(flags: libc::c_int, maps: &IdMaps) -> io::Result<()> {
     // SAFETY: this process has one thread; the children never return, and the statuses are valid pointers.
     unsafe {
         let pid = libc::fork();
         if pid == 0 {
-            let code = match enter(flags) {
+            let code = match enter(flags, maps) {
                 Err(e) => e.raw_os_error().unwrap_or(libc::EIO),
                 Ok(()) => match libc::fork() {
                     0 => 0,

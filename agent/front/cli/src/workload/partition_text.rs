@@ -1,0 +1,80 @@
+//! The line of `holdfast workload show` that says what becomes of an instance whose host is unreachable.
+
+use crate::text::span;
+use cluster_core::{
+    lease::{LONG_LEASE_MS, LeaseKind},
+    ledger::{Kind, WorkloadSpec},
+    time::span_of,
+};
+use holdfast_proto::v1::{self, PartitionHandling};
+
+const NODES_NAMED: usize = 5;
+
+/// An older agent sends no `handling`.
+pub fn describe(spec: &WorkloadSpec, handling: Option<&PartitionHandling>) -> String {
+    if spec.database.is_some() {
+        return format!(
+            "the primary {}; a standby takes over, and standbys run on",
+            at_expiry(spec, handling)
+        );
+    }
+    let lease = match handling.map(PartitionHandling::lease) {
+        Some(v1::LeaseKind::Short) => LeaseKind::Short,
+        Some(v1::LeaseKind::Long) => LeaseKind::Long,
+        _ => spec.lease(),
+    };
+    let here = match lease {
+        LeaseKind::None => "runs on".to_owned(),
+        LeaseKind::Long => format!("runs on for {}", span(LONG_LEASE_MS)),
+        LeaseKind::Short => at_expiry(spec, handling),
+    };
+    let next = match spec.move_after() {
+        _ if spec.kind == Kind::Daemon => return format!("an instance {here}"),
+        None => "once its host is known to be off".to_owned(),
+        Some(after) if !after.is_zero() => format!("after {}", span_of(after)),
+        Some(_) if spec.is_exclusive() => "once it certainly doesn't work any more".to_owned(),
+        Some(_) => "at once".to_owned(),
+    };
+    format!("an instance {here}; its replacement starts {next}")
+}
+
+/// What happens when the short lease expires.
+fn at_expiry(spec: &WorkloadSpec, handling: Option<&PartitionHandling>) -> String {
+    if spec.freeze_for_ms() == 0 {
+        return "is killed within seconds".to_owned();
+    }
+    let paused = format!("is paused within seconds, for up to {}", span(spec.freeze_for_ms()));
+    let Some(handling) = handling.filter(|handling| !handling.nodes_without_pause.is_empty()) else {
+        return paused;
+    };
+    let nodes = match handling.nodes_without_pause.len() {
+        ..=NODES_NAMED => handling.nodes_without_pause.join(", "),
+        count => format!("{count} hosts"),
+    };
+    if handling.others_can_pause {
+        format!("{paused}, but killed on {nodes}, which can't pause it")
+    } else {
+        format!("is killed within seconds, because {nodes} can't pause it")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_is_promised_only_where_the_host_can_pause() {
+        let said = |lease: v1::LeaseKind, nodes: &[&str], others_can_pause| {
+            let nodes_without_pause = nodes.iter().map(ToString::to_string).collect();
+            let handling = PartitionHandling { lease: lease.into(), nodes_without_pause, others_can_pause };
+            describe(&WorkloadSpec::new("db", Kind::Singleton, &["db"]), Some(&handling))
+        };
+        let short = v1::LeaseKind::Short;
+        assert!(said(short, &[], true).starts_with("an instance is paused within seconds, for up to 1 min;"));
+        assert!(
+            said(short, &["n1"], false).starts_with("an instance is killed within seconds, because n1 can't")
+        );
+        assert!(said(short, &["n1"], true).contains("1 min, but killed on n1,"));
+        assert!(said(v1::LeaseKind::Long, &["n1"], false).starts_with("an instance runs on for 1 min;"));
+    }
+}
