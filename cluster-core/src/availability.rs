@@ -341,6 +341,7 @@ mod tests {
             stops: false,
             job_limit: None,
             examination: None,
+            outdated: Vec::new(),
             profile,
             state: NodeState::Alive,
             scheduling: crate::ledger::Scheduling::Eligible,

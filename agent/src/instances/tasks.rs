@@ -63,6 +63,7 @@ pub fn start(
         Examiner::new(local.clone(), store.clone(), base.vault.values(), found).run(),
         &base.requests,
     );
+    tasks.spawn_on(holdfast_probes::outdated::watch(local.clone()), &base.requests);
     let parts = Parts {
         files: Files::new(store, base.vault.values()),
         findings,

@@ -2,7 +2,9 @@
 
 use cluster_core::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
-    ledger::{Body, Examination, Exit, KeyId, Obstacle, Report, SecretChange, WorkloadSpec},
+    ledger::{
+        Body, Examination, Exit, KeyId, Obstacle, Outdated, OutdatedPart, Report, SecretChange, WorkloadSpec,
+    },
 };
 use holdfast_config::workload::{message::from_wire, parse};
 
@@ -78,5 +80,15 @@ pub fn bodies(version: u64, generation: Generation) -> Vec<Body> {
         Body::MaintenanceBegun { workload: Some(web()), for_ms: 60_000 },
         reported(Report::Halted { exit: Exit::Code(0), detail: "stopped".into(), version }),
         Body::MaintenanceEnded { workload: None, expired: None },
+        Body::MaintenanceEnded { workload: Some(web()), expired: None },
+        Body::OutdatedFound {
+            node,
+            found: vec![Outdated {
+                part: OutdatedPart::Workload(InstanceId(1)),
+                files: ["libc.so.6".to_owned()].into(),
+                can_wait: false,
+            }],
+        },
+        Body::InstanceRestartOrdered { name: web(), generation },
     ]
 }

@@ -256,6 +256,7 @@ pub(super) fn sample_node() -> Node {
         stops: false,
         job_limit: None,
         examination: None,
+        outdated: Vec::new(),
         profile: crate::ledger::NodeProfile {
             name: "n1".to_owned(),
             zone: "a".to_owned(),

@@ -33,6 +33,7 @@ fn ledger(applied: u64, current: &[(u64, u64)], ended: &[(u64, LogId)]) -> Ledge
         stops: false,
         job_limit: None,
         examination: None,
+        outdated: Vec::new(),
         profile: NodeProfile::default(),
         state: NodeState::Alive,
         scheduling: Scheduling::Eligible,

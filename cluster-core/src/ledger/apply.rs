@@ -199,6 +199,10 @@ impl Ledger {
 
             Body::SecretChanged(change) => self.secret_changed(entry, change),
             Body::HostExamined { node, found } => self.host_examined(*node, found),
+            Body::OutdatedFound { node, found } => self.outdated_found(*node, found),
+            Body::InstanceRestartOrdered { name, generation } => {
+                self.instance_restart_ordered(entry, name, *generation)
+            }
             Body::WorkloadReloaded { name } => self.workload_reloaded(entry, name),
             Body::ReloadOrdered { workload, generation, version } => {
                 self.reload_ordered(entry, workload, *generation, *version)

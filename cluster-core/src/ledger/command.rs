@@ -436,6 +436,16 @@ pub enum Body {
         node: NodeId,
         found: Examination,
     },
+    /// Replaces this host's list of processes that still run replaced files.
+    OutdatedFound {
+        node: NodeId,
+        found: Vec<super::Outdated>,
+    },
+    /// As `WorkloadRestarted`, for one instance of a service.
+    InstanceRestartOrdered {
+        name: String,
+        generation: Generation,
+    },
     /// Has all instances install their files again and reload them, in the order of an update.
     WorkloadReloaded {
         name: String,

@@ -48,6 +48,8 @@ impl Body {
             // The level that added each kind of entry.
             Self::SecretChanged(_)
             | Self::HostExamined { .. }
+            | Self::OutdatedFound { .. }
+            | Self::InstanceRestartOrdered { .. }
             | Self::WorkloadReloaded { .. }
             | Self::ReloadOrdered { .. }
             | Self::MaintenanceBegun { .. }

@@ -25,6 +25,7 @@ impl Body {
             | Self::NodeStops { node, .. }
             | Self::AgentStops { node, .. }
             | Self::HostExamined { node, .. }
+            | Self::OutdatedFound { node, .. }
             | Self::SecretChanged(SecretChange::KeysHeld { node, .. })
             | Self::Prepared { node, .. } => AllowedProposer::Node(*node),
 
@@ -87,6 +88,7 @@ impl Body {
             | Self::WorkloadStarted { .. }
             | Self::WorkloadDeleted { .. }
             | Self::WorkloadRestarted { .. }
+            | Self::InstanceRestartOrdered { .. }
             | Self::WorkloadRolledBack { .. }
             | Self::WorkloadMoved { .. }
             | Self::RoleChanged { .. }

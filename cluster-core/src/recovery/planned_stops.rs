@@ -71,7 +71,7 @@ pub fn may_disturb(
 /// Whether an operator's order to move it is the only reason why the instance would end.
 fn is_only_moved(ledger: &Ledger, workload: &Workload, placement: &Placement) -> bool {
     ledger.nodes.get(&placement.node).is_some_and(|node| !node.scheduling.is_drained())
-        && placement.generation > workload.restart_through
+        && !workload.awaits_restart(placement)
         && !workload.is_outdated(placement)
 }
 

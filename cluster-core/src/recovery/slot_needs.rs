@@ -231,7 +231,7 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
         evict(instances::NODE_IS_WITNESS.with(&[&node.profile.name]))
     } else if node.scheduling.is_drained() && node.state == NodeState::Alive {
         evict(instances::NODE_DRAINED.with(&[&node.profile.name]))
-    } else if placement.generation <= workload.restart_through {
+    } else if workload.awaits_restart(placement) {
         evict(records::RESTARTED_BY_OPERATOR.text())
     } else if slot.moving.is_some_and(|order| order.from == placement.node) {
         evict(instances::MOVED_BY_OPERATOR.text())

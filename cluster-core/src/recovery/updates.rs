@@ -128,9 +128,7 @@ impl Round<'_, '_> {
 
 /// Whether a change, a restart or a reload is still to reach the instance.
 fn is_old(workload: &Workload, placement: &Placement) -> bool {
-    workload.is_outdated(placement)
-        || placement.generation <= workload.restart_through
-        || placement.reload.is_some()
+    workload.is_outdated(placement) || workload.awaits_restart(placement) || placement.reload.is_some()
 }
 
 /// Whether a new instance of the present change has ended with exit code 0 before it proved to work.

@@ -20,7 +20,8 @@ pub struct DoctorArgs {
 
 pub async fn run(session: &Session, args: DoctorArgs) -> Result<u8, CliError> {
     let asked = async {
-        let request = ExamineNodeRequest { node: args.node.clone().unwrap_or_default() };
+        let request =
+            ExamineNodeRequest { node: args.node.clone().unwrap_or_default(), only_outdated: false };
         session.connect().await?.examine_node(request).await.map_err(CliError::from)
     };
     let (answer, silent) = match asked.await {

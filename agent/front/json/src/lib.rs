@@ -40,7 +40,7 @@ public! {
     ApplyWorkloadsResponse ApplyAlertingResponse TestChannelResponse PreviewChannelResponse Silence AddSilenceResponse GetRaftStatusResponse TakeSnapshotResponse
     TransferLeaderResponse SetVotersResponse
     RestoreLedgerResponse ListLedgerBackupsResponse
-    RecoverClusterResponse
+    RecoverClusterResponse OutdatedInstance
     ClusterSecret SetSecretResponse GetSecretResponse SetMaintenanceResponse
     GetAccessResponse Token CreateTokenResponse ReplaceAuthorityResponse CreateWebLoginResponse
     ExamineNodeResponse SimulateResponse Drill StreamLogsResponse GetNodeRecordingResponse

@@ -61,7 +61,7 @@ impl Volume<'_> {
         let is_to_leave = node.is_some_and(|node| node.scheduling.is_drained())
             || self.service_slot().is_some_and(|slot| slot.moving.is_some());
         // A switch that finds no standby must not hold up an update or a restart.
-        let is_replaced = service.is_outdated(placement) || placement.generation <= service.restart_through;
+        let is_replaced = service.is_outdated(placement) || service.awaits_restart(placement);
         if is_to_leave && !is_replaced { Demand::Stay } else { Demand::Nothing }
     }
 

@@ -94,7 +94,7 @@ impl Ledger {
         let Some(slot) = workload.slots.get(&away.index) else { return false };
         let Some(other) = &slot.placement else { return true };
         let own = &away.placement;
-        let is_old = workload.is_outdated(own) || own.generation <= workload.restart_through;
+        let is_old = workload.is_outdated(own) || workload.awaits_restart(own);
         let takes_work = self.nodes.get(&own.node).is_some_and(|node| !node.scheduling.is_drained());
         if is_old || !takes_work || other.evicted.is_some() || other.node == own.node || slot.moving.is_some()
         {

@@ -119,6 +119,7 @@ impl Ledger {
             reload: None,
             secrets: LoadedSecrets::default(),
             halted_version: None,
+            restart_ordered: false,
         });
         if let Some(drained) = self.nodes.get_mut(&node).filter(|node| node.scheduling == Scheduling::Drained)
         {

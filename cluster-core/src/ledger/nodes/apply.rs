@@ -69,6 +69,7 @@ impl Ledger {
                 stops: false,
                 job_limit: None,
                 examination: None,
+                outdated: Vec::new(),
             };
             self.nodes.insert(*node, node_record);
             self.view_epoch = ViewEpoch(self.view_epoch.0 + 1);
@@ -101,6 +102,7 @@ impl Ledger {
         known.boot = *boot;
         known.session = *session;
         known.stops &= !restarted;
+        known.outdated.retain(|outdated| !restarted || outdated.part.instance().is_some());
         known.incarnation = known.incarnation.max(*incarnation);
         if known.epoch == NONE {
             known.epoch = issued;

@@ -6,6 +6,7 @@ pub(super) mod examination;
 mod health;
 #[cfg(test)]
 mod health_tests;
+pub(super) mod outdated;
 #[cfg(test)]
 mod planned_tests;
 #[cfg(test)]

@@ -73,6 +73,10 @@ pub(super) enum RandomCommand {
     Stop {
         name: &'static str,
     },
+    RestartInstance {
+        name: &'static str,
+        generation: u64,
+    },
     Reload {
         name: &'static str,
     },
@@ -221,6 +225,7 @@ pub(super) fn random_command() -> impl Strategy<Value = RandomCommand> {
             |(names, kind, replicas, keep, priority)| RandomCommand::Apply { names, kind, replicas, keep, priority }
         ),
         1 => name().prop_map(|name| RandomCommand::Stop { name }),
+        1 => (name(), 0u64..9).prop_map(|(name, generation)| RandomCommand::RestartInstance { name, generation }),
         1 => name().prop_map(|name| RandomCommand::Reload { name }),
         1 => (name(), any::<bool>()).prop_map(|(name, is_on)| RandomCommand::Maintain { name, is_on }),
         1 => name().prop_map(|name| RandomCommand::Start { name }),
@@ -333,6 +338,9 @@ pub(super) fn proposal(ledger: &Ledger, random_command: &RandomCommand) -> Body 
             Body::WorkloadsApplied { specs: names.iter().map(spec).collect(), if_version: None }
         }
         RandomCommand::Stop { name } => Body::WorkloadStopped { name: (*name).to_owned() },
+        RandomCommand::RestartInstance { name, generation } => {
+            Body::InstanceRestartOrdered { name: (*name).to_owned(), generation: Generation(*generation) }
+        }
         RandomCommand::Reload { name } => Body::WorkloadReloaded { name: (*name).to_owned() },
         RandomCommand::Maintain { name, is_on: true } => {
             Body::MaintenanceBegun { workload: Some((*name).to_owned()), for_ms: 60_000 }

@@ -288,6 +288,26 @@ impl Ledger {
         Ok(Reply::Done)
     }
 
+    pub(in crate::ledger) fn instance_restart_ordered(
+        &mut self,
+        entry: &Entry<'_>,
+        name: &str,
+        generation: crate::ids::Generation,
+    ) -> Outcome {
+        self.check_no_maintenance(name)?;
+        let workload = self.workload_mut(name)?;
+        let mut placed =
+            workload.slots.iter_mut().filter_map(|(index, slot)| Some((*index, slot.placement.as_mut()?)));
+        let found = placed.find(|(_, placement)| placement.generation == generation);
+        let Some((index, placement)) = found.filter(|_| workload.spec.is_service()) else {
+            let message = rejections::NO_SERVICE_INSTANCE.with(&[&name, &generation.0]);
+            return Err(reject(RejectionReason::NotFound, message));
+        };
+        placement.restart_ordered = true;
+        self.operator_event(entry, name, events::INSTANCE_RESTART_ORDERED.with(&[&name, &index]));
+        Ok(Reply::Done)
+    }
+
     pub(in crate::ledger) fn workload_deleted(&mut self, entry: &Entry<'_>, name: &str) -> Outcome {
         self.check_not_volume(name)?;
         self.workload_mut(name)?;

@@ -393,7 +393,7 @@ impl Workload {
                 self.wants(index)
                     && placement.evicted.is_none()
                     && placement.state == InstanceState::Running
-                    && placement.generation > self.restart_through
+                    && !self.awaits_restart(placement)
                     && placement.reload.is_none()
                     && self.spec.deadline_ms.is_none()
                     && placement.server.as_ref().is_none_or(|server| !server.needs_restart)

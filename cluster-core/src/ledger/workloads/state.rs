@@ -66,6 +66,12 @@ pub struct Workload {
 }
 
 impl Workload {
+    /// Whether an ordered restart hasn't reached this instance yet.
+    #[must_use]
+    pub fn awaits_restart(&self, placement: &Placement) -> bool {
+        placement.restart_ordered || placement.generation <= self.restart_through
+    }
+
     /// A workload that was just created, without slots.
     #[must_use]
     pub fn new(spec: WorkloadSpec, version: u64, created_at: WallTime) -> Self {
@@ -306,6 +312,9 @@ pub struct Placement {
     /// The value of `version` with which the instance has exited during maintenance, until it starts again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub halted_version: Option<u64>,
+    /// An operator has ordered a restart of this instance alone.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restart_ordered: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -240,6 +240,20 @@ fn a_change_whose_instances_soon_end_harms_one_of_them() {
 }
 
 #[test]
+fn a_restart_of_one_instance_leaves_the_others_running() {
+    let mut play = Play::new(&[""; 3]);
+    play.apply(vec![replicas("web", 3)]);
+    play.run(10_000);
+    let generations =
+        |play: &Play| Vec::from_iter(play.ledger.workloads["web"].placed().map(|p| p.generation));
+    let before = generations(&play);
+    play.commit(Body::InstanceRestartOrdered { name: "web".to_owned(), generation: before[1] });
+    play.run(20_000);
+    let kept: Vec<bool> = generations(&play).iter().map(|generation| before.contains(generation)).collect();
+    assert_eq!(kept, [true, false, true]);
+}
+
+#[test]
 fn a_restart_stops_at_the_first_instance_that_doesnt_come_back() {
     let mut play = Play::new(&[""; 4]);
     play.apply(vec![replicas("web", 3)]);

@@ -103,4 +103,5 @@ templates! {
     1098 WORKLOAD_APPLIED "{0} applied, version {1}"
     1099 UPDATE_FINISHED "all instances of {0} are healthy in version {1}"
     1100 WORKLOAD_ROLLED_BACK "{0} goes {1}"
+    1101 INSTANCE_RESTART_ORDERED "instance {1} of {0} is restarted"
 }

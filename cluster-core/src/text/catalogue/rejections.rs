@@ -130,4 +130,5 @@ templates! {
     1612 NO_EARLIER_VERSION "{0} has no earlier version"
     1613 SAME_VERSION "{0} is at version {1}, which is the same as version {2}"
     1614 PROTOCOL_WITHOUT_PORT "workload {0}: port_protocols has a name that isn't in ports"
+    1615 NO_SERVICE_INSTANCE "{0} isn't a service with an instance of generation {1}: see `holdfast workload show {0}`"
 }

@@ -88,4 +88,5 @@ templates! {
     4178 AUDIT_THINNED "{0}; {1} more such calls of that day are left out"
     4179 CERTIFICATE_OF_REMOVED_NODE "node {0} was removed from the cluster, so its certificate is no longer valid; to \
         join again, it needs a new token (`holdfast token create --role node`)"
+    4180 PROCESSES_UNKNOWN "{0} can't report its outdated processes: {1}"
 }

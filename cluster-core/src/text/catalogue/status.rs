@@ -214,4 +214,8 @@ templates! {
         voters 3`."
     2170 VOTERS_UNAVAILABLE "The cluster can't survive the loss of a voter, because it has only {0} of the 3 voters needed: \
         another node can vote once it is online, upgraded, and neither drained nor quarantined."
+    2171 AGENTS_OUTDATED "Holdfast on {0} still runs replaced programs or libraries ({1}): run `systemctl restart \
+        holdfast` there, one host at a time. Workloads keep running."
+    2172 WORKLOADS_OUTDATED "Instances of {0} still run replaced programs or libraries ({1}): run `holdfast workload \
+        restart --outdated`."
 }

@@ -55,6 +55,16 @@ impl DiagnosticsService for Diagnostics {
                 found.ok_or_else(|| errors::node_not_found(name))?
             }
         };
+        if message.only_outdated {
+            let report = cluster_core::ledger::Body::OutdatedFound { node, found: Vec::new() };
+            self.0
+                .backend
+                .read(|ledger| ledger.check_writable(&report))
+                .map_err(|why| errors::rejection(&why))?;
+            if node == me {
+                return self.examine_outdated().await.map(Response::new);
+            }
+        }
         if node == me {
             return Ok(Response::new(self.examine(&call).await));
         }
@@ -68,7 +78,7 @@ impl DiagnosticsService for Diagnostics {
             address.filter(|_| call.hops < MAX_HOPS).ok_or_else(|| unreachable("no address is known"))?;
         let mut service = client!(DiagnosticsServiceClient<Channel>, self.0.channel(&address)?);
         // By id: the answering agent may know the node by another name.
-        let message = v1::ExamineNodeRequest { node: node.to_string() };
+        let message = v1::ExamineNodeRequest { node: node.to_string(), ..message };
         match timeout(call.remaining(), service.examine_node(call.forward_request(message))).await {
             Ok(Ok(answer)) => Ok(Response::new(answer.into_inner())),
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
@@ -171,7 +181,21 @@ impl Diagnostics {
             tokio::join!(holdfast_probes::run_all(&backend.probes), rule_check::findings(&self.0, call));
         found.extend(of_rules);
         found.sort_by_key(|finding| finding.outcome);
-        let node = backend.identity.name.clone();
+        self.answer_with(found)
+    }
+
+    async fn examine_outdated(&self) -> Result<v1::ExamineNodeResponse, Status> {
+        let backend = &self.0.backend;
+        let found = holdfast_probes::outdated::refresh(&backend.probes).await.map_err(|error| {
+            let text = cluster_core::text::catalogue::requests::PROCESSES_UNKNOWN
+                .with(&[&backend.identity.name, &error.to_string()]);
+            errors::status(Code::Unavailable, "NODE_UNREACHABLE", text)
+        })?;
+        Ok(self.answer_with(found))
+    }
+
+    fn answer_with(&self, found: Vec<holdfast_probes::Finding>) -> v1::ExamineNodeResponse {
+        let node = self.0.backend.identity.name.clone();
         let summary = holdfast_probes::summary(&node, &found);
         let probe = |finding: holdfast_probes::Finding| v1::NodeProbe {
             name: finding.name,

@@ -163,6 +163,7 @@ impl ApiView<'_> {
             let is_problem = note.has(status::SECRET_UNREADABLE);
             verdict.add(if is_problem { v1::Health::Degraded } else { v1::Health::Healthy }, note.clone());
         }
+        verdict.reasons.extend(self.outdated_notes());
         self.check_equipment(&mut verdict);
         verdict.reasons.extend(self.address_notes());
         verdict.reasons.extend(self.link_warnings());

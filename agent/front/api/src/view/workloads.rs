@@ -56,6 +56,7 @@ impl ApiView<'_> {
             dns_answers,
             checks: checks::results(self.ledger, workload),
             spec: Some(spec(&workload.spec)),
+            outdated: self.outdated(workload),
             versions: versions::of(workload),
             next_run_at: next_run(workload).map(timestamp),
             ..self.workload_state(name, workload)
@@ -261,7 +262,7 @@ impl ApiView<'_> {
                 .collect(),
             completed_at: slot.completed_at.map(timestamp),
             keeps_failing: self.keeps_failing(slot),
-            awaits_restart: placement.generation <= workload.restart_through,
+            awaits_restart: workload.awaits_restart(placement),
             awaits_reload: placement.reload.is_some() && placement.reload_error().is_none(),
             reload_error: placement.reload_error().map(ToString::to_string),
             ..v1::Instance::default()

@@ -131,7 +131,7 @@ impl Client {
     }
 
     pub async fn restart(&self, workload: &str) -> Result<(), Text> {
-        let message = v1::RestartWorkloadRequest { name: workload.to_owned() };
+        let message = v1::RestartWorkloadRequest { name: workload.to_owned(), generation: None };
         let request = self.request("/holdfast.v1.WorkloadService/RestartWorkload", message)?;
         self.changed(WorkloadApi(self.api.clone()).restart_workload(request).await).await.map(drop)
     }

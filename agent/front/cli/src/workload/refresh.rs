@@ -21,7 +21,7 @@ pub async fn restart(
     name: String,
     waits: bool,
 ) -> Result<(), CliError> {
-    let answer = client.restart_workload(RestartWorkloadRequest { name }).await?;
+    let answer = client.restart_workload(RestartWorkloadRequest { name, generation: None }).await?;
     let nodes = state::nodes(client).await;
     let text = |w: &Workload| {
         if let Some(text) = state::not_restarted(w) {

@@ -1,0 +1,137 @@
+//! Finds the programs and libraries that a process still runs although an upgrade has replaced or removed them.
+
+use std::{
+    collections::BTreeSet,
+    ffi::OsStr,
+    fs,
+    io::{self, BufRead, BufReader},
+    os::unix::ffi::OsStrExt as _,
+    path::{Path, PathBuf},
+};
+
+/// What the kernel appends to the path of a file that has lost its name.
+const DELETED: &[u8] = b" (deleted)";
+/// Shared and anonymous memory, which the kernel shows as deleted files.
+const MEMORY: [&str; 5] = ["/memfd:", "/SYSV", "/dev/", "/anon_hugepage", "/["];
+/// Only package managers write below these directories.
+const SYSTEM_LIBRARIES: [&str; 5] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64", "/usr/libexec"];
+/// Names of directories into which programs unpack code, to delete it once it is loaded.
+const TEMPORARY: [&str; 5] = ["tmp", "temp", "run", "cache", ".cache"];
+
+/// The outdated programs and libraries of a process, sorted. Code that the process has generated or unpacked for itself
+/// isn't outdated, because a restart would change nothing.
+///
+/// Blocks while the process or the disk of such a file hangs, so never call it on the agent's main thread.
+pub fn replaced_files(pid: u32) -> io::Result<Vec<PathBuf>> {
+    let deleted = deleted_code(BufReader::new(fs::File::open(format!("/proc/{pid}/maps"))?))?;
+    if deleted.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (program, root) = (program(pid)?, PathBuf::from(format!("/proc/{pid}/root")));
+    // The path is relative to the process's root in another mount namespace, but not after a chroot.
+    let is_replaced = |file: &Path| {
+        has_successor(&root.join(file.strip_prefix("/").unwrap_or(file))) || has_successor(file)
+    };
+    Ok(deleted.into_iter().filter(|file| was_installed(file, &program) || is_replaced(file)).collect())
+}
+
+/// The path of a process's program, also if the file has been replaced since.
+pub fn program(pid: u32) -> io::Result<PathBuf> {
+    let link = fs::read_link(format!("/proc/{pid}/exe"))?;
+    Ok(link.as_os_str().as_bytes().strip_suffix(DELETED).map(installed_path).unwrap_or(link))
+}
+
+/// The deleted files of which `/proc/PID/maps` has a private executable mapping. Compilers use shared ones.
+fn deleted_code(maps: impl BufRead) -> io::Result<BTreeSet<PathBuf>> {
+    let mut files = BTreeSet::new();
+    for line in maps.split(b'\n') {
+        let line = line?;
+        let Some(line) = line.strip_suffix(DELETED) else { continue };
+        let mut fields = line.splitn(6, |byte| *byte == b' ');
+        let (Some(permissions), Some(path)) = (fields.nth(1), fields.nth(3)) else { continue };
+        let path = path.trim_ascii_start();
+        if permissions.ends_with(b"xp") && !MEMORY.iter().any(|name| path.starts_with(name.as_bytes())) {
+            files.insert(installed_path(path));
+        }
+    }
+    Ok(files)
+}
+
+/// Removes the suffix that dpkg or rpm gives a file while replacing it.
+fn installed_path(path: &[u8]) -> PathBuf {
+    let of_rpm = match path.split_last_chunk::<9>() {
+        Some((path, [b';', id @ ..])) if id.iter().all(u8::is_ascii_hexdigit) => Some(path),
+        _ => None,
+    };
+    let of_dpkg = path.strip_suffix(b".dpkg-new").or(path.strip_suffix(b".dpkg-tmp"));
+    OsStr::from_bytes(of_rpm.or(of_dpkg).unwrap_or(path)).into()
+}
+
+/// Whether the path alone shows that a deleted file wasn't a temporary one.
+fn was_installed(file: &Path, program: &Path) -> bool {
+    let is_temporary = file.iter().any(|part| TEMPORARY.iter().any(|name| part == *name));
+    let is_system_library = SYSTEM_LIBRARIES.iter().any(|directory| file.starts_with(directory));
+    !is_temporary && (file == program || is_system_library || without_version(file).is_some())
+}
+
+/// Whether the file exists again, or another version of the library does.
+fn has_successor(file: &Path) -> bool {
+    let other_version = |(name, directory)| {
+        let mut siblings = fs::read_dir(directory).into_iter().flatten().flatten();
+        siblings.any(|sibling| without_version(&sibling.path()) == Some(name))
+    };
+    file.exists() || without_version(file).zip(file.parent()).is_some_and(other_version)
+}
+
+/// `libz` for `libz.so.1.2.13`.
+fn without_version(file: &Path) -> Option<&str> {
+    let (name, version) = file.file_name()?.to_str()?.split_once(".so.")?;
+    version.starts_with(|first: char| first.is_ascii_digit()).then_some(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_deleted_code_from_files_is_found() {
+        let maps = "1-2 r-xp 0 fe:00 7    /usr/lib/libc.so.6 (deleted)\n\
+                    1-2 r-xp 0 fe:00 7    /usr/lib/libc.so.6.dpkg-new (deleted)\n\
+                    1-2 r-xp 0 fe:00 8    /opt/my shop/app;65a1b2c3 (deleted)\n\
+                    1-2 r-xp 0 fe:00 9    /usr/lib/libm.so.6\n\
+                    1-2 r--p 0 fe:00 10   /usr/lib/locale/locale-archive (deleted)\n\
+                    1-2 r-xp 0 00:01 11   /memfd:jit (deleted)\n\
+                    1-2 rwxp 0 00:01 12   /dev/zero (deleted)\n\
+                    1-2 r-xs 0 fe:00 13   /home/shop/ffiAbc (deleted)\n\
+                    1-2 rwxp 0 00:00 0\n";
+        let expected = ["/opt/my shop/app", "/usr/lib/libc.so.6"].map(PathBuf::from);
+        assert_eq!(deleted_code(maps.as_bytes()).unwrap(), expected.into());
+    }
+
+    #[test]
+    fn unpacked_code_is_not_taken_for_installed() {
+        let is_installed = |file: &str| was_installed(Path::new(file), Path::new("/srv/v1/app"));
+        for file in ["/srv/v1/app", "/usr/lib64/libc-2.28.so", "/opt/lib/libz.so.1.2"] {
+            assert!(is_installed(file), "{file}");
+        }
+        for file in ["/tmp/libnetty123.so", "/srv/work/jna77.tmp", "/opt/tomcat/temp/libz.so.1"] {
+            assert!(!is_installed(file), "{file}");
+        }
+    }
+
+    #[test]
+    fn a_successor_has_the_same_name_or_another_version() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["app", "libz.so.1.3"] {
+            fs::write(directory.path().join(name), "").unwrap();
+        }
+        let found =
+            ["app", "libz.so.1.2", "libzip.so.1"].map(|name| has_successor(&directory.path().join(name)));
+        assert_eq!(found, [true, true, false]);
+    }
+
+    #[test]
+    fn a_missing_process_is_an_error() {
+        assert_eq!(replaced_files(u32::MAX).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+}
