@@ -6,7 +6,7 @@ pub mod command;
 pub mod file;
 
 use cluster_core::text::{Text, catalogue::starts};
-use holdfast_common::{hardening, user::User};
+use holdfast_common::{service::hardening, user::User};
 use rustix::io::Errno;
 use std::{
     io,

@@ -5,7 +5,7 @@ use std::{io, path::PathBuf, sync::Arc};
 /// Nothing on disk was changed unless a variant says so. Cheap to clone: one failed commit has many waiters.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum StorageError {
-    #[error("can't {action} {}: {}", path.display(), crate::hardening::describe(path, source))]
+    #[error("can't {action} {}: {}", path.display(), crate::service::hardening::describe(path, source))]
     Io { action: &'static str, path: PathBuf, source: Arc<io::Error> },
 
     #[error(

@@ -11,7 +11,6 @@ pub mod disaster_recovery_files;
 pub mod encoding;
 mod error;
 pub mod files;
-pub mod hardening;
 pub mod inherited;
 pub mod interfaces;
 pub mod kernel;

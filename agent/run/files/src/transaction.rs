@@ -24,7 +24,7 @@ pub struct FileError {
 
 impl ToText for FileError {
     fn to_text(&self) -> Text {
-        let why = holdfast_common::hardening::describe(Path::new(&self.path), &self.source);
+        let why = holdfast_common::service::hardening::describe(Path::new(&self.path), &self.source);
         files::NOT_WRITTEN.with(&[&self.path, &why])
     }
 }

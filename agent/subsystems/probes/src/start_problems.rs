@@ -9,8 +9,8 @@ use cluster_core::{
 };
 use holdfast_command_check::{explain_missing, file::interpreter};
 use holdfast_common::{
-    hardening,
     private::secret_directory,
+    service::hardening,
     user::{DEFAULT_PATH, User, find_group},
 };
 use holdfast_database::{postgresql, protocol::Settings};

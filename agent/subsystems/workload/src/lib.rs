@@ -4,7 +4,6 @@
 //! `cluster_core::instance` decides what runs.
 
 pub mod abilities;
-mod weaknesses;
 pub mod addresses;
 pub mod backups;
 mod child;
@@ -24,3 +23,4 @@ pub mod readiness;
 pub mod supervisor;
 pub mod units;
 pub mod unsaved_data;
+mod weaknesses;

@@ -1,6 +1,7 @@
 //! The variables and limits that systemd gives a service on this host. They come from the host's files, because the
 //! agent's own may be those of a shell, or of its unit alone.
 
+pub mod hardening;
 mod limits;
 mod locale;
 

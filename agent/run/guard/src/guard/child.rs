@@ -7,7 +7,7 @@ use cluster_core::text::{
     Text,
     catalogue::{general, starts},
 };
-use holdfast_common::{hardening, inherited};
+use holdfast_common::{inherited, service::hardening};
 use std::{ffi::CString, os::fd::RawFd, path::Path, ptr};
 
 const EXIT_FAILED: libc::c_int = 127;
