@@ -111,7 +111,11 @@ fn paused(lab: &mut Lab, engines: &[Engine]) -> Result<Run, LabError> {
         })
     };
     await_stamp()?;
-    let before = engines[host].docker(&["ps", "--quiet"])?;
+    // A container begins to write before its engine lists it as running.
+    let before = wait_until("the engine to list the container", SETTLES, || {
+        let listed = engines[host].docker(&["ps", "--quiet"]).map_err(|error| error.to_string())?;
+        if listed.is_empty() { Err("it lists none".to_owned()) } else { Ok(listed) }
+    })?;
     (0..HOSTS).try_for_each(|host| lab.net().plug(host, false))?;
     std::thread::sleep(OUTAGE);
     (0..HOSTS).try_for_each(|host| lab.net().plug(host, true))?;
