@@ -3,79 +3,102 @@
 //! `--unit` finds what processes of the unit wrote, and what systemd says about it. What the agent exports to the
 //! journal belongs to the agent's own unit, so it never comes back as output.
 
-use crate::report;
+use crate::{journal_export::Entries, report};
 use std::{
-    io::Write as _,
+    io::{self, Write as _},
     process::Stdio,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 use tokio::{
-    io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader},
+    io::BufReader,
     process::{Child, ChildStdout, Command},
-    sync::watch,
+    task::JoinHandle,
     time::timeout,
 };
 
 const PROGRAM: &str = "journalctl";
-/// Longer lines are printed in parts.
-const MAX_LINE_BYTES: u64 = 64 << 10;
-/// After the unit has ended, its last lines have come once there is none for this time.
-const QUIET: Duration = Duration::from_millis(300);
-const LAST_LINES_LIMIT: Duration = Duration::from_secs(3);
+/// The time for each of the two last steps: journald stores what it has received, and the rest is printed.
+const LAST_STEP_LIMIT: Duration = Duration::from_secs(2);
+
+/// Where the entries begin that weren't printed yet.
+enum Position {
+    /// The time since the epoch.
+    Since(Duration),
+    AfterCursor(String),
+}
 
 pub(crate) struct Journal {
-    process: Child,
-    /// The number of lines that were printed.
-    printed: watch::Receiver<u64>,
+    unit: String,
+    follower: Child,
+    printer: JoinHandle<Position>,
 }
 
 impl Journal {
     /// Prints the lines from now on. `unit` must not be an alias: the journal knows only the main name. Without
     /// journalctl, it says once where they are.
     pub(crate) fn follow(unit: &str) -> Option<Self> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let started = Command::new(PROGRAM)
-            .args(["--quiet", "--follow", "--no-tail", "--output=cat", "--unit", unit])
-            .arg(format!("--since=@{}.{:06}", now.as_secs(), now.subsec_micros()))
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            // A guard's SIGTERM may go to the client's group. The last lines come after it.
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn();
-        let mut process = started
+        let now = Position::Since(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+        let started = reader(unit, &now).args(["--follow", "--no-tail"]).spawn();
+        let mut follower = started
             .inspect_err(|error| {
                 report::line(format_args!(
                     "the log of {unit} is in the journal only: can't run {PROGRAM}: {error}"
                 ));
             })
             .ok()?;
-        let lines = process.stdout.take()?;
-        let (count, printed) = watch::channel(0);
-        tokio::spawn(print(lines, count));
-        Some(Self { process, printed })
+        let printer = tokio::spawn(print(follower.stdout.take()?, now));
+        Some(Self { unit: unit.to_owned(), follower, printer })
     }
 
-    /// Prints the last lines of a unit that has ended.
-    pub(crate) async fn end(mut self) {
-        let last_lines = async {
-            // systemd itself has written at least one line about the start.
-            let mut more = self.printed.wait_for(|count| *count > 0).await.is_ok();
-            while more {
-                more = matches!(timeout(QUIET, self.printed.changed()).await, Ok(Ok(())));
-            }
-        };
-        let _incomplete = timeout(LAST_LINES_LIMIT, last_lines).await;
-        let _ended_before = self.process.kill().await;
+    /// Prints the last lines of a unit that has ended, which often say why it failed. A pause in the follower's output
+    /// doesn't prove that they have come: journald notifies followers with a delay.
+    pub(crate) async fn end(self) {
+        let mut sync = journalctl();
+        // journald stores the entries before it waits for the disk, so they can be read after a timeout, too.
+        let _or_slow = timeout(LAST_STEP_LIMIT, sync.arg("--sync").stderr(Stdio::null()).status()).await;
+        let unit = self.unit.clone();
+        if !matches!(timeout(LAST_STEP_LIMIT, self.print_rest()).await, Ok(Ok(()))) {
+            report::line(format_args!("the last lines of {unit} may be in the journal only"));
+        }
+    }
+
+    async fn print_rest(mut self) -> io::Result<()> {
+        self.follower.kill().await?;
+        let position = self.printer.await?;
+        let mut rest = reader(&self.unit, &position).spawn()?;
+        if let Some(output) = rest.stdout.take() {
+            print(output, position).await;
+        }
+        rest.wait().await.map(drop)
     }
 }
 
-async fn print(lines: ChildStdout, count: watch::Sender<u64>) {
-    let mut lines = BufReader::new(lines);
-    let mut line = Vec::new();
-    while (&mut lines).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await.is_ok_and(|bytes| bytes > 0) {
-        let _unread = std::io::stdout().write_all(&line);
-        line.clear();
-        count.send_modify(|count| *count += 1);
+fn journalctl() -> Command {
+    let mut command = Command::new(PROGRAM);
+    // A guard's SIGTERM may go to the client's group. The last lines come after it.
+    command.arg("--quiet").stdin(Stdio::null()).process_group(0).kill_on_drop(true);
+    command
+}
+
+fn reader(unit: &str, from: &Position) -> Command {
+    let mut command = journalctl();
+    command.args(["--output=export", "--output-fields=MESSAGE", "--unit", unit]).stdout(Stdio::piped());
+    command.arg(match from {
+        Position::Since(time) => format!("--since=@{}.{:06}", time.as_secs(), time.subsec_micros()),
+        Position::AfterCursor(cursor) => format!("--after-cursor={cursor}"),
+    });
+    command
+}
+
+/// Prints all complete entries, and returns the position after them.
+async fn print(output: ChildStdout, mut position: Position) -> Position {
+    let mut entries = Entries::new(BufReader::new(output));
+    while let Ok(entry) = entries.next().await {
+        if let Some(mut line) = entry.message {
+            line.push(b'\n');
+            let _unread = io::stdout().write_all(&line);
+        }
+        position = Position::AfterCursor(entry.cursor);
     }
+    position
 }

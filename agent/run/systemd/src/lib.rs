@@ -11,6 +11,7 @@ mod disable;
 mod drop_in;
 mod follow;
 mod journal;
+mod journal_export;
 mod manager;
 mod outcome;
 mod permission;

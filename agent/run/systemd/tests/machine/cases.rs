@@ -82,6 +82,7 @@ pub const ALL: &[(&str, fn())] = &[
         unit_settings::a_unit_in_a_sandbox_starts_only_under_a_lease,
     ),
     ("an_alias_has_the_log_of_its_unit", unit_settings::an_alias_has_the_log_of_its_unit),
+    ("a_slow_journal_loses_no_line", unit_settings::a_slow_journal_loses_no_line),
     ("the_slice_of_an_ended_container_is_stopped", unit_settings::the_slice_of_an_ended_container_is_stopped),
 ];
 
@@ -105,6 +106,9 @@ fn a_unit_starts_runs_and_is_stopped() {
     await_state(unit, "active");
     assert_eq!(property(unit, "ControlGroup"), group);
     assert_eq!(wait_for(cgroup(unit)).unwrap(), group);
+    // The unit is active before its shell has printed anything.
+    let program = format!("/proc/{}/comm", property(unit, "MainPID"));
+    await_(|| fs::read_to_string(&program).unwrap() == "sleep\n");
     let (code, output) = client.stop();
     assert_eq!((code, state(unit).as_str()), (Some(0), "inactive"), "{output}");
     assert!(output.contains("\ninstance 15-main\n") && output.contains("has ended"), "{output}");
@@ -565,10 +569,12 @@ impl Client {
         Self(client.unwrap())
     }
 
-    /// Waits until it prints the unit's log, for which it has started journalctl.
-    fn await_log(&self) {
+    /// Waits until it prints the unit's log, and returns the journalctl that it has started for that.
+    fn await_log(&self) -> Pid {
         let children = format!("/proc/{0}/task/{0}/children", self.0.id());
-        await_(|| fs::read_to_string(&children).is_ok_and(|pids| !pids.is_empty()));
+        let child = || Pid::from_raw(fs::read_to_string(&children).ok()?.trim().parse().ok()?);
+        await_(|| child().is_some());
+        child().unwrap()
     }
 
     fn signal(&self, signal: Signal) {

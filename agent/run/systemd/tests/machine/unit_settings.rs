@@ -7,6 +7,7 @@ use super::{
 use cluster_core::ledger::StopSignal;
 use holdfast_guard::client_files::{Readiness, StopSettings, UNLIMITED_MS};
 use holdfast_systemd::{stop_unpermitted, stop_unused_slices, take_over};
+use rustix::process::{Signal, kill_process};
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command, thread, time::Duration};
 
 const UNIT_DECIDES: StopSettings = StopSettings { timeout_ms: None, signal: None, all: None };
@@ -139,6 +140,21 @@ pub fn an_alias_has_the_log_of_its_unit() {
     systemctl(&["daemon-reload"]);
     let (code, output) = Client::start(&Lease::new("alias.service")).end();
     assert!(code == Some(0) && output.contains("\nhello\n"), "{code:?}\n{output}");
+}
+
+pub fn a_slow_journal_loses_no_line() {
+    let unit = "chatty.service";
+    let script = "echo first; until [ -e /run/chatty ]; do sleep 0.05; done; echo last; sleep 0.1; exit 3";
+    write_unit(unit, &format!("[Service]\nExecStart=sh -c '{script}'\n"));
+    let client = Client::start(&Lease::new(unit));
+    await_state(unit, "active");
+    // On a busy host, the follower gets the last lines long after the unit's end.
+    let follower = client.await_log();
+    kill_process(follower, Signal::STOP).unwrap();
+    fs::write("/run/chatty", "").unwrap();
+    let (code, output) = client.end();
+    let lines: Vec<&str> = output.lines().filter(|line| ["first", "last"].contains(line)).collect();
+    assert_eq!((code, lines), (Some(3), vec!["first", "last"]), "{output}");
 }
 
 pub fn the_slice_of_an_ended_container_is_stopped() {
