@@ -91,23 +91,27 @@ async fn output_hooks_secrets_and_the_exit_status_survive_handovers() {
 #[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn the_next_agent_replaces_outdated_guards() {
     require_root();
-    let dir = tempfile::tempdir().unwrap();
-    let program = dir.path().join("holdfast");
-    install(Path::new(NEW_PROGRAM), &program);
-    let mut rig = Rig::with_exe(program.clone(), dir);
-    let spec = GuardSpec { epoch: LeaseEpoch::NONE, ..rig.spec(&["/bin/sleep", "1000"]) };
-    let (workload, _) = rig.run(&spec).await;
-    let before = processes(&rig, &spec);
-    install(Path::new(NEW_PROGRAM), &program);
-    assert!(!all_run(&before, &program));
-    let mut rig = rig.next_agent();
-    rig.supervisor.adopt().await.unwrap();
-    rig.started().await;
-    tokio::time::timeout(PATIENCE, rig.supervisor.replace_outdated_guards()).await.unwrap();
-    until("the new program in all processes", || all_run(&before, &program)).await;
-    assert_eq!(alive(&spec), [workload]);
-    rig.supervisor.kill(spec.instance).unwrap();
-    assert_eq!(rig.ended().await, killed(Cause::Stopped));
+    // An upgrade replaces the file, or installs another one and switches a link.
+    for installed_as in ["holdfast", "holdfast-2"] {
+        let dir = tempfile::tempdir().unwrap();
+        let (old_program, program) = (dir.path().join("holdfast"), dir.path().join(installed_as));
+        install(Path::new(NEW_PROGRAM), &old_program);
+        let mut rig = Rig::with_exe(old_program, dir);
+        let spec = GuardSpec { epoch: LeaseEpoch::NONE, ..rig.spec(&["/bin/sleep", "1000"]) };
+        let (workload, _) = rig.run(&spec).await;
+        let before = processes(&rig, &spec);
+        install(Path::new(NEW_PROGRAM), &program);
+        assert!(!all_run(&before, &program));
+        rig.exe.clone_from(&program);
+        let mut rig = rig.next_agent();
+        rig.supervisor.adopt().await.unwrap();
+        rig.started().await;
+        tokio::time::timeout(PATIENCE, rig.supervisor.replace_outdated_guards()).await.unwrap();
+        until("the new program in all processes", || all_run(&before, &program)).await;
+        assert_eq!(alive(&spec), [workload]);
+        rig.supervisor.kill(spec.instance).unwrap();
+        assert_eq!(rig.ended().await, killed(Cause::Stopped));
+    }
 }
 
 /// Runs `DETACHING_WORKLOAD`, and lets its lease expire after `prepare`, which returns a process to stop.

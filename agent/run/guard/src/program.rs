@@ -4,7 +4,7 @@
 //! `holdfast`. If that file is absent or can't be used, `holdfast` runs the same code.
 
 use crate::sys;
-use holdfast_common::program::version;
+use holdfast_common::{outdated, program::version};
 use std::{
     fs, io,
     os::unix::{fs::MetadataExt as _, process::CommandExt as _},
@@ -61,6 +61,18 @@ pub fn command(agent_program: &Path) -> Command {
     let mut command = Command::new(sys::program(&for_guards(agent_program)));
     command.arg0(agent_program);
     command
+}
+
+/// The outdated files of a guard, a keeper or an agent. Its program is outdated, too, if the agent now runs from another
+/// path: an upgrade may switch a symbolic link, and leave the old files in place. Blocks on the disk and on the process.
+pub fn outdated_files(pid: u32, agent_program: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = outdated::replaced_files(pid)?;
+    let program = outdated::program(pid)?;
+    let is_elsewhere = |agent: PathBuf| program != agent && program != agent.with_file_name(NAME);
+    if agent_program.canonicalize().is_ok_and(is_elsewhere) && !files.contains(&program) {
+        files.push(program);
+    }
+    Ok(files)
 }
 
 /// Who may change a file.

@@ -2,11 +2,12 @@
 //! `docs/internals/adr/0023-handover.md` has the design.
 
 use cluster_core::lease::Grant;
-use holdfast_common::{clock, files, outdated::replaced_files};
+use holdfast_common::{clock, files};
 use holdfast_guard::{
     guard::handover,
     keeper::protocol::{AgentInfo, Issued},
     page::PageReader,
+    program::outdated_files,
 };
 use std::{
     path::{Path, PathBuf},
@@ -44,7 +45,8 @@ pub async fn until_due(
     dir: PathBuf,
     leases: watch::Receiver<Option<Vec<Grant>>>,
 ) {
-    let replaced = spawn_blocking(move || replaced_files(keeper)).await;
+    let agent_program = program.clone();
+    let replaced = spawn_blocking(move || outdated_files(keeper, &agent_program)).await;
     if !matches!(replaced, Ok(Ok(files)) if !files.is_empty()) {
         return std::future::pending().await;
     }

@@ -83,10 +83,16 @@ fn has_successor(file: &Path) -> bool {
     file.exists() || without_version(file).zip(file.parent()).is_some_and(other_version)
 }
 
-/// `libz` for `libz.so.1.2.13`.
+/// `libz` for `libz.so.1.2.13` and for `libz-1.2.so`.
 fn without_version(file: &Path) -> Option<&str> {
-    let (name, version) = file.file_name()?.to_str()?.split_once(".so.")?;
-    version.starts_with(|first: char| first.is_ascii_digit()).then_some(name)
+    let is_version = |text: &str| text.starts_with(|first: char| first.is_ascii_digit());
+    let file = file.file_name()?.to_str()?;
+    match file.strip_suffix(".so") {
+        // A number without a dot is more likely the random part of a temporary name.
+        Some(stem) => stem.rsplit_once('-').filter(|(_, version)| version.contains('.')),
+        None => file.split_once(".so."),
+    }
+    .and_then(|(name, version)| is_version(version).then_some(name))
 }
 
 #[cfg(test)]

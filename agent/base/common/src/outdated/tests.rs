@@ -20,10 +20,15 @@ fn only_deleted_code_from_files_is_found() {
 #[test]
 fn unpacked_code_is_not_taken_for_installed() {
     let is_installed = |file: &str| was_installed(Path::new(file), Path::new("/srv/v1/app"));
-    for file in ["/srv/v1/app", "/usr/lib64/libc-2.28.so", "/opt/lib/libz.so.1.2"] {
+    for file in ["/srv/v1/app", "/usr/lib64/libc-2.28.so", "/opt/lib/libz.so.1.2", "/opt/lib/libv-1.0.so"] {
         assert!(is_installed(file), "{file}");
     }
-    for file in ["/tmp/libnetty123.so", "/srv/work/jna77.tmp", "/opt/tomcat/temp/libz.so.1"] {
+    for file in [
+        "/tmp/libnetty123.so",
+        "/srv/work/jna77.tmp",
+        "/srv/work/libjni-4711.so",
+        "/opt/tomcat/temp/libz.so.1",
+    ] {
         assert!(!is_installed(file), "{file}");
     }
 }
@@ -31,11 +36,12 @@ fn unpacked_code_is_not_taken_for_installed() {
 #[test]
 fn a_successor_has_the_same_name_or_another_version() {
     let directory = tempfile::tempdir().unwrap();
-    for name in ["app", "libz.so.1.3"] {
+    for name in ["app", "libz.so.1.3", "libv-1.1.so"] {
         fs::write(directory.path().join(name), "").unwrap();
     }
-    let found = ["app", "libz.so.1.2", "libzip.so.1"].map(|name| has_successor(&directory.path().join(name)));
-    assert_eq!(found, [true, true, false]);
+    let found = ["app", "libz.so.1.2", "libzip.so.1", "libv-1.0.so"]
+        .map(|name| has_successor(&directory.path().join(name)));
+    assert_eq!(found, [true, true, false, true]);
 }
 
 #[test]

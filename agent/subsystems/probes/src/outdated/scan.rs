@@ -9,6 +9,7 @@ use holdfast_common::{outdated, proc_stat, proc_strings};
 use holdfast_guard::{
     cgroup::EngineGroup,
     keeper::state::State as KeeperState,
+    program,
     state::{State, StateError},
     sys::ProcessId,
 };
@@ -24,6 +25,7 @@ type Children = BTreeMap<u32, Vec<u32>>;
 
 #[derive(Debug, Default)]
 pub struct Scan {
+    agent_program: PathBuf,
     replaced: BTreeMap<OutdatedPart, BTreeSet<PathBuf>>,
     /// The paths from which the agent, the keeper and the guards were started.
     own_programs: BTreeSet<PathBuf>,
@@ -35,7 +37,7 @@ pub struct Scan {
 impl Scan {
     /// Blocks on the disk and on the examined processes.
     pub fn run(guards: &Path, instances: &[InstanceId]) -> io::Result<Self> {
-        let mut scan = Self::default();
+        let mut scan = Self { agent_program: outdated::program(std::process::id())?, ..Self::default() };
         scan.add_own(OutdatedPart::Agent, std::process::id())?;
         scan.agent_is_outdated = !scan.replaced.is_empty();
         let keeper = KeeperState::read(guards).map_err(io::Error::other)?;
@@ -80,11 +82,15 @@ impl Scan {
 
     fn add_own(&mut self, part: OutdatedPart, pid: u32) -> io::Result<()> {
         self.own_programs.extend(outdated::program(pid));
-        self.add(part, pid)
+        self.record(part, program::outdated_files(pid, &self.agent_program))
     }
 
     fn add(&mut self, part: OutdatedPart, pid: u32) -> io::Result<()> {
-        match outdated::replaced_files(pid) {
+        self.record(part, outdated::replaced_files(pid))
+    }
+
+    fn record(&mut self, part: OutdatedPart, files: io::Result<Vec<PathBuf>>) -> io::Result<()> {
+        match files {
             Ok(files) if files.is_empty() => {}
             Ok(files) => self.replaced.entry(part).or_default().extend(files),
             Err(error) if is_gone(&error) => {}
@@ -169,7 +175,7 @@ mod tests {
             replaced: replaced.into(),
             own_programs: only_own,
             agent_is_outdated: true,
-            unreadable: 0,
+            ..Scan::default()
         };
         let found: Vec<_> = scan.outdated().iter().map(|one| (one.part, one.can_wait)).collect();
         assert_eq!(found, [(OutdatedPart::Agent, false), (second, false), (first, true)]);

@@ -6,9 +6,9 @@ use cluster_core::{
     ids::InstanceId,
     instance::{Cause, Exit, Outcome},
 };
-use holdfast_common::outdated::replaced_files;
 use holdfast_guard::{
     guard::handover,
+    program::outdated_files,
     state::{self, Phase, State},
     sys::ProcessId,
 };
@@ -70,7 +70,7 @@ impl Supervisor {
         };
         let Some(guard) = state.guard else { return Ok(Handover::Needless) };
         let Some(handle) = guard.open()? else { return Ok(Handover::Needless) };
-        if !is_outdated(&state).await? {
+        if !self.is_outdated(&state).await? {
             return Ok(Handover::Needless);
         }
         let shared = Arc::clone(&self.shared);
@@ -78,12 +78,12 @@ impl Supervisor {
             .await?;
         handle.queue_signal(handover::ORDER, 0)?;
         let give_up = Instant::now() + CHANGES_WITHIN;
-        while is_outdated(&state).await.unwrap_or(true) && Instant::now() < give_up {
+        while self.is_outdated(&state).await.unwrap_or(true) && Instant::now() < give_up {
             sleep(CHECK_EVERY).await;
         }
         sleep(PROBATION).await;
         if guard.is_alive()? {
-            return Ok(if is_outdated(&state).await? { Handover::Refused } else { Handover::Done });
+            return Ok(if self.is_outdated(&state).await? { Handover::Refused } else { Handover::Done });
         }
         // Without a record of an ordinary end, the new program may be at fault.
         let shared = Arc::clone(&self.shared);
@@ -93,6 +93,20 @@ impl Supervisor {
         } else {
             Handover::GuardDied
         })
+    }
+
+    async fn is_outdated(&self, state: &State) -> io::Result<bool> {
+        let processes: [Option<ProcessId>; 3] = [state.guard, state.init, state.reaper];
+        let shared = Arc::clone(&self.shared);
+        blocking(move || {
+            for process in processes.into_iter().flatten() {
+                if process.is_alive()? && !outdated_files(process.pid, &shared.exe)?.is_empty() {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })
+        .await
     }
 
     /// The state of an instance, unless it has ended.
@@ -117,17 +131,4 @@ fn has_ordinary_end(state: &State) -> bool {
             ..
         }
     )
-}
-
-async fn is_outdated(state: &State) -> io::Result<bool> {
-    let processes: [Option<ProcessId>; 3] = [state.guard, state.init, state.reaper];
-    blocking(move || {
-        for process in processes.into_iter().flatten() {
-            if process.is_alive()? && !replaced_files(process.pid)?.is_empty() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    })
-    .await
 }
