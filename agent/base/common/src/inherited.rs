@@ -3,7 +3,7 @@
 //! The agent's systemd unit raises some of these for the agent alone. A workload gets the defaults that a service
 //! manager gives a service. The functions only make system calls, so that they can be used between fork and exec.
 
-use crate::service::{Limit, Limits};
+use crate::service::{Limit, Limits, Resource};
 use std::{ffi::CStr, io, mem, ptr};
 
 const UMASK: libc::mode_t = 0o022;
@@ -45,12 +45,14 @@ pub fn reset_to(limits: Limits) {
         set_limit(libc::RLIMIT_NOFILE, limit);
     }
     set_limit(libc::RLIMIT_MEMLOCK, limits.locked_bytes);
+    for (resource, limit) in limits.others.into_iter().flatten() {
+        set_limit(resource, limit);
+    }
+    if let Some(cpus) = limits.cpus {
+        // SAFETY: an array of the given size that lives through the call.
+        unsafe { libc::syscall(libc::SYS_sched_setaffinity, 0, mem::size_of_val(&cpus), cpus.as_ptr()) };
+    }
 }
-
-#[cfg(target_env = "musl")]
-type Resource = libc::c_int;
-#[cfg(not(target_env = "musl"))]
-type Resource = libc::__rlimit_resource_t;
 
 /// Sets both limits. If the hard limit may not be raised, its present value caps both.
 fn set_limit(resource: Resource, Limit { soft, hard }: Limit) {

@@ -1,4 +1,4 @@
-//! The resource limits that the agent's unit changes. All others are inherited, and so are the host's defaults already.
+//! The resource limits and CPUs that systemd gives a service. The agent's unit may have others.
 
 use super::assignments;
 use libc::{RLIM_INFINITY, rlim_t};
@@ -11,8 +11,33 @@ use std::{
 /// select(2) can't handle descriptors above the soft limit. A program may raise its soft limit up to the hard one.
 const OPEN_FILES: Limit = Limit { soft: 1_024, hard: 524_288 };
 const LOCKED_BYTES: Limit = Limit::both(8 << 20);
+/// The limits that systemd passes on from its own process, by their names in systemd's settings and in `/proc/PID/limits`.
+/// It raises its own limit of core files, so that one stays as it is inherited.
+const PASSED_ON: [(Resource, &str, &str); 13] = [
+    (libc::RLIMIT_CPU, "CPU", "Max cpu time"),
+    (libc::RLIMIT_FSIZE, "FSIZE", "Max file size"),
+    (libc::RLIMIT_DATA, "DATA", "Max data size"),
+    (libc::RLIMIT_STACK, "STACK", "Max stack size"),
+    (libc::RLIMIT_RSS, "RSS", "Max resident set"),
+    (libc::RLIMIT_NPROC, "NPROC", "Max processes"),
+    (libc::RLIMIT_AS, "AS", "Max address space"),
+    (libc::RLIMIT_LOCKS, "LOCKS", "Max file locks"),
+    (libc::RLIMIT_SIGPENDING, "SIGPENDING", "Max pending signals"),
+    (libc::RLIMIT_MSGQUEUE, "MSGQUEUE", "Max msgqueue size"),
+    (libc::RLIMIT_NICE, "NICE", "Max nice priority"),
+    (libc::RLIMIT_RTPRIO, "RTPRIO", "Max realtime priority"),
+    (libc::RLIMIT_RTTIME, "RTTIME", "Max realtime timeout"),
+];
 /// A file in a later directory hides one with the same name in an earlier directory.
 const DIRECTORIES: [&str; 5] = ["lib", "usr/lib", "usr/local/lib", "run", "etc"];
+
+#[cfg(target_env = "musl")]
+pub(crate) type Resource = libc::c_int;
+#[cfg(not(target_env = "musl"))]
+pub(crate) type Resource = libc::__rlimit_resource_t;
+
+/// A bit for each of the first 1,024 CPUs, as sched_setaffinity(2) takes them on a little-endian machine.
+pub type CpuMask = [u32; 32];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
@@ -37,12 +62,20 @@ pub struct Limits {
     /// `None`: the caller's limit stays.
     pub open_files: Option<Limit>,
     pub locked_bytes: Limit,
+    /// These are `None` where the caller's setting stays, as on a host without systemd.
+    pub others: [Option<(Resource, Limit)>; PASSED_ON.len()],
+    pub cpus: Option<CpuMask>,
 }
 
 impl Limits {
-    pub const USUAL: Self = Self { open_files: Some(OPEN_FILES), locked_bytes: LOCKED_BYTES };
+    pub const USUAL: Self = Self {
+        open_files: Some(OPEN_FILES),
+        locked_bytes: LOCKED_BYTES,
+        others: [None; PASSED_ON.len()],
+        cpus: None,
+    };
 
-    /// The usual limits, or those of systemd-system.conf(5) where they are higher.
+    /// What a service gets on this host. The limits of open files and locked memory are never below the usual ones.
     #[must_use]
     pub fn of_host() -> Self {
         Self::read(Path::new("/"))
@@ -62,11 +95,40 @@ impl Limits {
         };
         let most_files = fs::read_to_string(root.join("proc/sys/fs/nr_open")).ok();
         let most_files = most_files.and_then(|text| number(text.trim())).unwrap_or(OPEN_FILES.hard);
+        let has_systemd = root.join("run/systemd/system").is_dir();
+        let of_systemd = |file| has_systemd.then(|| fs::read_to_string(root.join(file)).ok()).flatten();
+        let table = of_systemd("proc/1/limits");
+        let passed_on = |(resource, setting, row)| {
+            let own = limit_in_table(table.as_deref()?, row);
+            let set = settings.get(&format!("DefaultLimit{setting}")).filter(|text| !text.is_empty());
+            Some((resource, set.map_or(own, |text| Limit::parse(text))?))
+        };
         Self {
+            others: PASSED_ON.map(passed_on),
+            cpus: of_systemd("proc/1/status").and_then(|status| allowed_cpus(&status)),
             open_files: Some(raised("DefaultLimitNOFILE", OPEN_FILES, most_files)),
             locked_bytes: raised("DefaultLimitMEMLOCK", LOCKED_BYTES, RLIM_INFINITY),
         }
     }
+}
+
+/// A row of `/proc/PID/limits`.
+fn limit_in_table(table: &str, row: &str) -> Option<Limit> {
+    let mut values = table.lines().find_map(|line| line.strip_prefix(row))?.split_whitespace().map(number);
+    Some(Limit { soft: values.next()??, hard: values.next()?? })
+}
+
+/// `/proc/PID/status` has the mask as hexadecimal words, the highest first.
+fn allowed_cpus(status: &str) -> Option<CpuMask> {
+    let words = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed:"))?;
+    let mut mask = CpuMask::default();
+    for (index, word) in words.trim().rsplit(',').enumerate() {
+        let word = u32::from_str_radix(word, 16).ok()?;
+        if word != 0 {
+            *mask.get_mut(index)? = word;
+        }
+    }
+    Some(mask)
 }
 
 /// In the order in which systemd reads them.
@@ -80,7 +142,7 @@ fn files(root: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 fn number(text: &str) -> Option<rlim_t> {
-    if text == "infinity" {
+    if matches!(text, "infinity" | "unlimited") {
         return Some(RLIM_INFINITY);
     }
     let units = [('K', 10), ('M', 20), ('G', 30), ('T', 40)];

@@ -5,6 +5,7 @@ pub mod hardening;
 mod limits;
 mod locale;
 
+pub(crate) use limits::Resource;
 pub use limits::{Limit, Limits};
 
 use crate::{

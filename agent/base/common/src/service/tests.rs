@@ -35,6 +35,31 @@ fn the_hosts_defaults_raise_limits_and_never_lower_them() {
 }
 
 #[test]
+fn a_hook_gets_the_limits_and_cpus_that_systemd_passes_on() {
+    let status = fs::read_to_string("/proc/thread-self/status").unwrap();
+    let cpus = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).unwrap().trim();
+    let cpu: usize = cpus.split([',', '-']).next().unwrap().parse().unwrap();
+    let mask =
+        format!("Cpus_allowed:\t00000000,{:08x}{}\n", 1_u32 << (cpu % 32), ",00000000".repeat(cpu / 32));
+    let table = "Max stack size   1048576   2097152   bytes\nMax file size   unlimited   unlimited   bytes\n";
+    let files = [
+        ("proc/1/limits", table),
+        ("proc/1/status", &mask),
+        ("etc/systemd/system.conf", "DefaultLimitFSIZE=1M\n#DefaultLimitSTACK=\n"),
+        ("run/systemd/system/a.service", ""),
+    ];
+    assert_eq!(Limits::read(host(&files[..3]).path()), Limits::USUAL, "without systemd all is inherited");
+    let mut command = Command::new("sh");
+    command.args([
+        "-c",
+        "echo $(ulimit -s) $(ulimit -Hs) $(ulimit -f) $(grep Cpus_allowed_list /proc/self/status)",
+    ]);
+    run_as(&mut command, None, &BTreeMap::new(), Limits::read(host(&files).path()));
+    let printed = String::from_utf8(command.output().unwrap().stdout).unwrap();
+    assert_eq!(printed, format!("1024 2048 2048 Cpus_allowed_list: {cpu}\n"));
+}
+
+#[test]
 fn only_a_real_shell_is_named() {
     let of = |shell: &str| {
         let user = User { shell: shell.into(), ..User::of(0).unwrap() };
