@@ -76,7 +76,9 @@ END
          resolvectl dns | grep '^Global: 127.0.0.9'
          resolvectl default-route holdfast-dns | grep ': no$'
          systemctl restart systemd-resolved
-         resolves",
+         resolves
+         ip link delete holdfast-dns
+         await resolves",
     ),
     (
         "an upgrade restarts the agent and no workload, and fails no lookup",

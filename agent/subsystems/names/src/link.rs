@@ -1,6 +1,9 @@
 //! The network interface to which systemd-resolved attaches the cluster's domain. No packet passes it.
 
-use holdfast_common::netlink::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE, attribute, request};
+use holdfast_common::{
+    interfaces::{self, HostAddress},
+    netlink::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE, attribute, request},
+};
 use rustix::{
     io::Errno,
     net::{AddressFamily, SocketFlags, SocketType, netdevice},
@@ -32,6 +35,23 @@ pub fn create() -> Result<(), Errno> {
     let address = attribute(libc::IFA_LOCAL, &ADDRESS.octets());
     let body = [&[FAMILY_IPV4, 32, 0, libc::RT_SCOPE_SITE][..], &index, &address].concat();
     request(&socket, libc::RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, &body)
+}
+
+/// What changes if another program deletes the interface, sets it down, or removes its address.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Condition {
+    index: Option<u32>,
+    address: Option<HostAddress>,
+}
+
+impl Condition {
+    pub fn now() -> Self {
+        let addresses = interfaces::all_addresses().unwrap_or_default();
+        Self {
+            index: open().and_then(|socket| netdevice::name_to_index(socket, NAME)).ok(),
+            address: addresses.into_iter().find(|address| address.interface == NAME && address.ip == ADDRESS),
+        }
+    }
 }
 
 /// Removes the interface, if it exists. systemd-resolved then forgets its settings.

@@ -40,6 +40,8 @@ const COMMAND_WITHIN: Duration = Duration::from_secs(10);
 /// resolved may need a moment to learn of the interface, or to start. The pause doubles with each attempt.
 const ATTEMPTS: u32 = 8;
 const RETRY_FIRST: Duration = Duration::from_millis(100);
+/// Scripts that reset the network may delete the interface.
+const CHECK_LINK_EVERY: Duration = Duration::from_secs(5);
 
 pub(crate) fn is_wanted() -> bool {
     std::env::var(VARIABLE).is_ok_and(|value| matches!(value.as_str(), "true" | "1"))
@@ -58,7 +60,7 @@ pub fn remove_main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Sets resolved up now, and whenever it starts. Without a `server`, undoes that. `link_port` gets the port that
+/// Sets resolved up now, whenever it starts, and after the interface was damaged. Without a `server`, undoes that. `link_port` gets the port that
 /// resolved asks on the interface's address.
 pub(crate) async fn keep_set_up(
     domain: String,
@@ -72,34 +74,47 @@ pub(crate) async fn keep_set_up(
     let starts = Starts::watch();
     loop {
         let was_started = has_started();
-        if was_started {
-            set_up(&domain, server, &link_port).await;
-        }
+        let link_is_set_up = was_started && set_up(&domain, server, &link_port).await;
         let Ok(starts) = &starts else { return };
         // Versions without the socket keep the settings in their directory when they restart.
-        if starts.next(if was_started { SOCKET } else { SERVER_LIST }).await.is_err() {
-            return;
+        let start = starts.next(if was_started { SOCKET } else { SERVER_LIST });
+        tokio::select! {
+            start = start => if start.is_err() {
+                return;
+            },
+            () = until_link_changes(), if link_is_set_up => {
+                tracing::warn!("another program has changed the interface {}; restoring it", link::NAME);
+            }
         }
     }
 }
 
-async fn set_up(domain: &str, local: SocketAddr, link_port: &watch::Sender<Option<u16>>) {
+async fn until_link_changes() {
+    let set_up = link::Condition::now();
+    while link::Condition::now() == set_up {
+        sleep(CHECK_LINK_EVERY).await;
+    }
+}
+
+/// Returns whether resolved now asks the agent.
+async fn set_up(domain: &str, local: SocketAddr, link_port: &watch::Sender<Option<u16>>) -> bool {
     let resolv_conf =
         String::from_utf8_lossy(&std::fs::read("/etc/resolv.conf").unwrap_or_default()).into_owned();
     if searches_in(&resolv_conf, domain) {
         link_port.send_replace(None);
         let _not_permitted = link::remove();
-        return tracing::warn!(
-            "this host's network uses {domain} itself, so systemd-resolved isn't set up for it"
-        );
+        tracing::warn!("this host's network uses {domain} itself, so systemd-resolved isn't set up for it");
+        return false;
     }
     for attempt in 1..=ATTEMPTS {
         match configure(domain, local, &resolv_conf, link_port).await {
             Ok(None) => {
-                return tracing::info!("systemd-resolved isn't set up: /etc/resolv.conf doesn't name it");
+                tracing::info!("systemd-resolved isn't set up: /etc/resolv.conf doesn't name it");
+                return false;
             }
             Ok(Some(server)) => {
-                return tracing::info!("systemd-resolved asks {server} for the names in {domain}");
+                tracing::info!("systemd-resolved asks {server} for the names in {domain}");
+                return true;
             }
             Err(error) if attempt == ATTEMPTS => {
                 tracing::warn!(
@@ -109,6 +124,7 @@ async fn set_up(domain: &str, local: SocketAddr, link_port: &watch::Sender<Optio
             Err(_) => sleep(RETRY_FIRST * (1 << (attempt - 1))).await,
         }
     }
+    false
 }
 
 /// Whether a search domain of `resolv.conf` lies in `domain`, as on Amazon's hosts for a cluster that is named `ec2`.
