@@ -175,7 +175,8 @@ impl<'a> Outages<'a> {
     fn of(ledger: &'a Ledger, now: WallTime) -> Self {
         let mut outages: BTreeMap<Key<'a>, Vec<Outage>> = BTreeMap::new();
         for failure in ledger.failures.values() {
-            let outage = Outage { span: down(failure, now), closed: failure.state == FailureState::Closed };
+            let outage =
+                Outage { span: down(ledger, failure, now), closed: failure.state == FailureState::Closed };
             outages.entry(Key::of(&failure.subject)).or_default().push(outage);
         }
         let mut folded: BTreeMap<Key<'a>, Totals> = BTreeMap::new();
@@ -189,7 +190,7 @@ impl<'a> Outages<'a> {
         for database in Database::all(ledger) {
             let (key, known) = (Key::Workload(database.name()), &database.roles.outages);
             let outage = |(from, to): &(WallTime, Option<WallTime>)| Outage {
-                span: Span::new(*from, to.unwrap_or(now)),
+                span: Span::new(ledger.outage_began(*from), to.unwrap_or(now)),
                 closed: false,
             };
             outages.insert(key, known.spans.iter().map(outage).collect());
@@ -244,8 +245,8 @@ impl<'a> Outages<'a> {
     }
 }
 
-fn down(failure: &Failure, now: WallTime) -> Span {
-    Span::new(failure.last_seen_at, failure.recovered_at.or(failure.closed_at).unwrap_or(now))
+fn down(ledger: &Ledger, failure: &Failure, now: WallTime) -> Span {
+    Span::new(ledger.failure_began(failure), failure.recovered_at.or(failure.closed_at).unwrap_or(now))
 }
 
 impl Span {

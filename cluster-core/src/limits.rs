@@ -106,6 +106,8 @@ pub const LEFT_MAX: usize = 16;
 pub const DATA_LINKS_MAX: usize = 3;
 /// Removed instances whose data is remembered. Beyond that the oldest is forgotten; its data stays where it is.
 pub const RETIRED_MAX: usize = 256;
+/// Times without a leader that are remembered. Beyond that the oldest is forgotten.
+pub const LEADERLESS_SPANS_MAX: usize = 256;
 /// Earlier ids of the cluster, under which its snapshots may be written.
 pub const FORMER_IDS_MAX: usize = 32;
 /// Health checks of one workload; more are refused.

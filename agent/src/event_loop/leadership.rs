@@ -26,6 +26,7 @@ use holdfast_peer::{findings::SentReport, recording::Observation};
 use std::{
     collections::BTreeMap,
     sync::{Arc, LazyLock},
+    time::Duration,
 };
 
 /// Stands in for the ledger in steps that don't read it. There is such a step after each input.
@@ -49,12 +50,13 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    pub fn new(context: Arc<LoopContext>, now: Instant) -> Self {
+    /// `absent`: for how long no agent ran on this host.
+    pub fn new(context: Arc<LoopContext>, now: Instant, absent: Duration) -> Self {
         let me = context.me();
         // Gossip reports only other nodes.
         let live = LiveView { heard: BTreeMap::from([(me, Heard::Alive)]), ..LiveView::default() };
         Self {
-            core: leadership::Leadership::new(me, context.timing, now),
+            core: leadership::Leadership::new(me, context.timing, now).after_absence(absent),
             context,
             voters: Arc::default(),
             tasks: None,
@@ -118,6 +120,9 @@ impl Leadership {
 
     /// Lets time pass. Called at each tick.
     pub fn tick(&mut self, now: Instant, signals: &mut Signals) {
+        if let Some(leader) = self.context.consensus.active_leader() {
+            self.step(now, Event::LedBy(leader), signals);
+        }
         self.step(now, Event::Tick, signals);
         if self.leader().is_some() {
             self.channel_secrets.tick(now, &self.context);

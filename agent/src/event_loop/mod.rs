@@ -92,6 +92,8 @@ pub struct Parts {
     pub local_events: broadcast::Sender<Event>,
     /// Shows `/healthz` that the event loop runs.
     pub pulse: Arc<Pulse>,
+    /// For about how long no agent ran on this host.
+    pub absent: std::time::Duration,
 }
 
 /// Why the event loop ended without an error.
@@ -134,7 +136,7 @@ impl EventLoop {
         Self {
             gossip: Gossip::new(context.clone(), now, p.record, seeds, p.secret, listener, p.local_events),
             reporter: Reporter::new(context.clone()),
-            leadership: Leadership::new(context.clone(), now),
+            leadership: Leadership::new(context.clone(), now, p.absent),
             leader_watch: LeaderWatch::new(context.clone(), now),
             registration: Registration::new(context.clone()),
             fitness: Fitness::new(context.clone(), now),

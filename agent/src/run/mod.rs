@@ -153,6 +153,7 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         live: snapshots,
         local_events: backend.local_events.clone(),
         pulse: handler.pulse.clone(),
+        absent: startup.dir.unused_for(),
     });
 
     // The servers come last: everything that a request needs is there.

@@ -3,8 +3,10 @@
 use cluster_core::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
     ledger::{
-        Body, Examination, Exit, KeyId, Obstacle, Outdated, OutdatedPart, Report, SecretChange, WorkloadSpec,
+        Body, Examination, Exit, KeyId, LeaderlessSpan, Obstacle, Outdated, OutdatedPart, Report,
+        SecretChange, WorkloadSpec,
     },
+    time::WallTime,
 };
 use holdfast_config::workload::{message::from_wire, parse};
 
@@ -90,5 +92,6 @@ pub fn bodies(version: u64, generation: Generation) -> Vec<Body> {
             }],
         },
         Body::InstanceRestartOrdered { name: web(), generation },
+        Body::MajorityRestored { span: LeaderlessSpan { from: WallTime(1_000), until: WallTime(31_000) } },
     ]
 }

@@ -26,7 +26,7 @@ const FORGET_EVERY: Duration = Duration::from_secs(60);
 /// number of nodes.
 const EVALUATE_EVERY: Duration = Duration::from_millis(400);
 /// What is proposed here is proposed again if the ledger doesn't show it after this time.
-const PROPOSE_AGAIN: Duration = Duration::from_secs(1);
+pub(super) const PROPOSE_AGAIN: Duration = Duration::from_secs(1);
 
 /// What a new leader writes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@
 
 mod confirmations;
 mod leader;
+mod leaderless;
 mod long_leases;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ use crate::{
     voters::{RaftState, Step},
 };
 use core::time::Duration;
+use leaderless::LeaderlessTimer;
 use std::sync::Arc;
 
 /// What decisions rest on besides the event. Only a leader's decisions read the view, and those after `Event::Changed`.
@@ -54,6 +56,8 @@ pub enum Event {
     Elected { term: u64 },
     /// This agent doesn't lead any more.
     Deposed,
+    /// This voter leads with a majority, or this agent hears from it as its leader. Due with each tick while that holds.
+    LedBy(NodeId),
     /// The newest configuration of voters in this agent's log.
     Voters(VoterConfig),
     /// The committed members, whenever they change.
@@ -159,6 +163,7 @@ pub struct Leadership {
     informs: bool,
     /// `None` while this agent doesn't lead.
     leader: Option<Leader>,
+    leaderless: LeaderlessTimer,
 }
 
 impl Leadership {
@@ -173,7 +178,15 @@ impl Leadership {
             agents_at: LogId::default(),
             informs: true,
             leader: None,
+            leaderless: LeaderlessTimer::new(now),
         }
+    }
+
+    /// For an agent that starts after its host had none for about this long.
+    #[must_use]
+    pub const fn after_absence(mut self, time: Duration) -> Self {
+        self.leaderless.was_absent(time);
+        self
     }
 
     /// For predictions, whose ledger has no alerts: the leader doesn't diagnose failures, and sends nothing.
@@ -215,6 +228,15 @@ impl Leadership {
                 self.leader = None;
                 self.detect(now, inputs, cut_detector::Event::Leading(false), effects);
             }
+            Event::LedBy(leader) if leader == self.me => {
+                self.leaderless.leads(now);
+                if let Some(leader) = &mut self.leader
+                    && let Some(entry) = self.leaderless.due_entry(now, inputs)
+                {
+                    leader.propose(entry, effects);
+                }
+            }
+            Event::LedBy(_) => self.leaderless.follows(now),
             Event::Voters(voters) => {
                 self.voters = voters.clone();
                 self.lead(|leader| leader.set_voters(now, inputs, &voters, effects));

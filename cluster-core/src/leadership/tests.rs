@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     ids::{ClusterId, Incarnation, RequestId},
-    ledger::{Command, FEATURE_LEVEL},
+    ledger::{Command, FEATURE_LEVEL, LeaderlessSpan},
     membership::{self, DialOutcome, Finding, Trouble},
     recovery::{
         LiveView,
@@ -199,4 +199,75 @@ fn the_ledgers_clock_is_set_back_with_cluster_time() {
     assert_eq!(scene.proposed(), [&Body::ExportsAdvanced { next: BTreeMap::new() }]);
     let note = |effect: &Effect| matches!(effect, Effect::Note(Note::ClockSetBack { ahead_ms }) if *ahead_ms > 3_000_000);
     assert!(scene.effects.iter().any(note), "{:?}", scene.effects);
+}
+
+impl Scene {
+    /// A minute after the founding, with n2 as the last leader.
+    fn following() -> Self {
+        let play = Play::new(&[""; 5]);
+        let mut scene = Self::with(play.ledger, play.live);
+        scene.now += 60_000;
+        scene.step(Event::LedBy(NodeId(2)));
+        scene
+    }
+
+    fn lead_after(&mut self, ms: u64) {
+        self.now += ms;
+        self.step(Event::LedBy(NodeId(1)));
+        self.step(Event::Elected { term: TERM });
+        self.step(Event::LedBy(NodeId(1)));
+    }
+
+    /// The lengths of the times without a leader that were proposed.
+    fn leaderless_ms(&self) -> Vec<u64> {
+        let lasted = |body: &Body| match body {
+            Body::MajorityRestored { span } => Some(span.until.since_ms(span.from)),
+            _ => None,
+        };
+        self.proposed().into_iter().filter_map(lasted).collect()
+    }
+}
+
+#[test]
+fn a_time_without_a_leader_is_proposed_until_the_ledger_has_it() {
+    let mut scene = Scene::following();
+    scene.lead_after(30_000);
+    scene.lead_after(500);
+    assert_eq!(scene.leaderless_ms(), [30_000]);
+    scene.lead_after(500);
+    assert_eq!(scene.leaderless_ms(), [30_000, 30_000]);
+    let until = WallTime(WALL + scene.now - 1_000);
+    scene.ledger.leaderless.push_back(LeaderlessSpan { from: WallTime(until.0 - 30_000), until });
+    scene.lead_after(2_000);
+    assert_eq!(scene.leaderless_ms().len(), 2);
+}
+
+#[test]
+fn a_leader_that_outlasts_its_followers_records_their_absence() {
+    let mut scene = Scene::following();
+    scene.lead_after(2_000);
+    assert_eq!(scene.leaderless_ms(), [0; 0], "an election is no outage");
+    scene.lead_after(20_000);
+    assert_eq!(scene.leaderless_ms(), [20_000]);
+}
+
+#[test]
+fn a_restarted_voter_counts_its_absence_unless_another_voter_led() {
+    for (meets_leader, expected) in [(false, &[41_000][..]), (true, &[])] {
+        let mut scene = Scene::following();
+        scene.leadership = scene.leadership.after_absence(Duration::from_secs(40));
+        if meets_leader {
+            scene.step(Event::LedBy(NodeId(2)));
+        }
+        scene.lead_after(1_000);
+        assert_eq!(scene.leaderless_ms(), expected);
+    }
+}
+
+#[test]
+fn the_wait_for_the_founders_is_no_time_without_a_leader() {
+    let mut scene = Scene::following();
+    scene.ledger.cluster.as_mut().unwrap().founded_at = WallTime(WALL + scene.now + 29_000);
+    scene.lead_after(30_000);
+    assert_eq!(scene.leaderless_ms(), [0; 0]);
 }

@@ -103,6 +103,7 @@ impl Ledger {
         match body {
             Body::Founded { cluster, name, settings } => self.founded(entry, *cluster, name, settings),
             Body::LeaderElected { node } => self.leader_elected(entry, *node),
+            Body::MajorityRestored { span } => self.majority_restored(entry, *span),
             Body::VotersSet { voters } => self.voters_set(entry, *voters),
             Body::VotersChanged { joined, left, reason } => self.voters_changed(entry, joined, left, reason),
             Body::Recovered { cluster, node, lost, off, lost_minority } => {

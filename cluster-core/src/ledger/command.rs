@@ -83,6 +83,10 @@ pub enum Body {
     LeaderElected {
         node: NodeId,
     },
+    /// The cluster had no leader with a majority in this time. Feature level 4.
+    MajorityRestored {
+        span: super::LeaderlessSpan,
+    },
     /// An operator made this node the only voter, because a majority of the voters was lost for good. No quorum decided
     /// this, and it is never replicated as an entry: it is in the snapshot with which the recovered log begins. Feature
     /// level 2.

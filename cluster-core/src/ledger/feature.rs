@@ -128,6 +128,8 @@ features! {
         DataLinks,
         /// Hosts report which workloads they couldn't start.
         HostExaminations,
+        /// The ledger records the times in which the cluster had no leader.
+        LeaderlessSpans,
         /// Hosts report the processes that still run replaced files, and single instances can be restarted.
         OutdatedProcesses,
         /// Agents accept `z` and `Z` in the volumes of containers.

@@ -20,6 +20,7 @@ mod feature;
 mod files;
 mod instances;
 mod jobs;
+mod leaderless;
 mod leases;
 mod level;
 mod maintenance;
@@ -66,6 +67,7 @@ pub use files::{
 };
 pub use instances::report::*;
 pub use jobs::state::*;
+pub use leaderless::{LEADERLESS_FROM, LeaderlessSpan};
 pub use maintenance::{MaintenanceMode, MaintenancePeriod};
 pub use nodes::{
     agent_process::{AgentProcess, AgentRestart},

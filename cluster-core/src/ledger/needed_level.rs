@@ -48,6 +48,7 @@ impl Body {
             // The level that added each kind of entry.
             Self::SecretChanged(_)
             | Self::HostExamined { .. }
+            | Self::MajorityRestored { .. }
             | Self::OutdatedFound { .. }
             | Self::InstanceRestartOrdered { .. }
             | Self::WorkloadReloaded { .. }

@@ -33,6 +33,7 @@ impl Body {
             Self::Founded { .. }
             | Self::VotersChanged { .. }
             | Self::LeaderElected { .. }
+            | Self::MajorityRestored { .. }
             | Self::Recovered { .. }
             | Self::NodesDead { .. }
             | Self::LeaseLost { .. }

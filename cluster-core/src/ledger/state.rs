@@ -124,6 +124,9 @@ pub struct Ledger {
     pub secrets: Secrets,
     #[serde(default, skip_serializing_if = "is_default")]
     pub maintenance: MaintenanceMode,
+    /// The last times without a leader. Newest last.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub leaderless: VecDeque<super::LeaderlessSpan>,
 }
 
 /// One use of `raft recover`, for nodes that come back with the cluster id from before it.

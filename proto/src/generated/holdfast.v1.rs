@@ -2223,6 +2223,8 @@ pub enum EventType {
     AddressChanged = 23,
     /// A database has another primary, or another standby confirms its commits.
     RoleChanged = 24,
+    /// The cluster had no leader for 10 s or more, and has one again. The field `lasted_ms` says for how long.
+    MajorityRestored = 25,
 }
 impl EventType {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2256,6 +2258,7 @@ impl EventType {
             Self::DataLeft => "EVENT_TYPE_DATA_LEFT",
             Self::AddressChanged => "EVENT_TYPE_ADDRESS_CHANGED",
             Self::RoleChanged => "EVENT_TYPE_ROLE_CHANGED",
+            Self::MajorityRestored => "EVENT_TYPE_MAJORITY_RESTORED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2286,6 +2289,7 @@ impl EventType {
             "EVENT_TYPE_DATA_LEFT" => Some(Self::DataLeft),
             "EVENT_TYPE_ADDRESS_CHANGED" => Some(Self::AddressChanged),
             "EVENT_TYPE_ROLE_CHANGED" => Some(Self::RoleChanged),
+            "EVENT_TYPE_MAJORITY_RESTORED" => Some(Self::MajorityRestored),
             _ => None,
         }
     }

@@ -284,6 +284,15 @@ impl Consensus {
         Some((leader, self.inner.core.get()?.leader_contact.ago()?))
     }
 
+    /// The leader, if it is at work now: this node has a majority, or has just heard from the leader that it follows.
+    #[must_use]
+    pub fn active_leader(&self) -> Option<NodeId> {
+        match self.followed_leader() {
+            Some((leader, silence)) => (silence < LEADER_SILENT_FOR).then_some(leader),
+            None => self.leader().filter(|leader| *leader == self.inner.settings.node),
+        }
+    }
+
     /// Whether a leader's message arrived in this time. Also true for a while after the start, in which it may arrive.
     #[must_use]
     pub fn heard_leader_within(&self, time: Duration) -> bool {

@@ -8,17 +8,28 @@ use cluster_core::{ids::NodeId, ledger::AccessRole};
 use holdfast_certificates::credentials::{CLUSTER, DIR, tls_files};
 use holdfast_common::{StorageError, clock, files, lock::DirLock, private, reserve};
 use holdfast_config::AgentConfig;
-use std::path::PathBuf;
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 /// Attempts to take a lock that another process holds, and the pause between them.
 const LOCK_TRIES: u32 = 10;
-const LOCK_AGAIN: std::time::Duration = std::time::Duration::from_millis(100);
+const LOCK_AGAIN: Duration = Duration::from_millis(100);
 /// The cluster's name without any setting.
 const DEFAULT_CLUSTER: &str = "default";
 /// The file in `data_dir` that is written as a test.
 pub const DISK_TRIAL: &str = "trial";
+/// Interval of test writes that succeed.
+pub const DISK_TRIAL_EVERY: Duration = Duration::from_secs(10);
 /// Exists in directories of releases that tell local users apart. Without it, the agent keeps what they could do before.
 const TELLS_USERS_APART: &str = "local_access";
+
+/// How long ago an agent last tried the disk. After a power cut, nothing else tells when it came.
+#[must_use]
+pub fn since_disk_trial(data_dir: &Path) -> Option<Duration> {
+    std::fs::metadata(data_dir.join(DISK_TRIAL)).ok()?.modified().ok()?.elapsed().ok()
+}
 
 /// A data directory that is locked for this process and holds an identity.
 pub struct DataDir {
@@ -33,6 +44,13 @@ pub struct DataDir {
 }
 
 impl DataDir {
+    /// For how long no agent has used the directory, give or take half of `DISK_TRIAL_EVERY`. Zero if that is unknown.
+    /// Valid until this agent's own first trial of the disk.
+    #[must_use]
+    pub fn unused_for(&self) -> Duration {
+        since_disk_trial(&self.path).unwrap_or_default().saturating_sub(DISK_TRIAL_EVERY / 2)
+    }
+
     /// Opens the directory, and saves an incarnation above all that this node used before. Completes
     /// `config` by names that only the directory has.
     pub fn open(config: &mut AgentConfig) -> Result<Self, StorageError> {

@@ -29,6 +29,7 @@ const fn class(kind: EventType) -> (&'static str, &'static str, Level, &'static 
         EventType::DataLeft => ("database", "change", Error, "data-left"),
         EventType::AddressChanged => ("network", "info", Info, "address-changed"),
         EventType::RoleChanged => ("database", "change", Info, "role-changed"),
+        EventType::MajorityRestored => ("host", "change", Info, "majority-restored"),
         EventType::InstanceExited => ("process", "end", Notice, "instance-exited"),
         EventType::LeaseRevoked => ("host", "change", Warning, "lease-revoked"),
         EventType::SafeToStart => ("host", "info", Info, "safe-to-start"),

@@ -24,9 +24,10 @@ fn a_singleton_that_was_lost_with_a_rebooted_majority_is_reported() {
     let mut play = cluster();
     play.now += 30_000;
     play.new_leader();
+    play.commit(ledger::tests::majority_restored(play.ledger.clock, 25));
     for node in (1..=5).map(NodeId) {
         play.commit(ledger::tests::rebooted(&play.ledger, node));
     }
     play.run(30_000);
-    assert_eq!(play.count("alert QuorumLost: counter stopped, because"), 1, "{:?}", play.trace);
+    assert_eq!(play.count("alert QuorumLost: counter stopped for 25 s, because"), 1, "{:?}", play.trace);
 }

@@ -112,8 +112,8 @@ pub(super) fn quorum(ledger: &Ledger, voters: usize, away: &[NodeId]) -> Draft {
     }
 }
 
-/// `names`: the workloads that stopped while there was no majority. `lasted_ms`: the longest stop, if it is known.
-pub(super) fn outage(mut names: Vec<String>, lasted_ms: Option<u64>) -> Draft {
+/// `names`: the workloads that stopped while there was no majority. `lasted_ms`: the longest stop.
+pub(super) fn outage(mut names: Vec<String>, lasted_ms: u64) -> Draft {
     names.sort();
     names.dedup();
     Draft {
@@ -121,10 +121,7 @@ pub(super) fn outage(mut names: Vec<String>, lasted_ms: Option<u64>) -> Draft {
         severity: Severity::Critical,
         failure: None,
         labels: BTreeMap::new(),
-        summary: match lasted_ms {
-            Some(ms) => alerts::QUORUM_WAS_LOST.with(&[&first_names(&names), &Text::duration(ms)]),
-            None => alerts::QUORUM_LOST_BY_REBOOT.with(&[&first_names(&names)]),
-        },
+        summary: alerts::QUORUM_WAS_LOST.with(&[&first_names(&names), &Text::duration(lasted_ms)]),
         description: vec![alerts::STOPPED_INSTANCES.with(&[&first_names(&names)])],
     }
 }

@@ -1,7 +1,16 @@
 //! What operators are told when the host of a primary dies.
 
 use super::*;
-use crate::{alerting::rules::Rules, ledger::Subject, recovery::RecoveryView, time::Instant};
+use crate::{
+    alerting::rules::Rules,
+    availability::{By, availability},
+    ledger::{
+        Subject,
+        tests::{majority_restored, rebooted},
+    },
+    recovery::RecoveryView,
+    time::{Instant, WallTime},
+};
 use std::collections::BTreeMap;
 
 /// Evaluates the rules at `ms`. Returns the critical alerts as `NAME: SUMMARY`.
@@ -45,39 +54,63 @@ fn the_alert_waits_for_the_promotion_or_has_a_follow_up() {
     }
 }
 
+/// What happens in the seconds after 30 s without a leader.
+#[derive(Clone, Copy, Debug)]
+enum Return {
+    Recorded,
+    Rebooted(&'static str),
+    /// The primary's host reports that its server has exited, and doesn't know when.
+    PrimaryGone,
+}
+
 #[test]
-fn an_outage_for_lack_of_a_leader_is_reported_afterwards() {
-    for (seconds, alerts) in [(30, 1), (3, 0)] {
+fn an_outage_for_lack_of_a_leader_is_reported_and_counted_in_any_order_of_entries() {
+    use Return::{PrimaryGone, Rebooted, Recorded};
+    for (entries, is_outage) in [
+        (&[Recorded, Rebooted("n1"), Rebooted("n2")][..], true),
+        (&[Rebooted("n1"), Recorded, Rebooted("n3")], true),
+        (&[Rebooted("n2"), Rebooted("n3"), Recorded, PrimaryGone], true),
+        (&[PrimaryGone, Recorded], true),
+        // Only the agents were away.
+        (&[Recorded], false),
+        // The majority stayed.
+        (&[Rebooted("n2"), Rebooted("n1")], false),
+    ] {
         let (mut story, mut rules) = (Story::whole(|_| ()), Rules::default());
+        rules.set_voters(vec![NODES.map(id).into()]);
         story.0.now_ms += 60_000;
         story.0.ok(Body::LeaderElected { node: id("n2") });
-        let ledger = &mut story.0.ledger;
-        let until = ledger.events.iter().next_back().unwrap().time;
-        let roles = ledger.workloads.get_mut("db").unwrap().roles.as_mut().unwrap();
-        roles.outages.spans.push((crate::time::WallTime(until.0 - seconds * 1_000), Some(until)));
+        let back_at = story.0.ledger.clock;
+        for entry in entries {
+            story.0.now_ms += 500;
+            match entry {
+                Recorded => _ = story.0.ok(majority_restored(back_at, 30)),
+                Rebooted(node) => _ = story.0.ok(rebooted(&story.0.ledger, id(node))),
+                PrimaryGone => story.crashes("n1"),
+            }
+        }
         raised(&story, &mut rules, 0);
-        let found = raised(&story, &mut rules, 6_000);
-        assert_eq!(found.len(), alerts, "{found:?}");
+        let mut found = raised(&story, &mut rules, 6_000);
+        found.retain(|alert| alert.starts_with("QuorumLost"));
+        assert_eq!(found.len(), usize::from(is_outage), "{entries:?}: {found:?}");
         assert!(found.iter().all(|alert| alert.starts_with("QuorumLost: db stopped for 30 s")), "{found:?}");
+        let ledger = &story.0.ledger;
+        let down_ms =
+            availability(ledger, By::Workload, Some(WallTime(back_at.0 - 40_000)), ledger.clock)[0].down_ms;
+        assert_eq!(down_ms >= 30_000, is_outage, "{entries:?}: {down_ms} ms");
     }
 }
 
 #[test]
-fn a_reboot_of_the_majority_is_reported_wherever_the_primary_was() {
-    for (rebooted, alerts) in [(&["n1", "n2"][..], 1), (&["n3", "n1"], 1), (&["n2", "n3"], 1), (&["n1"], 0)] {
-        let (mut story, mut rules) = (Story::whole(|_| ()), Rules::default());
-        rules.set_voters(vec![NODES.map(id).into()]);
-        story.0.now_ms += 60_000;
-        for node in rebooted {
-            story.0.now_ms += 500;
-            story.0.ok(crate::ledger::tests::rebooted(&story.0.ledger, id(node)));
-        }
-        if !rebooted.contains(&"n1") {
-            story.crashes("n1");
-        }
-        raised(&story, &mut rules, 0);
-        let found = raised(&story, &mut rules, 6_000);
-        let outages = found.iter().filter(|alert| alert.starts_with("QuorumLost: db stopped, because"));
-        assert_eq!(outages.count(), alerts, "{rebooted:?}: {found:?}");
-    }
+fn a_crash_long_after_the_majority_returned_is_no_part_of_that_outage() {
+    let (mut story, mut rules) = (Story::whole(|_| ()), Rules::default());
+    rules.set_voters(vec![NODES.map(id).into()]);
+    story.0.now_ms += 60_000;
+    story.0.ok(Body::LeaderElected { node: id("n2") });
+    story.0.ok(majority_restored(story.0.ledger.clock, 30));
+    story.0.now_ms += 20_000;
+    story.crashes("n1");
+    raised(&story, &mut rules, 0);
+    let found = raised(&story, &mut rules, 6_000);
+    assert!(!found.iter().any(|alert| alert.starts_with("QuorumLost")), "{found:?}");
 }

@@ -400,7 +400,7 @@ impl Ledger {
             };
             let Some(failure) = self.failures.remove(&id) else { return };
             let ended_at = failure.recovered_at.or(failure.closed_at);
-            let down_ms = ended_at.map_or(0, |at| at.since_ms(failure.last_seen_at));
+            let down_ms = ended_at.map_or(0, |at| at.since_ms(self.failure_began(&failure)));
             let closed = failure.state == FailureState::Closed;
             if !self.folded.contains_key(&failure.subject) && self.folded.len() >= FOLDED_MAX {
                 self.drop_folded();

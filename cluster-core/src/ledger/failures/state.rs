@@ -146,6 +146,8 @@ pub enum EventType {
     AddressChanged,
     /// From feature level 3 on.
     RoleChanged,
+    /// From feature level 4 on.
+    MajorityRestored,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -283,3 +283,8 @@ pub(crate) fn rebooted(ledger: &Ledger, node: NodeId) -> Body {
         returning: None,
     }
 }
+
+/// The leader's record of a time without a leader that ends at `until`.
+pub(crate) fn majority_restored(until: WallTime, seconds: u64) -> Body {
+    Body::MajorityRestored { span: LeaderlessSpan { from: WallTime(until.0 - seconds * 1_000), until } }
+}

@@ -177,7 +177,6 @@ templates! {
         systemd-networkd does that when it restarts"
     290 LINK_EVENT "{0} is reachable, and its services run. Check its network: {1}"
     291 QUORUM_WAS_LOST "{0} stopped for {1}, because the cluster had no majority. The majority is back"
-    292 QUORUM_LOST_BY_REBOOT "{0} stopped, because the cluster had no majority until hosts had rebooted. The majority is back"
     293 AS_OF "as of {0} UTC: {1}"
     294 SERVICES_UP "its services are up ({0})"
     295 SERVICES_LAST_UP "its services were up at its last report ({0})"

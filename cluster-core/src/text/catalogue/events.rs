@@ -104,4 +104,5 @@ templates! {
     1099 UPDATE_FINISHED "all instances of {0} are healthy in version {1}"
     1100 WORKLOAD_ROLLED_BACK "{0} goes {1}"
     1101 INSTANCE_RESTART_ORDERED "instance {1} of {0} is restarted"
+    1102 MAJORITY_RESTORED "a majority of the voters is back, after {0} without a leader"
 }

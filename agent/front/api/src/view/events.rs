@@ -76,6 +76,7 @@ fn kind(kind: EventType) -> v1::EventType {
         EventType::DataLeft => v1::EventType::DataLeft,
         EventType::AddressChanged => v1::EventType::AddressChanged,
         EventType::RoleChanged => v1::EventType::RoleChanged,
+        EventType::MajorityRestored => v1::EventType::MajorityRestored,
         EventType::NodeFenceFailed => v1::EventType::NodeFenceFailed,
         EventType::SafeToStart => v1::EventType::SafeToStart,
         EventType::FailureOpened => v1::EventType::FailureOpened,

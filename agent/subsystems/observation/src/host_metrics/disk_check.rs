@@ -10,7 +10,7 @@ use cluster_core::{
     text::{Text, catalogue::status},
 };
 use holdfast_common::reserve;
-use holdfast_node::data_dir::DISK_TRIAL;
+use holdfast_node::data_dir::{DISK_TRIAL, DISK_TRIAL_EVERY};
 use std::{
     fs::File,
     io::{self, Write as _},
@@ -21,8 +21,6 @@ use std::{
 
 /// With less free space than this the Raft log can't grow.
 const FREE_MIN: u64 = 16 * 1024 * 1024;
-/// Interval of test writes that succeed. A failed one is repeated at the next check.
-const TRY_EVERY: Duration = Duration::from_secs(10);
 /// A disk that takes longer for a test write isn't fit for work either.
 const SLOW: Duration = Duration::from_secs(2);
 
@@ -52,7 +50,8 @@ impl DiskCheck {
     }
 
     fn write_failure(&mut self) -> Option<Text> {
-        if self.succeeded_at.is_some_and(|at| at.elapsed() < TRY_EVERY) {
+        // A failed test write is repeated at the next check.
+        if self.succeeded_at.is_some_and(|at| at.elapsed() < DISK_TRIAL_EVERY) {
             return None;
         }
         let (mut tried, mut took) = self.trial();

@@ -25,7 +25,7 @@ use holdfast_guard::{
     spec::{GuardEvent, GuardSpec, StopMethod},
     state::{self, Phase, State, StateError},
 };
-use holdfast_node::data_dir::DISK_TRIAL;
+use holdfast_node::data_dir::since_disk_trial;
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -147,11 +147,8 @@ impl Supervisor {
         // Guards have another working directory, so the path must be absolute.
         let made = fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
         let dir = made.map_err(|source| SupervisorError::Directory { path: dir.to_owned(), source })?;
-        let tried =
-            dir.parent().and_then(|data_dir| fs::metadata(data_dir.join(DISK_TRIAL)).ok()?.modified().ok());
-        let ago = tried
-            .and_then(|at| at.elapsed().ok())
-            .map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
+        let ago = dir.parent().and_then(since_disk_trial);
+        let ago = ago.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
         let last_tried = ago.map(|ago| WallTime(clock::host_wall().0.saturating_sub(ago)));
         let shared = Arc::new(Shared { dir, boot, last_tried, exe, events });
         Ok(Self { shared, instances: Mutex::default() })
