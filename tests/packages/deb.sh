@@ -1,0 +1,17 @@
+# shellcheck shell=sh
+# The Debian package installs, runs the demo and a workload, and is purged.
+. /opt/functions.sh
+
+apt-get install --yes --no-install-recommends /opt/holdfast.deb
+[ "$(holdfast demo --once | tail -n 1)" = PASS ]
+found_cluster
+# Debian 11 has the systemd-resolved that can't ask an address on loopback. Later releases have it in another package.
+if systemctl cat systemd-resolved >/dev/null 2>&1; then
+  systemctl start systemd-resolved
+  await resolvectl query work.shop.internal
+  ip link delete holdfast-dns
+  await resolvectl query work.shop.internal
+fi
+dpkg --purge holdfast
+not work
+not ls -d /var/lib/holdfast
