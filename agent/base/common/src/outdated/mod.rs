@@ -28,17 +28,28 @@ pub fn replaced_files(pid: u32) -> io::Result<Vec<PathBuf>> {
         return Ok(Vec::new());
     }
     let (program, root) = (program(pid)?, PathBuf::from(format!("/proc/{pid}/root")));
-    // The path is relative to the process's root in another mount namespace, but not after a chroot.
-    let is_replaced = |file: &Path| {
-        has_successor(&root.join(file.strip_prefix("/").unwrap_or(file))) || has_successor(file)
+    let root_path = fs::read_link(&root)?;
+    let outdated = |file: PathBuf| {
+        let own_view = seen_from(&root_path, &file);
+        let inside_root = root.join(own_view.strip_prefix("/").unwrap_or(&own_view));
+        // A file that was loaded before a chroot lies outside of the root.
+        (was_installed(&own_view, &program) || has_successor(&inside_root) || has_successor(&file))
+            .then_some(own_view)
     };
-    Ok(deleted.into_iter().filter(|file| was_installed(file, &program) || is_replaced(file)).collect())
+    Ok(deleted.into_iter().filter_map(outdated).collect())
 }
 
-/// The path of a process's program, also if the file has been replaced since.
+/// The path of a process's program as the process sees it, also if the file has been replaced since.
 pub fn program(pid: u32) -> io::Result<PathBuf> {
     let link = fs::read_link(format!("/proc/{pid}/exe"))?;
-    Ok(link.as_os_str().as_bytes().strip_suffix(DELETED).map(installed_path).unwrap_or(link))
+    let path = link.as_os_str().as_bytes().strip_suffix(DELETED).map(installed_path).unwrap_or(link);
+    Ok(seen_from(&fs::read_link(format!("/proc/{pid}/root"))?, &path))
+}
+
+/// The kernel's paths begin with the process's root directory if the process is in a chroot. If the whole host is in
+/// one, that applies to each process with a mount namespace of its own.
+fn seen_from(root: &Path, file: &Path) -> PathBuf {
+    Path::new("/").join(file.strip_prefix(root).unwrap_or(file))
 }
 
 /// The deleted files of which `/proc/PID/maps` has a private executable mapping. Compilers use shared ones.

@@ -45,6 +45,18 @@ fn a_successor_has_the_same_name_or_another_version() {
 }
 
 #[test]
+fn a_library_in_a_chroot_has_the_path_that_its_process_sees() {
+    for (root, file, expected) in [
+        ("/tmp/host", "/tmp/host/usr/lib/libc.so.6", "/usr/lib/libc.so.6"),
+        ("/", "/usr/lib/libc.so.6", "/usr/lib/libc.so.6"),
+        ("/var/empty", "/usr/lib/libc.so.6", "/usr/lib/libc.so.6"),
+        ("/srv/a", "/srv/app/libz.so.1", "/srv/app/libz.so.1"),
+    ] {
+        assert_eq!(seen_from(Path::new(root), Path::new(file)), Path::new(expected));
+    }
+}
+
+#[test]
 fn a_missing_process_is_an_error() {
     assert_eq!(replaced_files(u32::MAX).unwrap_err().kind(), io::ErrorKind::NotFound);
 }

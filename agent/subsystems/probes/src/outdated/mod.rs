@@ -148,7 +148,10 @@ impl Survey {
         let found: Vec<Finding> =
             self.found.iter().map(|one| self.describe(one)).chain(self.describe_unreadable()).collect();
         if found.is_empty() {
-            return vec![Finding::ok(NAME, "No process runs a file that an upgrade has replaced.")];
+            return vec![Finding::ok(
+                NAME,
+                "Neither Holdfast nor its workloads run a file that an upgrade has replaced.",
+            )];
         }
         found
     }

@@ -27,7 +27,7 @@ type Children = BTreeMap<u32, Vec<u32>>;
 pub struct Scan {
     agent_program: PathBuf,
     replaced: BTreeMap<OutdatedPart, BTreeSet<PathBuf>>,
-    /// The paths from which the agent, the keeper and the guards were started.
+    /// The paths from which Holdfast's own processes were started.
     own_programs: BTreeSet<PathBuf>,
     agent_is_outdated: bool,
     /// How many processes the agent has no permission to examine.
@@ -62,14 +62,13 @@ impl Scan {
         let of_guard = if state.can_hand_over() { OutdatedPart::Agent } else { wrapper };
         self.add_own(of_guard, guard)?;
         for pid in descendants(children, guard) {
-            let part = if !outdated::program(pid).is_ok_and(|program| self.own_programs.contains(&program)) {
-                workload
+            if !outdated::program(pid).is_ok_and(|program| self.is_holdfast(&program)) {
+                self.add(workload, pid)?;
             } else if is_part_of_guard(pid) {
-                of_guard
+                self.add_own(of_guard, pid)?;
             } else {
-                wrapper
-            };
-            self.add(part, pid)?;
+                self.add_own(wrapper, pid)?;
+            }
         }
         for path in &state.spec.outside {
             let group = EngineGroup::find(path).ok_or_else(|| io::Error::other("no cgroups are mounted"))?;
@@ -78,6 +77,11 @@ impl Scan {
             }
         }
         Ok(())
+    }
+
+    /// A wrapper may still run from an installation that the agent and its guard have left.
+    fn is_holdfast(&self, program: &Path) -> bool {
+        self.own_programs.iter().any(|own| own.file_name() == program.file_name())
     }
 
     fn add_own(&mut self, part: OutdatedPart, pid: u32) -> io::Result<()> {

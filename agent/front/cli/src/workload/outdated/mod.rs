@@ -82,7 +82,8 @@ async fn carry_out(client: &CliClient, planned: &[Step]) -> Result<Vec<Step>, Cl
         let Some(step) = next else { return Ok(done) };
         if let Some(why) = plan::obstacle(&node::all(client).await?, &workloads) {
             return Err(CliError::Failed(format!(
-                "no instance is restarted while {}; see `holdfast status`, and then run this command again",
+                "no instance is restarted while {}; see `holdfast status`. Fix that, or put the service into \
+                 maintenance or drain the node, and then run this command again",
                 clean(&why)
             )));
         }
