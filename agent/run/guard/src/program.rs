@@ -68,11 +68,19 @@ pub fn command(agent_program: &Path) -> Command {
 pub fn outdated_files(pid: u32, agent_program: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = outdated::replaced_files(pid)?;
     let program = outdated::program(pid)?;
-    let is_elsewhere = |agent: PathBuf| program != agent && program != agent.with_file_name(NAME);
-    if agent_program.canonicalize().is_ok_and(is_elsewhere) && !files.contains(&program) {
+    if agent_program.canonicalize().is_ok_and(|agent| is_of_other_installation(&program, &agent))
+        && !files.contains(&program)
+    {
         files.push(program);
     }
     Ok(files)
+}
+
+/// Under an emulator such as QEMU, the kernel names the emulator as each process's program.
+fn is_of_other_installation(program: &Path, agent_program: &Path) -> bool {
+    let is_holdfast =
+        program.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"holdfast"));
+    is_holdfast && program != agent_program && program != agent_program.with_file_name(NAME)
 }
 
 /// Who may change a file.
@@ -101,6 +109,20 @@ impl Access {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_holdfast_at_another_path_is_another_installation() {
+        for (program, is_other) in [
+            ("/opt/2/holdfast", false),
+            ("/opt/2/holdfast-guard", false),
+            ("/opt/1/holdfast-guard", true),
+            ("/opt/2/holdfast-0.3.0", true),
+            ("/usr/bin/qemu-aarch64-static", false),
+        ] {
+            let found = is_of_other_installation(Path::new(program), Path::new("/opt/2/holdfast"));
+            assert_eq!(found, is_other, "{program}");
+        }
+    }
 
     #[test]
     fn only_those_who_can_change_the_agent_may_change_the_small_program() {

@@ -95,21 +95,23 @@ impl ProcessHandle {
     /// Sends a signal with a value, as sigqueue(3) does. Fails with `ESRCH` once the process is reaped.
     pub fn queue_signal(&self, signal: i32, value: i32) -> io::Result<()> {
         let info = queued_info(signal, value);
-        // SAFETY: the descriptor and the siginfo_t live through the call.
-        let result = unsafe {
-            match self.pidfd() {
-                Some(pidfd) => {
-                    libc::syscall(libc::SYS_pidfd_send_signal, pidfd.as_raw_fd(), signal, &raw const info, 0)
-                }
-                None => libc::syscall(
-                    libc::SYS_rt_sigqueueinfo,
-                    self.checked_pid()?.as_raw_pid(),
-                    signal,
-                    &raw const info,
-                ),
+        let check = |result| if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
+        if let Some(pidfd) = self.pidfd() {
+            // SAFETY: the descriptor and the siginfo_t live through the call.
+            let sent = check(unsafe {
+                libc::syscall(libc::SYS_pidfd_send_signal, pidfd.as_raw_fd(), signal, &raw const info, 0)
+            });
+            // QEMU's user-mode emulation renumbers real-time signals, but not in `info`. Only this call compares both.
+            if !sent.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL)) {
+                return sent;
             }
-        };
-        if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+            if self.has_exited() {
+                return Err(Errno::SRCH.into());
+            }
+        }
+        let pid = self.checked_pid()?.as_raw_pid();
+        // SAFETY: the siginfo_t lives through the call.
+        check(unsafe { libc::syscall(libc::SYS_rt_sigqueueinfo, pid, signal, &raw const info) })
     }
 
     /// The PID, if the process still has it.
@@ -211,6 +213,17 @@ mod tests {
             assert_eq!(child.wait().unwrap().signal(), Some(40));
             assert!(ProcessHandle::open(child.id()).unwrap().is_none());
         });
+    }
+
+    #[test]
+    fn a_queued_signal_arrives_under_an_emulator() {
+        let mut child = start();
+        let handle = open(&child);
+        let queue =
+            || Refusal::of(libc::SYS_pidfd_send_signal, libc::EINVAL).run(|| handle.queue_signal(40, 7));
+        queue().unwrap();
+        assert_eq!(child.wait().unwrap().signal(), Some(40));
+        assert_eq!(queue().unwrap_err().raw_os_error(), Some(libc::ESRCH));
     }
 
     #[test]
