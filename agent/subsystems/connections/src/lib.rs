@@ -1,6 +1,7 @@
 //! Resets the TCP connections that the move of an address has left behind. `cluster_core::address::connections` decides.
 
 mod kernel;
+mod stall;
 mod tickle;
 
 use cluster_core::{
@@ -11,6 +12,7 @@ use cluster_core::{
 use holdfast_common::{clock, interfaces};
 use holdfast_node::LocalNode;
 use holdfast_peer::{calls::PeerError, connections::ConnectionList};
+use stall::StallWatch;
 use std::{collections::BTreeMap, io, net::IpAddr, sync::Arc, time::Duration};
 use tokio::{
     sync::mpsc,
@@ -67,6 +69,7 @@ struct Task {
 impl Task {
     async fn run(mut self, mut received: mpsc::Receiver<ConnectionList>) {
         let mut has_failed = false;
+        let mut stalls = StallWatch::default();
         loop {
             let result = self.turn().await;
             if let (Err(error), false) = (&result, has_failed) {
@@ -81,6 +84,7 @@ impl Task {
                 () = sleep(LIST_EVERY.saturating_sub(BETWEEN_TURNS)), if !self.trackers.is_empty() => {}
                 else => return,
             }
+            sleep(stalls.delay(Instant::now(), !self.trackers.is_empty())).await;
             for list in lists {
                 self.step(list.ip, Event::Received(list.origin, list.connections));
             }
