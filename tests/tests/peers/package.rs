@@ -77,7 +77,7 @@ END
          resolvectl default-route holdfast-dns | grep ': no$'
          systemctl restart systemd-resolved
          resolves
-         ip link delete holdfast-dns
+         networkctl delete holdfast-dns
          await resolves",
     ),
     (
