@@ -39,6 +39,8 @@ fn main() -> ExitCode {
     match word(1) {
         "docker-client" => return holdfast_docker::run(),
         "docker-prepare" => return holdfast_docker::prepare(),
+        holdfast_docker::project::CLIENT_COMMAND => return holdfast_docker::project::run(),
+        holdfast_docker::project::PREPARE_COMMAND => return holdfast_docker::project::prepare(),
         // `holdfast data verify` is for users. The steps around an instance get their settings by this variable.
         "data" if std::env::var_os(holdfast_backup::VARIABLE).is_some() => {
             return holdfast_backup::main(word(2));

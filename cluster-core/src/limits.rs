@@ -100,6 +100,8 @@ pub const OUTDATED_NAME_BYTES: usize = 48;
 pub const MAINTENANCE_MAX_DAYS: u64 = 30;
 /// Volumes of a container; more are refused.
 pub const VOLUMES_MAX: usize = 64;
+/// The containers of a Compose project.
+pub const SERVICES_MAX: usize = 100;
 /// Sets of data that moves left behind, for one instance. With more of them, a person must discard some first.
 pub const LEFT_MAX: usize = 16;
 /// Symbolic links out of one data directory that are reported.

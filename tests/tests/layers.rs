@@ -10,10 +10,10 @@ use std::{
 /// The crates of the product, from the bottom: each folder with the crates in it. A crate may use only those before it.
 const LAYERS: &[(&str, &[&str])] = &[
     ("", &["cluster-core", "proto"]),
-    ("agent/base", &["common", "certificates", "command-check", "process", "language"]),
+    ("agent/base", &["common", "certificates", "command-check", "process", "language", "mirror"]),
     ("agent/observe", &["metrics", "logs", "anomalies", "notify", "export"]),
     ("agent", &["config"]),
-    ("agent/run", &["guard", "docker", "systemd", "database", "backup", "fencing", "files"]),
+    ("agent/run", &["guard", "compose", "docker", "systemd", "database", "backup", "fencing", "files"]),
     ("agent/cluster", &["base2histogram", "consensus", "ledger-file", "transport", "volume", "peer", "node"]),
     (
         "agent/subsystems",

@@ -27,7 +27,7 @@ pub enum InvalidValue {
     Kind,
     #[error("priority {0} is out of range: 0 to 100")]
     Priority(u32),
-    #[error("it has a systemd and a docker section; keep one of them")]
+    #[error("it has several of the sections systemd, docker and compose; keep one of them")]
     TwoDrivers,
     #[error("the exec section is missing; give its command")]
     NoExec,

@@ -47,6 +47,7 @@ impl Instances {
             match news {
                 News::Started { excused } => self.begin_checks(instance, excused),
                 News::StopTimeout(ms) => drop(self.report_of(instance, Report::StopTimeout { ms })),
+                News::Services(services) => drop(self.report_of(instance, Report::Services { services })),
                 News::Readiness(readiness, output) if self.running.contains_key(&instance) => {
                     let (passing, starting) =
                         (readiness == Readiness::Ready, readiness == Readiness::Starting);

@@ -11,6 +11,7 @@ mod bytes;
 mod checks;
 mod clock;
 mod command;
+mod compose;
 mod data;
 mod databases;
 mod diagnoses;
@@ -50,6 +51,7 @@ pub use away::state::Away;
 pub use bytes::Bytes;
 pub use checks::{alert_only::FailingCheck, state::*};
 pub use command::*;
+pub use compose::state::*;
 pub use data::{
     place::{DataPlace, Wait},
     state::*,
@@ -85,4 +87,6 @@ pub use volumes::state::*;
 #[cfg(test)]
 pub(crate) use workloads::index::reads_of_workloads;
 pub use workloads::index::{Mark, Sizes, Workloads};
-pub use workloads::{bind_mount::*, recovery_spec::*, spec::*, start_waits::*, state::*};
+pub use workloads::{
+    bind_mount::*, container_options::*, recovery_spec::*, spec::*, start_waits::*, state::*,
+};

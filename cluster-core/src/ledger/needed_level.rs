@@ -138,6 +138,7 @@ impl Report {
             Self::DataLinks { .. }
             | Self::SecretsLoaded { .. }
             | Self::Reloaded { .. }
+            | Self::Services { .. }
             | Self::Halted { .. } => 4,
             Self::Checked { check, .. } if check == READY_CHECK => 3,
             Self::StartedFrom { .. }

@@ -431,7 +431,7 @@ pub fn needs(spec: &WorkloadSpec) -> Vec<String> {
             }
         }
         Driver::Systemd { unit } => needs.extend(["systemd".to_owned(), format!("systemd:{unit}")]),
-        Driver::Docker(_) => needs.push("docker".to_owned()),
+        Driver::Docker(_) | Driver::Compose(_) => needs.push("docker".to_owned()),
     }
     needs.extend(spec.database.iter().flat_map(|database| database.needs()));
     if spec.data.is_some() {

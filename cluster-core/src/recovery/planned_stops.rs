@@ -8,8 +8,8 @@ use super::{
 use crate::{
     ids::NodeId,
     ledger::{
-        DataRole, DataSpec, Driver, Feature, InstanceState, Ledger, NodeState, Placement, Readiness,
-        Scheduling, Workload,
+        DataRole, DataSpec, Feature, InstanceState, Ledger, NodeState, Placement, Readiness, Scheduling,
+        Workload,
     },
     time::WallTime,
 };
@@ -101,7 +101,7 @@ pub fn next_node(choices: &Choices<'_, '_>, workload: &Workload, index: u32) -> 
     let Some((slot, placement)) = slot.and_then(|slot| Some((slot, slot.placement.as_ref()?))) else {
         return Ready::Yes;
     };
-    let only_lists = !matches!(workload.spec.driver, Driver::Docker(_));
+    let only_lists = !workload.spec.driver.uses_containers();
     if !workload.spec.needs_preparation() || (only_lists && host_stops(ledger, placement)) {
         return Ready::Yes;
     }

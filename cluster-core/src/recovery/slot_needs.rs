@@ -294,7 +294,9 @@ pub fn may_keep(ledger: &Ledger, workload: &Workload, placement: &Placement) -> 
     let fits = |node| {
         old.placement.require == new.placement.require || places::fulfils(&new.placement.require, node)
     };
-    !old.changes_process(new) && ledger.nodes.get(&placement.node).is_some_and(fits)
+    !old.changes_process(new)
+        && ledger.nodes.get(&placement.node).is_some_and(fits)
+        && !ledger.has_port_conflict(workload, placement)
 }
 
 fn runs_again(ledger: &Ledger, workload: &Workload, slot: &Slot) -> Need {

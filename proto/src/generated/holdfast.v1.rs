@@ -228,6 +228,30 @@ pub struct Instance {
     /// Why its last reload has failed. It still has its earlier files.
     #[prost(string, optional, tag = "30")]
     pub reload_error: ::core::option::Option<::prost::alloc::string::String>,
+    /// The containers of a Compose project, while it runs.
+    #[prost(message, repeated, tag = "31")]
+    pub services: ::prost::alloc::vec::Vec<ProjectService>,
+}
+/// One container of a Compose project.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProjectService {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Counts the replicas of the service from 1.
+    #[prost(uint32, tag = "2")]
+    pub number: u32,
+    #[prost(enumeration = "ProjectServiceState", tag = "3")]
+    pub state: i32,
+    #[prost(string, tag = "4")]
+    pub image: ::prost::alloc::string::String,
+    /// Since the start of the instance.
+    #[prost(uint32, tag = "5")]
+    pub restarts: u32,
+    /// Why it was last restarted.
+    #[prost(string, optional, tag = "6")]
+    pub last_failure: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "7")]
+    pub last_failure_fact: ::core::option::Option<Fact>,
 }
 /// An instance that may run although it isn't placed: its node was lost, or it is surplus after that node has returned.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -609,6 +633,9 @@ pub struct WorkloadSpec {
         ::prost::alloc::string::String,
         i32,
     >,
+    /// Instead of `exec`, `systemd` and `docker`.
+    #[prost(message, optional, tag = "26")]
+    pub compose: ::core::option::Option<ComposeSpec>,
 }
 /// A file that is installed on the host before the workload starts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -811,6 +838,82 @@ pub struct DockerSpec {
     /// The HEALTHCHECK of the image doesn't count.
     #[prost(bool, tag = "6")]
     pub ignore_healthcheck: bool,
+    /// Unset: that of the image.
+    #[prost(message, optional, tag = "7")]
+    pub entrypoint: ::core::option::Option<Entrypoint>,
+    #[prost(string, repeated, tag = "8")]
+    pub cap_add: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "9")]
+    pub cap_drop: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The size of /dev/shm.
+    #[prost(uint64, optional, tag = "10")]
+    pub shm_bytes: ::core::option::Option<u64>,
+    /// By names such as `memlock`.
+    #[prost(btree_map = "string, message", tag = "11")]
+    pub ulimits: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        Ulimit,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Entrypoint {
+    /// Empty: the container has no entry point.
+    #[prost(string, repeated, tag = "1")]
+    pub command: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A value that is unset is unlimited.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Ulimit {
+    #[prost(uint64, optional, tag = "1")]
+    pub soft: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "2")]
+    pub hard: ::core::option::Option<u64>,
+}
+/// The public part of a Compose project. `holdfast workload apply` stores the project itself as a secret, and names that in
+/// the workload's files.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ComposeSpec {
+    #[prost(message, optional, tag = "1")]
+    pub source: ::core::option::Option<ComposeSource>,
+    /// By the name of the service.
+    #[prost(btree_map = "string, message", tag = "2")]
+    pub images: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        PinnedImage,
+    >,
+    /// What the project mounts from its host. It doesn't move with the project.
+    #[prost(string, repeated, tag = "3")]
+    pub host_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub external_networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// How the command line has read a project. Paths are relative to the project's directory.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ComposeSource {
+    #[prost(string, repeated, tag = "1")]
+    pub files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "2")]
+    pub env_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub profiles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "4")]
+    pub allow_engine_socket: bool,
+}
+/// Without `digest` and `id`, each host decides what the name means.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PinnedImage {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Identifies the image in its registry.
+    #[prost(string, optional, tag = "2")]
+    pub digest: ::core::option::Option<::prost::alloc::string::String>,
+    /// Identifies the image in an engine.
+    #[prost(string, optional, tag = "3")]
+    pub id: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "4")]
+    pub platform: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(enumeration = "PullPolicy", tag = "5")]
+    pub pull: i32,
 }
 /// 0: no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -901,6 +1004,9 @@ pub struct DataSpec {
     /// The TCP port of the copies. Unset: a free one on each host.
     #[prost(uint32, optional, tag = "9")]
     pub port: ::core::option::Option<u32>,
+    /// What the service will copy into the new volume. Without `size_bytes`, the volume begins with room for that.
+    #[prost(uint64, optional, tag = "10")]
+    pub expected_bytes: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupSpec {
@@ -1616,6 +1722,49 @@ impl InstanceState {
             "INSTANCE_STATE_FAILED" => Some(Self::Failed),
             "INSTANCE_STATE_LOST" => Some(Self::Lost),
             "INSTANCE_STATE_COMPLETED" => Some(Self::Completed),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ProjectServiceState {
+    Unspecified = 0,
+    /// For the services that it depends on.
+    Waiting = 1,
+    Starting = 2,
+    /// It has no health check.
+    Running = 3,
+    Healthy = 4,
+    Completed = 5,
+    Restarting = 6,
+}
+impl ProjectServiceState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PROJECT_SERVICE_STATE_UNSPECIFIED",
+            Self::Waiting => "PROJECT_SERVICE_STATE_WAITING",
+            Self::Starting => "PROJECT_SERVICE_STATE_STARTING",
+            Self::Running => "PROJECT_SERVICE_STATE_RUNNING",
+            Self::Healthy => "PROJECT_SERVICE_STATE_HEALTHY",
+            Self::Completed => "PROJECT_SERVICE_STATE_COMPLETED",
+            Self::Restarting => "PROJECT_SERVICE_STATE_RESTARTING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PROJECT_SERVICE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "PROJECT_SERVICE_STATE_WAITING" => Some(Self::Waiting),
+            "PROJECT_SERVICE_STATE_STARTING" => Some(Self::Starting),
+            "PROJECT_SERVICE_STATE_RUNNING" => Some(Self::Running),
+            "PROJECT_SERVICE_STATE_HEALTHY" => Some(Self::Healthy),
+            "PROJECT_SERVICE_STATE_COMPLETED" => Some(Self::Completed),
+            "PROJECT_SERVICE_STATE_RESTARTING" => Some(Self::Restarting),
             _ => None,
         }
     }
@@ -2638,6 +2787,9 @@ pub struct LogSelection {
     /// Begins exactly `tail_bytes` before the end, even within a line.
     #[prost(bool, tag = "7")]
     pub exact_bytes: bool,
+    /// Only the output of this service of a Compose project. The other limits then count its lines.
+    #[prost(string, tag = "8")]
+    pub service: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamLogsResponse {
@@ -2703,6 +2855,129 @@ pub struct StartProblem {
     /// False if the start may succeed nevertheless, such as after a hook has created what is missing.
     #[prost(bool, tag = "3")]
     pub certain: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExamineProjectRequest {
+    /// By name or id. Empty: the node that is asked, or another one if it runs no containers.
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    /// Finds the containers that Compose has created from this file.
+    #[prost(string, tag = "2")]
+    pub file: ::prost::alloc::string::String,
+    /// The name of the project, if no container is from `file`.
+    #[prost(string, tag = "3")]
+    pub project: ::prost::alloc::string::String,
+    /// Only names and pull policies count. With `PULL_POLICY_ALWAYS`, the registry is asked first.
+    #[prost(message, repeated, tag = "4")]
+    pub images: ::prost::alloc::vec::Vec<PinnedImage>,
+    /// Paths and names of volumes that are measured.
+    #[prost(string, repeated, tag = "5")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "6")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExamineProjectResponse {
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    /// The name and the boot id of its host, by which a client can tell that it runs there.
+    #[prost(string, tag = "2")]
+    pub host: ::prost::alloc::string::String,
+    /// In the order of the request.
+    #[prost(message, repeated, tag = "3")]
+    pub images: ::prost::alloc::vec::Vec<ExaminedImage>,
+    /// The name under which `containers` were found.
+    #[prost(string, tag = "4")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "5")]
+    pub containers: ::prost::alloc::vec::Vec<ExaminedContainer>,
+    /// The space that each path and each volume needs, if it has files.
+    #[prost(btree_map = "string, uint64", tag = "6")]
+    pub path_bytes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    #[prost(btree_map = "string, uint64", tag = "7")]
+    pub volume_bytes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExaminedImage {
+    #[prost(message, optional, tag = "1")]
+    pub image: ::core::option::Option<PinnedImage>,
+    /// Why the registry gave no digest.
+    #[prost(string, optional, tag = "2")]
+    pub problem: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExaminedContainer {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub running: bool,
+    #[prost(bool, tag = "3")]
+    pub unhealthy: bool,
+    #[prost(string, tag = "4")]
+    pub hostname: ::prost::alloc::string::String,
+    /// The names of its volumes, by their paths in the container.
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub volumes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecCommandRequest {
+    #[prost(oneof = "exec_command_request::Part", tags = "1, 2, 3")]
+    pub part: ::core::option::Option<exec_command_request::Part>,
+}
+/// Nested message and enum types in `ExecCommandRequest`.
+pub mod exec_command_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Part {
+        #[prost(message, tag = "1")]
+        Start(super::ExecStart),
+        /// Standard input. It is closed with the stream of requests.
+        #[prost(bytes, tag = "2")]
+        Input(::prost::alloc::vec::Vec<u8>),
+        #[prost(message, tag = "3")]
+        Resize(super::TerminalSize),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecStart {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub index: u32,
+    /// Of a Compose project. It may be empty if there is only one.
+    #[prost(string, tag = "3")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "4")]
+    pub command: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    /// The command gets a terminal of this size.
+    #[prost(message, optional, tag = "6")]
+    pub terminal: ::core::option::Option<TerminalSize>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TerminalSize {
+    #[prost(uint32, tag = "1")]
+    pub rows: u32,
+    #[prost(uint32, tag = "2")]
+    pub columns: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecCommandResponse {
+    #[prost(bytes = "vec", tag = "1")]
+    pub output: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub errors: ::prost::alloc::vec::Vec<u8>,
+    #[prost(int32, optional, tag = "3")]
+    pub exit_code: ::core::option::Option<i32>,
 }
 /// What a request has changed, or would change. Older agents leave it unspecified, except in `PlannedChange`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -3442,6 +3717,61 @@ pub mod workload_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// Asks the container engine of a node about the images of a Compose project, and about what the project already has
+        /// there. Changes nothing.
+        pub async fn examine_project(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExamineProjectRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExamineProjectResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/ExamineProject",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.v1.WorkloadService", "ExamineProject"),
+                );
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
+        /// Runs a command in a container of a workload. The first request has `start`, and the last response has `exit_code`.
+        pub async fn exec_command(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::ExecCommandRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ExecCommandResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/ExecCommand",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "ExecCommand"));
+            self.inner.streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3630,6 +3960,29 @@ pub mod workload_service_server {
             request: tonic::Request<super::ExamineWorkloadsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ExamineWorkloadsResponse>,
+            tonic::Status,
+        >;
+        /// Asks the container engine of a node about the images of a Compose project, and about what the project already has
+        /// there. Changes nothing.
+        async fn examine_project(
+            &self,
+            request: tonic::Request<super::ExamineProjectRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExamineProjectResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the ExecCommand method.
+        type ExecCommandStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ExecCommandResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Runs a command in a container of a workload. The first request has `start`, and the last response has `exit_code`.
+        async fn exec_command(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ExecCommandRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ExecCommandStream>,
             tonic::Status,
         >;
     }
@@ -4712,6 +5065,100 @@ pub mod workload_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/ExamineProject" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExamineProjectSvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::ExamineProjectRequest>
+                    for ExamineProjectSvc<T> {
+                        type Response = super::ExamineProjectResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExamineProjectRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::examine_project(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExamineProjectSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/ExecCommand" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExecCommandSvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::StreamingService<super::ExecCommandRequest>
+                    for ExecCommandSvc<T> {
+                        type Response = super::ExecCommandResponse;
+                        type ResponseStream = T::ExecCommandStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ExecCommandRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::exec_command(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExecCommandSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

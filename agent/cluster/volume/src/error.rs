@@ -1,6 +1,7 @@
 //! What can go wrong with a copy. `workload show` prints these texts.
 
 use holdfast_common::size::size;
+pub(crate) use holdfast_mirror::if_exists;
 use std::{
     io,
     path::{Path, PathBuf},
@@ -64,6 +65,15 @@ pub enum Error {
     Cancelled,
 }
 
+impl From<holdfast_mirror::Error> for Error {
+    fn from(error: holdfast_mirror::Error) -> Self {
+        match error {
+            holdfast_mirror::Error::File { action, path, source } => Self::File { action, path, source },
+            holdfast_mirror::Error::Cancelled => Self::Cancelled,
+        }
+    }
+}
+
 /// Adds what was being done to an error of the operating system.
 pub(crate) trait Context<T> {
     fn at(self, action: &'static str, path: &Path) -> Result<T, Error>;
@@ -83,12 +93,4 @@ impl<T, E: Into<io::Error>> Context<T> for Result<T, E> {
 /// Converts the result of a system call that returns -1 for an error.
 pub(crate) fn checked<T: Into<i64> + Copy>(result: T) -> io::Result<T> {
     if result.into() < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
-}
-
-/// `None` if the file doesn't exist.
-pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        other => other.map(Some),
-    }
 }

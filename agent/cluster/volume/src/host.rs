@@ -2,10 +2,9 @@
 
 use crate::error::{Context as _, Error, if_exists};
 use holdfast_common::{mounts, user::DEFAULT_PATH};
-use rustix::fs::{Mode, OFlags};
+pub(crate) use holdfast_mirror::{open_handle, path_of};
 use std::{
     fs::{self, File},
-    os::fd::AsRawFd,
     path::{Path, PathBuf},
 };
 
@@ -74,16 +73,6 @@ pub(crate) fn check_space(path: &Path, needed: u64) -> Result<(), Error> {
     let reserve = (about.f_blocks * about.f_frsize / 20).clamp(RESERVE_MIN, RESERVE_MAX);
     let free = (about.f_bavail * about.f_frsize).saturating_sub(reserve);
     if needed <= free { Ok(()) } else { Err(Error::NoSpace { path: path.to_owned(), needed, free }) }
-}
-
-/// A handle that only names the file, or the symbolic link. With musl, `OpenOptions` would drop `O_PATH`.
-pub(crate) fn open_handle(path: &Path) -> std::io::Result<File> {
-    Ok(rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
-}
-
-/// A path of an open file that stays valid whatever is renamed or unmounted.
-pub(crate) fn path_of(file: &impl AsRawFd) -> PathBuf {
-    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {

@@ -1,6 +1,9 @@
-//! Parses what runs an instance: `[workload.NAME.exec]`, `.systemd` or `.docker`, with its environment.
+//! Parses what runs an instance: `[workload.NAME.exec]`, `.systemd`, `.docker` or `.compose`, with its environment.
 
-use super::{COMMAND_SHAPE, KEYS as WORKLOAD_KEYS, command, one_of, ports::with_protocol};
+use super::{
+    COMMAND_SHAPE, KEYS as WORKLOAD_KEYS, command, compose, container_options::container_options, one_of,
+    ports::with_protocol,
+};
 use crate::{
     alerting::secret,
     document::{FileError, Section},
@@ -9,21 +12,23 @@ use crate::{
 };
 use cluster_core::ledger::{BindMount, DockerSpec, Driver, ExecSpec, Pull, Secret, SecretRef};
 use holdfast_common::nearest::distance;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Exec,
     Systemd,
     Docker,
+    Compose,
 }
 
-const KINDS: [(&str, Kind); 3] = [("exec", Kind::Exec), ("systemd", Kind::Systemd), ("docker", Kind::Docker)];
+const KINDS: [(&str, Kind); 4] =
+    [("exec", Kind::Exec), ("systemd", Kind::Systemd), ("docker", Kind::Docker), ("compose", Kind::Compose)];
 
 const OTHER_UNIT_TYPES: [&str; 10] =
     ["socket", "timer", "target", "path", "mount", "automount", "swap", "device", "slice", "scope"];
 const EXEC_KEYS: [&str; 5] = ["command", "user", "group", "working_dir", "env"];
-const DOCKER_KEYS: [&str; 11] = [
+const DOCKER_KEYS: [&str; 16] = [
     "image",
     "pull",
     "command",
@@ -35,10 +40,15 @@ const DOCKER_KEYS: [&str; 11] = [
     "network",
     "ports",
     "healthcheck",
+    "entrypoint",
+    "cap_add",
+    "cap_drop",
+    "shm_size",
+    "ulimits",
 ];
 
-/// The driver, and what it runs.
-pub(crate) fn driver(workload: &Section<'_>, mistakes: &mut Mistakes) -> (Driver, ExecSpec) {
+/// The driver, and what it runs. `origin`: the path of the workload's file.
+pub(crate) fn driver(workload: &Section<'_>, origin: &Path, mistakes: &mut Mistakes) -> (Driver, ExecSpec) {
     let given: Vec<(&str, Kind)> = KINDS.into_iter().filter(|(key, _)| workload.has(key)).collect();
     if let [(first, _), (second, _), ..] = given[..] {
         mistakes.add(workload.bad(second, format!("the workload has {first} already; keep one of them")));
@@ -56,6 +66,7 @@ pub(crate) fn driver(workload: &Section<'_>, mistakes: &mut Mistakes) -> (Driver
                 Kind::Exec => "has no command; add exec.command = [\"/path/of/program\"]",
                 Kind::Systemd => "has no unit; add systemd.unit = \"NAME.service\"",
                 Kind::Docker => "has no image; add docker.image = \"NAME:TAG\"",
+                Kind::Compose => "has no Compose file; add compose.file = \"compose.yaml\"",
             }));
         }
         _ => {}
@@ -72,6 +83,9 @@ pub(crate) fn driver(workload: &Section<'_>, mistakes: &mut Mistakes) -> (Driver
         [(key, Kind::Docker)] => {
             mistakes.table(workload, key, &DOCKER_KEYS).map(|section| docker(&section, workload, mistakes))
         }
+        [(key, Kind::Compose)] => mistakes.table(workload, key, &compose::KEYS).map(|section| {
+            (Driver::Compose(Box::new(compose::compose(&section, origin, mistakes))), ExecSpec::default())
+        }),
         _ => None,
     };
     read.unwrap_or((Driver::Exec, ExecSpec::default()))
@@ -116,6 +130,7 @@ fn docker(section: &Section<'_>, workload: &Section<'_>, mistakes: &mut Mistakes
         pull: mistakes.or_default(one_of(section, "pull", &policies, &[])).unwrap_or_default(),
         network: mistakes.or_default(section.text("network")),
         ignore_healthcheck: mistakes.or_default(section.boolean("healthcheck")) == Some(false),
+        options: Box::new(container_options(section, mistakes)),
     };
     let command = mistakes.or_default(section.texts("command")).unwrap_or_default();
     (Driver::Docker(docker), process(section, command, mistakes))

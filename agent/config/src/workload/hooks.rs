@@ -40,10 +40,12 @@ fn hook(section: &Section<'_>, key: &str, mistakes: &mut Mistakes) -> Option<Hoo
 /// Returns the settings of its snapshots, and those of its copies.
 pub(crate) fn data(
     workload: &Section<'_>,
+    default_path: Option<String>,
     mistakes: &mut Mistakes,
 ) -> (Option<DataSpec>, Option<VolumeSpec>) {
     let Some(section) = mistakes.table(workload, "data", &DATA_KEYS) else { return (None, None) };
-    let path = path(&section).map_err(|mistake| mistakes.required(&section, "path", &DATA_KEYS, mistake));
+    let path = default_path.filter(|_| !section.has("path")).map_or_else(|| path(&section), Ok);
+    let path = path.map_err(|mistake| mistakes.required(&section, "path", &DATA_KEYS, mistake));
     let volume = super::volume::volume(&section, path.as_deref().ok(), mistakes);
     if !section.has("backup") && volume.is_none() && !section.may_be_misspelled("copies", &DATA_KEYS) {
         let what = "has no backup, so its data couldn't move; add copies = 3, or \

@@ -4,10 +4,10 @@ use crate::convert::{
     FromWire, InvalidValue, ToWire, convert_enum, convert_oneof, convert_struct, or_default,
 };
 use cluster_core::ledger::{
-    AddressSpec, BackupSpec, CheckSpec, CronSchedule, DataSpec, DatabaseSpec, DockerSpec, Driver, ExecSpec,
-    FileSource, FileSpec, Hook, Hooks, KeepLonger, Kind, Lose, MetricsSpec, MoveAfter, PlacementSpec,
-    PortProtocol, Probe, Pull, RecoverySpec, ReloadSpec, Resources, Restore, Secret, Spread, StopSignal,
-    SyncMode, UpdateSpec, VolumeSpec, WorkloadSpec,
+    AddressSpec, BackupSpec, CheckSpec, ComposeSource, ComposeSpec, ContainerOptions, CronSchedule, DataSpec,
+    DatabaseSpec, DockerSpec, Driver, ExecSpec, FileSource, FileSpec, Hook, Hooks, KeepLonger, Kind, Lose,
+    MetricsSpec, MoveAfter, PinnedImage, PlacementSpec, PortProtocol, Probe, Pull, RecoverySpec, ReloadSpec,
+    Resources, Restore, Secret, Spread, StopSignal, SyncMode, Ulimit, UpdateSpec, VolumeSpec, WorkloadSpec,
 };
 use holdfast_proto::v1::{self, CheckFailureAction, StepAction, file_spec, secret_source::Source};
 use std::collections::BTreeMap;
@@ -70,8 +70,9 @@ convert_struct! {
         postgresql = spec.database.as_deref().filter(|_| !spec.is_volume()).map(ToWire::to_wire),
         systemd = match &spec.driver {
             Driver::Systemd { unit } => Some(v1::SystemdSpec { unit: unit.clone() }),
-            Driver::Exec | Driver::Docker(_) => None,
+            Driver::Exec | Driver::Docker(_) | Driver::Compose(_) => None,
         },
+        compose = spec.compose().map(ToWire::to_wire),
         docker = if let Driver::Docker(docker) = &spec.driver { docker.to_wire() } else { None },
     }
 }
@@ -108,6 +109,29 @@ convert_struct! {
 
 convert_struct! {
     DockerSpec(docker) <=> DockerSpec(message) { image, pull, volumes, network, ports = read_ports(&message.ports)?, ignore_healthcheck }
+    read {
+        options = Box::new(ContainerOptions {
+            entrypoint: message.entrypoint.as_ref().map(|entrypoint| entrypoint.command.clone()),
+            cap_add: message.cap_add.clone(),
+            cap_drop: message.cap_drop.clone(),
+            shm_bytes: message.shm_bytes,
+            ulimits: FromWire::from_wire(&message.ulimits)?,
+        }),
+    }
+    write {
+        entrypoint = docker.options.entrypoint.clone().map(|command| v1::Entrypoint { command }),
+        cap_add = docker.options.cap_add.clone(),
+        cap_drop = docker.options.cap_drop.clone(),
+        shm_bytes = docker.options.shm_bytes,
+        ulimits = docker.options.ulimits.to_wire(),
+    }
+}
+
+convert_struct! { Ulimit <=> Ulimit { soft, hard } }
+convert_struct! { PinnedImage <=> PinnedImage { name, digest, id, platform, pull } }
+convert_struct! { ComposeSource <=> ComposeSource { files, env_files, profiles, allow_engine_socket } }
+convert_struct! {
+    ComposeSpec(project) <=> ComposeSpec(message) { source = or_default(message.source.as_ref())?, images, host_paths, external_networks }
 }
 
 convert_struct! {
@@ -138,6 +162,7 @@ fn read_volume(message: &v1::DataSpec) -> Result<Option<VolumeSpec>, InvalidValu
         strict: message.strict(),
         from: message.from.clone(),
         port: u16::try_from(port).map_err(|_| InvalidValue::Port { name: "data.port".to_owned(), port })?,
+        expected_bytes: message.expected_bytes(),
     }))
 }
 
@@ -158,6 +183,7 @@ fn write_data(spec: &WorkloadSpec) -> Option<v1::DataSpec> {
         message.strict = Some(volume.strict);
         message.from.clone_from(&volume.from);
         message.port = (volume.port != 0).then_some(volume.port.into());
+        message.expected_bytes = (volume.expected_bytes != 0).then_some(volume.expected_bytes);
     }
     Some(message)
 }
@@ -282,11 +308,12 @@ fn write_checks(spec: &WorkloadSpec) -> Vec<v1::CheckSpec> {
 }
 
 fn read_driver(message: &v1::WorkloadSpec) -> Result<Driver, InvalidValue> {
-    match (&message.systemd, &message.docker) {
-        (None, None) => Ok(Driver::Exec),
-        (Some(systemd), None) => Ok(Driver::Systemd { unit: systemd.unit.clone() }),
-        (None, Some(docker)) => DockerSpec::from_wire(docker).map(Driver::Docker),
-        (Some(_), Some(_)) => Err(InvalidValue::TwoDrivers),
+    match (&message.systemd, &message.docker, &message.compose) {
+        (None, None, None) => Ok(Driver::Exec),
+        (Some(systemd), None, None) => Ok(Driver::Systemd { unit: systemd.unit.clone() }),
+        (None, Some(docker), None) => DockerSpec::from_wire(docker).map(Driver::Docker),
+        (None, None, Some(project)) => Ok(Driver::Compose(Box::new(ComposeSpec::from_wire(project)?))),
+        _ => Err(InvalidValue::TwoDrivers),
     }
 }
 

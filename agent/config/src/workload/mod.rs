@@ -5,6 +5,8 @@
 
 mod address;
 mod check;
+pub mod compose;
+mod container_options;
 mod database;
 mod driver;
 mod files;
@@ -105,7 +107,8 @@ pub fn too_many(count: usize) -> String {
 }
 
 /// The ledger's rule for the names of workloads and ports. They are part of names in DNS.
-fn is_name(name: &str) -> bool {
+#[must_use]
+pub fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES).contains(&name.len()) && name.chars().all(is_in_names)
 }
 
@@ -114,7 +117,8 @@ const fn is_in_names(c: char) -> bool {
 }
 
 /// Suggests a name that is accepted.
-fn not_a_name(name: &str) -> String {
+#[must_use]
+pub fn not_a_name(name: &str) -> String {
     let lower = name.to_ascii_lowercase();
     let parts: Vec<&str> =
         lower.split(|c| !is_in_names(c) || c == '-').filter(|part| !part.is_empty()).collect();
@@ -127,7 +131,7 @@ fn not_a_name(name: &str) -> String {
 
 /// Whether a driver's table is in the place of a workload, as with `exec.command` below `[workload]`.
 fn is_driver_table(name: &str, section: &Section<'_>) -> bool {
-    [("exec", "command"), ("systemd", "unit"), ("docker", "image")]
+    [("exec", "command"), ("systemd", "unit"), ("docker", "image"), ("compose", "file")]
         .iter()
         .any(|(driver, key)| name == *driver && section.has(key))
 }
@@ -136,7 +140,8 @@ fn is_driver_table(name: &str, section: &Section<'_>) -> bool {
 fn dotted_name(name: &str, section: &Section<'_>) -> Option<String> {
     let [inner] = section.names()[..] else { return None };
     let table = section.section(inner).ok()??;
-    let is_workload = ["exec", "systemd", "docker", database::KEY].iter().any(|key| table.is_table(key));
+    let is_workload =
+        ["exec", "systemd", "docker", "compose", database::KEY].iter().any(|key| table.is_table(key));
     (is_workload && !KEYS.contains(&inner)).then(|| format!("{name}.{inner}"))
 }
 
@@ -148,7 +153,7 @@ const KINDS: [(&str, Kind); 5] = [
     ("cron", Kind::Cron),
 ];
 
-pub(super) const KEYS: [&str; 26] = [
+pub(super) const KEYS: [&str; 27] = [
     "kind",
     "replicas",
     "priority",
@@ -163,6 +168,7 @@ pub(super) const KEYS: [&str; 26] = [
     "exec",
     "systemd",
     "docker",
+    "compose",
     "check",
     "resources",
     "placement",
@@ -208,14 +214,22 @@ fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mista
         .value(one_of(section, "kind", &KINDS, &[]))
         .and_then(|kind| kind.or((!section.may_be_misspelled("kind", &KEYS)).then_some(Kind::Singleton)));
     let ports = ports::ports(section, mistakes);
-    let (driver, exec) = driver(section, mistakes);
+    let (driver, exec) = driver(section, file, mistakes);
+    let is_project = matches!(driver, Driver::Compose(_));
+    if is_project {
+        compose::check(section, kind, mistakes);
+    }
     let limits = resources(section, mistakes);
     if matches!(driver, Driver::Systemd { .. }) && (limits.tasks, limits.open_files) != (0, 0) {
         let what = "the limits of a unit are in the unit: set TasksMax= and LimitNOFILE= there; cpu and memory only \
                     choose the node";
         mistakes.add(section.bad("resources", what));
     }
-    let (data, volume) = data(section, mistakes);
+    if is_project && (limits.tasks, limits.open_files) != (0, 0) {
+        let what = "the limits of services are in the Compose file; cpu and memory only choose the node";
+        mistakes.add(section.bad("resources", what));
+    }
+    let (data, volume) = data(section, is_project.then(|| compose::data_path(name)), mistakes);
     let checks = checks(section, mistakes);
     if let Some(job @ (Kind::Once | Kind::Cron)) = kind.filter(|_| checks.all().next().is_some()) {
         let what = format!("a {} workload runs to its end, and isn't checked; take it out", job.word());
@@ -241,7 +255,7 @@ fn workload(name: &str, section: &Section<'_>, file: &Path, mistakes: &mut Mista
         recovery: recovery(&RecoveryContext { kind, driver: &driver, has_data }, section, mistakes),
         checks: checks.restarting,
         alert_checks: checks.alerting,
-        reload: files::reload(section, kind, &driver, mistakes),
+        reload: if is_project { None } else { files::reload(section, kind, &driver, mistakes) },
         files,
         after,
         driver,

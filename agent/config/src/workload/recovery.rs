@@ -60,7 +60,7 @@ pub(crate) fn recovery(
     }
     spec.stop_signal = mistakes.or_default(signal(&recovery, "stop_signal"));
     spec.stop_all = mistakes.or_default(recovery.boolean("stop_all"));
-    if spec.stop_all == Some(true) && matches!(driver, Driver::Docker(_)) {
+    if spec.stop_all == Some(true) && driver.uses_containers() {
         let what = "an engine signals only the main process of a container; take it out";
         mistakes.add(recovery.bad("stop_all", what));
     }

@@ -35,6 +35,7 @@ pub(super) fn volume(data: &Section<'_>, path: Option<&str>, mistakes: &mut Mist
         strict: mistakes.or_default(data.boolean("strict")).unwrap_or(false),
         from: mistakes.or_default(data.text("from")),
         port: u16::try_from(port).expect("within the range"),
+        expected_bytes: 0,
     })
 }
 

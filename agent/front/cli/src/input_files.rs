@@ -51,6 +51,16 @@ pub fn list(directory: &Path) -> Result<Listing, String> {
         }
     }
     if listing.files.is_empty() {
+        if let Some(file) = holdfast_compose::config::DEFAULT_FILES
+            .iter()
+            .map(|name| directory.join(name))
+            .find(|file| file.exists())
+        {
+            return Err(format!(
+                "{shown}: the directory has no *.toml file; for its Compose project, name {}",
+                file.display()
+            ));
+        }
         return Err(format!(
             "{shown}: the directory has no *.toml file; check its path, and that it is mounted"
         ));

@@ -43,7 +43,7 @@ public! {
     RecoverClusterResponse OutdatedInstance
     ClusterSecret SetSecretResponse GetSecretResponse SetMaintenanceResponse
     GetAccessResponse Token CreateTokenResponse ReplaceAuthorityResponse CreateWebLoginResponse
-    ExamineNodeResponse SimulateResponse Drill StreamLogsResponse GetNodeRecordingResponse
+    ExamineNodeResponse SimulateResponse Drill StreamLogsResponse ExecCommandResponse GetNodeRecordingResponse
 }
 
 /// One object over several lines, without a newline at the end.

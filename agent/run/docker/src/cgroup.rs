@@ -26,7 +26,7 @@ pub fn cgroup(engine: &Engine, instance: &str) -> (String, String) {
 }
 
 /// The path of a cgroup parent below the root of the hierarchy.
-fn path_of(parent: &str) -> String {
+pub fn path_of(parent: &str) -> String {
     let Some(name) = parent.strip_suffix(".slice").filter(|name| !name.contains('/')) else {
         return parent.to_owned();
     };

@@ -46,7 +46,8 @@ impl CheckedContainer {
     /// is `Answer::Unknown`: containers run on without their engine.
     pub async fn check(&self, command: &[String], limit: Duration) -> Answer {
         let Ok(docker) = connect(&self.socket).await else { return Answer::Unknown };
-        match self.run(&docker, command, limit).await {
+        let answer = async { self.run(&docker, command, limit, &self.secret_values(&docker).await?).await };
+        match answer.await {
             Ok(answer) => answer,
             // The container is paused, or has ended.
             Err(error) if has_status(&error, 409) => Answer::Failed(reason(&error)),
@@ -62,8 +63,15 @@ impl CheckedContainer {
         ask(docker.kill_container(&self.name, Some(options))).await.map_err(|error| reason(&error))
     }
 
-    async fn run(&self, docker: &Docker, command: &[String], limit: Duration) -> Result<Answer, Error> {
-        let mut output = Output::hiding(&self.secret_values(docker).await?);
+    /// `hidden`: the values that the answer mustn't quote.
+    pub(crate) async fn run(
+        &self,
+        docker: &Docker,
+        command: &[String],
+        limit: Duration,
+        hidden: &[String],
+    ) -> Result<Answer, Error> {
+        let mut output = Output::hiding(hidden);
         let config = ExecConfig {
             attach_stdout: Some(true),
             attach_stderr: Some(true),
@@ -119,6 +127,6 @@ impl CheckedContainer {
     }
 }
 
-async fn ask<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+pub async fn ask<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     timeout(ANSWER_WITHIN, request).await.unwrap_or(Err(Error::RequestTimeoutError))
 }

@@ -10,7 +10,8 @@ use crate::{
     image::{self, Defaults},
     names::{self, NameService},
     output::{Output, say, say_reason},
-    settings::Settings,
+    project,
+    settings::{self, Settings},
 };
 use bollard::{
     Docker,
@@ -30,21 +31,21 @@ use tokio::{
 /// The exit code if the container couldn't run or its end is unknown, as that of `docker run`.
 pub const NOT_RUN: u8 = 125;
 /// The exit code after SIGTERM before the container ran.
-const TERMINATED: u8 = 128 + 15;
+pub const TERMINATED: u8 = 128 + 15;
 /// How long removing a container may take, with further attempts.
 const REMOVE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Runs the container of the settings in `HOLDFAST_DRIVER`, and exits with its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
-    process(async |settings, docker, terminate| {
+    process(async |settings: &Settings, docker, terminate| {
         let begin = async {
             image::provide(docker, settings).await?;
             let image = image::defaults(&socket(settings), settings).await?;
-            start(docker, settings, &image).await.map(|id| (image, id))
+            start(docker, settings, &image).await.map(|started| (image, started))
         };
         // The guard ends a container that the engine starts just now, and the agent removes it.
-        let (image, id) = select! {
+        let (image, (id, _names)) = select! {
             _ = terminate.recv() => return Ok(TERMINATED),
             begun = begin => begun?,
         };
@@ -55,27 +56,42 @@ pub fn run() -> ExitCode {
 /// Only downloads the image, so that the start is quick.
 #[must_use]
 pub fn prepare() -> ExitCode {
-    process(async |settings, docker, terminate| {
+    process(async |settings: &Settings, docker, terminate| {
+        let provide = async {
+            if settings.project_images.is_empty() {
+                return image::provide(docker, settings).await;
+            }
+            for pinned in &settings.project_images {
+                project::images::provide(docker, settings, pinned).await?;
+            }
+            Ok(())
+        };
         select! {
             _ = terminate.recv() => Ok(TERMINATED),
-            provided = image::provide(docker, settings) => provided.map(|()| 0),
+            provided = provide => provided.map(|()| 0),
         }
     })
 }
 
-fn process(work: impl AsyncFnOnce(&Settings, &Docker, &mut Signal) -> Result<u8, Error>) -> ExitCode {
-    let code = Settings::from_environment().and_then(|settings| {
+/// The frame of each client process. `S` is what the agent has put into the environment.
+pub fn process<S: AsRef<Settings> + serde::de::DeserializeOwned>(
+    work: impl AsyncFnOnce(&S, &Docker, &mut Signal) -> Result<u8, Error>,
+) -> ExitCode {
+    let code = settings::from_environment().and_then(|all: S| {
+        let settings = all.as_ref();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let result = runtime.block_on(async {
             let mut terminate = signal(SignalKind::terminate())?;
             let docker = select! {
                 _ = terminate.recv() => return Ok(TERMINATED),
-                docker = await_engine(&settings) => docker?,
+                docker = await_engine(settings) => docker?,
             };
-            work(&settings, &docker, &mut terminate).await
+            work(&all, &docker, &mut terminate).await
         });
+        // A copy that is under way mustn't delay the exit.
+        runtime.shutdown_background();
         Ok(result.unwrap_or_else(|error| {
-            say_reason(&settings, &error.to_text());
+            say_reason(settings, &error.to_text());
             NOT_RUN
         }))
     });
@@ -86,7 +102,7 @@ fn process(work: impl AsyncFnOnce(&Settings, &Docker, &mut Signal) -> Result<u8,
     .into()
 }
 
-fn socket(settings: &Settings) -> PathBuf {
+pub fn socket(settings: &Settings) -> PathBuf {
     settings.socket.clone().unwrap_or_else(find_socket)
 }
 
@@ -103,8 +119,12 @@ async fn await_engine(settings: &Settings) -> Result<Docker, Error> {
     }
 }
 
-/// Creates and starts the container. Returns its id.
-async fn start(docker: &Docker, settings: &Settings, image: &Defaults) -> Result<String, Error> {
+/// Creates and starts the container. Returns its id, and what answers its questions for names.
+async fn start(
+    docker: &Docker,
+    settings: &Settings,
+    image: &Defaults,
+) -> Result<(String, Option<NameService>), Error> {
     let name = &settings.name;
     let body = container::body(settings, image, |name| env::var_os(name))?;
     remove_leftover(docker, name).await?;
@@ -118,7 +138,7 @@ async fn start(docker: &Docker, settings: &Settings, image: &Defaults) -> Result
         (names, id) = (None, create(docker, name, body).await?);
     }
     let start = docker.start_container(&id, None);
-    let started = match names {
+    let started = match &mut names {
         Some(names) => names.open_during(&id, start).await,
         None => start.await,
     };
@@ -126,7 +146,7 @@ async fn start(docker: &Docker, settings: &Settings, image: &Defaults) -> Result
         remove(docker, settings, &id).await;
         return Err(Error::container("start", name, &e));
     }
-    Ok(id)
+    Ok((id, names))
 }
 
 /// Returns the container's id.

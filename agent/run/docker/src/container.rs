@@ -5,21 +5,23 @@ use bollard::models::{
     ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType, PortBinding, PortMap,
     ResourcesUlimits, RestartPolicy, RestartPolicyNameEnum,
 };
-use cluster_core::ledger::BindMount;
+use cluster_core::ledger::{BindMount, Ulimit};
 use std::{collections::HashMap, ffi::OsString, path::Path, time::Duration};
 
 /// Marks the containers that Holdfast created and may remove.
 pub const LABEL: &str = "holdfast.managed";
 /// Names the instance that a container belongs to.
 pub const INSTANCE_LABEL: &str = "holdfast.instance";
+/// Names the workload that a container or a network of a Compose project belongs to.
+pub const WORKLOAD_LABEL: &str = "holdfast.workload";
 /// The period in which a container may use its part of the processors, in microseconds.
 const CPU_PERIOD: i64 = 100_000;
 /// The smallest part that the kernel accepts.
 const CPU_QUOTA_MIN: i64 = 1_000;
 /// The engine's own files with the output, from which it is copied. Output is lost if a container writes a whole file
 /// before the last one has been copied.
-const LOG_FILE_SIZE: &str = "16m";
-const LOG_FILES: &str = "2";
+pub const LOG_FILE_SIZE: &str = "16m";
+pub const LOG_FILES: &str = "2";
 
 /// `variable` reads this process's environment.
 pub fn body(
@@ -29,6 +31,7 @@ pub fn body(
 ) -> Result<ContainerCreateBody, Error> {
     let mut labels: HashMap<_, _> = settings.labels.clone().into_iter().collect();
     labels.insert(LABEL.into(), "true".into());
+    let options = &settings.options;
     let (ports, stop) = (ports(settings), settings.stop());
     let stop_timeout_ms = stop.timeout_ms.or(image.stop_timeout_ms).unwrap_or(settings.stop_timeout_ms);
     let volumes = settings.volumes.iter().map(|volume| existing(volume)).collect::<Result<Vec<_>, _>>()?;
@@ -37,6 +40,11 @@ pub fn body(
     Ok(ContainerCreateBody {
         image: Some(settings.image.clone()),
         cmd: (!settings.command.is_empty()).then(|| settings.command.clone()),
+        // The engine takes an empty list for the image's entry point.
+        entrypoint: options
+            .entrypoint
+            .clone()
+            .map(|words| if words.is_empty() { vec![String::new()] } else { words }),
         user: user(settings, image),
         working_dir: settings.working_dir.clone(),
         env: Some(environment(&settings.env, variable)?),
@@ -54,6 +62,9 @@ pub fn body(
                 name: Some(RestartPolicyNameEnum::NO),
                 maximum_retry_count: None,
             }),
+            cap_add: (!options.cap_add.is_empty()).then(|| options.cap_add.clone()),
+            cap_drop: (!options.cap_drop.is_empty()).then(|| options.cap_drop.clone()),
+            shm_size: options.shm_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX)),
             network_mode: settings.network.clone(),
             cgroup_parent: settings.cgroup_parent.clone(),
             log_config: Some(HostConfigLogConfig {
@@ -139,11 +150,25 @@ fn limits(settings: &Settings) -> HostConfig {
         // Memory and swap together. By default engines allow as much swap again.
         memory_swap: memory,
         pids_limit: limited(resources.tasks.into()),
-        ulimits: limited(resources.open_files.into()).map(|limit| {
-            vec![ResourcesUlimits { name: Some("nofile".into()), soft: Some(limit), hard: Some(limit) }]
-        }),
+        ulimits: Some(ulimits(settings)).filter(|ulimits| !ulimits.is_empty()),
         ..HostConfig::default()
     }
+}
+
+fn ulimits(settings: &Settings) -> Vec<ResourcesUlimits> {
+    const UNLIMITED: i64 = -1;
+    let mut limits = settings.options.ulimits.clone();
+    if let files @ 1.. = u64::from(settings.resources.open_files) {
+        limits.entry("nofile".to_owned()).or_insert(Ulimit { soft: Some(files), hard: Some(files) });
+    }
+    let number =
+        |limit: Option<u64>| Some(limit.and_then(|limit| i64::try_from(limit).ok()).unwrap_or(UNLIMITED));
+    let ulimit = |(name, Ulimit { soft, hard })| ResourcesUlimits {
+        name: Some(name),
+        soft: number(soft),
+        hard: number(hard),
+    };
+    limits.into_iter().map(ulimit).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,10 @@
 //! Why a container can't run. Each message is a sentence for the workload's log.
 
 use crate::{engine::EngineError, text::clean};
-use cluster_core::text::{Text, ToText, catalogue::starts};
+use cluster_core::text::{
+    Text, ToText,
+    catalogue::{compose, starts},
+};
 use std::path::PathBuf;
 
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +33,32 @@ pub enum Error {
         name: String,
         why: Text,
     },
+    Project(#[from] holdfast_compose::Error),
+    /// The text is from `reason`.
+    Request(Text),
+    ImageNotHere(String),
+    OtherImage {
+        name: String,
+        id: String,
+    },
+    OriginalRuns {
+        project: String,
+        record: PathBuf,
+    },
+    /// The text is from `reason`.
+    EngineGone(Text),
+}
+
+impl From<bollard::errors::Error> for Error {
+    fn from(error: bollard::errors::Error) -> Self {
+        Self::Request(reason(&error))
+    }
+}
+
+impl From<RemoveError> for Error {
+    fn from(error: RemoveError) -> Self {
+        Self::Request(error.to_text())
+    }
 }
 
 impl ToText for Error {
@@ -44,6 +73,14 @@ impl ToText for Error {
             Self::Variable(value) => starts::VALUE_NOT_UTF_8.with(&[value]),
             Self::NameTaken(value) => starts::CONTAINER_NAME_TAKEN.with(&[value]),
             Self::Container { action, name, why } => starts::CONTAINER_FAILED.with(&[action, name, why]),
+            Self::Project(error) => error.to_text(),
+            Self::Request(why) => compose::ENGINE_REQUEST_FAILED.with(&[why]),
+            Self::ImageNotHere(name) => compose::IMAGE_NOT_HERE.with(&[name]),
+            Self::OtherImage { name, id } => compose::OTHER_IMAGE.with(&[name, id]),
+            Self::OriginalRuns { project, record } => {
+                compose::ORIGINAL_RUNS.with(&[project, &record.display()])
+            }
+            Self::EngineGone(why) => compose::ENGINE_GONE.with(&[why]),
             Self::Settings(_) => self.to_string().into(),
         }
     }

@@ -29,10 +29,10 @@ pub const STOP_MARGIN: Duration = Duration::from_secs(10);
 /// How long an engine may be away when a container is to start, for example to be upgraded.
 pub const ENGINE_AWAY_MAX: Duration = Duration::from_secs(30);
 /// How long an engine that is away may take to come back and tell the exit code, once nothing of the container is left.
-const EXIT_CODE_WITHIN: Duration = Duration::from_secs(8);
+pub const EXIT_CODE_WITHIN: Duration = Duration::from_secs(8);
 pub const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long the engine may take to describe the container.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+pub const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// How often the container is checked though the engine has reported nothing. Engines have lost events.
 const CHECK_EVERY: Duration = Duration::from_secs(20);
 const GROUP_CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -110,7 +110,7 @@ async fn emptied(group: Option<&EngineGroup>) {
     }
 }
 
-fn ended(state: &ContainerState) -> Option<End> {
+pub fn ended(state: &ContainerState) -> Option<End> {
     if !matches!(state.status, Some(Status::EXITED | Status::DEAD | Status::REMOVING)) {
         return None;
     }

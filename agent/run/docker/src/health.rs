@@ -17,7 +17,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// An engine that answers later than this may have made probes fail itself.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// The interval and the time limit of a HEALTHCHECK that names none.
-const USUAL_PROBE_TIME: Duration = Duration::from_secs(30);
+pub const USUAL_PROBE_TIME: Duration = Duration::from_secs(30);
 /// How late the first probe may be. Podman runs none on a host without systemd.
 const FIRST_PROBE_MARGIN: Duration = Duration::from_secs(60);
 
@@ -118,7 +118,7 @@ impl Judge {
     }
 }
 
-fn has_command(check: &HealthConfig) -> bool {
+pub fn has_command(check: &HealthConfig) -> bool {
     let kind = check.test.as_ref().and_then(|test| test.first());
     kind.is_some_and(|kind| kind != "NONE")
 }

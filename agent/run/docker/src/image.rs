@@ -84,11 +84,21 @@ pub async fn provide(docker: &Docker, settings: &Settings) -> Result<(), Error> 
     if settings.pull == Pull::Never {
         return Err(Error::ImageMissing(image.clone()));
     }
+    pull(docker, settings, image, None).await
+}
+
+pub async fn pull(
+    docker: &Docker,
+    settings: &Settings,
+    image: &str,
+    platform: Option<&str>,
+) -> Result<(), Error> {
     say(&format!("pulling image {image}"));
     let (name, tag) = reference(image);
     let options = CreateImageOptions {
         from_image: Some(name.to_owned()),
         tag: Some(tag.to_owned()),
+        platform: platform.unwrap_or_default().to_owned(),
         ..CreateImageOptions::default()
     };
     let docker = docker.clone().with_request_modifier(encode_for_urls);
@@ -106,7 +116,7 @@ pub async fn provide(docker: &Docker, settings: &Settings) -> Result<(), Error> 
 }
 
 /// Engines read credentials only in the alphabet of Base64 for URLs, and ignore others. Bollard uses the standard one.
-fn encode_for_urls(mut request: BollardRequest) -> BollardRequest {
+pub fn encode_for_urls(mut request: BollardRequest) -> BollardRequest {
     if let Some(credentials) = request.headers_mut().get_mut("X-Registry-Auth") {
         let encoded = credentials.to_str().map(|text| text.replace('+', "-").replace('/', "_"));
         if let Some(encoded) = encoded.ok().and_then(|text| text.parse().ok()) {
@@ -117,7 +127,7 @@ fn encode_for_urls(mut request: BollardRequest) -> BollardRequest {
 }
 
 /// The name without its tag, and the digest or tag. Without a tag, an engine would download all of them.
-fn reference(image: &str) -> (&str, &str) {
+pub fn reference(image: &str) -> (&str, &str) {
     let (name, digest) = image.split_once('@').map_or((image, None), |(name, digest)| (name, Some(digest)));
     // A colon before a slash belongs to the registry's port.
     let (name, tag) = match name.rsplit_once(':') {

@@ -4,6 +4,8 @@
 //! output, tells the agent whether it is ready, passes on SIGTERM, and exits with the container's exit code. The container
 //! itself is a child of the engine. So the guard also needs the container's control group (`cgroup`) to kill it when
 //! the lease ends.
+//!
+//! `project` does the same for all containers of a Compose project.
 
 mod cgroup;
 mod check;
@@ -12,11 +14,13 @@ mod container;
 mod discard;
 mod engine;
 mod error;
+pub mod exec;
 mod follow;
 mod health;
 mod image;
 mod names;
 mod output;
+pub mod project;
 mod registry;
 mod settings;
 mod text;
@@ -27,6 +31,5 @@ pub use client::{NOT_RUN, prepare, run};
 pub use container::INSTANCE_LABEL;
 pub use discard::discard;
 pub use engine::{CgroupDriver, Engine, EngineError, Lack, engine};
-pub use error::RemoveError;
-
+pub use error::{Error, RemoveError};
 pub use settings::{ClusterNames, Settings, VARIABLE};

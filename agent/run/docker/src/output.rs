@@ -54,6 +54,10 @@ impl<W: Write> Output<W> {
         Self { to, positions: [Position::default(); 3] }
     }
 
+    pub const fn writer(&mut self) -> &mut W {
+        &mut self.to
+    }
+
     /// Copies the output until this future is dropped. `read` can go on afterwards.
     pub async fn follow(&mut self, docker: &Docker, container: &str) {
         loop {

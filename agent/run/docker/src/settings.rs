@@ -1,7 +1,7 @@
 //! What the agent tells the process that runs a container.
 
 use crate::error::Error;
-use cluster_core::ledger::{Pull, Resources};
+use cluster_core::ledger::{ContainerOptions, PinnedImage, Pull, Resources};
 use holdfast_guard::client_files::{ClientFiles, StopSettings};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
@@ -52,6 +52,9 @@ pub struct Settings {
     pub labels: BTreeMap<String, String>,
     /// `None`: the agent answers no DNS.
     pub names: Option<ClusterNames>,
+    pub options: ContainerOptions,
+    /// Those of a Compose project. `prepare` provides them instead of `image`.
+    pub project_images: Vec<PinnedImage>,
 }
 
 /// Where a container's questions for the cluster's names go.
@@ -69,9 +72,15 @@ impl Settings {
     pub(crate) fn stop(&self) -> StopSettings {
         self.files.as_ref().and_then(ClientFiles::stop_settings).unwrap_or_default()
     }
+}
 
-    pub(crate) fn from_environment() -> Result<Self, Error> {
-        let text = std::env::var(VARIABLE).map_err(|e| Error::Settings(e.to_string()))?;
-        serde_json::from_str(&text).map_err(|e| Error::Settings(e.to_string()))
+pub(crate) fn from_environment<S: serde::de::DeserializeOwned>() -> Result<S, Error> {
+    let text = std::env::var(VARIABLE).map_err(|e| Error::Settings(e.to_string()))?;
+    serde_json::from_str(&text).map_err(|e| Error::Settings(e.to_string()))
+}
+
+impl AsRef<Self> for Settings {
+    fn as_ref(&self) -> &Self {
+        self
     }
 }

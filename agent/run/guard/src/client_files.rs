@@ -5,7 +5,7 @@
 
 use cluster_core::{
     ids::InstanceId,
-    ledger::{RecoverySpec, StopSignal},
+    ledger::{RecoverySpec, ServiceStatus, StopSignal},
     text::{Text, WithIds},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -26,6 +26,9 @@ const STATUS: &str = "status.json";
 const MESSAGE: &str = "message.json";
 const MAINTENANCE: &str = "maintenance";
 const COUNTS: &str = "readiness-counts";
+const SERVICES: &str = "services.json";
+const UPDATE_ORDER: &str = "update-order.json";
+const UPDATE_RESULT: &str = "update-result.json";
 
 /// What the workload's file says about a stop. `None`: the unit or the image decides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +68,20 @@ pub enum Readiness {
     Starting,
     Ready,
     Unhealthy,
+}
+
+/// How the client of a Compose project has carried out an order to update.
+#[derive(Serialize, Deserialize)]
+struct UpdateResult {
+    order: u64,
+    error: Option<WithIds>,
+}
+
+/// A service with the ids of its text.
+#[derive(Serialize, Deserialize)]
+struct StoredService {
+    status: ServiceStatus,
+    last_failure: Option<WithIds>,
 }
 
 /// The directory of one instance.
@@ -139,6 +156,51 @@ impl ClientFiles {
     #[must_use]
     pub fn is_in_maintenance(&self) -> bool {
         self.read(MAINTENANCE).unwrap_or_default()
+    }
+
+    /// Written by the client of a Compose project.
+    pub fn write_services(&self, services: &[ServiceStatus]) -> io::Result<()> {
+        let stored = |status: &ServiceStatus| StoredService {
+            status: status.clone(),
+            last_failure: status.last_failure.clone().map(WithIds),
+        };
+        self.write(SERVICES, &services.iter().map(stored).collect::<Vec<_>>())
+    }
+
+    #[must_use]
+    pub fn services(&self) -> Vec<ServiceStatus> {
+        let restored = |stored: StoredService| ServiceStatus {
+            last_failure: stored.last_failure.map(|text| text.0),
+            ..stored.status
+        };
+        self.read::<Vec<StoredService>>(SERVICES).into_iter().flatten().map(restored).collect()
+    }
+
+    /// Tells the client of a Compose project to take on the installed files. Each order has another number.
+    pub fn order_update(&self, order: u64) -> io::Result<()> {
+        self.write(UPDATE_ORDER, &order)
+    }
+
+    #[must_use]
+    pub fn update_order(&self) -> Option<u64> {
+        self.read(UPDATE_ORDER)
+    }
+
+    pub fn write_update_result(&self, order: u64, result: Result<(), Text>) -> io::Result<()> {
+        self.write(UPDATE_RESULT, &UpdateResult { order, error: result.err().map(WithIds) })
+    }
+
+    /// `None` until the client has carried out this order.
+    #[must_use]
+    pub fn update_result(&self, order: u64) -> Option<Result<(), Text>> {
+        let result = self.read::<UpdateResult>(UPDATE_RESULT).filter(|result| result.order == order)?;
+        Some(result.error.map_or(Ok(()), |error| Err(error.0)))
+    }
+
+    /// Only root can enter it.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        &self.0
     }
 
     /// Where the process around a database's server listens.

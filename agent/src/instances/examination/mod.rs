@@ -4,10 +4,15 @@
 //! cost doesn't grow with the number of workloads.
 
 mod downloads;
+mod projects;
 
 use cluster_core::{
+    database::volume::Volume,
     ids::RequestId,
-    ledger::{Body, Examination, Feature, FileSpec, Ledger, Node, Obstacle, Role, Workload, WorkloadSpec},
+    ledger::{
+        Body, Examination, Feature, FileSpec, Ledger, Node, Obstacle, Role, Workload, WorkloadSpec,
+        service_of_volume,
+    },
     limits::{OBSTACLES_MAX, SENTENCE_BYTES},
     recovery::places::fulfils,
     text::Text,
@@ -21,6 +26,7 @@ use holdfast_workload::{
     files::{Installation, unit_file},
     health_checks::Process,
 };
+use projects::Projects;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -56,6 +62,7 @@ struct Known {
     version: u64,
     /// The checksums of the downloads of all its versions.
     downloads: BTreeSet<String>,
+    is_project: bool,
 }
 
 pub struct Examiner {
@@ -64,6 +71,7 @@ pub struct Examiner {
     secrets: watch::Receiver<Arc<Values>>,
     findings: watch::Sender<Findings>,
     downloads: Downloads,
+    projects: Projects,
     known: BTreeMap<String, Known>,
     found: Examination,
     /// The ledger's position at the last look, and the highest version up to there.
@@ -86,6 +94,7 @@ impl Examiner {
         Self {
             local,
             downloads: Downloads::new(store.clone()),
+            projects: Projects::new(),
             store,
             secrets,
             findings,
@@ -121,6 +130,7 @@ impl Examiner {
                     let users = self.known.iter().filter(|(_, known)| known.downloads.contains(&sum));
                     self.due.extend(users.map(|(name, _)| name.clone()));
                 }
+                projects = self.projects.next_change() => self.due.extend(projects),
                 () = sleep_until(rotated_at + pause), if self.seen.is_some() => {
                     rotated_at = Instant::now();
                     reported = None;
@@ -157,6 +167,10 @@ impl Examiner {
     }
 
     fn note(&mut self, workload: Option<&Workload>, name: String, node: &Node) {
+        // This host may have got a copy.
+        let service = service_of_volume(&name)
+            .filter(|service| self.known.get(*service).is_some_and(|known| known.is_project));
+        self.due.extend(service.map(str::to_owned));
         let version = workload.map(|workload| workload.version);
         self.through = self.through.max(version.unwrap_or_default());
         if self.known.get(&name).map(|known| known.version) == version {
@@ -177,7 +191,10 @@ impl Examiner {
             .map(str::to_owned)
             .collect();
         self.downloads.forget_failures(&workload.spec);
-        self.known.insert(name.clone(), Known { version: workload.version, downloads });
+        self.known.insert(
+            name.clone(),
+            Known { version: workload.version, downloads, is_project: workload.spec.compose().is_some() },
+        );
         self.due.insert(name);
     }
 
@@ -186,6 +203,7 @@ impl Examiner {
         if !due.is_empty() {
             let needed = self.known.values().flat_map(|known| &known.downloads).cloned().collect();
             self.found.downloads = self.downloads.retain(needed).await;
+            self.projects.retain(|name| self.known.contains_key(name));
             let specs: Vec<WorkloadSpec> = self.local.read(|ledger| {
                 let unchanged = |name: &String| {
                     ledger.workloads.get(name).filter(|workload| {
@@ -201,11 +219,13 @@ impl Examiner {
                 let (name, version) = (spec.name.clone(), self.known[&spec.name].version);
                 let lacks_secret = spec.secret_names().any(|secret| values.get(secret).is_err());
                 let of_download = self.downloads.start_missing(&spec, &self.found.downloads);
+                let of_engine = self.projects.watch(&spec, self.may_have_data(&name));
                 let of_unit = self.provide_unit(spec).await;
                 self.found.obstacles.remove(&name);
                 if let Some(text) = problems
                     .remove(&name)
                     .or(of_download)
+                    .or(of_engine)
                     .or(of_unit)
                     .filter(|_| self.found.obstacles.len() < OBSTACLES_MAX)
                 {
@@ -219,6 +239,14 @@ impl Examiner {
             through: self.through,
             blocked: self.found.obstacles.keys().cloned().collect(),
         });
+    }
+
+    /// A service with a volume starts only on the hosts of its copies.
+    fn may_have_data(&self, name: &str) -> bool {
+        let me = self.local.identity.node;
+        self.local.read(|ledger| {
+            Volume::of_service(ledger, name).is_none_or(|volume| volume.copies.workload.has_copy_on(me))
+        })
     }
 
     async fn await_secrets(&self, specs: &[WorkloadSpec]) {

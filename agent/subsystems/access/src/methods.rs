@@ -147,6 +147,8 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("DiscardData", Needs::Role(Admin)),
             ("TakeOverSnapshots", Needs::Role(Admin)),
             ("StreamLogs", Needs::Role(Viewer)),
+            ("ExamineProject", Needs::Role(Admin)),
+            ("ExecCommand", Needs::Role(Admin)),
             // The answer says which files exist on the host.
             ("ExamineWorkloads", Needs::Role(Admin)),
         ],

@@ -49,7 +49,8 @@ fn addresses(ledger: &Ledger, me: NodeId) -> BTreeMap<IpAddr, Address> {
     let mut all = BTreeMap::new();
     for (_, workload) in ledger.workloads.marked(Mark::Addressed) {
         let may_come = workload.placed().any(|placement| placement.node == me);
-        let is_published = matches!(&workload.spec.driver, Driver::Docker(docker) if docker.network.as_deref() != Some("host"));
+        let is_published = workload.spec.compose().is_some()
+            || matches!(&workload.spec.driver, Driver::Docker(docker) if docker.network.as_deref() != Some("host"));
         for address in &workload.spec.addresses {
             let holders = workload.address_holders(address.ip);
             let owner = holders.first().copied().filter(|_| holders.len() == 1);

@@ -5,7 +5,7 @@ use crate::thread;
 use cluster_core::{
     database::duty::Orders,
     ledger::{AddressProblem, DATABASE_PORT, Driver, FileSpec, Probe, Secret, WorkloadSpec},
-    text::catalogue::secrets,
+    text::catalogue::{compose, secrets},
 };
 use holdfast_command_check::{explain_missing, file::interpreter};
 use holdfast_common::{
@@ -13,7 +13,9 @@ use holdfast_common::{
     service::hardening,
     user::{DEFAULT_PATH, User, find_group},
 };
+use holdfast_compose::program::Program;
 use holdfast_database::{postgresql, protocol::Settings};
+use holdfast_docker::project::{HostState, examine_host};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -31,6 +33,7 @@ pub struct Problem {
 /// # Errors
 /// Why the host couldn't be examined.
 pub async fn find(specs: Vec<WorkloadSpec>, node: String) -> Result<Vec<Problem>, String> {
+    let of_engine = futures::future::join_all(specs.iter().map(problem_of_engine)).await;
     // A directory service or a file system may hang.
     thread::run(move || {
         specs
@@ -39,9 +42,16 @@ pub async fn find(specs: Vec<WorkloadSpec>, node: String) -> Result<Vec<Problem>
                 [problems_of(spec), problems_of_database(spec, &node), problems_of_volume(spec, &node)]
                     .concat()
             })
+            .chain(of_engine.into_iter().flatten())
             .collect()
     })
     .await
+}
+
+/// Images are pulled later, and the node's abilities say whether it has an engine at all.
+async fn problem_of_engine(spec: &WorkloadSpec) -> Option<Problem> {
+    let Ok(HostState::Unfit(why)) = examine_host(spec.compose()?).await else { return None };
+    Some(Problem { workload: spec.name.clone(), text: format!("compose: {why}"), certain: true })
 }
 
 /// For each workload that certainly can't start here, the first reason. Quick enough to be repeated regularly.
@@ -52,7 +62,11 @@ pub async fn obstacles(specs: Vec<WorkloadSpec>) -> Result<Vec<Problem>, String>
     thread::run(move || {
         specs
             .iter()
-            .filter_map(|spec| Search::of_start(spec).found.into_iter().find(|problem| problem.certain))
+            .filter_map(|spec| {
+                let mut search = Search::of_start(spec);
+                search.check_host_paths(true);
+                search.found.into_iter().find(|problem| problem.certain)
+            })
             .collect()
     })
     .await
@@ -67,7 +81,7 @@ fn problems_of_volume(spec: &WorkloadSpec, node: &str) -> Vec<Problem> {
     let problem = |(key, error): (&str, Option<holdfast_volume::Error>)| {
         Some(Problem { workload: spec.name.clone(), text: format!("{key}: {}", error?), certain: true })
     };
-    let may_be_source = volume.from.as_deref().is_none_or(|from| from == node);
+    let may_be_source = spec.compose().is_none() && volume.from.as_deref().is_none_or(|from| from == node);
     let missing = (may_be_source && !Path::new(&volume.path).exists()).then(|| Problem {
         workload: spec.name.clone(),
         text: format!("data.path: {} doesn't exist, so this host has no files for the volume", volume.path),
@@ -98,6 +112,8 @@ fn problems_of(spec: &WorkloadSpec) -> Vec<Problem> {
         search.check_text_secret(&format!("postgresql.users.{name}.password"), secret)
     });
     search.check_addresses();
+    // The first start creates them.
+    search.check_host_paths(false);
     let hooks = &spec.hooks;
     for (name, hook) in
         [("post_start", &hooks.post_start), ("pre_stop", &hooks.pre_stop), ("post_stop", &hooks.post_stop)]
@@ -158,10 +174,22 @@ impl<'s> Search<'s> {
         if let Some(reload) = spec.reload.as_ref().filter(|_| !matches!(spec.driver, Driver::Docker(_))) {
             search.check_program("reload.check", &reload.check, !spec.files.is_empty());
         }
+        if let Some(error) = spec.compose().and_then(|_| Program::find().err()) {
+            search.add("compose", &error.to_string(), true);
+        }
         if let Some(hook) = &spec.hooks.pre_start {
             search.check_program("hooks.pre_start.command", &hook.command, true);
         }
         search
+    }
+
+    fn check_host_paths(&mut self, certain: bool) {
+        let paths = self.spec.compose().into_iter().flat_map(|project| &project.host_paths);
+        for path in paths.filter(|path| !Path::new(path).exists()) {
+            if !self.is_installed(Path::new(path)) {
+                self.add("compose", &compose::HOST_PATH_MISSING.with(&[path]), certain);
+            }
+        }
     }
 
     fn check_file(&mut self, path: &str, file: &FileSpec) {

@@ -55,7 +55,7 @@ pub fn settings(
         // Those of a container are inside of it.
         group: spec.exec.group.clone().filter(|_| spec.driver == Driver::Exec),
         working_dir: spec.exec.working_dir.clone().filter(|_| spec.driver == Driver::Exec),
-        numeric_owners: matches!(spec.driver, Driver::Docker(_)),
+        numeric_owners: spec.driver.uses_containers(),
         env: spec.exec.env.clone(),
         is_volume: spec.volume.is_some(),
         is_unproven: Volume::of_service(ledger, &spec.name)

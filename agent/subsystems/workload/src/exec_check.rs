@@ -59,6 +59,8 @@ pub enum Runner {
     Guard,
     Systemd,
     Engine,
+    /// A Compose project has no single place inside, so its commands run on the host.
+    Project,
 }
 
 impl Runner {
@@ -68,6 +70,7 @@ impl Runner {
             Driver::Exec => Self::Guard,
             Driver::Systemd { .. } => Self::Systemd,
             Driver::Docker(_) => Self::Engine,
+            Driver::Compose(_) => Self::Project,
         }
     }
 }
@@ -96,7 +99,7 @@ impl ExecCheck {
     pub fn new(mut process: Process, target: Option<Target>) -> Self {
         process.env.extend(target.iter().flat_map(|target| target.state.spec.instance_variables()));
         let place = match &target {
-            None => Place::Host,
+            None | Some(Target { runner: Runner::Project, .. }) => Place::Host,
             Some(target) if target.state.spec.stop_method.is_some() => Place::Inside,
             Some(_) => Place::Undecided,
         };
@@ -154,6 +157,7 @@ impl Target {
                 Service::Process(Box::new(state))
             }
             Runner::Systemd => Service::Unit { cgroup, env: env.clone() },
+            Runner::Project => return Answer::NotRun(checks::CONTAINER_UNKNOWN.text()).into(),
             Runner::Engine => {
                 let Some(container) = self.container(cgroup) else {
                     return Answer::NotRun(checks::CONTAINER_UNKNOWN.text()).into();

@@ -47,6 +47,8 @@ impl Preparations {
         let volumes = Volume::all(ledger).filter(|volume| volume.copies.workload.has_copy_on(here.node));
         let wanted: Vec<_> = volumes
             .filter_map(|volume| drivers::image_settings(&volume.service()?.spec, abilities).ok()?)
+            // Those of projects come with the examination of the host.
+            .filter(|settings| settings.project_images.is_empty())
             .collect();
         self.standby_images.retain(|image, _| wanted.iter().any(|settings| settings.image == *image));
         for settings in wanted {
@@ -119,7 +121,8 @@ async fn check_user(settings: Settings) -> Result<(), Text> {
     found.map_err(|error| error.to_string())?.map(drop).map_err(|error| error.to_text())
 }
 
-async fn download(exe: &Path, settings: &holdfast_docker::Settings) -> Result<(), Text> {
+/// Pulls the missing images in a child process.
+pub async fn download(exe: &Path, settings: &holdfast_docker::Settings) -> Result<(), Text> {
     let text = serde_json::to_string(settings).map_err(|error| error.to_string())?;
     let mut prepare = Command::new(exe);
     prepare.arg("docker-prepare").env(holdfast_docker::VARIABLE, text);

@@ -5,7 +5,7 @@
 //! without these files has started isn't followed.
 
 use crate::health_checks::Checked;
-use cluster_core::{ids::InstanceId, text::Text, time::Instant};
+use cluster_core::{ids::InstanceId, ledger::ServiceStatus, text::Text, time::Instant};
 use holdfast_guard::client_files::{ClientFiles, Readiness, StopSettings};
 use std::{
     collections::BTreeMap,
@@ -26,6 +26,8 @@ pub enum News {
     Readiness(Readiness, Text),
     /// The start is over. `excused`: a check of the workload's file has failed meanwhile.
     Started { excused: bool },
+    /// The containers of a Compose project.
+    Services(Vec<ServiceStatus>),
 }
 
 /// The instances whose unit or container is starting, and whether a failed check of each was excused.
@@ -66,6 +68,7 @@ struct Client {
     /// What was last returned as news.
     readiness: Option<Readiness>,
     stop_timeout_ms: Option<u64>,
+    services: Vec<ServiceStatus>,
 }
 
 impl Clients {
@@ -90,6 +93,7 @@ impl Clients {
                 read_at: None,
                 readiness: None,
                 stop_timeout_ms: None,
+                services: Vec::new(),
             })
         });
         if let Some((client, stop)) = client.as_mut().zip(stop)
@@ -128,6 +132,7 @@ impl Clients {
     pub fn report_again(&mut self, instance: InstanceId) {
         if let Some(Some(client)) = self.known.get_mut(&instance) {
             (client.readiness, client.stop_timeout_ms, client.read_at) = (None, None, None);
+            client.services.clear();
         }
     }
 
@@ -154,6 +159,11 @@ impl Clients {
             if client.readiness.replace(readiness) != Some(readiness) && client.files.readiness_counts() {
                 client.files.restore_ids(&mut status.output);
                 news.push((instance, News::Readiness(readiness, status.output)));
+            }
+            let services = client.files.services();
+            if !services.is_empty() && services != client.services {
+                client.services.clone_from(&services);
+                news.push((instance, News::Services(services)));
             }
         }
         news

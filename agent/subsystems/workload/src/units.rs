@@ -62,7 +62,7 @@ impl Named {
 pub fn unit_of(spec: &WorkloadSpec) -> Option<&str> {
     match &spec.driver {
         Driver::Systemd { unit } => Some(unit),
-        Driver::Exec | Driver::Docker(_) => None,
+        Driver::Exec | Driver::Docker(_) | Driver::Compose(_) => None,
     }
 }
 

@@ -66,7 +66,7 @@ impl Volume<'_> {
             user: service
                 .filter(|service| service.driver == Driver::Exec)
                 .and_then(|service| service.exec.user.clone()),
-            has_numeric_owners: service.is_some_and(|service| matches!(service.driver, Driver::Docker(_))),
+            has_numeric_owners: service.is_some_and(|service| service.driver.uses_containers()),
             peers: others.filter_map(|node| Some((node, self.address_of(node)?))).collect(),
             allocate_bytes: self.wanted_bytes(),
             usable_bytes: self.usable_bytes(),
@@ -94,7 +94,7 @@ impl Volume<'_> {
             Driver::Systemd { unit } => {
                 ledger.nodes.get(&node).is_some_and(|node| node.profile.units.get(unit) == Some(&false))
             }
-            Driver::Exec | Driver::Docker(_) => true,
+            Driver::Exec | Driver::Docker(_) | Driver::Compose(_) => true,
         };
         // An adoption that was overtaken by a move of the service must not finish.
         let has_data_here = self.is_adopted() || super::last_node_of(service).is_none_or(|last| last == node);

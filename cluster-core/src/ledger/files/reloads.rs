@@ -18,11 +18,18 @@ use crate::{
 };
 
 impl WorkloadSpec {
-    /// How an operator's order reloads it. A unit needs no settings for that.
+    /// Whether changed files reach a running instance without its restart.
+    #[must_use]
+    pub fn reloads_files(&self) -> bool {
+        self.reload.is_some() || self.compose().is_some()
+    }
+
+    /// How an operator's order reloads it. A unit or a project needs no settings for that.
     #[must_use]
     pub fn reload_method(&self) -> Option<ReloadSpec> {
         let is_unit = matches!(self.driver, Driver::Systemd { .. }) && self.is_service();
-        self.reload.as_deref().cloned().or_else(|| is_unit.then(ReloadSpec::default))
+        let has_default = is_unit || self.compose().is_some();
+        self.reload.as_deref().cloned().or_else(|| has_default.then(ReloadSpec::default))
     }
 }
 
@@ -106,6 +113,7 @@ impl Ledger {
                 // For new checks, `update.healthy_within` counts from here.
                 slot.ordered_at = entry.now;
                 workload.forget_removed_checks();
+                workload.update_ports_in_place(reported.index, version);
                 files::RELOADED.with(&[&name, &node])
             }
             Err(why) => {

@@ -112,6 +112,7 @@ impl Ledger {
                 let loaded = LoadedSecrets { in_variables: *through, in_files: *through };
                 self.placement_mut(reported).into_iter().for_each(|placement| placement.secrets = loaded);
             }
+            Report::Services { services } => self.apply_services(entry, reported, services),
             Report::Reloaded { order, result } => self.apply_reloaded(entry, reported, *order, result),
             Report::Halted { exit, detail, version } => {
                 self.apply_halted(entry, reported, *exit, detail, *version)
@@ -153,6 +154,7 @@ impl Ledger {
             placement.started_at = None;
             placement.pid = 0;
             placement.checks.clear();
+            placement.services.clear();
             placement.state = InstanceState::Starting;
             placement.halted_version = None;
         });

@@ -51,6 +51,7 @@ impl Ledger {
             slot.placement.iter_mut().for_each(|placement| placement.finished_at = None);
             workload.forget_removed_checks();
         }
+        workload.update_ports_in_place(index, version);
         Ok(Reply::Done)
     }
 }

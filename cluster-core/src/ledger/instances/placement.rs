@@ -120,6 +120,7 @@ impl Ledger {
             secrets: LoadedSecrets::default(),
             halted_version: None,
             restart_ordered: false,
+            services: Vec::new(),
         });
         if let Some(drained) = self.nodes.get_mut(&node).filter(|node| node.scheduling == Scheduling::Drained)
         {

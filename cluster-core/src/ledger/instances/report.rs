@@ -1,7 +1,7 @@
 //! What a node reports about an instance that is or was placed on it.
 
 use crate::{
-    ledger::{AddressStatus, DataLink, Exit, LastWords, ServerReport, Snapshot},
+    ledger::{AddressStatus, DataLink, Exit, LastWords, ServerReport, ServiceStatus, Snapshot},
     text::Text,
     time::WallTime,
 };
@@ -117,6 +117,10 @@ pub enum Report {
     Reloaded {
         order: u64,
         result: Result<u64, Text>,
+    },
+    /// What the containers of a Compose project do. Replaces the last such report. Feature level 4.
+    Services {
+        services: Vec<ServiceStatus>,
     },
     /// The instance of this version has exited during maintenance, and isn't restarted meanwhile. Feature level 4.
     Halted {

@@ -77,7 +77,7 @@ impl AlertingConfig {
 
 impl Ledger {
     /// By the name of a secret. A workload also uses those of the versions that still run, or to which it may roll back
-    /// by itself.
+    /// by itself. Each kept version of a project is a secret, so those count, too.
     #[must_use]
     pub fn users_of_secrets(&self) -> BTreeMap<&str, Vec<&Workload>> {
         let mut users: BTreeMap<&str, Vec<&Workload>> = BTreeMap::new();
@@ -85,8 +85,10 @@ impl Ledger {
             let running = workload.placed().map(|placement| workload.spec_of(placement));
             let may_roll_back = workload.update.is_some() && workload.good_version != 0;
             let good = may_roll_back.then(|| workload.spec_at(workload.good_version));
+            let earlier = workload.versions.iter().filter_map(|version| version.spec.as_deref());
+            let specs = running.chain(good).chain(earlier.filter(|spec| spec.compose().is_some()));
             let names: BTreeSet<&str> =
-                running.chain(good).chain([&workload.spec]).flat_map(WorkloadSpec::secret_names).collect();
+                specs.chain([&workload.spec]).flat_map(WorkloadSpec::secret_names).collect();
             for name in names {
                 users.entry(name).or_default().push(workload);
             }
@@ -119,7 +121,7 @@ impl Ledger {
         for user in &behind {
             let Some(workload) = self.workloads.get_mut(user) else { continue };
             let spec = &workload.spec;
-            if spec.reload.is_some() && spec.secrets_in_variables().all(|used| used != name) {
+            if spec.reloads_files() && spec.secrets_in_variables().all(|used| used != name) {
                 workload.placed_mut().for_each(|placement| placement.reload = Some(Reload::Wanted));
             } else if spec.loaded_secrets().any(|used| used == name) {
                 workload.restart_through = self.generation;

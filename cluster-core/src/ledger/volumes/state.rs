@@ -3,7 +3,7 @@
 
 use crate::{
     ids::NodeId,
-    ledger::{Ledger, Workload, WorkloadSpec},
+    ledger::{Ledger, Workload, WorkloadSpec, is_default},
 };
 use core::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
@@ -30,6 +30,9 @@ pub struct VolumeSpec {
     pub from: Option<String>,
     /// 0: each server gets a free port.
     pub port: u16,
+    /// What the service will copy into the new volume. Without `size_bytes`, the volume begins with room for that.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub expected_bytes: u64,
 }
 
 impl VolumeSpec {
@@ -49,6 +52,7 @@ impl VolumeSpec {
             strict: false,
             from: None,
             port: 0,
+            expected_bytes: 0,
         }
     }
 }

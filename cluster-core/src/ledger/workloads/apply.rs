@@ -351,7 +351,9 @@ impl WorkloadSpec {
             Driver::Docker(docker) => {
                 texts.push(&docker.image);
                 texts.extend(docker.volumes.iter().chain(&docker.network).chain(docker.ports.keys()));
+                texts.extend(docker.options.texts());
             }
+            Driver::Compose(project) => texts.extend(project.texts()),
         }
         let hooks = &self.hooks;
         let hooks = [&hooks.pre_start, &hooks.post_start, &hooks.pre_stop, &hooks.post_stop];

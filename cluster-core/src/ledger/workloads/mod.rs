@@ -2,6 +2,7 @@
 
 mod apply;
 pub(super) mod bind_mount;
+pub(super) mod container_options;
 pub(super) mod index;
 pub(super) mod recovery_spec;
 pub(super) mod spec;

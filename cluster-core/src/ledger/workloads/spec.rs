@@ -3,10 +3,16 @@
 //! Fields that aren't in the first release need feature level 2 (`level.rs`), and are left out of the encoding while
 //! they have their default value.
 
-use super::recovery_spec::{MoveAfter, RecoverySpec, Restore};
+use super::{
+    container_options::ContainerOptions,
+    recovery_spec::{MoveAfter, RecoverySpec, Restore},
+};
 use crate::{
     lease::{LONG_LEASE, LeaseKind},
-    ledger::{AddressSpec, CheckSpec, DatabaseSpec, FileSpec, Probe, ReloadSpec, VolumeSpec, is_default},
+    ledger::{
+        AddressSpec, CheckSpec, ComposeSpec, DatabaseSpec, FileSpec, Probe, ReloadSpec, VolumeSpec,
+        is_default,
+    },
 };
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -214,6 +220,8 @@ impl WorkloadSpec {
             && self.reload.is_none()
             && self.alert_checks.is_empty()
             && self.port_protocols.is_empty()
+            && self.compose().is_none()
+            && !matches!(&self.driver, Driver::Docker(docker) if !is_default(&docker.options))
             && !self.has_relations()
             && self.secret_names().next().is_none()
     }
@@ -317,26 +325,28 @@ impl WorkloadSpec {
     pub fn changes_program(&self, new: &Self) -> bool {
         let is_same_driver = match (&self.driver, &new.driver) {
             (Driver::Docker(old), Driver::Docker(new)) => {
-                (&old.image, &old.volumes, &old.network, &old.ports)
-                    == (&new.image, &new.volumes, &new.network, &new.ports)
+                (&old.image, &old.volumes, &old.network, &old.ports, &old.options)
+                    == (&new.image, &new.volumes, &new.network, &new.ports, &new.options)
             }
+            // The services are in the files.
+            (Driver::Compose(_), Driver::Compose(_)) => true,
             (old, new) => old == new,
         };
         !is_same_driver
             || self.exec != new.exec
             || self.hooks != new.hooks
-            || (new.reload.is_none() && self.files != new.files)
+            || (!new.reloads_files() && self.files != new.files)
     }
 
     /// Whether a process that was started by this specification can't take on `new`.
     #[must_use]
     pub fn changes_process(&self, new: &Self) -> bool {
-        // The resources of a unit only choose its node.
-        let has_limits = !matches!(self.driver, Driver::Systemd { .. });
+        // The resources of a unit or a project only choose its node.
+        let has_limits = matches!(self.driver, Driver::Exec | Driver::Docker(_));
         self.changes_program(new)
             || self.volume.is_some() != new.volume.is_some()
             || self.server() != new.server()
-            || self.ports != new.ports
+            || self.needs_restart_for_ports(new)
             || self.changes_published_protocols(new)
             || (has_limits && self.resources != new.resources)
             || self.data_directory() != new.data_directory()
@@ -363,8 +373,7 @@ impl WorkloadSpec {
     /// meanwhile.
     #[must_use]
     pub const fn needs_preparation(&self) -> bool {
-        matches!(self.kind, Kind::Singleton)
-            && (self.data.is_some() || matches!(self.driver, Driver::Docker(_)))
+        matches!(self.kind, Kind::Singleton) && (self.data.is_some() || self.driver.uses_containers())
     }
 
     /// Whether its instances should run all the time, and not just to an end.
@@ -399,7 +408,7 @@ impl WorkloadSpec {
     #[must_use]
     pub fn prepares_within_ms(&self) -> u64 {
         let Hooks { pre_start, post_start, .. } = &self.hooks;
-        let transfers = u64::from(self.data.is_some()) + u64::from(matches!(self.driver, Driver::Docker(_)));
+        let transfers = u64::from(self.data.is_some()) + u64::from(self.driver.uses_containers());
         timeout_ms(pre_start) + timeout_ms(post_start) + transfers * TRANSFER_MS
     }
 
@@ -453,6 +462,15 @@ pub enum Driver {
     Systemd { unit: String },
     /// A container of a Docker engine, or of one with the same API.
     Docker(DockerSpec),
+    /// The containers of a Compose project. From feature level 4 on.
+    Compose(Box<ComposeSpec>),
+}
+
+impl Driver {
+    #[must_use]
+    pub const fn uses_containers(&self) -> bool {
+        matches!(self, Self::Docker(_) | Self::Compose(_))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -468,10 +486,13 @@ pub struct DockerSpec {
     /// The HEALTHCHECK of the image doesn't count. From feature level 3 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ignore_healthcheck: bool,
+    /// From feature level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub options: Box<ContainerOptions>,
 }
 
 /// When a node downloads an image.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Pull {
     #[default]
     Missing,

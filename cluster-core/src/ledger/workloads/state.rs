@@ -6,7 +6,7 @@ use crate::{
     ledger::{
         AddressStatus, BackupStatus, CheckResult, DataRole, DeathRecord, LastHolder, LastWords, LeftData,
         LoadedSecrets, LossAccepted, NewestData, OverdueRun, Reload, Restoring, Roles, Run, ServerReport,
-        is_default,
+        ServiceStatus, is_default,
     },
     text::Text,
     time::WallTime,
@@ -315,6 +315,9 @@ pub struct Placement {
     /// An operator has ordered a restart of this instance alone.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restart_ordered: bool,
+    /// The containers of a Compose project, as its node has last reported them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub services: Vec<ServiceStatus>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

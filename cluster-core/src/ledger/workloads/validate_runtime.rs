@@ -4,7 +4,7 @@
 use super::spec::{BackupSpec, DockerSpec, Driver, Hook, KeepLonger, Kind, Secret, WorkloadSpec};
 use crate::{
     ledger::{
-        CheckSpec, is_secret_name,
+        CheckSpec, compose, is_secret_name,
         validate::{Checked, ensure},
     },
     limits::{COMMAND_BYTES, CONDITION_BYTES, PORTS_MAX, REPLICAS_MAX, VALUE_BYTES, VOLUMES_MAX},
@@ -29,6 +29,7 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
             ensure(plain, || says("its systemd unit must be a name that ends with .service"))?;
         }
         Driver::Docker(docker) => check_docker(name, docker)?,
+        Driver::Compose(project) => compose::validate_spec::check(spec, project)?,
     }
     ensure(spec.placement.require.len() <= CONDITION_BYTES, || says("placement.require is too long"))?;
     ensure((spec.kind == Kind::Cron) == spec.schedule.is_some(), || {
@@ -114,7 +115,8 @@ fn check_docker(name: &str, docker: &DockerSpec) -> Checked {
     let ports = docker.ports.len() <= PORTS_MAX && docker.ports.values().all(|port| *port != 0);
     ensure(is_text(&docker.image) && volumes && network && ports, || {
         format!("workload {name}: its image, a volume, its network or a port of its container isn't usable")
-    })
+    })?;
+    ensure(docker.options.are_valid(), || rejections::INVALID_CONTAINER_OPTIONS.with(&[&name]))
 }
 
 pub(in crate::ledger) fn check_hook(name: &str, hook: &Hook) -> Checked {

@@ -131,4 +131,5 @@ templates! {
     1613 SAME_VERSION "{0} is at version {1}, which is the same as version {2}"
     1614 PROTOCOL_WITHOUT_PORT "workload {0}: port_protocols has a name that isn't in ports"
     1615 NO_SERVICE_INSTANCE "{0} isn't a service with an instance of generation {1}: see `holdfast workload show {0}`"
+    1616 INVALID_CONTAINER_OPTIONS "workload {0}: its entry point, a capability or a ulimit isn't valid"
 }

@@ -1,7 +1,7 @@
 //! Moves the service's files from a plain directory into the volume, and back. The first pass runs beside the service, and
 //! the last one while it is stopped. The source is never deleted.
 
-use super::{DATA, Worker, ext4::BYTES_PER_INODE, mirror::mirror, mount, walk};
+use super::{DATA, Worker, ext4::BYTES_PER_INODE, mount};
 use crate::{
     error::{Context as _, Error, if_exists},
     host, say,
@@ -11,6 +11,7 @@ use cluster_core::{
     ledger::{DirectorySummary, MountState, VolumeSpec},
 };
 use holdfast_common::{mounts, user::User};
+use holdfast_mirror::{mirror, summarize};
 use std::{
     fs::{self, File, Permissions},
     io,
@@ -23,10 +24,11 @@ const INITIAL_BYTES_MIN: u64 = 1 << 30;
 /// The capacity of a new volume for this directory.
 pub fn initial_bytes(directory: DirectorySummary, spec: &VolumeSpec) -> Result<u64, Error> {
     let content = space_for(directory).max(directory.entries * BYTES_PER_INODE);
-    let automatic = (2 * content).clamp(INITIAL_BYTES_MIN, *VolumeSpec::SIZE_BYTES.end());
+    let content = content.saturating_add(spec.expected_bytes);
+    let automatic = content.saturating_mul(2).clamp(INITIAL_BYTES_MIN, *VolumeSpec::SIZE_BYTES.end());
     let bytes = spec.size_bytes.unwrap_or(automatic);
     // The journal and the inodes take up to a sixth.
-    let needed = content + content / 5;
+    let needed = content.saturating_add(content / 5);
     if needed <= bytes { Ok(bytes) } else { Err(Error::TooSmall(needed)) }
 }
 
@@ -78,7 +80,7 @@ impl Worker {
         }
         let source = host::path_of(root).join(DATA);
         let staging = Staging::create(&self.path)?;
-        host::check_space(&staging.path, space_for(walk::summarize(&source)?))?;
+        host::check_space(&staging.path, space_for(summarize(&source)?))?;
         let target = host::path_of(&staging.directory).join(DATA);
         let is_cancelled = || self.is_cancelled() || self.state().orders.task != Task::GiveBack;
         let copy = || {

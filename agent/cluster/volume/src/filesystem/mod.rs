@@ -6,11 +6,9 @@
 mod ext4;
 pub mod handover;
 mod loop_setup;
-mod mirror;
 pub mod mount;
 mod owners;
 mod users;
-pub mod walk;
 
 use crate::{
     error::{Context as _, Error},

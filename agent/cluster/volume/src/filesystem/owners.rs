@@ -2,7 +2,7 @@
 //!
 //! The volume has a record, outside of the service's directory, of the names and the numbers that are in use.
 
-use super::{DATA, walk::Entry};
+use super::DATA;
 use crate::{
     error::{Context as _, Error, if_exists},
     say,
@@ -11,6 +11,7 @@ use holdfast_common::{
     files,
     user::{self, User},
 };
+use holdfast_mirror::Entry;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,

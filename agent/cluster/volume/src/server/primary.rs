@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    filesystem::{Filesystem, Progress, Start, handover, walk},
+    filesystem::{Filesystem, Progress, Start, handover},
     host,
 };
 use cluster_core::{
@@ -138,7 +138,7 @@ impl Primary {
             if mounts::resolve(&image).starts_with(&path) {
                 return Err(Error::ContainsImages(path));
             }
-            handover::initial_bytes(walk::summarize(&path)?, &spec)
+            handover::initial_bytes(holdfast_mirror::summarize(&path)?, &spec)
         };
         if let Some(bytes) = self.measurement.poll(measure) {
             self.start = Some(Start::Adoption { system: store.create_for_adoption(bytes)? });

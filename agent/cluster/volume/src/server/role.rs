@@ -11,7 +11,7 @@ use super::{
 use crate::{
     control::Stream,
     error::Error,
-    filesystem::{Filesystem, mount, walk},
+    filesystem::{Filesystem, mount},
     host, say,
     settings::{RunDirectory, Settings},
 };
@@ -184,7 +184,7 @@ impl Role {
         {
             let path = PathBuf::from(&orders.spec.path);
             if let Some(found) =
-                self.examination.poll(move || walk::summarize(&host::check_directory(&path)?))
+                self.examination.poll(move || Ok(holdfast_mirror::summarize(&host::check_directory(&path)?)?))
             {
                 self.directory = Some((found, Instant::now()));
             }

@@ -1,6 +1,6 @@
 //! Reads the output that this node stores, one chunk at a time.
 
-use super::{Items, place::Target};
+use super::{Items, place::Target, service::ServiceFilter};
 use crate::{errors, request::leader::Api, view::wall_time};
 use cluster_core::{
     text::{ToText, catalogue::requests},
@@ -36,6 +36,7 @@ struct LocalLog {
     start: Option<v1::LogStart>,
     /// Bytes that were rotated away unread, until a message has said it.
     skipped_bytes: u64,
+    filter: Option<ServiceFilter>,
 }
 
 pub async fn open(
@@ -47,7 +48,20 @@ pub async fn open(
 ) -> Result<Items, Status> {
     let dir = logs::slot_dir(&api.backend.guards, &target.name, target.index);
     let (path, created_at, selection) = (dir.clone(), target.created_at, selection(wanted, tail_bytes));
-    let selected = on_disk(move || select(&path, created_at, selection)).await?;
+    let filter = ServiceFilter::of(&wanted.service);
+    let narrowing = filter.clone();
+    let selected = on_disk(move || match (narrowing, selection) {
+        (Some(filter), Selection::Lines { count, since }) => {
+            let all = select(&path, created_at, Selection::Lines { count: None, since })?;
+            filter.narrow(&path, created_at, all, count.unwrap_or(u64::MAX), u64::MAX)
+        }
+        (Some(filter), Selection::LinesWithin(bytes) | Selection::Bytes(bytes)) => {
+            let all = select(&path, created_at, Selection::Lines { count: None, since: None })?;
+            filter.narrow(&path, created_at, all, u64::MAX, bytes)
+        }
+        (None, _) | (_, Selection::Offset(_)) => select(&path, created_at, selection),
+    })
+    .await?;
     let offset = if follow { selected.follow_from } else { selected.range.start };
     let mut start = target.start(api);
     if wanted.offset.is_none() {
@@ -64,6 +78,7 @@ pub async fn open(
         end: None,
         start: Some(start),
         skipped_bytes: 0,
+        filter,
     };
     let next = |mut log: LocalLog| async move { Ok(log.next().await?.map(|message| (message, log))) };
     Ok(stream::try_unfold(log, next).boxed())
@@ -95,6 +110,7 @@ impl LocalLog {
             }
             // The ledger comes first: all output is stored before the end of an instance is reported.
             let end = if self.until.is_none() { self.why_ended() } else { None };
+            let read_from = self.offset;
             let (bytes, stream_end) = self.read().await?;
             if end.is_some() {
                 (self.end, self.until) = (end, Some(stream_end));
@@ -106,7 +122,7 @@ impl LocalLog {
                 // Output that was removed meanwhile ends the stream, too.
                 self.until = self.until.map(|until| until.min(self.offset));
             }
-            if self.until.is_none_or(|until| self.offset < until) {
+            if self.offset == read_from && self.until.is_none_or(|until| self.offset < until) {
                 time::sleep(LOG_POLL).await;
             }
         }
@@ -135,8 +151,10 @@ impl LocalLog {
             let cut = chunk.bytes.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
             chunk.bytes.drain(..cut);
             self.skipped_bytes += chunk.offset - offset + cut as u64;
+            self.filter.iter_mut().for_each(ServiceFilter::reset);
         }
-        Ok((chunk.bytes, chunk.end))
+        let filtered = self.filter.as_mut().map(|filter| filter.apply(&chunk.bytes));
+        Ok((filtered.unwrap_or(chunk.bytes), chunk.end))
     }
 
     fn message(&mut self, chunk: Vec<u8>) -> v1::StreamLogsResponse {
@@ -144,7 +162,7 @@ impl LocalLog {
             chunk,
             node: self.api.backend.identity.name.clone(),
             start: self.start.take(),
-            next_offset: self.offset,
+            next_offset: self.offset - self.filter.as_ref().map_or(0, ServiceFilter::pending_bytes),
             skipped_bytes: mem::take(&mut self.skipped_bytes),
             ..v1::StreamLogsResponse::default()
         }

@@ -5,6 +5,7 @@
 
 mod local;
 mod place;
+mod service;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use crate::{
         leader::{Api, client},
     },
     view::timestamp,
+    workload::exec::check_service,
 };
 use cluster_core::{
     ids::NodeId,
@@ -54,7 +56,14 @@ pub async fn stream(api: &Api, call: Call, request: v1::StreamLogsRequest) -> Re
     if selection.offset.is_some() && selection.node.is_empty() {
         return Err(errors::invalid("INVALID", "an offset belongs to one node; set selection.node"));
     }
+    if !selection.service.is_empty() {
+        api.backend.read(|ledger| {
+            let workload = ledger.workloads.get(&request.name);
+            workload.map_or(Ok(()), |workload| check_service(&workload.spec, &selection.service))
+        })?;
+    }
     let reader = Reader {
+        service: selection.service.clone(),
         target: Target::of(api, &request, &selection)?,
         api: api.clone(),
         call,
@@ -89,6 +98,8 @@ struct Reader {
     call: Call,
     target: Target,
     tail_bytes: u64,
+    /// Empty: all output.
+    service: String,
 }
 
 impl Reader {
@@ -226,7 +237,12 @@ impl Follower {
         }
         let since = WallTime(self.began_at.0.saturating_sub(CLOCKS_DIFFER_MS));
         let since = offset.is_none().then(|| timestamp(since));
-        let selection = v1::LogSelection { since, offset, ..v1::LogSelection::default() };
+        let selection = v1::LogSelection {
+            since,
+            offset,
+            service: self.reader.service.clone(),
+            ..v1::LogSelection::default()
+        };
         match self.reader.open(node, selection, place.end.is_none()).await {
             Ok(items) => (self.node, self.items, self.end) = (node, Some(items), place.end),
             Err(status) if place.end.is_none() && may_pass(&status) => {}

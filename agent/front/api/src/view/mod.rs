@@ -18,6 +18,7 @@ mod limitations;
 mod nodes;
 mod outdated;
 mod recordings;
+mod services;
 mod status;
 mod status_of_alerting;
 mod status_of_nodes;

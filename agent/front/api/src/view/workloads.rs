@@ -265,6 +265,7 @@ impl ApiView<'_> {
             awaits_restart: workload.awaits_restart(placement),
             awaits_reload: placement.reload.is_some() && placement.reload_error().is_none(),
             reload_error: placement.reload_error().map(ToString::to_string),
+            services: if lost { Vec::new() } else { super::services::of(workload, placement) },
             ..v1::Instance::default()
         }
     }

@@ -3,6 +3,7 @@
 mod backups;
 mod data_paths;
 mod databases;
+pub(crate) mod exec;
 mod maintenance;
 pub mod moves;
 pub(super) mod plan;
@@ -10,6 +11,7 @@ mod plan_abilities;
 mod plan_files;
 mod plan_hosts;
 mod plan_links;
+mod projects;
 mod specs;
 
 use crate::{
@@ -32,7 +34,7 @@ use holdfast_config::workload::message::from_wire;
 use holdfast_proto::v1::{
     self, workload_service_client::WorkloadServiceClient, workload_service_server::WorkloadService,
 };
-use tonic::{Code, Request, Response, Status, transport::Channel};
+use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 
 pub struct WorkloadApi(pub Api);
 
@@ -381,6 +383,28 @@ impl WorkloadService for WorkloadApi {
             node: self.0.backend.identity.name.clone(),
             problems,
         }))
+    }
+
+    async fn examine_project(
+        &self,
+        request: Request<v1::ExamineProjectRequest>,
+    ) -> Result<Response<v1::ExamineProjectResponse>, Status> {
+        Call::check_origin(&request, &self.0.backend)?;
+        let call = Call::of(&request, &self.0.backend);
+        projects::examine(&self.0, &call, request.into_inner()).await.map(Response::new)
+    }
+
+    type ExecCommandStream = exec::Responses;
+
+    /// Forwarded to the node that runs the container.
+    async fn exec_command(
+        &self,
+        request: Request<Streaming<v1::ExecCommandRequest>>,
+    ) -> Result<Response<Self::ExecCommandStream>, Status> {
+        Call::check_origin(&request, &self.0.backend)?;
+        let call = Call::of(&request, &self.0.backend);
+        let respond = self.0.catch_up(&call).await;
+        exec::run(&self.0, call, request.into_inner()).await.map(respond)
     }
 
     type StreamLogsStream = BoxStream<'static, logs::Item>;

@@ -7,7 +7,7 @@ pub(super) mod silent_agent;
 use super::text::clean;
 use cluster_core::time::span_of;
 pub use error::ClientError;
-use futures::{Stream, StreamExt as _, future::BoxFuture};
+use futures::{Stream, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use holdfast_proto::{
     ErrorReason, STALE_METADATA,
     internal::{LeaveRequest, LeaveResponse, peer_service_client::PeerServiceClient},
@@ -238,6 +238,7 @@ impl CliClient {
         get_node_recording(GetNodeRecordingRequest) -> GetNodeRecordingResponse by ClusterServiceClient within REQUEST_LIMIT;
         list_workloads(ListWorkloadsRequest) -> ListWorkloadsResponse by WorkloadServiceClient within REQUEST_LIMIT;
         get_workload(GetWorkloadRequest) -> GetWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        examine_project(ExamineProjectRequest) -> ExamineProjectResponse by WorkloadServiceClient within STORE_LIMIT;
         list_backups(ListBackupsRequest) -> ListBackupsResponse by WorkloadServiceClient within REQUEST_LIMIT;
         list_failures(ListFailuresRequest) -> ListFailuresResponse by FailureServiceClient within REQUEST_LIMIT;
         get_failure(GetFailureRequest) -> GetFailureResponse by FailureServiceClient within REQUEST_LIMIT;
@@ -411,6 +412,16 @@ impl CliClient {
     ) -> Result<impl Stream<Item = Result<v1::StreamLogsResponse, ClientError>> + use<>, ClientError> {
         let mut service = WorkloadServiceClient::new(self.line()).max_decoding_message_size(MESSAGE_BYTES);
         let stream = self.call_within(REQUEST_LIMIT, service.stream_logs(request)).await?;
+        let client = self.clone();
+        Ok(stream.map(move |item| item.map_err(|status| client.convert_error(&status))))
+    }
+
+    pub async fn exec_command(
+        &self,
+        requests: BoxStream<'static, v1::ExecCommandRequest>,
+    ) -> Result<impl Stream<Item = Result<v1::ExecCommandResponse, ClientError>> + use<>, ClientError> {
+        let mut service = WorkloadServiceClient::new(self.line()).max_decoding_message_size(MESSAGE_BYTES);
+        let stream = self.call_within(REQUEST_LIMIT, service.exec_command(requests)).await?;
         let client = self.clone();
         Ok(stream.map(move |item| item.map_err(|status| client.convert_error(&status))))
     }

@@ -1,6 +1,12 @@
 //! `holdfast workload apply`: makes the cluster's workloads those of the files.
 
-use super::{all, changes, files, order, prune::Prune, stop, wait};
+use super::{
+    all, changes,
+    compose::{self, ComposeArgs},
+    files, order,
+    prune::Prune,
+    stop, wait,
+};
 use crate::{
     client::{CliClient, request_ids},
     error::CliError,
@@ -16,7 +22,7 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 #[derive(Clone, Debug, Args, PartialEq, Eq)]
 pub struct ApplyArgs {
-    /// Files, directories with *.toml files, or - for standard input
+    /// Workload files, directories with *.toml files, the *.yaml files of one Compose project, or - for standard input
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
     /// Only show what would change; fail if no node can run a workload
@@ -30,6 +36,8 @@ pub struct ApplyArgs {
     pub wait: bool,
     #[command(flatten)]
     pub pruning: PruneArgs,
+    #[command(flatten)]
+    pub compose: Box<ComposeArgs>,
 }
 
 #[derive(Clone, Copy, Debug, Args, PartialEq, Eq)]
@@ -43,15 +51,20 @@ pub struct PruneArgs {
 }
 
 pub async fn apply(session: &Session, args: ApplyArgs) -> Result<u8, CliError> {
-    let ApplyArgs { files, dry_run, if_version, wait, pruning } = args;
+    let ApplyArgs { files, dry_run, if_version, wait, pruning, compose } = args;
     // The files are read before connecting, so that mistakes in them are reported without an agent.
-    let specs = files::read_all(&files)?;
-    if if_version.is_some() && specs.len() != 1 {
-        let what = format!("--if-version is for one workload, but the files have {}", specs.len());
+    let (compose_files, files): (Vec<PathBuf>, Vec<PathBuf>) =
+        files.into_iter().partition(|file| compose::is_compose_file(file));
+    compose.check(&compose_files)?;
+    let mut specs = files::read_all(&files)?;
+    let count = specs.len() + usize::from(!compose_files.is_empty());
+    if if_version.is_some() && count != 1 {
+        let what = format!("--if-version is for one workload, but the files have {count}");
         return Err(CliError::Usage(what));
     }
     files::warn_of_commands(&specs);
     let client = session.connect().await?;
+    let projects = compose::complete(&client, &compose_files, &compose, dry_run, &mut specs).await?;
     files::check_agent(&client, &specs).await?;
     let prune = if pruning.prune { Prune::new(all(&client).await?, &specs) } else { Prune::default() };
     if !prune.is_empty() {
@@ -69,7 +82,9 @@ pub async fn apply(session: &Session, args: ApplyArgs) -> Result<u8, CliError> {
     }
     let request =
         ApplyWorkloadsRequest { specs: specs.clone(), if_version, dry_run, request_id: request_ids::next() };
+    projects.store(&client).await?;
     let mut answer = client.apply_workloads(request).await?;
+    projects.add_notes(&mut answer.changes);
     if dry_run {
         add_differences(&client, &specs, &mut answer.changes).await?;
         answer.changes.extend(prune.changes());
@@ -81,6 +96,7 @@ pub async fn apply(session: &Session, args: ApplyArgs) -> Result<u8, CliError> {
     }
     if !dry_run {
         files::warn_of_dropped_settings(&client, &specs).await;
+        projects.delete_unused_secrets(&client).await;
     }
     warn_of_lost_nodes(&client, &answer.changes).await;
     if dry_run {

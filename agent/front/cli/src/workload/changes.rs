@@ -22,7 +22,9 @@ const VALUE_BYTES: usize = 200;
 const HIDDEN: &str = "***";
 
 /// Beginnings of names in the message, and what files have instead.
-const KEYS: [(&str, &str); 9] = [
+const KEYS: [(&str, &str); 11] = [
+    ("docker.shm_bytes", "docker.shm_size"),
+    ("docker.entrypoint.command", "docker.entrypoint"),
     ("data.size_bytes", "data.size"),
     ("recovery.restart_", "recovery.restart."),
     ("schedule.cron", "schedule"),
@@ -145,7 +147,7 @@ fn checks(spec: &WorkloadSpec) -> Vec<String> {
     spec.all_checks().map(|check| table(check, spec.alert_checks.contains(check))).collect()
 }
 
-/// The settings other than checks, addresses and files by key, such as `exec.command`. New fields of the message appear
+/// The settings other than checks, addresses, files and services by key, such as `exec.command`. New fields of the message appear
 /// by themselves.
 fn settings(spec: &WorkloadSpec) -> Settings {
     // This fills in the defaults that a message leaves out.
@@ -155,6 +157,7 @@ fn settings(spec: &WorkloadSpec) -> Settings {
             checks: Vec::new(),
             addresses: Vec::new(),
             files: BTreeMap::new(),
+            compose: None,
             ..spec.clone()
         }),
         ..Workload::default()
@@ -199,7 +202,7 @@ fn merge_fields(spec: &WorkloadSpec, fields: &mut Settings) {
     if recovery.move_after_confirmed {
         fields.insert("recovery.move_after".to_owned(), "confirmed".into());
     }
-    let is_process = spec.docker.is_none() && spec.systemd.is_none();
+    let is_process = spec.docker.is_none() && spec.systemd.is_none() && spec.compose.is_none();
     if !is_process && from_wire(spec).is_ok_and(|spec| spec.recovery.own_stop_timeout_ms().is_none()) {
         fields.remove("recovery.stop_timeout_ms");
     }

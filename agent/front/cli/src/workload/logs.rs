@@ -16,6 +16,8 @@ use holdfast_proto::v1::{LogEnd, LogSelection, LogStart, StreamLogsRequest, Stre
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogsArgs {
     pub workload: String,
+    /// Only this service of a Compose project
+    pub service: Option<String>,
     /// Keep printing new output, until a `once` job has ended or the workload is deleted
     #[arg(short, long)]
     pub follow: bool,
@@ -46,6 +48,7 @@ pub async fn print(session: &Session, client: &CliClient, args: LogsArgs) -> Res
         all: args.all,
         node: args.node.clone().unwrap_or_default(),
         lowest_index: args.index.is_none(),
+        service: args.service.clone().unwrap_or_default(),
         ..LogSelection::default()
     };
     let request = StreamLogsRequest {

@@ -3,7 +3,9 @@
 pub(super) mod addresses;
 mod apply;
 mod changes;
+mod compose;
 pub(super) mod database;
+mod exec;
 mod files;
 mod logs;
 mod migrate;
@@ -50,6 +52,8 @@ pub enum WorkloadCommand {
     Show { workload: String },
     /// Print the output of an instance
     Logs(LogsArgs),
+    /// Run a command in a container of a workload, from any host
+    Exec(exec::ExecArgs),
     /// Stop all instances, wait until they have ended, and keep the workload
     Stop(StopArgs),
     /// Start a stopped workload, and retry at once what failed or was given up
@@ -91,6 +95,8 @@ pub enum WorkloadCommand {
     Rebuild(RebuildArgs),
     /// Let a database or a volume continue with a copy that may lack confirmed writes
     Promote(PromoteArgs),
+    /// Stop a Compose project, copy its data into Docker's volumes on this host, and start it with Docker Compose
+    GiveBack(compose::give_back::GiveBackArgs),
     /// The versions that were applied
     History { workload: String },
     /// Go back to an earlier version
@@ -123,6 +129,8 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
             session.answer(&answer.workload.unwrap_or_default(), |w| show(w, session.view))?;
         }
         WorkloadCommand::Logs(args) => logs::print(session, &client, args).await?,
+        WorkloadCommand::Exec(args) => return exec::run(session, &client, args).await,
+        WorkloadCommand::GiveBack(args) => compose::give_back::run(session, &client, args).await?,
         WorkloadCommand::Stop(args) => return stop::stop(session, &client, args).await,
         WorkloadCommand::Start { workload, accept_loss, wait } => {
             let answer = client.start_workload(StartWorkloadRequest { name: workload, accept_loss }).await?;
@@ -160,6 +168,9 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
             answer.workload.iter().for_each(stop::warn_of_lost_nodes);
             let workload = answer.workload.unwrap_or_default();
             session.changed(&workload, PlanAction::Update, text)?;
+            if workload.spec.as_ref().is_some_and(|spec| spec.compose.is_some()) {
+                eprintln!("holdfast: {}", compose::ROLLBACK_KEEPS_DATA);
+            }
             if wait {
                 wait::wait(&client, &[wait::latest_change(&workload)]).await?;
             }

@@ -180,6 +180,7 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         out.push_str(&table.render(0, view.color));
     }
     out.extend(wrapper.filter(|_| workload.instances.iter().any(|instance| instance.pid.is_some())));
+    out.extend(super::compose::show::services(workload, view));
     if !workload.away.is_empty() {
         out.push('\n');
         out.push_str(&workload.away.iter().map(away_line).collect::<String>());
@@ -211,6 +212,8 @@ fn wrapper_note(workload: &Workload) -> Option<String> {
         format!("systemctl status {}", or_dash(&systemd.unit))
     } else if spec.docker.is_some() {
         format!("docker top holdfast-{}-INDEX", or_dash(&workload.name))
+    } else if spec.compose.is_some() {
+        format!("docker ps -f label=holdfast.workload={}", or_dash(&workload.name))
     } else if spec.postgresql.is_some() {
         "ps -f -C postgres".to_owned()
     } else {

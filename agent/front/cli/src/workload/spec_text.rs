@@ -4,8 +4,8 @@ use super::partition_text;
 use crate::text::{count, or_dash, span, word};
 use cluster_core::ledger::{self, Driver};
 use holdfast_proto::v1::{
-    AddressSpec, CheckFailureAction, PartitionHandling, RecoverySpec, StepAction, WorkloadKind, WorkloadSpec,
-    file_spec, secret_source::Source,
+    AddressSpec, CheckFailureAction, DockerSpec, PartitionHandling, RecoverySpec, StepAction, WorkloadKind,
+    WorkloadSpec, file_spec, secret_source::Source,
 };
 
 pub fn describe(spec: &WorkloadSpec, handling: Option<&PartitionHandling>, lines: &mut Vec<(&str, String)>) {
@@ -35,10 +35,13 @@ pub fn describe(spec: &WorkloadSpec, handling: Option<&PartitionHandling>, lines
         if !docker.volumes.is_empty() {
             lines.push(("Volumes", or_dash(&docker.volumes.join(" "))));
         }
+        container_options(docker, lines);
     }
+    super::compose::show::describe(spec, lines);
     if let Some(database) = &spec.postgresql {
         super::database::describe(database, lines);
-    } else if let Some(exec) = spec.exec.as_ref().filter(|_| spec.systemd.is_none()) {
+    } else if let Some(exec) = spec.exec.as_ref().filter(|_| spec.systemd.is_none() && spec.compose.is_none())
+    {
         lines.push(("Command", or_dash(&exec.command.join(" "))));
         let secrets = exec.secrets.iter().map(|(name, from)| match &from.source {
             Some(Source::File(path)) => format!("{name} (from {path})"),
@@ -98,13 +101,33 @@ pub fn describe(spec: &WorkloadSpec, handling: Option<&PartitionHandling>, lines
         } else {
             "it is started again; that is no failure after a healthy run"
         };
-        lines.push(("Exit code 0", next.to_owned()));
+        lines.extend(spec.compose.is_none().then(|| ("Exit code 0", next.to_owned())));
     }
     if let Ok(spec) = holdfast_config::workload::message::from_wire(spec) {
         lines.extend(drain_wait(&spec).map(|text| ("Drain wait", text)));
         lines.push(("Stop", how_it_stops(&spec)));
         lines.push(("Cut off", partition_text::describe(&spec, handling)));
     }
+}
+
+fn container_options(docker: &DockerSpec, lines: &mut Vec<(&str, String)>) {
+    lines.extend(
+        docker.entrypoint.iter().map(|entrypoint| ("Entry point", or_dash(&entrypoint.command.join(" ")))),
+    );
+    let changes = docker
+        .cap_drop
+        .iter()
+        .map(|name| format!("-{name}"))
+        .chain(docker.cap_add.iter().map(|name| format!("+{name}")));
+    let number = |limit: Option<u64>| limit.map_or_else(|| "unlimited".to_owned(), |limit| limit.to_string());
+    let ulimits = docker
+        .ulimits
+        .iter()
+        .map(|(name, limit)| format!("{name}={}:{}", number(limit.soft), number(limit.hard)));
+    for (label, words) in [("Capabilities", Vec::from_iter(changes)), ("Ulimits", Vec::from_iter(ulimits))] {
+        lines.extend((!words.is_empty()).then(|| (label, or_dash(&words.join(" ")))));
+    }
+    lines.extend(docker.shm_bytes.map(|bytes| ("Shared memory", holdfast_common::size::size(bytes))));
 }
 
 fn files_and_relations(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
@@ -114,7 +137,7 @@ fn files_and_relations(spec: &WorkloadSpec, lines: &mut Vec<(&str, String)>) {
     {
         lines.extend((!names.is_empty()).then(|| (label, or_dash(&names.join(", ")))));
     }
-    for (path, file) in &spec.files {
+    for (path, file) in spec.files.iter().filter(|(path, _)| !super::compose::is_own_file(spec, path)) {
         let source = match &file.source {
             Some(file_spec::Source::Secret(name)) => format!(" (secret {name})"),
             Some(file_spec::Source::Url(url)) => format!(" (from {url})"),
@@ -205,6 +228,7 @@ fn how_it_stops(spec: &ledger::WorkloadSpec) -> String {
         Driver::Exec => None,
         Driver::Systemd { .. } => Some("unit"),
         Driver::Docker(_) => Some("image"),
+        Driver::Compose(_) => Some("service"),
     };
     let signal = match (recovery.stop_signal, source) {
         (None, Some(source)) => format!("the {source}'s signal"),

@@ -81,7 +81,7 @@ pub async fn stop(session: &Session, client: &CliClient, args: StopArgs) -> Resu
     }
 }
 
-fn has_ended(workload: &Workload) -> bool {
+pub(super) fn has_ended(workload: &Workload) -> bool {
     workload.instances.iter().all(|instance| instance.node.is_none()) && workload.away.is_empty()
 }
 
@@ -97,7 +97,7 @@ pub fn stops_within_ms(workload: &Workload) -> u64 {
 
 /// Waits until all instances of a stopped workload have ended. Returns earlier if the workload is started again, or if
 /// a node gets no commands.
-async fn wait_until_ended(
+pub(super) async fn wait_until_ended(
     client: &CliClient,
     mut workload: Workload,
 ) -> Result<(Workload, Vec<String>), CliError> {

@@ -35,7 +35,7 @@ use std::{
     thread,
     time::Duration,
 };
-use tokio::{select, time::sleep};
+use tokio::{select, task::JoinSet, time::sleep};
 use upstream::{Network, Upstream};
 
 /// The name server in the container's `resolv.conf`.
@@ -44,6 +44,8 @@ const PORT: u16 = 53;
 const OWN_NAMESPACE: &str = "/proc/self/ns/net";
 /// The namespace exists some tens of milliseconds before the container's program starts.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
+/// The containers of a project start at the same time, and each is looked for.
+const LOOK_IN_PROJECT_EVERY: Duration = Duration::from_millis(5);
 const BACKLOG: i32 = 64;
 
 pub struct NameService {
@@ -54,13 +56,15 @@ pub struct NameService {
     processes: Processes,
     /// The processes from before the container's start.
     older: BTreeSet<u32>,
+    look_every: Duration,
+    /// They have the sockets, which keep the container's network namespace alive.
+    tasks: JoinSet<()>,
 }
 
 impl NameService {
     /// `None`: the container keeps the name servers that the engine gives it.
     pub async fn plan(docker: &Docker, settings: &Settings) -> Option<Self> {
-        let ClusterNames { domain, server, is_podman } = settings.names.clone()?;
-        let group = settings.cgroup_parent.as_deref().and_then(group_of)?;
+        let is_podman = settings.names.as_ref()?.is_podman;
         if settings.ports.values().chain(settings.udp_ports.values()).any(|port| *port == PORT) {
             return None;
         }
@@ -72,10 +76,21 @@ impl NameService {
                 return None;
             }
         }
+        let network = if named.is_some() { Network::UserDefined } else { Network::Default };
+        Self::new(settings, network, LOOK_EVERY)
+    }
+
+    /// For one start of a container on the bridges of a Compose project.
+    pub fn of_project(settings: &Settings) -> Option<Self> {
+        Self::new(settings, Network::UserDefined, LOOK_IN_PROJECT_EVERY)
+    }
+
+    fn new(settings: &Settings, network: Network, look_every: Duration) -> Option<Self> {
+        let ClusterNames { domain, server, is_podman } = settings.names.clone()?;
+        let group = settings.cgroup_parent.as_deref().and_then(group_of)?;
         // If the engine can't be seen from here, the container can't either.
         let processes = Processes::open().ok()?;
         let engine = processes.find(if is_podman { "podman" } else { "dockerd" })?;
-        let network = if named.is_some() { Network::UserDefined } else { Network::Default };
         let upstream = Upstream::of_engine(is_podman, network, &processes.read(engine, "cmdline"), &domain)?;
         let own = File::open(OWN_NAMESPACE).ok()?;
         inside(&own, || Ok(())).ok()?;
@@ -86,6 +101,8 @@ impl NameService {
             seen: [own.metadata().ok()?.ino()].into(),
             older: processes.all(),
             processes,
+            look_every,
+            tasks: JoinSet::new(),
         })
     }
 
@@ -99,12 +116,12 @@ impl NameService {
             && !ports.iter().any(|port| port.starts_with("53/"))
     }
 
-    /// Opens the port while the engine starts the container, and serves it until this process ends.
-    pub async fn open_during<T>(mut self, id: &str, start: impl Future<Output = T>) -> T {
+    /// Opens the port while the engine starts the container, and serves it until this value is dropped.
+    pub async fn open_during<T>(&mut self, id: &str, start: impl Future<Output = T>) -> T {
         let look = async {
             loop {
                 self.open_in_new_namespaces(id);
-                sleep(LOOK_EVERY).await;
+                sleep(self.look_every).await;
             }
         };
         let started = select! {
@@ -131,7 +148,9 @@ impl NameService {
             }
             self.seen.insert(inode);
             let sockets = inside(&namespace, || Ok((bind(SocketType::DGRAM)?, bind(SocketType::STREAM)?)));
-            if let Err(error) = sockets.and_then(|(udp, tcp)| self.relay.start(udp.into(), tcp.into())) {
+            if let Err(error) =
+                sockets.and_then(|(udp, tcp)| self.relay.start(udp.into(), tcp.into(), &mut self.tasks))
+            {
                 say(&format!(
                     "cannot answer DNS in the container: {error}; listen.dns = \"off\" does without"
                 ));

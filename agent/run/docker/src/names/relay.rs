@@ -12,6 +12,7 @@ use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream, UdpSocket},
     sync::Semaphore,
+    task::JoinSet,
     time::{sleep, timeout},
 };
 
@@ -44,9 +45,14 @@ pub struct Relay {
 
 impl Relay {
     /// The sockets must not block.
-    pub fn start(self: &Arc<Self>, udp: std::net::UdpSocket, tcp: std::net::TcpListener) -> io::Result<()> {
-        tokio::spawn(self.clone().serve_datagrams(Arc::new(UdpSocket::from_std(udp)?)));
-        tokio::spawn(self.clone().serve_connections(TcpListener::from_std(tcp)?));
+    pub fn start(
+        self: &Arc<Self>,
+        udp: std::net::UdpSocket,
+        tcp: std::net::TcpListener,
+        tasks: &mut JoinSet<()>,
+    ) -> io::Result<()> {
+        tasks.spawn(self.clone().serve_datagrams(Arc::new(UdpSocket::from_std(udp)?)));
+        tasks.spawn(self.clone().serve_connections(TcpListener::from_std(tcp)?));
         Ok(())
     }
 

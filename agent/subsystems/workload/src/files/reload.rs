@@ -15,13 +15,16 @@ use cluster_core::{
 };
 use futures::future::join_all;
 use holdfast_files::Transaction;
-use holdfast_guard::{guard::check::Answer, spec::StopMethod, state::Phase, sys::ProcessId};
+use holdfast_guard::{
+    client_files::ClientFiles, guard::check::Answer, spec::StopMethod, state::Phase, sys::ProcessId,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{io, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
 /// A signal has no answer, so the service gets this time before each look at it.
 const TAKES_EFFECT_WITHIN: Duration = Duration::from_secs(1);
+const RESULT_READ_EVERY: Duration = Duration::from_millis(200);
 
 struct Reloading {
     new: Installation,
@@ -120,6 +123,7 @@ impl Reloading {
                     .map_err(|_| checks::NO_ANSWER.with(&[&self.limit()]))?
                     .map_err(|error| error.to_text())
             }
+            (Driver::Compose(_), _) => self.update_project().await,
             (Driver::Exec | Driver::Docker(_), None) => self.run_inside(words).await,
             (Driver::Exec, Some(signal)) => self.signal_process(signal),
             (Driver::Docker(_), Some(signal)) => {
@@ -129,6 +133,19 @@ impl Reloading {
                     .signal(signal)
                     .await
             }
+        }
+    }
+
+    /// The client has its own time limits, and goes back by itself if the changed services fail.
+    async fn update_project(&self) -> Result<(), Text> {
+        let (client, order) = (ClientFiles::of(self.target.state.spec.instance), rand::random());
+        client.order_update(order).map_err(|error| error.to_text())?;
+        loop {
+            sleep(RESULT_READ_EVERY).await;
+            if let Some(result) = client.update_result(order) {
+                return result;
+            }
+            self.main_process()?;
         }
     }
 

@@ -1,10 +1,7 @@
 //! Reads a directory tree that a running service may change. Each entry is opened relative to its directory, without
 //! following links, so the service can't lead this process to files outside of the tree.
 
-use crate::{
-    error::{Context as _, Error, if_exists},
-    host,
-};
+use crate::{Context as _, Error, if_exists, open_handle, path_of};
 use cluster_core::ledger::DirectorySummary;
 use std::{
     collections::BTreeSet,
@@ -41,13 +38,13 @@ impl Entry {
             return Err(io::Error::other(format!("it is nested more than {DEPTH_MAX} levels deep")))
                 .at("open", &shown);
         }
-        let Some(handle) = if_exists(host::open_handle(path)).at("open", &shown)? else { return Ok(None) };
+        let Some(handle) = if_exists(open_handle(path)).at("open", &shown)? else { return Ok(None) };
         Ok(Some(Self { metadata: handle.metadata().at("read", &shown)?, handle, shown, depth }))
     }
 
     /// Leads to the entry itself, also if that is a symbolic link.
     pub fn path(&self) -> PathBuf {
-        host::path_of(&self.handle)
+        path_of(&self.handle)
     }
 
     pub fn child(&self, name: &OsStr) -> Result<Option<Self>, Error> {
@@ -65,7 +62,7 @@ impl Entry {
     }
 
     /// Visits everything below this entry.
-    pub fn visit(&self, visitor: &mut impl FnMut(&Self) -> Result<(), Error>) -> Result<(), Error> {
+    pub fn visit<E: From<Error>>(&self, visitor: &mut impl FnMut(&Self) -> Result<(), E>) -> Result<(), E> {
         for name in self.names()? {
             if let Some(child) = self.child(&name)? {
                 visitor(&child)?;
@@ -80,7 +77,7 @@ impl Entry {
 pub fn summarize(path: &Path) -> Result<DirectorySummary, Error> {
     let mut summary = DirectorySummary::default();
     let Some(top) = Entry::open(path)? else { return Ok(summary) };
-    top.visit(&mut |Entry { metadata, .. }| {
+    top.visit::<Error>(&mut |Entry { metadata, .. }| {
         summary.entries += 1;
         if metadata.is_file() {
             summary.bytes += metadata.len().min(metadata.blocks() * 512) / metadata.nlink().max(1);

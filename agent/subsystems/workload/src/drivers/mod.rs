@@ -2,16 +2,19 @@
 //! a unit, the child is a client process that the engine or systemd works for, and the guard also kills the control
 //! group of the service.
 
+mod containers;
+
+pub use containers::image_settings;
+
 use crate::{abilities::Abilities, units};
 use cluster_core::{
     ids::{InstanceId, LeaseEpoch, NodeId},
     ledger::{
-        DATABASE_PORT, Driver, Hook, PortProtocol, Resources, Restoring, STOP_TIMEOUT_MS, VOLUME_PORT,
-        WorkloadSpec, service_of_volume,
+        DATABASE_PORT, Driver, Hook, Resources, Restoring, VOLUME_PORT, WorkloadSpec, service_of_volume,
     },
     text::{
         Text,
-        catalogue::{checks, starts},
+        catalogue::{checks, compose, starts},
     },
 };
 use holdfast_database::protocol;
@@ -50,7 +53,7 @@ pub fn is_examined(spec: &WorkloadSpec, abilities: &Abilities) -> bool {
     let lacks = |what: &str| abilities.lacks.contains_key(what);
     match &spec.driver {
         Driver::Exec => true,
-        Driver::Docker(_) => abilities.docker.is_some() || lacks("docker"),
+        Driver::Docker(_) | Driver::Compose(_) => abilities.docker.is_some() || lacks("docker"),
         Driver::Systemd { unit } => {
             abilities.units.contains_key(unit) || lacks("systemd") || lacks(&format!("systemd:{unit}"))
         }
@@ -62,6 +65,7 @@ pub fn is_examined(spec: &WorkloadSpec, abilities: &Abilities) -> bool {
 pub fn waits_for(spec: &WorkloadSpec) -> Option<Text> {
     match &spec.driver {
         Driver::Docker(_) if spec.is_service() => Some(checks::WAITS_FOR_CONTAINER.text()),
+        Driver::Compose(_) => Some(compose::WAITS_FOR_SERVICES.text()),
         Driver::Systemd { unit } if spec.is_service() => Some(holdfast_systemd::waits_for(unit)),
         // A copy may take hours to catch up, and the roles of the volume show that.
         _ if spec.is_volume() => None,
@@ -90,7 +94,12 @@ pub fn complete(
     match &spec.driver {
         Driver::Exec if spec.is_volume() => volume_server(guard, spec, ports, host)?,
         Driver::Exec => database(guard, spec, ports, host)?,
-        Driver::Docker(_) => prepare.push(docker(guard, spec, ports, host)?),
+        Driver::Docker(docker) => prepare.push(containers::single(guard, spec, docker, ports, host)?),
+        // It writes to the data, so it comes after a restore.
+        Driver::Compose(_) => {
+            let step = containers::project(guard, spec, ports, host)?;
+            guard.steps.before_start.insert(0, step);
+        }
         Driver::Systemd { unit } => systemd(guard, spec, unit, host)?,
     }
     if let Some(data) = data {
@@ -147,70 +156,6 @@ fn own_step(name: &str, arguments: &[&str], exe: &Path) -> Step {
         privileged: true,
         ..Step::default()
     }
-}
-
-/// What a node needs to download the image of a workload, if it has one.
-///
-/// # Errors
-/// A sentence: this node has no engine.
-pub fn image_settings(
-    spec: &WorkloadSpec,
-    abilities: &Abilities,
-) -> Result<Option<holdfast_docker::Settings>, Text> {
-    let Driver::Docker(docker) = &spec.driver else { return Ok(None) };
-    let engine = abilities.docker.as_ref().ok_or(starts::ENGINE_NOT_FOUND_YET.text())?;
-    Ok(Some(holdfast_docker::Settings {
-        socket: Some(engine.socket.clone()),
-        image: docker.image.clone(),
-        pull: docker.pull,
-        ..holdfast_docker::Settings::default()
-    }))
-}
-
-/// Returns the step that downloads the image.
-fn docker(
-    guard: &mut GuardSpec,
-    spec: &WorkloadSpec,
-    ports: &BTreeMap<String, u16>,
-    host: &DriverHost,
-) -> Result<Step, Text> {
-    let Driver::Docker(docker) = &spec.driver else { unreachable!("only called for this driver") };
-    let engine = host.abilities.docker.as_ref().ok_or(starts::ENGINE_NOT_FOUND_YET.text())?;
-    let (parent, path) = holdfast_docker::cgroup(engine, &guard.instance.to_string());
-    let inner = |(name, port): (&String, &u16)| (*port, docker.ports.get(name).copied().unwrap_or(*port));
-    let published =
-        |protocol| ports.iter().filter(|(name, _)| spec.port_uses(name, protocol)).map(inner).collect();
-    let own = ["WORKLOAD", "INSTANCE", "INDEX", "NODE", "GENERATION", "ADDR"];
-    let own = own.into_iter().map(|name| format!("HOLDFAST_{name}"));
-    let files = client_files(guard.instance, spec);
-    let settings = holdfast_docker::Settings {
-        name: format!("holdfast-{}-{}", guard.workload, guard.index),
-        command: spec.exec.command.clone(),
-        user: spec.exec.user.clone(),
-        group: spec.exec.group.clone(),
-        working_dir: spec.exec.working_dir.clone(),
-        env: guard.env.keys().chain(guard.secrets.keys()).cloned().chain(own).collect(),
-        volumes: docker.volumes.clone(),
-        network: docker.network.clone(),
-        ports: published(PortProtocol::Tcp),
-        udp_ports: published(PortProtocol::Udp),
-        resources: spec.resources,
-        cgroup_parent: Some(parent),
-        stop_timeout_ms: if files.is_some() { STOP_TIMEOUT_MS } else { spec.recovery.stop_timeout_ms },
-        files,
-        ignore_healthcheck: docker.ignore_healthcheck || !spec.is_service(),
-        labels: [(holdfast_docker::INSTANCE_LABEL.to_owned(), guard.instance.to_string())].into(),
-        names: host.names.clone().map(|(domain, server)| holdfast_docker::ClusterNames {
-            domain,
-            server,
-            is_podman: engine.name == "Podman",
-        }),
-        ..image_settings(spec, &host.abilities)?.expect("the driver is docker")
-    };
-    let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;
-    run_client(guard, host, "docker-client", holdfast_docker::VARIABLE, text);
-    guard.outside = vec![path];
-    Ok(own_step("image download", &["docker-prepare"], &host.exe))
 }
 
 fn systemd(guard: &mut GuardSpec, spec: &WorkloadSpec, unit: &str, host: &DriverHost) -> Result<(), Text> {

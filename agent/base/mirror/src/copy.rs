@@ -3,8 +3,7 @@
 //! It compares contents and never trusts times, because writes through `mmap` may not change them. A second pass therefore
 //! reads everything again, but writes only what differs.
 
-use super::walk::Entry;
-use crate::error::{Context as _, Error, if_exists};
+use crate::{Context as _, Entry, Error, if_exists};
 use rustix::{
     fs::{AtFlags, CWD, FileType, Mode, SeekFrom, Timespec, Timestamps, XattrFlags},
     io::Errno,
@@ -122,7 +121,7 @@ impl Pass<'_> {
 
 /// Writes only the blocks that differ, so that small holes stay holes.
 fn write_differences(target: &File, offset: u64, wanted: &[u8], present: &[u8]) -> io::Result<()> {
-    const BLOCK: usize = crate::image::BLOCK_BYTES as usize;
+    const BLOCK: usize = 4 << 10;
     let differ: Vec<bool> =
         wanted.chunks(BLOCK).zip(present.chunks(BLOCK)).map(|(wanted, present)| wanted != present).collect();
     let mut start = 0;
@@ -198,5 +197,5 @@ fn attribute_names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
 }
 
 #[cfg(test)]
-#[path = "mirror_tests.rs"]
+#[path = "copy_tests.rs"]
 mod tests;

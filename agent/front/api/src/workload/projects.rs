@@ -1,0 +1,104 @@
+//! Asks the container engine of a node about a Compose project.
+
+use super::at;
+use crate::{
+    errors,
+    request::{
+        call::{Call, MAX_HOPS},
+        leader::{Api, too_slow},
+    },
+};
+use cluster_core::{
+    ids::NodeId,
+    ledger::{Ledger, Node, NodeState, PinnedImage, Role},
+    text::{
+        ToText as _,
+        catalogue::{general, requests},
+    },
+};
+use holdfast_config::convert::{FromWire, ToWire as _};
+use holdfast_docker::project::{self, Question};
+use holdfast_proto::v1;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::{Code, Status, transport::Channel};
+
+/// Large volumes take long to measure.
+const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+
+pub async fn examine(
+    api: &Api,
+    call: &Call,
+    request: v1::ExamineProjectRequest,
+) -> Result<v1::ExamineProjectResponse, Status> {
+    let me = api.backend.identity.node;
+    let node = match request.node.as_str() {
+        "" => api.backend.read(|ledger| node_with_engine(ledger, me)),
+        name => api.with_view(|view| view.find_node(name)).ok_or_else(|| errors::node_not_found(name))?,
+    };
+    let answer = async {
+        if node == me {
+            return examine_here(api, request).await;
+        }
+        let request =
+            call.forward_stream_request(v1::ExamineProjectRequest { node: node.to_string(), ..request });
+        Ok(at(channel_to(api, call, node)?).examine_project(request).await?.into_inner())
+    };
+    timeout(ANSWER_WITHIN, answer).await.map_err(|_| too_slow(ANSWER_WITHIN))?
+}
+
+/// This node, unless only others have an engine.
+fn node_with_engine(ledger: &Ledger, me: NodeId) -> NodeId {
+    let has_engine = |node: &Node| {
+        node.state == NodeState::Alive
+            && node.profile.role == Role::Member
+            && !node.profile.lacks.contains_key("docker")
+    };
+    let able = ledger.nodes.iter().filter(|(_, node)| has_engine(node)).map(|(id, _)| *id);
+    able.min_by_key(|id| *id != me).unwrap_or(me)
+}
+
+pub(super) fn channel_to(api: &Api, call: &Call, node: NodeId) -> Result<Channel, Status> {
+    if call.hops >= MAX_HOPS {
+        return Err(errors::status(Code::Unavailable, "MOVING", requests::INSTANCE_MOVING.text()));
+    }
+    let address = api.live().address_of(node, &api.backend.ledger);
+    api.channel(&address.ok_or_else(|| errors::node_not_found(&node.to_string()))?)
+}
+
+pub(super) fn engine_failed(api: &Api, error: &holdfast_docker::Error) -> Status {
+    let text = general::DETAIL.with(&[&api.backend.identity.name, &error.to_text()]);
+    errors::status(Code::FailedPrecondition, "ENGINE_FAILED", text)
+}
+
+async fn examine_here(
+    api: &Api,
+    request: v1::ExamineProjectRequest,
+) -> Result<v1::ExamineProjectResponse, Status> {
+    let v1::ExamineProjectRequest { file, project, images, paths, volumes, .. } = request;
+    let images =
+        Vec::<PinnedImage>::from_wire(&images).map_err(|why| errors::invalid("INVALID", why.to_string()))?;
+    let found = project::examine(Question { file, project, images, paths, volumes }).await;
+    let found = found.map_err(|error| engine_failed(api, &error))?;
+    let images = found.images.into_iter();
+    let images = images.map(|(image, problem)| v1::ExaminedImage {
+        image: image.to_wire(),
+        problem: problem.map(String::from),
+    });
+    let containers = found.containers.into_iter().map(|container| v1::ExaminedContainer {
+        service: container.service,
+        running: container.running,
+        unhealthy: container.unhealthy,
+        hostname: container.hostname,
+        volumes: container.volumes,
+    });
+    Ok(v1::ExamineProjectResponse {
+        node: api.backend.identity.name.clone(),
+        host: project::host_identity(),
+        images: images.collect(),
+        project: found.project,
+        containers: containers.collect(),
+        path_bytes: found.path_bytes,
+        volume_bytes: found.volume_bytes,
+    })
+}

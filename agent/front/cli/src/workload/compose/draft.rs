@@ -1,0 +1,321 @@
+//! Makes the workload of a project from its files, its options, and the version that the cluster has.
+
+use super::{
+    ComposeArgs, ROLLBACK_KEEPS_DATA, adoption, images, invalid, is_own_file,
+    stored::{NewSecret, Stored},
+};
+use crate::{
+    client::{CliClient, request_ids},
+    error::CliError,
+    text::clean,
+    workload::state,
+};
+use cluster_core::{
+    ledger::{
+        AddressSpec, ComposeSource, ComposeSpec, Driver, FileSource, FileSpec, Kind, PortProtocol,
+        VolumeSpec, WorkloadSpec,
+    },
+    limits::{NAME_BYTES, SECRET_BYTES},
+};
+use holdfast_compose::{
+    config::Request,
+    differences, plain_name,
+    program::Program,
+    project::{Installation, Limits, Project},
+    translate::{Options, Translation, translate},
+};
+use holdfast_config::workload::{compose::data_path, message::from_wire};
+use holdfast_proto::v1::{NodeState, Role};
+use std::path::{Path, PathBuf};
+
+const USUAL_COPIES: u32 = 3;
+/// Only the client reads the installed files. It gives the containers copies with the right modes.
+const INSTALLED_MODE: u32 = 0o600;
+
+pub struct Draft {
+    spec: WorkloadSpec,
+    request: Request,
+    allow_engine_socket: bool,
+    stored: Option<Stored>,
+    /// False if the project's own name was taken.
+    is_named: bool,
+}
+
+pub struct Completed {
+    pub spec: WorkloadSpec,
+    /// `None` if the project is unchanged, and in a dry run.
+    pub new_secret: Option<NewSecret>,
+    pub notes: Vec<String>,
+    pub is_dry_run: bool,
+}
+
+/// Absolute, and without links in the directory, as Compose records it.
+pub fn absolute(path: impl AsRef<Path>) -> Result<PathBuf, CliError> {
+    let path = path.as_ref();
+    let unreadable = |error| invalid(format!("{} can't be read: {error}", path.display()));
+    let whole = std::path::absolute(path).map_err(unreadable)?;
+    whole.metadata().map_err(unreadable)?;
+    let directory = whole.parent().unwrap_or(&whole).canonicalize().map_err(unreadable)?;
+    Ok(directory.join(whole.file_name().unwrap_or_default()))
+}
+
+pub fn all_absolute(paths: &[impl AsRef<Path>]) -> Result<Vec<PathBuf>, CliError> {
+    paths.iter().map(absolute).collect()
+}
+
+/// The name that a project gets without `--name`.
+pub async fn default_name(request: &Request) -> Result<String, CliError> {
+    let name = request.project_name(&Program::find().map_err(invalid)?).await.map_err(invalid)?;
+    Ok(plain_name(&name, NAME_BYTES))
+}
+
+/// Gives `request` the options of the stored version that it lacks.
+pub fn keep_options(request: &mut Request, source: &ComposeSource) -> Result<(), CliError> {
+    if request.profiles.is_empty() {
+        request.profiles.clone_from(&source.profiles);
+    }
+    if request.env_files.is_empty() {
+        let files: Vec<PathBuf> =
+            source.env_files.iter().map(|file| request.directory().join(file)).collect();
+        request.env_files = all_absolute(&files)?;
+    }
+    Ok(())
+}
+
+impl Draft {
+    pub async fn of_workload(client: &CliClient, spec: WorkloadSpec) -> Result<Self, CliError> {
+        let source = spec.compose().map(|project| project.source.clone()).unwrap_or_default();
+        let (files, env_files) = (all_absolute(&source.files)?, all_absolute(&source.env_files)?);
+        let request = Request { files, env_files, profiles: source.profiles, name: None };
+        let stored = Stored::read(client, &spec.name).await?;
+        Ok(Self { spec, request, allow_engine_socket: source.allow_engine_socket, stored, is_named: true })
+    }
+
+    pub async fn of_arguments(
+        client: &CliClient,
+        files: &[PathBuf],
+        args: &ComposeArgs,
+    ) -> Result<Self, CliError> {
+        let (files, env_files) = (all_absolute(files)?, all_absolute(&args.env_file)?);
+        let mut request = Request { files, env_files, profiles: args.profile.clone(), name: None };
+        let name = match &args.name {
+            Some(name) => name.clone(),
+            None => default_name(&request).await?,
+        };
+        let stored = Stored::read(client, &name).await?;
+        let mut spec = match &stored {
+            Some(stored) => present_spec(stored)?,
+            None => WorkloadSpec::new(&name, Kind::Singleton, &[]),
+        };
+        let source = spec.compose().map(|project| project.source.clone()).unwrap_or_default();
+        keep_options(&mut request, &source)?;
+        if !args.address.is_empty() {
+            let known = std::mem::take(&mut spec.addresses);
+            let address = |ip| {
+                known.iter().find(|known| known.ip == ip).cloned().unwrap_or_else(|| AddressSpec::new(ip))
+            };
+            spec.addresses = args.address.iter().copied().map(address).collect();
+        }
+        if spec.data_directory().is_none() || args.copies.is_some() {
+            let volume = add_volume(client, &mut spec).await;
+            volume.copies = args.copies.unwrap_or(volume.copies);
+        }
+        if let Some((volume, from)) = spec.volume.as_mut().zip(args.from.clone()) {
+            volume.from = Some(from);
+        }
+        let allow_engine_socket = args.allow_engine_socket || source.allow_engine_socket;
+        Ok(Self { spec, request, allow_engine_socket, stored, is_named: args.name.is_some() })
+    }
+
+    pub async fn complete(
+        mut self,
+        client: &CliClient,
+        pull: bool,
+        dry_run: bool,
+    ) -> Result<Completed, CliError> {
+        let program = Program::find().map_err(invalid)?;
+        if self.spec.data_directory().is_none() {
+            add_volume(client, &mut self.spec).await;
+        }
+        let stored = self.stored.take();
+        let (secret, earlier) = stored.as_ref().and_then(|stored| stored.project.clone()).unzip();
+        let from = self.spec.volume.as_ref().and_then(|volume| volume.from.clone());
+        let name = match &earlier {
+            Some(earlier) => earlier.name.clone(),
+            // The name of a directory may have no character that Compose accepts.
+            None => self.request.project_name(&program).await.unwrap_or_else(|_| self.spec.name.clone()),
+        };
+        let site = adoption::Site::find(client, from, &self.request, name, earlier.is_none()).await?;
+        self.request.name = Some(site.project.clone());
+        let config = self.request.read(&program).await.map_err(invalid)?;
+        let options = Options {
+            allow_engine_socket: self.allow_engine_socket,
+            addresses: self.spec.addresses.iter().map(|address| address.ip).collect(),
+            data_path: self.spec.data_directory().unwrap_or_default().to_owned(),
+        };
+        let mut translation = translate(&config, &options);
+        self.check_identity(&mut translation, earlier.as_ref());
+        self.check_refusals(&translation, dry_run)?;
+        let found = site.examine(client, &translation, earlier.as_ref(), pull).await?;
+        images::pin(&mut translation, earlier.as_ref(), pull, &found);
+        let imported_bytes = site.plan(&mut translation, earlier.as_ref(), &found);
+        translation.project.id =
+            earlier.as_ref().map_or_else(request_ids::first, |earlier| earlier.id.clone());
+        translation.project.limits = Limits::of(&self.spec);
+        let value = translation.project.encode();
+        if value.len() > SECRET_BYTES {
+            translation.refusals.push(format!(
+                "the project has {} KiB with its confidential files, and may have {} KiB; store large ones with \
+                 `holdfast secret set`, and declare them as secrets with `external: true`",
+                value.len() >> 10,
+                SECRET_BYTES >> 10
+            ));
+        }
+        self.check_refusals(&translation, dry_run)?;
+        self.plan_volume(stored.as_ref(), &translation.project, imported_bytes);
+        let (source, new_secret) = match secret.filter(|_| earlier.as_ref() == Some(&translation.project)) {
+            Some(unchanged) => (FileSource::Secret(unchanged), None),
+            // The hosts would miss a secret that isn't stored.
+            None if dry_run => (FileSource::Content(Vec::new().into()), None),
+            None => {
+                let secret = NewSecret::new(&self.spec.name, value);
+                (FileSource::Secret(secret.name.clone()), Some(secret))
+            }
+        };
+        let notes = self.notes(&translation, earlier.as_ref(), dry_run);
+        Ok(Completed { spec: self.into_spec(translation, source), new_secret, notes, is_dry_run: dry_run })
+    }
+
+    /// Many projects are in a directory with a name like `docker`.
+    fn check_identity(&self, translation: &mut Translation, earlier: Option<&Project>) {
+        let services = &translation.project.services;
+        if !self.is_named
+            && earlier.is_some_and(|earlier| earlier.services.keys().all(|name| !services.contains_key(name)))
+        {
+            translation.refusals.push(format!(
+                "the workload {0} has none of these services, so it is probably another project; choose a name with --name, \
+                 or replace it with --name {0}",
+                self.spec.name
+            ));
+        }
+    }
+
+    fn check_refusals(&self, translation: &Translation, dry_run: bool) -> Result<(), CliError> {
+        if translation.refusals.is_empty() {
+            return Ok(());
+        }
+        let refusals = translation.refusals.iter().map(|refusal| format!("error: {refusal}"));
+        let lines = translation.notes.iter().filter(|_| dry_run).cloned().chain(refusals);
+        let lines: String = lines.map(|line| format!("\n  {}", clean(&line))).collect();
+        let file = clean(&self.request.files[0].to_string_lossy()).into_owned();
+        Err(CliError::InvalidFiles(format!("{file} can't be applied as it is:{lines}")))
+    }
+
+    /// A new volume begins on the host that has the data, with room for it.
+    fn plan_volume(&mut self, stored: Option<&Stored>, project: &Project, imported_bytes: u64) {
+        let origin = project
+            .original
+            .iter()
+            .map(|original| &original.node)
+            .chain(project.imports.values().map(|import| &import.node))
+            .next();
+        let present = stored.and_then(|stored| stored.workload.spec.as_ref()?.data.as_ref());
+        let Some(volume) = &mut self.spec.volume else { return };
+        match present {
+            Some(present) => {
+                volume.from = volume.from.take().or_else(|| present.from.clone());
+                volume.expected_bytes = present.expected_bytes();
+            }
+            None => {
+                volume.from = origin.cloned().or(volume.from.take());
+                volume.expected_bytes = imported_bytes;
+            }
+        }
+    }
+
+    fn notes(&self, translation: &Translation, earlier: Option<&Project>, dry_run: bool) -> Vec<String> {
+        let is_shown = |note: &&String| dry_run || earlier.is_none() || !note.contains(" is replicated");
+        let mut notes: Vec<String> = translation.notes.iter().filter(is_shown).cloned().collect();
+        if self.spec.addresses.is_empty() && !translation.ports.is_empty() {
+            notes.push(
+                "warning: it has no address, so its ports move to another host's address; add --address"
+                    .to_owned(),
+            );
+        }
+        let changes =
+            earlier.map(|earlier| differences::between(earlier, &translation.project)).unwrap_or_default();
+        if !changes.is_empty() {
+            notes.extend(changes);
+            notes.push(ROLLBACK_KEEPS_DATA.to_owned());
+        }
+        notes
+    }
+
+    fn into_spec(self, translation: Translation, project_file: FileSource) -> WorkloadSpec {
+        let Self { mut spec, request, allow_engine_socket, .. } = self;
+        let installation = Installation::of(&spec.name);
+        let installed =
+            translation.installed.into_iter().map(|(path, source)| (installation.file(&path), source));
+        for (path, source) in installed.chain([(installation.project(), project_file)]) {
+            spec.files.insert(
+                path.display().to_string(),
+                FileSpec { mode: Some(INSTALLED_MODE), ..FileSpec::new(source) },
+            );
+        }
+        for (name, (number, protocol)) in translation.ports {
+            spec.port_protocols.extend((protocol != PortProtocol::Tcp).then(|| (name.clone(), protocol)));
+            spec.ports.insert(name, number);
+        }
+        let relative = |paths: &[PathBuf]| -> Vec<String> {
+            paths
+                .iter()
+                .map(|path| path.strip_prefix(request.directory()).unwrap_or(path).display().to_string())
+                .collect()
+        };
+        let project = translation.project;
+        spec.driver = Driver::Compose(Box::new(ComposeSpec {
+            source: ComposeSource {
+                files: relative(&request.files),
+                env_files: relative(&request.env_files),
+                profiles: request.profiles.clone(),
+                allow_engine_socket,
+            },
+            images: project.services.into_iter().map(|(name, service)| (name, service.image)).collect(),
+            host_paths: project.host_paths.into_iter().collect(),
+            external_networks: translation.external_networks.into_iter().collect(),
+        }));
+        spec
+    }
+}
+
+/// The settings that a Compose file on the command line leaves as they are.
+fn present_spec(stored: &Stored) -> Result<WorkloadSpec, CliError> {
+    let known = stored.workload.spec.clone().unwrap_or_default();
+    let name = &known.name;
+    if known.compose.is_none() {
+        return Err(invalid(format!(
+            "the workload {name} is no Compose project; choose another name with --name"
+        )));
+    }
+    if known.files.keys().any(|path| !is_own_file(&known, path)) {
+        return Err(invalid(format!(
+            "the workload {name} has `files` of its own; apply its workload file instead"
+        )));
+    }
+    let mut spec = from_wire(&known).map_err(invalid)?;
+    spec.files.clear();
+    spec.ports.clear();
+    spec.port_protocols.clear();
+    Ok(spec)
+}
+
+/// Returns the workload's volume, which gets the defaults if it is new.
+async fn add_volume<'s>(client: &CliClient, spec: &'s mut WorkloadSpec) -> &'s mut VolumeSpec {
+    let nodes = state::nodes(client).await;
+    let hosts =
+        nodes.iter().filter(|node| node.role() != Role::Witness && node.state() != NodeState::Left).count();
+    let copies =
+        if hosts < USUAL_COPIES as usize && hosts > 0 { *VolumeSpec::COPIES.start() } else { USUAL_COPIES };
+    let path = spec.data_directory().map_or_else(|| data_path(&spec.name), str::to_owned);
+    spec.volume.get_or_insert_with(|| Box::new(VolumeSpec::new(&path, copies)))
+}

@@ -1,0 +1,102 @@
+//! `holdfast workload give-back`: returns a project with its present data to Docker Compose on this host.
+
+use super::{
+    draft::{all_absolute, default_name, keep_options},
+    invalid,
+    stored::Stored,
+};
+use crate::{
+    client::CliClient,
+    error::CliError,
+    session::Session,
+    text::{clean, or_dash},
+    workload::stop,
+};
+use clap::Args;
+use holdfast_compose::config::Request;
+use holdfast_config::workload::message::from_wire;
+use holdfast_docker::project::{GiveBack, host_identity};
+use holdfast_proto::v1::{ExamineProjectRequest, PlanAction, StopWorkloadRequest, Workload};
+use std::path::{Path, PathBuf};
+
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct GiveBackArgs {
+    /// The Compose files with which Docker runs the project from now on
+    #[arg(required = true, value_name = "FILE")]
+    pub files: Vec<PathBuf>,
+    /// The name of the workload (default: that of the project)
+    #[arg(long)]
+    pub name: Option<String>,
+}
+
+pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> Result<(), CliError> {
+    let mut request = Request { files: all_absolute(&args.files)?, ..Request::default() };
+    let name = match args.name {
+        Some(name) => name,
+        None => default_name(&request).await?,
+    };
+    let shown = or_dash(&name);
+    let Some(Stored { workload, project: Some((_, project)) }) = Stored::read(client, &name).await? else {
+        return Err(CliError::NotFound(format!(
+            "no Compose project is named {shown}; give its name with --name"
+        )));
+    };
+    let spec = from_wire(&workload.spec.clone().unwrap_or_default()).map_err(invalid)?;
+    keep_options(&mut request, &spec.compose().map(|project| project.source.clone()).unwrap_or_default())?;
+    request.name = Some(project.name.clone());
+    let node = check_host(client, &workload).await?;
+    let unchanged = |error: &dyn std::fmt::Display| {
+        CliError::Failed(format!("{shown} wasn't given back: {}", clean(&error.to_string())))
+    };
+    let data = Path::new(spec.data_directory().unwrap_or_default());
+    let give_back = GiveBack::prepare(&request, project, data).await.map_err(|error| unchanged(&error))?;
+    give_back.copy().map_err(|error| unchanged(&error))?;
+
+    let stopping =
+        client.stop_workload(StopWorkloadRequest { name: name.clone(), accept_loss: false }).await?;
+    let (stopped, _) = stop::wait_until_ended(client, stopping.workload.unwrap_or_default()).await?;
+    let is_here = stopped.volume.is_none() || data_node(&stopped).is_some_and(|now| now == node);
+    let resume = |why: &dyn std::fmt::Display| {
+        unchanged(&format!("{why}; `holdfast workload start {shown}` starts it again"))
+    };
+    if !stopped.stopped || !stop::has_ended(&stopped) || !is_here {
+        return Err(resume(&"it has moved, or hasn't stopped"));
+    }
+    for kept in give_back.finish(&node).map_err(|error| resume(&error))? {
+        eprintln!("holdfast: the earlier files are kept in {}", clean(&kept.to_string_lossy()));
+    }
+    give_back.start().await.map_err(|error| {
+        CliError::Failed(format!(
+            "the data was given back, but {}; run `docker compose up -d`",
+            clean(&error.to_string())
+        ))
+    })?;
+    session.acted(
+        PlanAction::Update,
+        &format!("Docker Compose runs the project on {} now, without the workload's address. Remove the stopped workload with: holdfast workload delete {shown}", or_dash(&node)),
+    )
+}
+
+/// The node on which the data is mounted.
+fn data_node(workload: &Workload) -> Option<&str> {
+    match &workload.volume {
+        Some(volume) => volume.copies.as_ref()?.primary.as_deref(),
+        None => workload.instances.first()?.node.as_deref(),
+    }
+}
+
+/// Returns the name of this host's node, if that has the data.
+async fn check_host(client: &CliClient, workload: &Workload) -> Result<String, CliError> {
+    let name = or_dash(&workload.name);
+    let node = data_node(workload)
+        .ok_or_else(|| CliError::Failed(format!("no host has the data of {name} mounted; start it first")))?;
+    let found =
+        client.examine_project(ExamineProjectRequest { node: node.to_owned(), ..Default::default() }).await?;
+    if found.host != host_identity() {
+        return Err(CliError::Failed(format!(
+            "{name} is on {}; run this command there as root, or first move it here with `holdfast workload migrate {name} --to NODE`",
+            or_dash(node)
+        )));
+    }
+    Ok(node.to_owned())
+}

@@ -1,0 +1,140 @@
+//! Records which image each service runs, so that a failover never changes a version.
+
+use cluster_core::ledger::{PinnedImage, Pull};
+use holdfast_compose::{project::Project, translate::Translation};
+use holdfast_config::convert::FromWire as _;
+use holdfast_proto::v1::ExamineProjectResponse;
+use std::collections::BTreeSet;
+
+/// An image of the project, once for all services that have it.
+struct Wanted<'p> {
+    image: PinnedImage,
+    recorded: Option<&'p PinnedImage>,
+    wants_newest: bool,
+}
+
+fn wanted<'p>(translation: &Translation, earlier: Option<&'p Project>, pull: bool) -> Vec<Wanted<'p>> {
+    let services = &translation.project.services;
+    let images: BTreeSet<&PinnedImage> = services.values().map(|service| &service.image).collect();
+    let wanted = |image: &PinnedImage| {
+        let mut known =
+            earlier.into_iter().flat_map(|earlier| earlier.services.values()).map(|service| &service.image);
+        Wanted {
+            image: image.clone(),
+            recorded: known.find(|known| {
+                known.name == image.name && known.platform == image.platform && known.is_pinned()
+            }),
+            wants_newest: pull || translation.always_pulled.iter().any(|name| services[name].image == *image),
+        }
+    };
+    images.into_iter().map(wanted).collect()
+}
+
+/// What the engine is asked for. The pull policy says whether it may ask the registry.
+pub fn questions(translation: &Translation, earlier: Option<&Project>, pull: bool) -> Vec<PinnedImage> {
+    let question = |Wanted { image, recorded, wants_newest }| match image.pull {
+        Pull::Missing if wants_newest => PinnedImage { pull: Pull::Always, ..image },
+        Pull::Missing if recorded.is_some() => PinnedImage { pull: Pull::Never, ..image },
+        _ => image,
+    };
+    wanted(translation, earlier, pull).into_iter().map(question).collect()
+}
+
+/// `found` answers `questions`.
+pub fn pin(
+    translation: &mut Translation,
+    earlier: Option<&Project>,
+    pull: bool,
+    found: &ExamineProjectResponse,
+) {
+    let mut chosen = Vec::new();
+    for (wanted, answer) in wanted(translation, earlier, pull).into_iter().zip(&found.images) {
+        let offered =
+            answer.image.as_ref().and_then(|image| PinnedImage::from_wire(image).ok()).unwrap_or_default();
+        let (pin, note) = choose(&wanted, &offered, answer.problem.as_deref(), &found.node);
+        chosen.push((
+            PinnedImage { digest: pin.digest.clone(), id: pin.id.clone(), ..wanted.image.clone() },
+            wanted.image.clone(),
+        ));
+        translation.notes.extend(note);
+    }
+    for service in translation.project.services.values_mut() {
+        if let Some((pinned, _)) = chosen.iter().find(|(_, image)| *image == service.image) {
+            service.image = pinned.clone();
+        }
+    }
+}
+
+/// `problem`: why the registry gave no digest.
+fn choose<'i>(
+    wanted: &'i Wanted<'_>,
+    offered: &'i PinnedImage,
+    problem: Option<&str>,
+    node: &str,
+) -> (&'i PinnedImage, Option<String>) {
+    let name = &wanted.image.name;
+    if let Some(recorded) = wanted.recorded {
+        let is_same = |one: &Option<String>, other: &Option<String>| one.is_some() && one == other;
+        if is_same(&recorded.digest, &offered.digest) || is_same(&recorded.id, &offered.id) {
+            return (recorded, None);
+        }
+        // The host's own image may be older than the recorded one.
+        if let Some(problem) = problem.filter(|_| recorded.digest.is_some() || !offered.is_pinned()) {
+            return (
+                recorded,
+                Some(format!(
+                    "warning: {name} stays as it was recorded, because its registry fails: {problem}"
+                )),
+            );
+        }
+        if !wanted.wants_newest || !offered.is_pinned() {
+            let note = format!(
+                "warning: {name} stays as it was recorded, although {node} has another one; --pull updates it"
+            );
+            return (recorded, offered.is_pinned().then_some(note));
+        }
+    }
+    let note = match (&offered.digest, &offered.id) {
+        (Some(_), _) => None,
+        (None, Some(_)) => Some(format!(
+            "warning: {name} is from no registry, so each host needs the same image as {node}: `docker save {name} | ssh HOST docker load`"
+        )),
+        (None, None) => Some(format!(
+            "warning: the version of {name} isn't recorded until its first start: {}",
+            problem.unwrap_or("this host doesn't have it")
+        )),
+    };
+    (offered, note)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn image(digest: Option<&str>, id: Option<&str>) -> PinnedImage {
+        PinnedImage {
+            name: "db".into(),
+            digest: digest.map(Into::into),
+            id: id.map(Into::into),
+            ..PinnedImage::default()
+        }
+    }
+
+    #[test]
+    fn a_recorded_image_changes_only_when_that_is_asked_for() {
+        let (pulled, built) = (image(Some("d1"), Some("i1")), image(None, Some("i1")));
+        let (newer, rebuilt, nothing) = (image(Some("d2"), None), image(None, Some("i2")), image(None, None));
+        for (recorded, wants_newest, offered, problem, expected) in [
+            (&pulled, false, &newer, None, &pulled),
+            (&pulled, true, &newer, None, &newer),
+            (&pulled, true, &image(Some("d1"), None), None, &pulled),
+            (&pulled, true, &rebuilt, Some("no route"), &pulled),
+            (&built, false, &rebuilt, None, &built),
+            (&built, true, &rebuilt, Some("not found"), &rebuilt),
+            (&built, true, &nothing, Some("not found"), &built),
+        ] {
+            let wanted = Wanted { image: nothing.clone(), recorded: Some(recorded), wants_newest };
+            assert_eq!(choose(&wanted, offered, problem, "n1").0, expected, "{recorded:?}, {offered:?}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Compose projects on the command line. `apply` has Docker Compose read each one, stores it as a secret, and completes
+//! the workload that runs it.
+
+mod adoption;
+mod draft;
+pub(super) mod give_back;
+mod images;
+pub(super) mod show;
+mod stored;
+
+use crate::{client::CliClient, error::CliError};
+use clap::Args;
+use draft::{Completed, Draft};
+use holdfast_compose::project::Installation;
+use holdfast_config::workload::{
+    is_name,
+    message::{from_wire, to_wire},
+    not_a_name,
+};
+use holdfast_proto::v1::{PlanAction, PlannedChange, WorkloadSpec};
+use std::{
+    net::IpAddr,
+    path::{Path, PathBuf},
+};
+
+pub const ROLLBACK_KEEPS_DATA: &str =
+    "a rollback brings the earlier services back, but doesn't undo changes to the data, such as a migration";
+
+#[derive(Clone, Debug, Default, Args, PartialEq, Eq)]
+#[command(next_help_heading = "Options for a Compose file (those left out keep their values)")]
+pub struct ComposeArgs {
+    /// The name of the workload (default: that of the project)
+    #[arg(long)]
+    pub name: Option<String>,
+    /// An address that moves with the project; its published ports are reached there
+    #[arg(long, value_name = "IP")]
+    pub address: Vec<IpAddr>,
+    /// How many hosts keep its data (default: 3, or 2 in a smaller cluster)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=5))]
+    pub copies: Option<u32>,
+    /// The node whose containers and volumes are adopted (default: this host)
+    #[arg(long, value_name = "NODE")]
+    pub from: Option<String>,
+    /// Also run the services of this profile
+    #[arg(long)]
+    pub profile: Vec<String>,
+    /// Read variables from this file instead of .env
+    #[arg(long, value_name = "FILE")]
+    pub env_file: Vec<PathBuf>,
+    /// Let services mount the engine's socket, although what they start through it could run on two hosts
+    #[arg(long)]
+    pub allow_engine_socket: bool,
+    /// Record the newest image for each tag, instead of keeping the recorded one
+    #[arg(long)]
+    pub pull: bool,
+}
+
+impl ComposeArgs {
+    pub fn check(&self, compose_files: &[PathBuf]) -> Result<(), CliError> {
+        if compose_files.is_empty() && *self != (Self { pull: self.pull, ..Self::default() }) {
+            let what = "options such as --name, --address and --copies are for a Compose file (*.yaml); a workload file has keys for them";
+            return Err(CliError::Usage(what.to_owned()));
+        }
+        match self.name.as_deref().filter(|name| !is_name(name) || name.starts_with('-')) {
+            Some(name) => Err(CliError::Usage(format!("--name: {}", not_a_name(name)))),
+            None => Ok(()),
+        }
+    }
+}
+
+pub fn is_compose_file(path: &Path) -> bool {
+    let is_yaml = |extension: &std::ffi::OsStr| {
+        extension.eq_ignore_ascii_case("yaml") || extension.eq_ignore_ascii_case("yml")
+    };
+    path.extension().is_some_and(is_yaml) && !path.is_dir()
+}
+
+/// Whether `apply` has added this file to the workload of a project.
+pub fn is_own_file(spec: &WorkloadSpec, path: &str) -> bool {
+    spec.compose.is_some() && Path::new(path).starts_with(Installation::of(&spec.name).0)
+}
+
+/// The projects of one `apply`.
+pub struct Projects(Vec<Completed>);
+
+/// Completes the projects among `specs`, and adds the one of `files`.
+pub async fn complete(
+    client: &CliClient,
+    files: &[PathBuf],
+    args: &ComposeArgs,
+    dry_run: bool,
+    specs: &mut Vec<WorkloadSpec>,
+) -> Result<Projects, CliError> {
+    let mut projects = Vec::new();
+    for message in specs.iter_mut().filter(|message| message.compose.is_some()) {
+        let spec = from_wire(message).map_err(|error| CliError::InvalidFiles(error.to_string()))?;
+        let completed = Draft::of_workload(client, spec).await?.complete(client, args.pull, dry_run).await?;
+        *message = to_wire(&completed.spec);
+        projects.push(completed);
+    }
+    if !files.is_empty() {
+        let completed =
+            Draft::of_arguments(client, files, args).await?.complete(client, args.pull, dry_run).await?;
+        specs.push(to_wire(&completed.spec));
+        projects.push(completed);
+    }
+    Ok(Projects(projects))
+}
+
+impl Projects {
+    /// Must come before the workloads are applied.
+    pub async fn store(&self, client: &CliClient) -> Result<(), CliError> {
+        for secret in self.0.iter().filter_map(|project| project.new_secret.as_ref()) {
+            secret.store(client).await?;
+        }
+        Ok(())
+    }
+
+    pub fn add_notes(&self, changes: &mut [PlannedChange]) {
+        for project in &self.0 {
+            let Some(change) = changes.iter_mut().find(|change| change.workload == project.spec.name) else {
+                continue;
+            };
+            let is_shown = |note: &&String| {
+                project.is_dry_run || change.action() != PlanAction::Unchanged || note.starts_with("warning")
+            };
+            let notes: Vec<String> = project.notes.iter().filter(is_shown).cloned().collect();
+            change.notes.splice(0..0, notes);
+            // The notes say what has changed in the project itself.
+            let own = Installation::of(&project.spec.name).project().display().to_string();
+            change.diff.retain(|line| line.get(4..).is_none_or(|rest| !rest.starts_with(&own)));
+        }
+    }
+
+    pub async fn delete_unused_secrets(&self, client: &CliClient) {
+        if !self.0.is_empty() {
+            stored::delete_unused(client).await;
+        }
+    }
+}
+
+fn invalid(error: impl std::fmt::Display) -> CliError {
+    CliError::InvalidFiles(crate::text::clean(&error.to_string()).into_owned())
+}

@@ -1,0 +1,61 @@
+//! Why a project can't be read or started.
+
+use cluster_core::text::{Text, ToText, catalogue::compose};
+use std::path::PathBuf;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_text())]
+pub enum Error {
+    NoProgram,
+    /// `command` is the word after `docker compose`.
+    Program {
+        command: String,
+        why: String,
+    },
+    File(#[from] holdfast_mirror::Error),
+    /// `what` is a file or a secret.
+    Format {
+        what: String,
+        why: String,
+    },
+    HostPathMissing(String),
+    DataElsewhere {
+        source_name: String,
+        node: String,
+        workload: String,
+    },
+    SourceMissing(String),
+    TargetFilled {
+        source_name: String,
+        target: PathBuf,
+    },
+    GivenBack {
+        node: String,
+        workload: String,
+    },
+    AdoptionFailed {
+        why: String,
+        record: PathBuf,
+    },
+}
+
+impl ToText for Error {
+    fn to_text(&self) -> Text {
+        match self {
+            Self::NoProgram => compose::NO_PROGRAM.text(),
+            Self::Program { command, why } => compose::PROGRAM_FAILED.with(&[command, why]),
+            Self::File(error) => error.to_string().into(),
+            Self::Format { what, why } => compose::UNREADABLE.with(&[what, why]),
+            Self::HostPathMissing(path) => compose::HOST_PATH_MISSING.with(&[path]),
+            Self::DataElsewhere { source_name, node, workload } => {
+                compose::DATA_ELSEWHERE.with(&[source_name, node, workload])
+            }
+            Self::SourceMissing(source) => compose::SOURCE_MISSING.with(&[source]),
+            Self::TargetFilled { source_name, target } => {
+                compose::TARGET_FILLED.with(&[source_name, &target.display()])
+            }
+            Self::GivenBack { node, workload } => compose::GIVEN_BACK.with(&[node, workload]),
+            Self::AdoptionFailed { why, record } => compose::ADOPTION_FAILED.with(&[why, &record.display()]),
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! One version of a project, as the cluster stores it in a secret. Every later release must read this format.
+
+use crate::Error;
+use cluster_core::ledger::{PinnedImage, WorkloadSpec};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    path::PathBuf,
+};
+
+pub const VERSION: u32 = 1;
+
+/// A part of a Compose file that Holdfast passes on.
+pub type Definition = Map<String, Value>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Project {
+    pub version: u32,
+    /// Compose's name of the project.
+    pub name: String,
+    /// Chosen when the workload is created, and the same in all of its versions.
+    pub id: String,
+    pub services: BTreeMap<String, Service>,
+    pub networks: BTreeMap<String, Definition>,
+    /// The volumes that the engine provides from elsewhere, such as NFS.
+    pub volumes: BTreeMap<String, Definition>,
+    pub host_paths: BTreeSet<String>,
+    /// By their paths, which are those that they have in the data if a service may write them.
+    pub files: BTreeMap<String, File>,
+    /// What is copied in once, by its path in the data.
+    pub imports: BTreeMap<String, Import>,
+    pub original: Option<Original>,
+    /// Values that are masked in the output of the services.
+    pub hidden: BTreeSet<String>,
+    pub limits: Limits,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    pub definition: Definition,
+    pub image: PinnedImage,
+    pub replicas: u32,
+    /// Exit code 0 is the end of its work.
+    pub completes: bool,
+    pub depends_on: BTreeMap<String, Dependency>,
+    /// The mounts that Holdfast provides, by their paths in the container. The others are in `definition`.
+    pub mounts: BTreeMap<String, Mount>,
+    /// For each port that the ledger assigns, the positions in the `ports` of `definition` that get it.
+    pub assigned_ports: BTreeMap<String, Vec<usize>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Dependency {
+    pub condition: Condition,
+    pub coupling: Coupling,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Condition {
+    Started,
+    Healthy,
+    Completed,
+}
+
+/// What happens to a service when its dependency changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Coupling {
+    None,
+    /// It is replaced with its dependency.
+    Update,
+    /// It uses a namespace of its dependency, so it is also restarted with it.
+    Namespace,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mount {
+    pub kind: MountKind,
+    /// In the data, or in `Project::files`.
+    pub path: String,
+    pub subpath: Option<String>,
+    pub read_only: bool,
+    /// `z` or `Z`.
+    pub selinux: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MountKind {
+    /// In the data. While it is empty, it gets the files that the image has at its place.
+    Volume,
+    /// In the data.
+    Data,
+    /// A file of the version that lives in the data, because a service may write it.
+    WritableFile,
+    /// A file of the version, or a directory with such files.
+    ReadOnlyFiles,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct File {
+    pub content: Content,
+    pub mode: u32,
+    pub user: u32,
+    pub group: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Content {
+    Directory,
+    /// It is one of the workload's files, and has this checksum.
+    Installed(String),
+    /// It is one of the workload's files, and has the value of this secret of the cluster.
+    Secret(String),
+    /// It is confidential. In Base64.
+    Inline(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Import {
+    pub node: String,
+    pub source: Source,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Source {
+    Path(String),
+    /// A volume of the engine.
+    Volume(String),
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Path(path) => f.write_str(path),
+            Self::Volume(name) => write!(f, "Docker's volume {name}"),
+        }
+    }
+}
+
+/// The containers that the project had before Holdfast.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Original {
+    pub node: String,
+    /// By service. Some programs find their data by the host name.
+    pub hostnames: BTreeMap<String, String>,
+}
+
+/// Those of the workload, which apply to each service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Limits {
+    pub restart_attempts: u32,
+    pub restart_window_ms: u64,
+    pub backoff_min_ms: u64,
+    pub backoff_max_ms: u64,
+    pub healthy_within_ms: u64,
+}
+
+impl Limits {
+    #[must_use]
+    pub const fn of(spec: &WorkloadSpec) -> Self {
+        Self {
+            restart_attempts: spec.recovery.restart_attempts,
+            restart_window_ms: spec.recovery.restart_window_ms,
+            backoff_min_ms: spec.recovery.backoff_min_ms,
+            backoff_max_ms: spec.recovery.backoff_max_ms,
+            healthy_within_ms: spec.update.healthy_within_ms,
+        }
+    }
+}
+
+impl Project {
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("all keys are strings")
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
+        decode_versioned("the project", bytes, VERSION)
+    }
+
+    /// The paths in the data that the services mount, apart from the volumes of their images.
+    #[must_use]
+    pub fn data_paths(&self) -> BTreeSet<&str> {
+        let mounts = self.services.values().flat_map(|service| service.mounts.values());
+        mounts
+            .filter(|mount| mount.kind != MountKind::ReadOnlyFiles)
+            .map(|mount| mount.path.as_str())
+            .collect()
+    }
+
+    /// These services, and those that must be replaced with them.
+    #[must_use]
+    pub fn with_coupled(&self, mut services: BTreeSet<String>) -> BTreeSet<String> {
+        for name in self.start_order().into_iter().flatten() {
+            let mut dependencies = self.services[name].depends_on.iter();
+            if dependencies.any(|(other, how)| how.coupling != Coupling::None && services.contains(other)) {
+                services.insert(name.to_owned());
+            }
+        }
+        services
+    }
+
+    /// Groups of services, each of which depends only on earlier groups. Compose refuses cycles.
+    #[must_use]
+    pub fn start_order(&self) -> Vec<Vec<&str>> {
+        let mut left: BTreeSet<&str> = self.services.keys().map(String::as_str).collect();
+        let mut groups = Vec::new();
+        while !left.is_empty() {
+            let is_free =
+                |name: &&str| self.services[*name].depends_on.keys().all(|on| !left.contains(on.as_str()));
+            let free: Vec<&str> = left.iter().copied().filter(is_free).collect();
+            let group = if free.is_empty() { left.iter().copied().collect() } else { free };
+            left.retain(|name| !group.contains(name));
+            groups.push(group);
+        }
+        groups
+    }
+
+    /// Whether a second set of the project's networks would collide with the first.
+    #[must_use]
+    pub fn has_fixed_networks(&self) -> bool {
+        self.networks.values().any(|network| {
+            network.contains_key("driver_opts")
+                || network.get("ipam").is_some_and(|ipam| ipam["config"].is_array())
+        })
+    }
+}
+
+/// The messages of the parser aren't quoted, because they may contain values.
+pub(crate) fn decode_versioned<T: serde::de::DeserializeOwned>(
+    what: &str,
+    bytes: &[u8],
+    version: u32,
+) -> Result<T, Error> {
+    #[derive(Deserialize)]
+    struct Versioned {
+        version: u32,
+    }
+    let unreadable = |why: &str| Error::Format { what: what.to_owned(), why: why.to_owned() };
+    let damaged = |_| unreadable("it is damaged, or wasn't written by Holdfast");
+    if serde_json::from_slice::<Versioned>(bytes).map_err(damaged)?.version > version {
+        return Err(unreadable("a newer release has written it; upgrade this host"));
+    }
+    serde_json::from_slice(bytes).map_err(damaged)
+}
+
+/// The path in the data of a volume without a name.
+#[must_use]
+pub fn anonymous_path(service: &str, target: &str) -> String {
+    let name = target.trim_matches('/').replace('%', "%25").replace('/', "%2F");
+    format!("anonymous/{service}/{name}")
+}
+
+/// Whether `path` is `directory`, or lies below it.
+#[must_use]
+pub fn is_within(path: &str, directory: &str) -> bool {
+    std::path::Path::new(path).starts_with(directory)
+}
+
+/// Where the agent installs the files of a project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Installation(pub PathBuf);
+
+impl Installation {
+    #[must_use]
+    pub fn of(workload: &str) -> Self {
+        Self(PathBuf::from("/run/holdfast/compose").join(workload))
+    }
+
+    #[must_use]
+    pub fn project(&self) -> PathBuf {
+        self.0.join("project.json")
+    }
+
+    /// `path` is a key of `Project::files`.
+    #[must_use]
+    pub fn file(&self, path: &str) -> PathBuf {
+        self.0.join(path)
+    }
+}

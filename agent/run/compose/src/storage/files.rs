@@ -1,0 +1,105 @@
+//! Writes the files of a version to where the containers mount them.
+
+use super::{Storage, keep_aside};
+use crate::{
+    Error, checksum,
+    plan::{CONFIGURATION, Plan, Version},
+    project::{Content, File},
+};
+use holdfast_mirror::{Context as _, if_exists};
+use serde::{Deserialize, Serialize};
+use std::{
+    fs::{self, Permissions},
+    io::{self, Write as _},
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown},
+    path::Path,
+};
+
+/// The checksums of a writable file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Written {
+    /// What the last version had.
+    version: String,
+    /// What the original containers left. The file in the project's directory has that, too, so it is no edit.
+    adopted: Option<String>,
+}
+
+impl Storage {
+    /// What a service has written stays until the file of the version changes. Then it is kept beside the new file.
+    pub(super) fn provide_writable_file(&mut self, version: &Version, path: &str) -> Result<(), Error> {
+        let (target, content) = (self.root.join(path), &version.contents[path]);
+        self.check_inside(&target)?;
+        let wanted = checksum(content);
+        let present = target.is_file().then(|| fs::read(&target).at("read", &target)).transpose()?;
+        let present = present.map(|content| checksum(&content));
+        let known = self.record.files.get(path).filter(|_| !self.record.copying.contains(path));
+        let adopted = match known {
+            None if present.is_some() => present,
+            Some(known) if present.is_some() && known.version == wanted => return Ok(()),
+            Some(known) if present.is_some() && known.adopted.as_ref() == Some(&wanted) => None,
+            _ => {
+                if target.exists() && present.as_ref() != known.map(|known| &known.version) {
+                    keep_aside(&target)?;
+                }
+                let staged = self.root.join("staged");
+                write(&staged, &version.project.files[path], content).at("write", &target)?;
+                fs::File::open(&staged).and_then(|file| file.sync_all()).at("sync", &target)?;
+                target.parent().map_or(Ok(()), fs::create_dir_all).at("write", &target)?;
+                fs::rename(&staged, &target).at("write", &target)?;
+                None
+            }
+        };
+        self.record.files.insert(path.to_owned(), Written { version: wanted, adopted });
+        Ok(())
+    }
+
+    /// Removes the read-only files that `plan` doesn't mount. Without a plan it removes all, because they aren't synced.
+    pub fn remove_other_files(&self, plan: Option<&Plan>, memory: &Path) -> Result<(), Error> {
+        let services = || plan.into_iter().flat_map(|plan| plan.services.values());
+        let is_mounted =
+            |path: &Path| services().flat_map(|one| one.mounts.values()).any(|one| one.source == path);
+        for directory in [self.root.join(CONFIGURATION), memory.join(CONFIGURATION)] {
+            for entry in if_exists(fs::read_dir(&directory)).at("list", &directory)?.into_iter().flatten() {
+                let path = entry.at("list", &directory)?.path();
+                if !is_mounted(&path) {
+                    remove(&path).at("remove", &path)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Writes the file or the directory at `path` of the version to `target`, unless that exists.
+pub(super) fn write_tree(version: &Version, path: &str, target: &Path) -> Result<(), Error> {
+    if target.exists() {
+        return Ok(());
+    }
+    let staged = target.with_extension("new");
+    target.parent().map_or(Ok(()), fs::create_dir_all).at("write", target)?;
+    if_exists(remove(&staged)).at("remove", &staged)?;
+    for (inner, file) in &version.project.files {
+        let Ok(rest) = Path::new(inner).strip_prefix(path) else { continue };
+        let place = if rest.as_os_str().is_empty() { staged.clone() } else { staged.join(rest) };
+        write(&place, file, &version.contents[inner]).at("write", &place)?;
+    }
+    Ok(fs::rename(&staged, target).at("write", target)?)
+}
+
+fn write(path: &Path, file: &File, content: &[u8]) -> io::Result<()> {
+    if file.content == Content::Directory {
+        fs::create_dir(path)?;
+    } else {
+        if_exists(fs::remove_file(path))?;
+        fs::File::create(path)?.write_all(content)?;
+    }
+    // Only root can give files away, and only root has an engine.
+    if fs::metadata(path)?.uid() == 0 {
+        chown(path, Some(file.user), Some(file.group))?;
+    }
+    fs::set_permissions(path, Permissions::from_mode(file.mode))
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    if fs::symlink_metadata(path)?.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
+}

@@ -1,0 +1,90 @@
+//! Copies volumes and directories into the data, and records how far an adoption has come. Sources are never changed.
+
+use super::{Adoption, Record, Storage, VERSION, is_empty};
+use crate::{
+    Error, checksum,
+    project::{Import, Project, is_within},
+};
+use holdfast_mirror::{Context as _, mirror};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+impl Storage {
+    /// Checks that the project may start on this node. Returns what still has to be copied in.
+    pub fn pending_imports<'p>(
+        &mut self,
+        project: &'p Project,
+        workload: &str,
+        node: &str,
+    ) -> Result<Vec<(&'p String, &'p Import)>, Error> {
+        match &self.record.adoption {
+            Adoption::GivenBack { id, node } if *id == project.id => {
+                return Err(Error::GivenBack { node: node.clone(), workload: workload.to_owned() });
+            }
+            Adoption::GivenBack { .. } => self.record = Record { version: VERSION, ..Record::default() },
+            Adoption::Failed { version, why } if *version == checksum(&project.encode()) => {
+                return Err(Error::AdoptionFailed { why: why.clone(), record: self.record_path() });
+            }
+            Adoption::None | Adoption::Failed { .. } | Adoption::Done => {}
+        }
+        let pending: Vec<_> = project.imports.iter().filter(|(path, _)| !self.was_used(path)).collect();
+        let original = project.original.iter().filter(|_| self.awaits_adoption(project));
+        let mut places = pending
+            .iter()
+            .map(|(_, import)| (import.source.to_string(), &import.node))
+            .chain(original.map(|original| (format!("the project {}", project.name), &original.node)));
+        match places.find(|(_, place)| *place != node) {
+            Some((source_name, node)) => {
+                Err(Error::DataElsewhere { source_name, node: node.clone(), workload: workload.to_owned() })
+            }
+            None => Ok(pending),
+        }
+    }
+
+    /// Whether the original containers still have to be stopped.
+    #[must_use]
+    pub fn awaits_adoption(&self, project: &Project) -> bool {
+        project.original.is_some() && self.record.adoption != Adoption::Done
+    }
+
+    /// One pass of a copy. A later pass writes only what has changed.
+    pub fn copy_in(&mut self, path: &str, source: &Path) -> Result<(), Error> {
+        let source_name = source.display().to_string();
+        let source = source.canonicalize().map_err(|_| Error::SourceMissing(source_name.clone()))?;
+        let target = self.root.join(path);
+        self.check_inside(&target)?;
+        if self.root.starts_with(&source) || self.record.used.iter().any(|used| is_within(used, path)) {
+            return Err(Error::TargetFilled { source_name, target });
+        }
+        if self.record.copying.insert(path.to_owned()) {
+            if !is_empty(&target)? {
+                keep_aside(&target)?;
+            }
+            self.save()?;
+        }
+        target.parent().map_or(Ok(()), fs::create_dir_all).at("create", &target)?;
+        Ok(mirror(&source, &target, &|| false)?)
+    }
+
+    pub fn note_failed_adoption(&mut self, project: &Project, why: &str) -> Result<(), Error> {
+        self.record = self.saved.clone();
+        self.record.adoption = Adoption::Failed { version: checksum(&project.encode()), why: why.to_owned() };
+        self.save()
+    }
+
+    /// From now on, this workload refuses to start with its outdated data.
+    pub fn note_given_back(&mut self, project: &Project, node: &str) -> Result<(), Error> {
+        self.record.adoption = Adoption::GivenBack { id: project.id.clone(), node: node.to_owned() };
+        self.save()
+    }
+}
+
+/// Renames a file or a directory to `PATH.kept-N`, and returns that.
+pub fn keep_aside(path: &Path) -> Result<PathBuf, Error> {
+    let mut candidates = (1_u64..).map(|number| path.with_added_extension(format!("kept-{number}")));
+    let kept = candidates.find(|kept| fs::symlink_metadata(kept).is_err()).expect("some name is free");
+    fs::rename(path, &kept).at("rename", path)?;
+    Ok(kept)
+}

@@ -1,0 +1,271 @@
+//! The data directory of a project: what is copied in, what the containers mount, and the record of both.
+//!
+//! Everything here blocks. Nothing that a service has written is ever deleted.
+
+mod files;
+mod imports;
+#[cfg(test)]
+mod tests;
+
+pub use imports::keep_aside;
+
+use crate::{
+    Error,
+    plan::Plan,
+    project::{MountKind, Project, decode_versioned, is_within},
+};
+use holdfast_mirror::{Context as _, if_exists};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File, Permissions},
+    io,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+};
+
+const RECORD: &str = "holdfast.json";
+const VERSION: u32 = 1;
+
+/// It moves with the data. Every later release must read this format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Record {
+    version: u32,
+    /// The paths that a service has had. Nothing is copied into them any more.
+    used: BTreeSet<String>,
+    /// The paths that have an incomplete copy.
+    copying: BTreeSet<String>,
+    /// For each volume that is still empty, the ids of the images that had no files for it.
+    empty: BTreeMap<String, BTreeSet<String>>,
+    files: BTreeMap<String, files::Written>,
+    /// The paths of hosts that the project has mounted. One that is missing isn't created again.
+    host_paths: BTreeSet<String>,
+    /// The digest that a name without a recorded image had at its first start.
+    digests: BTreeMap<String, String>,
+    adoption: Adoption,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Adoption {
+    #[default]
+    None,
+    /// Each attempt stops the original, so the version with this checksum isn't tried again.
+    Failed {
+        version: String,
+        why: String,
+    },
+    Done,
+    /// By the workload with this `Project::id`.
+    GivenBack {
+        id: String,
+        node: String,
+    },
+}
+
+/// A volume that gets the files of an image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Seed {
+    pub path: String,
+    pub directory: PathBuf,
+    pub image_id: String,
+    /// In the image.
+    pub target: String,
+}
+
+#[derive(Clone, Debug)]
+pub struct Storage {
+    root: PathBuf,
+    record: Record,
+    saved: Record,
+}
+
+impl Storage {
+    pub fn open(root: &Path) -> Result<Self, Error> {
+        // As below the engine's own directory, users of the host get at no file.
+        fs::create_dir_all(root).at("create", root)?;
+        fs::set_permissions(root, Permissions::from_mode(0o700)).at("protect", root)?;
+        let root = root.canonicalize().at("read", root)?;
+        let path = root.join(RECORD);
+        let record = match if_exists(fs::read(&path)).at("read", &path)? {
+            Some(bytes) => decode_versioned(&path.display().to_string(), &bytes, VERSION)?,
+            None => Record { version: VERSION, ..Record::default() },
+        };
+        Ok(Self { root, saved: record.clone(), record })
+    }
+
+    #[must_use]
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
+    #[must_use]
+    pub fn record_path(&self) -> PathBuf {
+        self.root.join(RECORD)
+    }
+
+    fn save(&mut self) -> Result<(), Error> {
+        if self.record == self.saved {
+            return Ok(());
+        }
+        let (path, bytes) =
+            (self.record_path(), serde_json::to_vec_pretty(&self.record).expect("all keys are strings"));
+        holdfast_common::files::replace(&path, &[&bytes]).map_err(io::Error::other).at("write", &path)?;
+        self.saved = self.record.clone();
+        Ok(())
+    }
+
+    #[must_use]
+    pub fn digest_of(&self, image: &str) -> Option<String> {
+        self.record.digests.get(image).cloned()
+    }
+
+    pub fn note_digest(&mut self, image: &str, digest: String) {
+        self.record.digests.entry(image.to_owned()).or_insert(digest);
+    }
+
+    /// Creates a missing path of the host as the engine would, unless the project has had it on any host before.
+    pub fn provide_host_paths(&mut self, project: &Project) -> Result<(), Error> {
+        for path in &project.host_paths {
+            let is_new = self.record.host_paths.insert(path.clone());
+            match Path::new(path).exists() {
+                true => {}
+                false if is_new => fs::create_dir_all(path).at("create", Path::new(path))?,
+                false => return Err(Error::HostPathMissing(path.clone())),
+            }
+        }
+        Ok(())
+    }
+
+    /// Provides what these services mount. Returns those that start with an empty volume or directory.
+    pub fn provide_mounts(
+        &mut self,
+        plan: &Plan,
+        services: &BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, Error> {
+        let mut fresh = BTreeSet::new();
+        for (name, service) in plan.services.iter().filter(|(name, _)| services.contains(*name)) {
+            for placed in service.mounts.values() {
+                let path = &placed.mount.path;
+                match placed.mount.kind {
+                    MountKind::ReadOnlyFiles => {
+                        files::write_tree(&plan.version, path, &placed.source)?;
+                        continue;
+                    }
+                    MountKind::WritableFile => self.provide_writable_file(&plan.version, path)?,
+                    MountKind::Data | MountKind::Volume => {
+                        self.check_inside(&placed.source)?;
+                        if !placed.source.exists() {
+                            fs::create_dir_all(&placed.source).at("create", &placed.source)?;
+                        }
+                        if !self.was_used(path) && is_empty(&placed.source)? {
+                            fresh.insert(name.clone());
+                        }
+                    }
+                }
+            }
+        }
+        Ok(fresh)
+    }
+
+    /// The volumes of these services that may get the files of their images, in the order of the services' starts.
+    #[must_use]
+    pub fn seeds(&self, plan: &Plan, services: &BTreeSet<String>) -> Vec<Seed> {
+        let names =
+            plan.version.project.start_order().into_iter().flatten().filter(|name| services.contains(*name));
+        let mut seeds = Vec::new();
+        for service in names.map(|name| &plan.services[name]) {
+            for (target, placed) in &service.mounts {
+                let (path, image_id) = (placed.mount.path.clone(), service.image_id.clone());
+                let was_tried = self.record.empty.get(&path).is_some_and(|images| images.contains(&image_id));
+                if placed.mount.kind == MountKind::Volume && placed.mount.subpath.is_none() && !was_tried {
+                    seeds.push(Seed {
+                        path,
+                        directory: placed.source.clone(),
+                        image_id,
+                        target: target.clone(),
+                    });
+                }
+            }
+        }
+        seeds
+    }
+
+    /// Returns the directory that the engine should fill, unless the volume has files by now. A volume that no service has
+    /// had yet is filled beside its place, so that a crash leaves no part of the files there.
+    pub fn begin_seed(&self, seed: &Seed) -> Result<Option<PathBuf>, Error> {
+        if !is_empty(&seed.directory)? {
+            return Ok(None);
+        }
+        if self.was_used(&seed.path) {
+            return Ok(Some(seed.directory.clone()));
+        }
+        let staging = self.root.join("seed");
+        if_exists(fs::remove_dir_all(&staging)).at("remove", &staging)?;
+        fs::create_dir(&staging).at("create", &staging)?;
+        Ok(Some(staging))
+    }
+
+    pub fn finish_seed(&mut self, seed: &Seed, filled: &Path) -> Result<(), Error> {
+        if filled != seed.directory {
+            sync(filled)?;
+            fs::rename(filled, &seed.directory).at("rename", filled)?;
+        }
+        if is_empty(&seed.directory)? {
+            self.record.empty.entry(seed.path.clone()).or_default().insert(seed.image_id.clone());
+        } else {
+            self.record.empty.remove(&seed.path);
+        }
+        Ok(())
+    }
+
+    /// Records that the containers of the plan may write from now on. Must come before any of them starts.
+    pub fn commit(&mut self, plan: &Plan) -> Result<(), Error> {
+        let mounts = plan.services.values().flat_map(|service| service.mounts.values());
+        let in_data = mounts.filter(|placed| placed.mount.kind != MountKind::ReadOnlyFiles);
+        self.record.used.extend(in_data.map(|placed| placed.mount.path.clone()));
+        self.record.used.extend(plan.version.project.imports.keys().cloned());
+        for path in std::mem::take(&mut self.record.copying) {
+            sync(&self.root.join(path))?;
+        }
+        if plan.version.project.original.is_some() {
+            self.record.adoption = Adoption::Done;
+        }
+        self.save()
+    }
+
+    fn was_used(&self, path: &str) -> bool {
+        self.record.used.iter().any(|used| is_within(path, used))
+    }
+
+    /// A service may have replaced a directory by a link to the host's files.
+    fn check_inside(&self, path: &Path) -> Result<(), Error> {
+        let existing =
+            path.ancestors().find(|ancestor| fs::symlink_metadata(ancestor).is_ok()).unwrap_or(path);
+        let is_inside = existing.canonicalize().is_ok_and(|real| real.starts_with(&self.root))
+            && path.components().all(|part| part != std::path::Component::ParentDir);
+        if is_inside {
+            return Ok(());
+        }
+        Ok(Err(io::Error::other("it leads out of the project's data")).at("mount", path)?)
+    }
+}
+
+/// Makes a file or a tree durable.
+pub fn sync(path: &Path) -> Result<(), Error> {
+    let synced = match path.is_dir() {
+        true => File::open(path).and_then(|directory| holdfast_common::kernel::sync_tree(&directory)),
+        false if path.is_file() => File::open(path).and_then(|file| file.sync_all()),
+        false => Ok(()),
+    };
+    Ok(synced.at("sync", path)?)
+}
+
+/// A file isn't empty, and a missing directory is.
+fn is_empty(path: &Path) -> Result<bool, Error> {
+    if path.exists() && !path.is_dir() {
+        return Ok(false);
+    }
+    Ok(if_exists(fs::read_dir(path)).at("list", path)?.is_none_or(|mut entries| entries.next().is_none()))
+}

@@ -1,0 +1,432 @@
+//! Decides when each container of a project starts, and when the project has failed. No clock and no I/O.
+
+use crate::project::{Condition, Coupling, Limits, Project, Service};
+use cluster_core::{
+    ledger::{ServiceState, ServiceStatus},
+    text::{Text, catalogue::compose},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, Instant},
+};
+
+/// How long a container without a health check must run until the project is ready.
+const READY_AFTER: Duration = Duration::from_secs(1);
+/// How long all containers must run until an update has succeeded.
+pub const SETTLED_AFTER: Duration = Duration::from_secs(5);
+/// How long the new containers of an update may fail while they wait for each other.
+const UPDATE_GRACE: Duration = Duration::from_secs(30);
+/// After a run of this length, the delay of the next restart is the shortest again.
+const STEADY_AFTER: Duration = Duration::from_secs(10);
+/// The longest delay of a restart at the beginning of a grace period. It grows with the time.
+const GRACE_DELAY: Duration = Duration::from_secs(1);
+const PROBE_PAUSE_MIN: Duration = Duration::from_millis(250);
+const PROBE_PAUSE_MAX: Duration = Duration::from_secs(5);
+const ENGINE_RETRY: Duration = Duration::from_millis(500);
+
+/// Identifies a container.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Key {
+    pub service: String,
+    /// From 1.
+    pub number: u32,
+}
+
+/// The engine's verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Health {
+    NoCheck,
+    Starting,
+    Healthy,
+    Unhealthy,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// Time has passed. During maintenance nothing is restarted.
+    Tick {
+        in_maintenance: bool,
+    },
+    /// The engine answers again. Its restart may have stopped all containers.
+    EngineReturned,
+    Launched(Key, Launch),
+    Runs(Key, Health),
+    /// `by_itself`: it is known that nobody has stopped it.
+    Exited {
+        key: Key,
+        code: u8,
+        by_itself: bool,
+        out_of_memory: bool,
+    },
+    Removed(Key),
+    Probed(Key, Probe),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Launch {
+    Started,
+    Refused(Text),
+    EngineAway,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Probe {
+    Passed,
+    Failed(Text),
+    Unknown,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Starts the container, and answers with `Event::Launched`.
+    Launch { key: Key, stops_first: bool },
+    /// Runs the command of its health check, and answers with `Event::Probed`.
+    Probe(Key),
+    /// For the workload's output.
+    Say(Text),
+    /// The container has used up its restarts.
+    GiveUp(Failure),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub key: Key,
+    pub why: Text,
+    pub exit_code: Option<u8>,
+}
+
+#[derive(Clone, Debug)]
+enum Phase {
+    Waiting { until: Instant, stops_first: bool },
+    Launching,
+    Running(Run),
+    Completed,
+}
+
+#[derive(Clone, Debug)]
+struct Run {
+    since: Instant,
+    /// `None` until the engine has described the container.
+    health: Option<Health>,
+    has_passed: bool,
+    /// `None` while a probe is under way.
+    probe_at: Option<Instant>,
+}
+
+#[derive(Clone, Debug)]
+struct Container {
+    phase: Phase,
+    /// A service that initialises its data may run a temporary server, which a frequent probe would find.
+    probes_early: bool,
+    restarts: u32,
+    /// The failures that count towards the limit.
+    counted: Vec<Instant>,
+    quick_failures: u32,
+    last_failure: Option<Text>,
+}
+
+pub struct Supervisor {
+    services: BTreeMap<String, Service>,
+    limits: Limits,
+    containers: BTreeMap<Key, Container>,
+    /// Many services exit until another one listens, and rely on `restart: always`. Such failures don't count then.
+    grace: std::ops::Range<Instant>,
+    in_maintenance: bool,
+}
+
+impl Supervisor {
+    /// `fresh`: the services that start without data.
+    #[must_use]
+    pub fn new(now: Instant, project: &Project, fresh: &BTreeSet<String>) -> Self {
+        let (services, containers) = Default::default();
+        let mut supervisor =
+            Self { services, limits: project.limits, containers, grace: now..now, in_maintenance: false };
+        supervisor.replace(now, project, &project.services.keys().cloned().collect(), fresh);
+        supervisor.begin_grace(now, supervisor.containers.len(), supervisor.patience());
+        supervisor
+    }
+
+    /// Takes on another version, in which the services in `changed` have new containers.
+    pub fn replace(
+        &mut self,
+        now: Instant,
+        project: &Project,
+        changed: &BTreeSet<String>,
+        fresh: &BTreeSet<String>,
+    ) {
+        self.services = project.services.clone();
+        self.limits = project.limits;
+        self.containers.retain(|key, _| !changed.contains(&key.service));
+        let kept = self.containers.len();
+        for (name, service) in project.services.iter().filter(|(name, _)| changed.contains(*name)) {
+            let container = Container {
+                phase: Phase::Waiting { until: now, stops_first: false },
+                probes_early: !fresh.contains(name),
+                restarts: 0,
+                counted: Vec::new(),
+                quick_failures: 0,
+                last_failure: None,
+            };
+            let keys = (1..=service.replicas).map(|number| Key { service: name.clone(), number });
+            self.containers.extend(keys.map(|key| (key, container.clone())));
+        }
+        self.begin_grace(now, self.containers.len() - kept, UPDATE_GRACE.min(self.patience()));
+    }
+
+    /// A container that starts alone waits for no other.
+    fn begin_grace(&mut self, now: Instant, starting: usize, length: Duration) {
+        if starting > 1 {
+            self.grace = now..now + length;
+        }
+    }
+
+    const fn patience(&self) -> Duration {
+        Duration::from_millis(self.limits.healthy_within_ms)
+    }
+
+    pub fn step(&mut self, now: Instant, event: Event, effects: &mut Vec<Effect>) {
+        match event {
+            Event::Tick { in_maintenance } => {
+                self.in_maintenance = in_maintenance;
+                self.launch_due(now, effects);
+                self.probe_due(now, effects);
+            }
+            Event::EngineReturned => self.grace = now..now + self.patience(),
+            Event::Launched(key, launch) => self.launched(now, key, launch, effects),
+            Event::Runs(key, health) => {
+                if let Some(run) = self.run_mut(&key) {
+                    run.health = Some(health);
+                    run.has_passed |= health == Health::Healthy;
+                }
+            }
+            Event::Exited { key, .. } | Event::Removed(key) if self.run_mut(&key).is_none() => {}
+            Event::Exited { key, code: 0, by_itself: true, .. } if self.services[&key.service].completes => {
+                self.set_phase(&key, Phase::Completed);
+            }
+            Event::Exited { key, code, out_of_memory, .. } => {
+                let why = match out_of_memory {
+                    true => compose::SERVICE_OUT_OF_MEMORY.with(&[&key.service]),
+                    false => compose::SERVICE_EXITED.with(&[&key.service, &code]),
+                };
+                self.failed(now, Failure { key, why, exit_code: Some(code) }, effects);
+            }
+            Event::Removed(key) => {
+                let why = compose::SERVICE_REMOVED.with(&[&key.service]);
+                self.failed(now, Failure { key, why, exit_code: None }, effects);
+            }
+            Event::Probed(key, probe) => self.probed(now, key, probe, effects),
+        }
+    }
+
+    fn launch_due(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        let mut due = Vec::new();
+        for (key, container) in &self.containers {
+            let is_held = self.in_maintenance && container.restarts > 0;
+            if let Phase::Waiting { until, stops_first } = container.phase
+                && now >= until
+                && !is_held
+                && self.has_dependencies(&key.service)
+            {
+                due.push((key.clone(), stops_first));
+            }
+        }
+        for (key, stops_first) in due {
+            self.set_phase(&key, Phase::Launching);
+            effects.push(Effect::Launch { key, stops_first });
+        }
+    }
+
+    fn has_dependencies(&self, service: &str) -> bool {
+        self.containers.iter().all(|(key, container)| {
+            let Some(dependency) = self.services[service].depends_on.get(&key.service) else { return true };
+            match (&container.phase, dependency.condition) {
+                (Phase::Completed, _) | (Phase::Running(_), Condition::Started) => true,
+                (Phase::Running(run), Condition::Healthy) => run.is_up(),
+                _ => false,
+            }
+        })
+    }
+
+    /// The engine's first probe comes after 30 s by default, so a starting container is probed sooner. The engine also
+    /// calls a container unhealthy that was paused, so that verdict is confirmed by a probe.
+    fn probe_due(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        for (key, container) in &mut self.containers {
+            let Phase::Running(run) = &mut container.phase else { continue };
+            let is_wanted = match run.health {
+                Some(Health::Starting) => container.probes_early && !run.has_passed,
+                Some(Health::Unhealthy) => !self.in_maintenance,
+                Some(Health::NoCheck | Health::Healthy) | None => false,
+            };
+            if is_wanted && run.probe_at.take_if(|at| now >= *at).is_some() {
+                effects.push(Effect::Probe(key.clone()));
+            }
+        }
+    }
+
+    fn probed(&mut self, now: Instant, key: Key, probe: Probe, effects: &mut Vec<Effect>) {
+        let patience = self.patience();
+        let Some(run) = self.run_mut(&key).filter(|run| run.probe_at.is_none()) else { return };
+        let age = now - run.since;
+        run.probe_at = Some(now + (age / 10).clamp(PROBE_PAUSE_MIN, PROBE_PAUSE_MAX));
+        match probe {
+            Probe::Passed => run.has_passed = true,
+            // Compose doesn't restart a service that is unhealthy during a slow start.
+            Probe::Failed(output)
+                if run.health == Some(Health::Unhealthy) && (run.has_passed || age >= patience) =>
+            {
+                let why = compose::SERVICE_UNHEALTHY.with(&[&key.service]).with_detail(&output);
+                self.failed(now, Failure { key, why, exit_code: None }, effects);
+            }
+            Probe::Failed(_) | Probe::Unknown => {}
+        }
+    }
+
+    fn launched(&mut self, now: Instant, key: Key, launch: Launch, effects: &mut Vec<Effect>) {
+        if !self.containers.get(&key).is_some_and(|container| matches!(container.phase, Phase::Launching)) {
+            return;
+        }
+        match launch {
+            Launch::Started => {
+                let run = Run {
+                    since: now,
+                    health: None,
+                    has_passed: false,
+                    probe_at: Some(now + PROBE_PAUSE_MIN),
+                };
+                self.set_phase(&key, Phase::Running(run));
+                self.restart_users_of_namespaces(now, &key.service);
+            }
+            Launch::EngineAway => {
+                self.set_phase(&key, Phase::Waiting { until: now + ENGINE_RETRY, stops_first: true })
+            }
+            Launch::Refused(why) => {
+                let why = compose::SERVICE_NOT_STARTED.with(&[&key.service, &why]);
+                self.failed(now, Failure { key, why, exit_code: None }, effects);
+            }
+        }
+    }
+
+    /// They would stay in the namespaces of the earlier run, without a network.
+    fn restart_users_of_namespaces(&mut self, now: Instant, provider: &str) {
+        for (key, container) in &mut self.containers {
+            let dependency = self.services[&key.service].depends_on.get(provider);
+            if dependency.is_some_and(|how| how.coupling == Coupling::Namespace)
+                && matches!(container.phase, Phase::Running(_))
+            {
+                container.phase = Phase::Waiting { until: now, stops_first: true };
+            }
+        }
+    }
+
+    fn failed(&mut self, now: Instant, failure: Failure, effects: &mut Vec<Effect>) {
+        let Limits { restart_attempts, restart_window_ms, backoff_min_ms, backoff_max_ms, .. } = self.limits;
+        let is_in_grace = self.grace.contains(&now);
+        let may_wait = is_in_grace || self.in_maintenance || !self.are_dependencies_up(&failure.key.service);
+        let Some(container) = self.containers.get_mut(&failure.key) else { return };
+        let ran = if let Phase::Running(run) = &container.phase { Some(now - run.since) } else { None };
+        if ran >= Some(STEADY_AFTER) {
+            container.quick_failures = 0;
+        }
+        // Waiting for another service doesn't help a container that the engine can't start.
+        if !may_wait || ran.is_none() {
+            container.counted.retain(|at| now - *at < Duration::from_millis(restart_window_ms));
+            container.counted.push(now);
+        }
+        let doubled = backoff_min_ms.saturating_mul(1 << container.quick_failures.min(20));
+        let mut delay = Duration::from_millis(doubled.min(backoff_max_ms));
+        if is_in_grace {
+            delay = delay.min(GRACE_DELAY + (now - self.grace.start) / 5);
+        }
+        container.phase =
+            Phase::Waiting { until: now + delay, stops_first: failure.exit_code.is_none() && ran.is_some() };
+        container.last_failure = Some(failure.why.clone());
+        container.quick_failures += 1;
+        if container.counted.len() > restart_attempts as usize {
+            effects.push(Effect::GiveUp(failure));
+        } else {
+            container.restarts += 1;
+            effects.push(Effect::Say(failure.why));
+        }
+    }
+
+    fn are_dependencies_up(&self, service: &str) -> bool {
+        let dependencies = &self.services[service].depends_on;
+        let mut containers =
+            self.containers.iter().filter(|(key, _)| dependencies.contains_key(&key.service));
+        containers.all(|(_, container)| container.phase.is_up())
+    }
+
+    fn run_mut(&mut self, key: &Key) -> Option<&mut Run> {
+        if let Phase::Running(run) = &mut self.containers.get_mut(key)?.phase { Some(run) } else { None }
+    }
+
+    fn set_phase(&mut self, key: &Key, phase: Phase) {
+        self.containers.entry(key.clone()).and_modify(|container| container.phase = phase);
+    }
+
+    /// The containers that were started, and haven't exited as far as is known.
+    pub fn running(&self) -> impl Iterator<Item = &Key> {
+        self.containers
+            .iter()
+            .filter(|(_, container)| matches!(container.phase, Phase::Running(_)))
+            .map(|(key, _)| key)
+    }
+
+    /// Whether each service runs, is healthy or has completed.
+    #[must_use]
+    pub fn is_ready(&self, now: Instant) -> bool {
+        self.is_up(|run| run.has_passed || now - run.since >= READY_AFTER)
+    }
+
+    /// Whether that has been so for long enough to trust a new version.
+    #[must_use]
+    pub fn is_settled(&self, now: Instant) -> bool {
+        self.is_up(|run| now - run.since >= SETTLED_AFTER)
+    }
+
+    fn is_up(&self, is_proven: impl Fn(&Run) -> bool) -> bool {
+        self.containers.values().all(|container| match &container.phase {
+            Phase::Running(run) => run.is_up() && is_proven(run),
+            other => other.is_up(),
+        })
+    }
+
+    #[must_use]
+    pub fn statuses(&self) -> Vec<ServiceStatus> {
+        let status = |(key, container): (&Key, &Container)| ServiceStatus {
+            name: key.service.clone(),
+            number: key.number,
+            state: match &container.phase {
+                Phase::Completed => ServiceState::Completed,
+                Phase::Running(run) if run.has_passed => ServiceState::Healthy,
+                Phase::Running(run) if run.is_up() => ServiceState::Running,
+                _ if container.last_failure.is_some() => ServiceState::Restarting,
+                Phase::Waiting { .. } => ServiceState::Waiting,
+                Phase::Launching | Phase::Running(_) => ServiceState::Starting,
+            },
+            restarts: container.restarts,
+            last_failure: container.last_failure.clone(),
+        };
+        self.containers.iter().map(status).collect()
+    }
+}
+
+impl Phase {
+    fn is_up(&self) -> bool {
+        match self {
+            Self::Running(run) => run.is_up(),
+            Self::Completed => true,
+            Self::Waiting { .. } | Self::Launching => false,
+        }
+    }
+}
+
+impl Run {
+    fn is_up(&self) -> bool {
+        self.has_passed || self.health == Some(Health::NoCheck)
+    }
+}
+
+#[cfg(test)]
+#[path = "supervisor_tests.rs"]
+mod tests;

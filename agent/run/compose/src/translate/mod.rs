@@ -1,0 +1,178 @@
+//! Makes a `Project` of what Compose has read, and says what is replicated, what stays on a host, and what is refused.
+
+mod files;
+mod keys;
+mod mounts;
+mod ports;
+mod service;
+#[cfg(test)]
+mod tests;
+
+use crate::{
+    config::Config,
+    mask::{self, Mask},
+    project::{Condition, Definition, Project, Source, VERSION},
+};
+use cluster_core::{
+    ledger::{FileSource, PortProtocol},
+    limits::SERVICES_MAX,
+};
+use serde_json::Value;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    pub allow_engine_socket: bool,
+    /// Those of the workload.
+    pub addresses: Vec<IpAddr>,
+    pub data_path: String,
+}
+
+#[derive(Debug, Default)]
+pub struct Translation {
+    /// Without what only a host can tell: the digests of its images, its imports and its original.
+    pub project: Project,
+    /// The files that the agent installs, by their keys in `Project::files`.
+    pub installed: BTreeMap<String, FileSource>,
+    /// Where Compose would have the content of each path in the data.
+    pub sources: BTreeMap<String, Source>,
+    pub ports: BTreeMap<String, (u16, PortProtocol)>,
+    pub external_networks: BTreeSet<String>,
+    /// The services whose `pull_policy` asks for the newest image.
+    pub always_pulled: BTreeSet<String>,
+    pub notes: Vec<String>,
+    /// With any of these, the project can't be applied.
+    pub refusals: Vec<String>,
+}
+
+struct Translator<'c> {
+    config: &'c Config,
+    options: &'c Options,
+    mask: Mask,
+    result: Translation,
+}
+
+/// Reads the files that the project mounts.
+#[must_use]
+pub fn translate(config: &Config, options: &Options) -> Translation {
+    let hidden = hidden_values(config);
+    let mut translator =
+        Translator { config, options, mask: Mask::new(&hidden), result: Translation::default() };
+    let project = &mut translator.result.project;
+    project.version = VERSION;
+    project.name = text(&config.resolved["name"]).to_owned();
+    project.hidden = hidden;
+    translator.all();
+    translator.result
+}
+
+impl Translator<'_> {
+    fn all(&mut self) {
+        let config = self.config;
+        for (key, _) in fields(&config.resolved).filter(|(key, _)| !keys::is_known_at_top(key)) {
+            self.refuse(format!("`{key}` isn't supported; remove it"));
+        }
+        let mut warnings = config.warnings.clone();
+        warnings.retain(|warning| !warning.contains("`version` is obsolete"));
+        for warning in BTreeSet::from_iter(warnings) {
+            self.warn(format!("Compose: {warning} (variables come from .env, not from the shell)"));
+        }
+        self.networks();
+        let binds = self.relative_binds();
+        for (name, definition) in fields(&config.resolved["services"]) {
+            let service = self.service(name, definition, &binds);
+            self.result.project.services.insert(name.clone(), service);
+        }
+        self.complete_awaited_services();
+        self.limit_ports();
+        self.check_sizes();
+    }
+
+    fn networks(&mut self) {
+        for (key, network) in fields(&self.config.resolved["networks"]) {
+            let mut definition = without_extensions(network);
+            if network["external"] == true {
+                let name = text(&network["name"]);
+                self.warn(format!("the external network {name} doesn't move; create it on each host"));
+                self.result.external_networks.insert(name.to_owned());
+            } else {
+                definition.remove("name");
+            }
+            if network["driver"] == "overlay" {
+                self.note(format!("network {key} becomes a bridge, because all services run on one host"));
+                definition.retain(|key, _| !["driver", "driver_opts", "attachable"].contains(&key.as_str()));
+            }
+            self.result.project.networks.insert(key.clone(), definition);
+        }
+    }
+
+    /// A service whose completion others wait for must be able to complete, whatever its restart policy is.
+    fn complete_awaited_services(&mut self) {
+        let services = &mut self.result.project.services;
+        let dependencies = services.values().flat_map(|service| &service.depends_on);
+        let awaited = dependencies.filter(|(_, how)| how.condition == Condition::Completed);
+        let awaited: BTreeSet<String> = awaited.map(|(name, _)| name.clone()).collect();
+        for (_, service) in services.iter_mut().filter(|(name, _)| awaited.contains(*name)) {
+            service.completes = true;
+        }
+    }
+
+    fn check_sizes(&mut self) {
+        let containers: u64 =
+            self.result.project.services.values().map(|service| u64::from(service.replicas)).sum();
+        if !(1..=SERVICES_MAX as u64).contains(&containers) {
+            self.refuse(format!(
+                "the project has {containers} containers, and may have 1 to {SERVICES_MAX}; check its profiles and replicas"
+            ));
+        }
+    }
+
+    fn note(&mut self, note: String) {
+        let note = self.mask.text(&note);
+        if !self.result.notes.contains(&note) {
+            self.result.notes.push(note);
+        }
+    }
+
+    fn warn(&mut self, warning: String) {
+        self.note(format!("warning: {warning}"));
+    }
+
+    fn refuse(&mut self, refusal: String) {
+        let refusal = self.mask.text(&refusal);
+        if !self.result.refusals.contains(&refusal) {
+            self.result.refusals.push(refusal);
+        }
+    }
+}
+
+/// A value that the Compose file has itself is often an ordinary word, such as `postgres`, so it isn't masked.
+fn hidden_values(config: &Config) -> BTreeSet<String> {
+    let environments =
+        fields(&config.resolved["services"]).flat_map(|(_, service)| fields(&service["environment"]));
+    let variables = config.variables.iter().map(|(name, value)| (name, value.as_str()));
+    let all = variables.chain(environments.map(|(name, value)| (name, text(value))));
+    let passwords = all.flat_map(|(name, value)| mask::passwords_in(name, value));
+    passwords.filter(|password| !config.text.contains(password)).map(str::to_owned).collect()
+}
+
+fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    value.as_object().into_iter().flatten()
+}
+
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+/// Empty unless it is a string.
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn without_extensions(value: &Value) -> Definition {
+    let kept = fields(value).filter(|(key, value)| !key.starts_with("x-") && !value.is_null());
+    kept.map(|(key, value)| (key.clone(), value.clone())).collect()
+}

@@ -1,0 +1,179 @@
+//! Asks the engine what it has for a project. Changes nothing.
+
+use super::{
+    images,
+    original::{self, Original},
+};
+use crate::{
+    engine::{connect, engine, find_socket},
+    error::{Error, has_status, reason},
+    image, registry,
+};
+use bollard::{Docker, errors::Error as EngineError, models::HealthStatusEnum};
+use cluster_core::{
+    ledger::{ComposeSpec, PinnedImage, Pull},
+    text::{Text, catalogue::compose},
+};
+use futures::future::try_join_all;
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tokio::time::timeout;
+
+const REGISTRY_WITHIN: Duration = Duration::from_secs(15);
+/// What a file needs beside its content.
+const ENTRY_BYTES: u64 = 8 << 10;
+
+/// What `apply` asks. The fields are those of `ExamineProjectRequest`.
+pub struct Question {
+    pub file: String,
+    pub project: String,
+    pub images: Vec<PinnedImage>,
+    pub paths: Vec<String>,
+    pub volumes: Vec<String>,
+}
+
+#[derive(Default)]
+pub struct Findings {
+    /// Each with the reason why the registry gave no digest.
+    pub images: Vec<(PinnedImage, Option<Text>)>,
+    pub project: String,
+    pub containers: Vec<ExistingContainer>,
+    pub path_bytes: BTreeMap<String, u64>,
+    pub volume_bytes: BTreeMap<String, u64>,
+}
+
+pub struct ExistingContainer {
+    pub service: String,
+    pub running: bool,
+    pub unhealthy: bool,
+    pub hostname: String,
+    /// By their paths in the container.
+    pub volumes: BTreeMap<String, String>,
+}
+
+pub async fn examine(question: Question) -> Result<Findings, Error> {
+    let docker = connect(&find_socket()).await.map_err(Error::Engine)?;
+    let mut findings = Findings::default();
+    let mut originals = Vec::new();
+    if !question.project.is_empty() {
+        findings.project = original::project_of(&docker, &question.file).await?.unwrap_or(question.project);
+        originals = original::find(&docker, &findings.project).await?;
+    }
+    findings.containers = originals.iter().map(describe).collect();
+    findings.images =
+        try_join_all(question.images.into_iter().map(|image| pin(&docker, image, &originals))).await?;
+    for path in question.paths.into_iter().filter(|path| Path::new(path).exists()) {
+        findings.path_bytes.insert(path.clone(), measure(path.into()).await?);
+    }
+    let of_containers = findings.containers.iter().flat_map(|container| container.volumes.values().cloned());
+    for name in question.volumes.into_iter().chain(of_containers).collect::<std::collections::BTreeSet<_>>() {
+        match docker.inspect_volume(&name).await {
+            Err(error) if has_status(&error, 404) => {}
+            found => drop(findings.volume_bytes.insert(name, measure(found?.mountpoint.into()).await?)),
+        }
+    }
+    Ok(findings)
+}
+
+fn describe(original: &Original) -> ExistingContainer {
+    let found = &original.0;
+    let health = found.state.as_ref().and_then(|state| state.health.as_ref()?.status);
+    let mounts = found.mounts.iter().flatten();
+    ExistingContainer {
+        service: original.service().to_owned(),
+        running: original.runs(),
+        unhealthy: original.runs() && health == Some(HealthStatusEnum::UNHEALTHY),
+        hostname: found.config.as_ref().and_then(|config| config.hostname.clone()).unwrap_or_default(),
+        volumes: mounts.filter_map(|mount| mount.destination.clone().zip(mount.name.clone())).collect(),
+    }
+}
+
+async fn measure(path: PathBuf) -> Result<u64, Error> {
+    let measure = move || {
+        let path = path.canonicalize()?;
+        if !path.is_dir() {
+            return Ok(path.metadata()?.len() + ENTRY_BYTES);
+        }
+        let found = holdfast_mirror::summarize(&path).map_err(io::Error::other)?;
+        io::Result::Ok(found.bytes + found.entries * ENTRY_BYTES)
+    };
+    Ok(tokio::task::spawn_blocking(measure).await.map_err(io::Error::other)??)
+}
+
+/// Chooses the image that `docker compose up` would use. An adoption keeps the image of the running container.
+async fn pin(
+    docker: &Docker,
+    image: PinnedImage,
+    originals: &[Original],
+) -> Result<(PinnedImage, Option<Text>), Error> {
+    let has_name = |original: &&Original| {
+        original.0.config.as_ref().is_some_and(|config| config.image.as_ref() == Some(&image.name))
+    };
+    let in_use = originals.iter().find(has_name).and_then(|original| original.0.image.as_deref());
+    let local = images::inspect(docker, in_use.unwrap_or(&image.name)).await?;
+    let mut problem = None;
+    if let Some((_, digest)) = image.name.split_once('@') {
+        return Ok((
+            PinnedImage { digest: Some(digest.to_owned()), id: local.and_then(|found| found.id), ..image },
+            None,
+        ));
+    }
+    if image.pull != Pull::Never && in_use.is_none() && (local.is_none() || image.pull == Pull::Always) {
+        match ask_registry(docker, &image.name).await {
+            Ok(digest) => return Ok((PinnedImage { digest, ..image }, None)),
+            Err(error) => problem = Some(reason(&error)),
+        }
+    }
+    let digest = local.as_ref().and_then(|found| images::digest_of(found, &image.name));
+    Ok((PinnedImage { digest, id: local.and_then(|found| found.id), ..image }, problem))
+}
+
+async fn ask_registry(docker: &Docker, name: &str) -> Result<Option<String>, EngineError> {
+    let docker = docker.clone().with_request_modifier(image::encode_for_urls);
+    let asked =
+        timeout(REGISTRY_WITHIN, docker.inspect_registry_image(name, registry::credentials(None, name)))
+            .await;
+    Ok(asked.unwrap_or(Err(EngineError::RequestTimeoutError))?.descriptor.digest)
+}
+
+/// Whether this host's engine could start a project.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HostState {
+    Ready,
+    LacksImages,
+    Unfit(Text),
+}
+
+/// Fails if the engine doesn't answer.
+pub async fn examine_host(project: &ComposeSpec) -> Result<HostState, Error> {
+    let engine = engine(None).await.map_err(Error::Engine)?;
+    if engine.name == "Podman" {
+        return Ok(HostState::Unfit(compose::NEEDS_DOCKER.text()));
+    }
+    let docker = connect(&engine.socket).await.map_err(Error::Engine)?;
+    for network in &project.external_networks {
+        match docker.inspect_network(network, None).await {
+            Err(error) if has_status(&error, 404) => {
+                return Ok(HostState::Unfit(compose::NETWORK_MISSING.with(&[network])));
+            }
+            found => drop(found?),
+        }
+    }
+    for image in project.images.values() {
+        if images::find(&docker, image).await?.is_none() {
+            return Ok(HostState::LacksImages);
+        }
+    }
+    Ok(HostState::Ready)
+}
+
+/// The same for all processes of a host, and for no other.
+#[must_use]
+pub fn host_identity() -> String {
+    let boot = holdfast_common::clock::boot_id().map(|boot| boot.to_string()).unwrap_or_default();
+    format!("{} {boot}", rustix::system::uname().nodename().to_string_lossy())
+}

@@ -1,0 +1,155 @@
+//! Returns a project to Docker Compose on this host: copies its data into Compose's own volumes and directories.
+
+use super::{images, original};
+use crate::{
+    engine::{connect, find_socket},
+    error::Error,
+    image,
+};
+use bollard::{Docker, query_parameters::TagImageOptions};
+use holdfast_compose::{
+    Error as ProjectError,
+    config::Request,
+    program::{self, Program},
+    project::{MountKind, Project, anonymous_path},
+    storage::{Storage, keep_aside, sync},
+};
+use holdfast_mirror::{Context as _, mirror};
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+const COMPOSE_WITHIN: Duration = Duration::from_secs(900);
+
+pub struct GiveBack {
+    program: Program,
+    project: Project,
+    data: PathBuf,
+    /// The directories in the data, by where Compose's containers mount them from.
+    sources: BTreeMap<PathBuf, PathBuf>,
+}
+
+impl GiveBack {
+    /// Has Compose create its containers without starting them. The workload may still run.
+    pub async fn prepare(request: &Request, project: Project, data: &Path) -> Result<Self, Error> {
+        let docker = connect(&find_socket()).await.map_err(Error::Engine)?;
+        if original::find(&docker, &project.name).await?.iter().any(original::Original::runs) {
+            let record = Storage::open(data)?.record_path();
+            return Err(Error::OriginalRuns { project: project.name, record });
+        }
+        name_images(&docker, &project).await?;
+        let program = Program::find()?;
+        run(request.command(&program), &["create", "--force-recreate", "--no-build", "--pull=never"]).await?;
+        let mut found = BTreeMap::new();
+        for container in original::find(&docker, &project.name).await? {
+            let Some(service) = project.services.get(container.service()) else { continue };
+            for mount in container.0.mounts.iter().flatten() {
+                let Some((target, destination)) = mount.destination.as_ref().zip(mount.source.as_ref())
+                else {
+                    continue;
+                };
+                let path = match service.mounts.get(target) {
+                    Some(known) if known.kind == MountKind::ReadOnlyFiles => continue,
+                    Some(known) => known.path.clone(),
+                    None => anonymous_path(container.service(), target),
+                };
+                let destination = fs::canonicalize(destination).unwrap_or_else(|_| destination.into());
+                found.extend(
+                    Some(data.join(path))
+                        .filter(|source| source.exists())
+                        .map(|source| (destination, source)),
+                );
+            }
+        }
+        // A directory comes before what is in it.
+        let mut sources = BTreeMap::new();
+        for (destination, source) in found {
+            if !sources.values().any(|outer: &PathBuf| source.starts_with(outer)) {
+                check_renamable(&destination)?;
+                sources.insert(destination, source);
+            }
+        }
+        Ok(Self { program, project, data: data.to_owned(), sources })
+    }
+
+    /// One pass of the copies, each beside its destination. Blocks.
+    pub fn copy(&self) -> Result<(), ProjectError> {
+        for (destination, source) in &self.sources {
+            destination.parent().map_or(Ok(()), fs::create_dir_all).at("create", destination)?;
+            mirror(source, &staging(destination), &|| false)?;
+            sync(&staging(destination))?;
+        }
+        Ok(())
+    }
+
+    /// Makes the last pass, and puts the copies in place. The workload must be stopped. Returns what they have replaced.
+    pub fn finish(&self, node: &str) -> Result<Vec<PathBuf>, ProjectError> {
+        self.copy()?;
+        let mut kept = Vec::new();
+        for destination in self.sources.keys() {
+            // Only an empty directory can be removed like this.
+            if fs::remove_dir(destination).is_err() && destination.exists() {
+                kept.push(keep_aside(destination)?);
+            }
+            fs::rename(staging(destination), destination).at("rename", destination)?;
+            holdfast_common::files::sync_parent(destination)
+                .map_err(io::Error::other)
+                .at("sync", destination)?;
+        }
+        Storage::open(&self.data)?.note_given_back(&self.project, node)?;
+        Ok(kept)
+    }
+
+    /// The project's directory may have been replaced, so Compose gets no file.
+    pub async fn start(&self) -> Result<(), Error> {
+        let mut command = self.program.command();
+        command.current_dir("/").arg(format!("--project-name={}", self.project.name));
+        run(command, &["start"]).await
+    }
+}
+
+/// Compose uses the names of images, which must mean what has written the data.
+async fn name_images(docker: &Docker, project: &Project) -> Result<(), Error> {
+    for pinned in project.services.values().map(|service| &service.image) {
+        let missing = || Error::ImageNotHere(pinned.name.clone());
+        let id = images::find(docker, pinned).await?.and_then(|found| found.id).ok_or_else(missing)?;
+        match images::inspect(docker, &pinned.name).await? {
+            Some(named) if named.id.as_ref() == Some(&id) => {}
+            Some(_) => return Err(Error::OtherImage { name: pinned.name.clone(), id }),
+            None => {
+                let (repository, tag) = image::reference(&pinned.name);
+                let options =
+                    TagImageOptions { repo: Some(repository.to_owned()), tag: Some(tag.to_owned()) };
+                docker.tag_image(&id, Some(options)).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn run(mut command: Command, words: &[&str]) -> Result<(), Error> {
+    command
+        .env("DOCKER_HOST", format!("unix://{}", find_socket().display()))
+        .arg("--progress=quiet")
+        .args(words);
+    Ok(program::run(command, words[0], b"", COMPOSE_WITHIN).await.map(drop)?)
+}
+
+fn check_renamable(destination: &Path) -> Result<(), ProjectError> {
+    let device = |path: &Path| fs::metadata(path).ok().map(|about| about.dev());
+    match device(destination) {
+        Some(own) if destination.parent().and_then(device) != Some(own) => {
+            Ok(Err(io::Error::other("it is a mount point; unmount it")).at("replace", destination)?)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn staging(destination: &Path) -> PathBuf {
+    destination.with_added_extension("holdfast-copy")
+}

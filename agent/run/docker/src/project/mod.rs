@@ -1,0 +1,83 @@
+//! The process `holdfast compose-client`, which stands for all containers of a Compose project, and what the agent and the
+//! command line ask the engine about a project.
+//!
+//! Compose only creates the containers. This process starts them, in the instance's control group, so that the guard can
+//! pause and kill them like a single container.
+
+mod containers;
+mod examine;
+mod give_back;
+pub(crate) mod images;
+mod original;
+mod output;
+mod provision;
+mod supervision;
+mod update;
+
+pub use examine::{ExistingContainer, Findings, HostState, Question, examine, examine_host, host_identity};
+pub use give_back::GiveBack;
+
+use crate::{
+    client::{TERMINATED, process},
+    settings::Settings,
+};
+use holdfast_compose::project::Installation;
+use provision::Provider;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
+use supervision::Supervision;
+use tokio::select;
+
+pub const CLIENT_COMMAND: &str = "compose-client";
+pub const PREPARE_COMMAND: &str = "compose-prepare";
+
+/// Compose's own labels.
+const PROJECT_LABEL: &str = "com.docker.compose.project";
+pub(crate) const SERVICE_LABEL: &str = "com.docker.compose.service";
+
+/// One instance of a project. Contains no secrets.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProjectSettings {
+    /// What a single container has, too. `name` is Compose's name of the project on this host.
+    pub client: Settings,
+    pub workload: String,
+    pub node: String,
+    pub installation: Installation,
+    pub data: PathBuf,
+    /// Those of the workload, by name.
+    pub ports: BTreeMap<String, u16>,
+}
+
+impl AsRef<Settings> for ProjectSettings {
+    fn as_ref(&self) -> &Settings {
+        &self.client
+    }
+}
+
+/// Does what may take long before the start: pulls the images, and makes the first pass of an adoption.
+#[must_use]
+pub fn prepare() -> ExitCode {
+    process(async |settings: &ProjectSettings, docker, terminate| {
+        let work = async { Provider::new(settings, docker)?.prepare().await };
+        select! {
+            _ = terminate.recv() => Ok(TERMINATED),
+            prepared = work => prepared.map(|()| 0),
+        }
+    })
+}
+
+/// Runs the project of the settings in `HOLDFAST_DRIVER` until SIGTERM, or until a service has used up its restarts.
+#[must_use]
+pub fn run() -> ExitCode {
+    process(async |settings: &ProjectSettings, docker, terminate| {
+        let provider = Provider::new(settings, docker)?;
+        let plan = select! {
+            _ = terminate.recv() => return Ok(TERMINATED),
+            plan = provider.plan() => plan?,
+        };
+        // A stop waits for this, because an adoption must never end between the two sets of containers.
+        let fresh = provider.create_all(&plan).await?;
+        Supervision::new(provider, plan, &fresh).run(terminate).await
+    })
+}

@@ -1,0 +1,332 @@
+//! Provides everything that the containers of a plan need, and has Compose create them. It starts none.
+
+use super::{ProjectSettings, containers::Containers, images, original};
+use crate::{
+    client::{delete, socket},
+    container::{LABEL, LOG_FILE_SIZE, LOG_FILES, WORKLOAD_LABEL},
+    discard,
+    error::{Error, has_status},
+    names::{self, NameService},
+    output::say,
+};
+use bollard::{
+    Docker,
+    models::{ContainerCreateBody, HostConfig, Mount, MountType, VolumeCreateRequest},
+    query_parameters::{CreateContainerOptions, RemoveVolumeOptions},
+};
+use cluster_core::{ledger::PinnedImage, text::ToText as _};
+use holdfast_compose::{
+    Error as ProjectError,
+    mask::Mask,
+    plan::{Plan, Site, Version},
+    program::{self, Program},
+    project::{Project, Source},
+    storage::{Seed, Storage},
+};
+use serde_json::json;
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+/// Creating a container may copy its whole image.
+const CREATE_WITHIN: Duration = Duration::from_secs(600);
+const NETWORK_LABEL: &str = "com.docker.compose.network";
+
+#[derive(Clone)]
+pub struct Provider {
+    pub containers: Containers,
+    settings: Arc<ProjectSettings>,
+    site: Arc<Site>,
+    storage: Arc<Mutex<Storage>>,
+}
+
+impl Provider {
+    pub fn new(settings: &ProjectSettings, docker: &Docker) -> Result<Self, Error> {
+        let (client, storage) = (&settings.client, Storage::open(&settings.data)?);
+        let files =
+            client.files.as_ref().ok_or_else(|| io::Error::other("/run/holdfast can't be written"))?;
+        let mut labels = client.labels.clone();
+        labels.extend([
+            (LABEL.to_owned(), "true".to_owned()),
+            (WORKLOAD_LABEL.to_owned(), settings.workload.clone()),
+        ]);
+        let site = Site {
+            name: client.name.clone(),
+            labels,
+            cgroup_parent: client.cgroup_parent.clone(),
+            data: storage.root().to_owned(),
+            memory: files.directory().to_owned(),
+            ports: settings.ports.clone(),
+            name_server: NameService::of_project(client).map(|_| names::SERVER),
+            logging: json!({ "driver": "json-file", "options": { "max-size": LOG_FILE_SIZE, "max-file": LOG_FILES } }),
+        };
+        Ok(Self {
+            containers: Containers { docker: docker.clone(), settings: Arc::new(client.clone()) },
+            settings: Arc::new(settings.clone()),
+            site: Arc::new(site),
+            storage: Arc::new(Mutex::new(storage)),
+        })
+    }
+
+    const fn docker(&self) -> &Docker {
+        &self.containers.docker
+    }
+
+    /// A long copy mustn't hold up the output and the name service of running containers.
+    async fn with_storage<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Storage) -> Result<T, ProjectError> + Send + 'static,
+    ) -> Result<T, Error> {
+        let storage = self.storage.clone();
+        let work = move || work(&mut storage.lock().unwrap_or_else(PoisonError::into_inner));
+        Ok(tokio::task::spawn_blocking(work).await.map_err(io::Error::other)??)
+    }
+
+    pub async fn prepare(&self) -> Result<(), Error> {
+        let plan = self.plan().await?;
+        if self.awaits_adoption(&plan.version.project).await? {
+            say("copying the data of the running project");
+        }
+        self.copy_in(&plan.version.project).await
+    }
+
+    /// Reads the installed version, and checks whatever can be checked before anything is stopped.
+    pub async fn plan(&self) -> Result<Arc<Plan>, Error> {
+        let version = Version::load(&self.settings.installation)?;
+        self.pending_imports(&version.project).await?;
+        let mut local = BTreeMap::new();
+        for (name, service) in &version.project.services {
+            let pinned = self.pinned(&service.image).await?;
+            let found = images::provide(self.docker(), &self.settings.client, &pinned).await?;
+            if let Some(digest) = images::digest_of(&found, &pinned.name).filter(|_| !pinned.is_pinned()) {
+                let name = pinned.name.clone();
+                self.with_storage(move |storage| {
+                    storage.note_digest(&name, digest);
+                    Ok(())
+                })
+                .await?;
+            }
+            local.insert(name.clone(), images::describe(&found, &pinned.name));
+        }
+        Ok(Arc::new(Plan::new(version, &self.site, &local)))
+    }
+
+    /// An image that wasn't recorded at `apply` stays what it was at its first start.
+    async fn pinned(&self, image: &PinnedImage) -> Result<PinnedImage, Error> {
+        let mut image = image.clone();
+        self.with_storage(move |storage| {
+            if !image.is_pinned() {
+                image.digest = storage.digest_of(&image.name);
+            }
+            Ok(image)
+        })
+        .await
+    }
+
+    /// Creates all containers of a new instance. Returns the services that start without data.
+    pub async fn create_all(&self, plan: &Arc<Plan>) -> Result<BTreeSet<String>, Error> {
+        let project = &plan.version.project;
+        discard::remove_labelled(self.docker(), &format!("{WORKLOAD_LABEL}={}", self.settings.workload))
+            .await?;
+        self.remove_other_files(None).await?;
+        self.provide_host_paths(plan).await?;
+        if self.awaits_adoption(project).await? {
+            return self.adopt(plan).await;
+        }
+        if project.original.as_ref().is_some_and(|original| original.node == self.settings.node)
+            && original::find(self.docker(), &project.name).await?.iter().any(original::Original::runs)
+        {
+            let record = self.with_storage(|storage| Ok(storage.record_path())).await?;
+            return Err(Error::OriginalRuns { project: project.name.clone(), record });
+        }
+        let fresh = self.create(plan, &plan.services.keys().cloned().collect()).await?;
+        self.commit(plan).await.map(|()| fresh)
+    }
+
+    /// The original containers run until the new ones exist, and run again if anything fails before those may write.
+    async fn adopt(&self, plan: &Arc<Plan>) -> Result<BTreeSet<String>, Error> {
+        let (project, all) = (&plan.version.project, plan.services.keys().cloned().collect());
+        if project.has_fixed_networks() {
+            self.check(plan).await?;
+        } else {
+            self.provide_mounts(plan, &all).await?;
+            self.create_missing(plan).await?;
+        }
+        let originals = original::find(self.docker(), &project.name).await?;
+        say("stopping the original containers, and copying what they have written since");
+        let takeover = async {
+            original::stop(self.docker(), &originals, project).await?;
+            if project.has_fixed_networks() {
+                original::remove_networks(self.docker(), &project.name).await?;
+            }
+            let fresh = self.create(plan, &all).await?;
+            original::disable_restarts(self.docker(), &originals).await?;
+            self.commit(plan).await.map(|()| fresh)
+        };
+        let error = match takeover.await {
+            Ok(fresh) => return Ok(fresh),
+            Err(error) => error,
+        };
+        original::resume(self.docker(), &originals, project).await;
+        let (project, why) = (project.clone(), error.to_text());
+        self.with_storage(move |storage| storage.note_failed_adoption(&project, &why)).await?;
+        Err(error)
+    }
+
+    async fn awaits_adoption(&self, project: &Project) -> Result<bool, Error> {
+        let project = project.clone();
+        self.with_storage(move |storage| Ok(storage.awaits_adoption(&project))).await
+    }
+
+    /// Creates the containers of these services, which mustn't exist. Returns those that start without data.
+    pub async fn create(
+        &self,
+        plan: &Arc<Plan>,
+        services: &BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, Error> {
+        self.copy_in(&plan.version.project).await?;
+        let fresh = self.provide_mounts(plan, services).await?;
+        let (planned, services) = (plan.clone(), services.clone());
+        for seed in self.with_storage(move |storage| Ok(storage.seeds(&planned, &services))).await? {
+            self.seed(seed).await?;
+        }
+        self.create_missing(plan).await.map(|()| fresh)
+    }
+
+    async fn provide_mounts(
+        &self,
+        plan: &Arc<Plan>,
+        services: &BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, Error> {
+        let (plan, services) = (plan.clone(), services.clone());
+        self.with_storage(move |storage| storage.provide_mounts(&plan, &services)).await
+    }
+
+    pub async fn provide_host_paths(&self, plan: &Arc<Plan>) -> Result<(), Error> {
+        let plan = plan.clone();
+        self.with_storage(move |storage| storage.provide_host_paths(&plan.version.project)).await
+    }
+
+    pub async fn commit(&self, plan: &Arc<Plan>) -> Result<(), Error> {
+        let plan = plan.clone();
+        self.with_storage(move |storage| storage.commit(&plan)).await
+    }
+
+    pub async fn remove_other_files(&self, plan: Option<Arc<Plan>>) -> Result<(), Error> {
+        let site = self.site.clone();
+        self.with_storage(move |storage| storage.remove_other_files(plan.as_deref(), &site.memory)).await
+    }
+
+    async fn pending_imports(&self, project: &Project) -> Result<Vec<(String, Source)>, Error> {
+        let (project, settings) = (project.clone(), self.settings.clone());
+        self.with_storage(move |storage| {
+            let pending = storage.pending_imports(&project, &settings.workload, &settings.node)?;
+            Ok(pending.into_iter().map(|(path, import)| (path.clone(), import.source.clone())).collect())
+        })
+        .await
+    }
+
+    async fn copy_in(&self, project: &Project) -> Result<(), Error> {
+        for (path, source) in self.pending_imports(project).await? {
+            let directory = match &source {
+                Source::Path(directory) => PathBuf::from(directory),
+                Source::Volume(name) => match self.docker().inspect_volume(name).await {
+                    Err(error) if has_status(&error, 404) => {
+                        return Err(ProjectError::SourceMissing(source.to_string()).into());
+                    }
+                    found => found?.mountpoint.into(),
+                },
+            };
+            self.with_storage(move |storage| storage.copy_in(&path, &directory)).await?;
+        }
+        Ok(())
+    }
+
+    async fn seed(&self, seed: Seed) -> Result<(), Error> {
+        let begun = seed.clone();
+        let Some(directory) = self.with_storage(move |storage| storage.begin_seed(&begun)).await? else {
+            return Ok(());
+        };
+        self.copy_from_image(&seed, &directory).await?;
+        self.with_storage(move |storage| storage.finish_seed(&seed, &directory)).await
+    }
+
+    /// The engine fills an empty volume when it creates a container. The services themselves get plain binds: a volume would
+    /// leave a mount in the engine's directory, which keeps the data's file system busy while the engine hangs.
+    async fn copy_from_image(&self, seed: &Seed, directory: &Path) -> Result<(), Error> {
+        let name = format!("{}-seed", self.site.name);
+        let labels: HashMap<String, String> = self.site.labels.clone().into_iter().collect();
+        let options = [("type", "none"), ("o", "bind"), ("device", &directory.to_string_lossy())];
+        let volume = VolumeCreateRequest {
+            name: Some(name.clone()),
+            driver_opts: Some(options.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
+            labels: Some(labels.clone()),
+            ..VolumeCreateRequest::default()
+        };
+        let mount = Mount {
+            typ: Some(MountType::VOLUME),
+            source: Some(name.clone()),
+            target: Some(seed.target.clone()),
+            ..Mount::default()
+        };
+        let container = ContainerCreateBody {
+            image: Some(seed.image_id.clone()),
+            entrypoint: Some(vec!["never-started".to_owned()]),
+            labels: Some(labels),
+            host_config: Some(HostConfig { mounts: Some(vec![mount]), ..HostConfig::default() }),
+            ..ContainerCreateBody::default()
+        };
+        self.docker().create_volume(volume).await?;
+        let created = self
+            .docker()
+            .clone()
+            .with_timeout(CREATE_WITHIN)
+            .create_container(None::<CreateContainerOptions>, container)
+            .await;
+        if let Ok(created) = &created {
+            delete(self.docker(), &created.id).await?;
+        }
+        self.docker().remove_volume(&name, None::<RemoveVolumeOptions>).await?;
+        Ok(created.map(drop)?)
+    }
+
+    /// Removes the networks that `next` defines in another way. Their containers must be gone.
+    pub async fn remove_changed_networks(&self, plan: &Plan, next: &Plan) -> Result<(), Error> {
+        let networks = plan.version.project.networks.iter();
+        for (key, _) in
+            networks.filter(|(key, network)| next.version.project.networks.get(*key) != Some(network))
+        {
+            let labels = [self.containers.labels(), vec![format!("{NETWORK_LABEL}={key}")]].concat();
+            discard::remove_networks(self.docker(), &labels).await?;
+        }
+        Ok(())
+    }
+
+    /// The host's Compose may be older than the one that has read the project.
+    pub async fn check(&self, plan: &Plan) -> Result<(), Error> {
+        self.compose(plan, &["config", "--quiet"]).await
+    }
+
+    pub async fn create_missing(&self, plan: &Plan) -> Result<(), Error> {
+        self.compose(plan, &["create", "--no-recreate", "--no-build"]).await
+    }
+
+    /// The file has passwords, so Compose gets it as its input.
+    async fn compose(&self, plan: &Plan, words: &[&str]) -> Result<(), Error> {
+        let mut command = Program::find()?.command();
+        command.env("DOCKER_HOST", format!("unix://{}", socket(&self.settings.client).display()));
+        command.current_dir(&self.site.memory).args(["--progress=quiet", "--file=-"]).args(words);
+        match program::run(command, words[0], plan.file.to_string().as_bytes(), CREATE_WITHIN).await {
+            Err(ProjectError::Program { command, why }) => Err(ProjectError::Program {
+                command,
+                why: Mask::new(&plan.version.project.hidden).text(&why),
+            }
+            .into()),
+            result => Ok(result.map(drop)?),
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! The loop of the client: tells the supervisor what the engine says, carries out its effects, and reports to the agent.
+
+use super::{
+    containers::{Containers, Started},
+    output::{self, Lines, SharedOutput},
+    provision::Provider,
+    update::Update,
+};
+use crate::{
+    error::{Error, reason},
+    follow::{ANSWER_WITHIN, EXIT_CODE_WITHIN},
+    names::NameService,
+    output::{Output, say, say_reason},
+};
+use cluster_core::{
+    ledger::ServiceStatus,
+    text::{Text, catalogue::compose},
+};
+use futures::future::join_all;
+use holdfast_compose::{
+    mask::Mask,
+    plan::Plan,
+    supervisor::{Effect, Event, Failure, Key, Launch, Supervisor},
+};
+use holdfast_guard::client_files::{ClientFiles, Readiness, Status, StatusWriter};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::{
+    select,
+    signal::unix::Signal,
+    sync::{Mutex, Notify},
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+
+const TICK_WHILE_STARTING: Duration = Duration::from_millis(100);
+const TICK: Duration = Duration::from_secs(1);
+/// How often the containers are examined although the engine has reported nothing. Engines have lost events.
+const OBSERVE_EVERY: Duration = Duration::from_secs(10);
+
+pub struct Supervision {
+    pub(super) provider: Provider,
+    pub(super) plan: Arc<Plan>,
+    pub(super) supervisor: Supervisor,
+    pub(super) update: Update,
+    /// The containers that have used up their restarts.
+    pub(super) given_up: Vec<Failure>,
+    launches: JoinSet<(Key, Started)>,
+    probes: JoinSet<Event>,
+    copiers: JoinSet<()>,
+    outputs: BTreeMap<Key, SharedOutput>,
+    names: BTreeMap<Key, NameService>,
+    /// `None`: the containers are to be examined at once.
+    observed_at: Option<Instant>,
+    engine_away_since: Option<Instant>,
+    lacks_container: bool,
+    /// It stays ready while single services restart.
+    is_ready: bool,
+    status: StatusWriter,
+    reported: Vec<ServiceStatus>,
+}
+
+impl Supervision {
+    pub fn new(provider: Provider, plan: Arc<Plan>, fresh: &BTreeSet<String>) -> Self {
+        Self {
+            supervisor: Supervisor::new(Instant::now(), &plan.version.project, fresh),
+            status: StatusWriter::new(provider.containers.settings.files.clone()),
+            provider,
+            plan,
+            update: Update::default(),
+            given_up: Vec::new(),
+            launches: JoinSet::new(),
+            probes: JoinSet::new(),
+            copiers: JoinSet::new(),
+            outputs: BTreeMap::new(),
+            names: BTreeMap::new(),
+            observed_at: None,
+            engine_away_since: None,
+            lacks_container: false,
+            is_ready: false,
+            reported: Vec::new(),
+        }
+    }
+
+    pub(super) const fn containers(&self) -> &Containers {
+        &self.provider.containers
+    }
+
+    pub(super) fn files(&self) -> Option<&ClientFiles> {
+        self.containers().settings.files.as_ref()
+    }
+
+    /// Returns the exit code for this process. The agent removes the containers, so that a move doesn't wait for that.
+    pub async fn run(mut self, terminate: &mut Signal) -> Result<u8, Error> {
+        let failure = select! {
+            _ = terminate.recv() => None,
+            failure = self.serve() => Some(failure),
+        };
+        let _guard_kills_late_starts = timeout(ANSWER_WITHIN, self.finish_launches()).await;
+        self.containers()
+            .stop_services(&self.plan.version.project, &self.plan.services.keys().cloned().collect())
+            .await;
+        let mut copiers = std::mem::take(&mut self.copiers);
+        let _engine_is_away =
+            timeout(ANSWER_WITHIN, async { while copiers.join_next().await.is_some() {} }).await;
+        copiers.shutdown().await;
+        let Some(failure) = failure.transpose()? else { return Ok(0) };
+        if let Some(output) = self.outputs.get(&failure.key) {
+            say(&format!("the last output of service {}:", failure.key.service));
+            let _guard_has_ended = output.lock().await.writer().repeat_last();
+        }
+        say_reason(&self.containers().settings, &failure.why);
+        Ok(failure.exit_code.filter(|code| *code != 0).unwrap_or(1))
+    }
+
+    async fn serve(&mut self) -> Result<Failure, Error> {
+        let changed = Arc::new(Notify::new());
+        let mut watcher = JoinSet::new();
+        watcher.spawn(self.containers().clone().watch(changed.clone()));
+        loop {
+            self.observe().await?;
+            if std::mem::take(&mut self.lacks_container)
+                && let Err(error) = self.provider.create_missing(&self.plan).await
+            {
+                say(&error.to_string());
+            }
+            self.advance_update().await?;
+            if let Some(failure) = self.given_up.pop() {
+                return Ok(failure);
+            }
+            self.step(Event::Tick {
+                in_maintenance: self.files().is_some_and(ClientFiles::is_in_maintenance),
+            });
+            self.report();
+            while self.copiers.try_join_next().is_some() {}
+            let is_quiet = self.supervisor.is_ready(Instant::now()) && !self.update.is_under_way();
+            select! {
+                Some(Ok((key, started))) = self.launches.join_next() => self.launched(key, started),
+                Some(Ok(probed)) = self.probes.join_next() => self.step(probed),
+                () = changed.notified() => self.observed_at = None,
+                () = sleep(if is_quiet { TICK } else { TICK_WHILE_STARTING }) => {}
+            }
+        }
+    }
+
+    /// Fails if no container is left, and the engine stays away.
+    async fn observe(&mut self) -> Result<(), Error> {
+        if self.observed_at.is_some_and(|at| at.elapsed() < OBSERVE_EVERY) {
+            return Ok(());
+        }
+        let (containers, services) = (self.containers(), &self.plan.version.project.services);
+        let observations = self
+            .supervisor
+            .running()
+            .map(|key| containers.observe(key.clone(), services[&key.service].completes));
+        let mut results = join_all(observations).await;
+        if results.is_empty() {
+            results.push(crate::check::ask(containers.docker.ping()).await.map(|_| None));
+        }
+        self.observed_at = Some(Instant::now());
+        if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
+            let away_for = self.engine_away_since.get_or_insert_with(Instant::now).elapsed();
+            let is_gone = away_for >= EXIT_CODE_WITHIN && self.containers().have_all_exited();
+            if is_gone {
+                return Err(Error::EngineGone(reason(error)));
+            }
+        } else if self.engine_away_since.take().is_some() {
+            self.step(Event::EngineReturned);
+        }
+        for event in results.into_iter().flatten().flatten() {
+            self.lacks_container |= matches!(event, Event::Removed(_));
+            if let Event::Exited { key, .. } | Event::Removed(key) = &event {
+                self.names.remove(key);
+            }
+            self.step(event);
+        }
+        Ok(())
+    }
+
+    fn step(&mut self, event: Event) {
+        let mut effects = Vec::new();
+        self.supervisor.step(Instant::now(), event, &mut effects);
+        for effect in effects {
+            match effect {
+                Effect::Launch { key, stops_first } => {
+                    let containers = self.containers().clone();
+                    let stop_within = stops_first
+                        .then(|| containers.stop_time(&self.plan.version.project.services[&key.service]));
+                    let uses_name_server = self.plan.services[&key.service].uses_name_server;
+                    self.launches.spawn(async move {
+                        let started = containers.start(&key, stop_within, uses_name_server).await;
+                        (key, started)
+                    });
+                }
+                Effect::Probe(key) => {
+                    let containers = self.containers().clone();
+                    let hidden = Vec::from_iter(self.plan.version.project.hidden.iter().cloned());
+                    self.probes.spawn(async move {
+                        let probe = containers.probe(&key, &hidden).await;
+                        Event::Probed(key, probe)
+                    });
+                }
+                Effect::Say(why) => say(&format!("{why}, and is restarted")),
+                Effect::GiveUp(failure) => self.given_up.push(failure),
+            }
+        }
+    }
+
+    fn launched(&mut self, key: Key, Started { mut launch, names, is_missing }: Started) {
+        self.lacks_container |= is_missing;
+        self.observed_at = None;
+        self.names.remove(&key);
+        match &mut launch {
+            Launch::Started => {
+                self.names.extend(names.map(|names| (key.clone(), names)));
+                self.copy_output(&key);
+            }
+            Launch::Refused(why) => *why = std::mem::take(why).filtered(|why| self.mask().text(why)),
+            Launch::EngineAway => {}
+        }
+        self.step(Event::Launched(key, launch));
+    }
+
+    fn mask(&self) -> Mask {
+        Mask::new(&self.plan.version.project.hidden)
+    }
+
+    fn copy_output(&mut self, key: &Key) {
+        let definition = &self.plan.version.project.services[&key.service].definition;
+        if definition.get("logging").is_some_and(|logging| logging["driver"] == "none") {
+            return;
+        }
+        let lines = Lines::new(io::stdout(), &key.service, self.mask());
+        let output = self
+            .outputs
+            .entry(key.clone())
+            .or_insert_with(|| Arc::new(Mutex::new(Output::new(lines))))
+            .clone();
+        self.copiers.spawn(output::follow(
+            self.containers().docker.clone(),
+            self.containers().name(key),
+            output,
+        ));
+    }
+
+    pub(super) async fn finish_launches(&mut self) {
+        while let Some(finished) = self.launches.join_next().await {
+            if let Ok((key, started)) = finished {
+                self.launched(key, started);
+            }
+        }
+    }
+
+    /// Forgets the containers of services that are replaced.
+    pub(super) fn forget(&mut self, services: &BTreeSet<String>) {
+        self.outputs.retain(|key, _| !services.contains(&key.service));
+        self.names.retain(|key, _| !services.contains(&key.service));
+        self.given_up.retain(|failure| !services.contains(&failure.key.service));
+    }
+
+    /// What the first service that isn't up waits for.
+    pub(super) fn why_not_ready(&self) -> Text {
+        ServiceStatus::why_not_ready(&self.supervisor.statuses())
+            .unwrap_or_else(|| compose::WAITS_FOR_SERVICES.text())
+    }
+
+    fn report(&mut self) {
+        let services = self.supervisor.statuses();
+        if services != self.reported
+            && self.files().is_some_and(|files| files.write_services(&services).is_ok())
+        {
+            self.reported = services;
+        }
+        self.is_ready |= self.supervisor.is_ready(Instant::now());
+        let (readiness, output) = match self.is_ready {
+            true => (Readiness::Ready, compose::SERVICES_READY.text()),
+            false => (Readiness::Starting, self.why_not_ready()),
+        };
+        let project = &self.plan.version.project;
+        let longest = |group: Vec<&str>| {
+            group.iter().map(|name| self.containers().stop_time(&project.services[*name])).max()
+        };
+        let stop_time: Duration = project.start_order().into_iter().filter_map(longest).sum();
+        self.status.set(&Status {
+            readiness,
+            output,
+            stop_timeout_ms: u64::try_from(stop_time.as_millis()).ok(),
+        });
+    }
+}

@@ -1,0 +1,134 @@
+//! Takes on another version while the project runs: replaces the changed services, and goes back if they don't stay up.
+
+use super::supervision::Supervision;
+use crate::{error::Error, output::say};
+use cluster_core::text::{Text, ToText as _, catalogue::compose};
+use holdfast_compose::{plan::Plan, supervisor::SETTLED_AFTER};
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::task::JoinSet;
+
+#[derive(Default)]
+pub struct Update {
+    /// The agent's last order.
+    order: Option<u64>,
+    stage: Stage,
+}
+
+#[derive(Default)]
+enum Stage {
+    #[default]
+    Idle,
+    /// Images are pulled while the services are supervised as usual.
+    Preparing(JoinSet<Result<Arc<Plan>, Error>>),
+    Trying {
+        earlier: Arc<Plan>,
+        since: Instant,
+    },
+}
+
+impl Update {
+    pub const fn is_under_way(&self) -> bool {
+        !matches!(self.stage, Stage::Idle)
+    }
+}
+
+impl Supervision {
+    /// Fails only if the earlier version can't be brought back.
+    pub(super) async fn advance_update(&mut self) -> Result<(), Error> {
+        match &mut self.update.stage {
+            Stage::Idle => self.begin_update(),
+            Stage::Preparing(task) => match task.try_join_next() {
+                None => {}
+                Some(Ok(Ok(next))) => return self.try_version(next).await,
+                Some(Ok(Err(error))) => self.finish_update(Err(error.to_text())),
+                Some(Err(panic)) => self.finish_update(Err(panic.to_string().into())),
+            },
+            Stage::Trying { earlier, since } => {
+                let (earlier, waited) = (earlier.clone(), since.elapsed());
+                let limit = Duration::from_millis(self.plan.version.project.limits.healthy_within_ms);
+                let now = Instant::now();
+                if let Some(failure) = self.given_up.first() {
+                    return self.go_back(earlier, failure.why.clone()).await;
+                } else if self.supervisor.is_settled(now) {
+                    self.provider
+                        .remove_other_files(Some(self.plan.clone()))
+                        .await
+                        .unwrap_or_else(|error| say(&error.to_string()));
+                    self.finish_update(Ok(()));
+                } else if waited >= limit + SETTLED_AFTER {
+                    return self
+                        .go_back(earlier, compose::UPDATE_TOO_SLOW.with(&[&limit, &self.why_not_ready()]))
+                        .await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn begin_update(&mut self) {
+        let order = self.files().and_then(|files| files.update_order());
+        if order.is_none() || order == self.update.order {
+            return;
+        }
+        let (provider, mut task) = (self.provider.clone(), JoinSet::new());
+        task.spawn(async move {
+            let plan = provider.plan().await?;
+            provider.check(&plan).await?;
+            provider.provide_host_paths(&plan).await?;
+            Ok(plan)
+        });
+        self.update = Update { order, stage: Stage::Preparing(task) };
+    }
+
+    async fn try_version(&mut self, next: Arc<Plan>) -> Result<(), Error> {
+        let (earlier, changed) = (self.plan.clone(), self.plan.changed_by(&next));
+        if changed.is_empty() {
+            self.supervisor.replace(Instant::now(), &next.version.project, &changed, &changed);
+            self.plan = next;
+            self.finish_update(Ok(()));
+            return Ok(());
+        }
+        say(&format!("updating {}", Vec::from_iter(changed.iter().map(String::as_str)).join(", ")));
+        if let Err(error) = self.switch_to(next, &changed).await {
+            return self.go_back(earlier, error.to_text()).await;
+        }
+        self.update.stage = Stage::Trying { earlier, since: Instant::now() };
+        Ok(())
+    }
+
+    async fn go_back(&mut self, earlier: Arc<Plan>, why: Text) -> Result<(), Error> {
+        say(&format!("the update is rolled back: {why}"));
+        let changed =
+            earlier.changed_by(&self.plan).into_iter().chain(self.plan.changed_by(&earlier)).collect();
+        let switched = self.switch_to(earlier, &changed).await;
+        self.finish_update(Err(compose::UPDATE_UNDONE.with(&[&why])));
+        switched
+    }
+
+    async fn switch_to(&mut self, next: Arc<Plan>, changed: &BTreeSet<String>) -> Result<(), Error> {
+        self.finish_launches().await;
+        self.containers().stop_services(&self.plan.version.project, changed).await;
+        // From here on, going back must replace the same services.
+        let present = std::mem::replace(&mut self.plan, next.clone());
+        self.containers().remove_services(changed).await?;
+        self.forget(changed);
+        self.provider.remove_changed_networks(&present, &next).await?;
+        let fresh = self.provider.create(&next, changed).await?;
+        self.provider.commit(&next).await?;
+        self.supervisor.replace(Instant::now(), &next.version.project, changed, &fresh);
+        Ok(())
+    }
+
+    fn finish_update(&mut self, result: Result<(), Text>) {
+        self.update.stage = Stage::Idle;
+        if let Some((files, order)) = self.files().zip(self.update.order)
+            && let Err(error) = files.write_update_result(order, result)
+        {
+            say(&format!("cannot report the result of the update: {error}"));
+        }
+    }
+}

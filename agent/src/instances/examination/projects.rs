@@ -1,0 +1,106 @@
+//! Pulls the images of Compose projects before this host needs them, and finds out why its engine couldn't start one.
+
+use cluster_core::{
+    ledger::{ComposeSpec, WorkloadSpec},
+    text::Text,
+};
+use holdfast_docker::project::{HostState, examine_host};
+use holdfast_guard::sys::OWN_PROGRAM;
+use holdfast_workload::preparations::download;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::{
+    sync::{Notify, Semaphore, watch},
+    time::{Instant, sleep},
+};
+use tokio_util::task::AbortOnDropHandle;
+
+/// Somebody may prune the images, because no container uses them.
+const EXAMINE_EVERY: Duration = Duration::from_secs(60);
+/// The same while something is missing. A person may be providing it.
+const RETRY_EVERY: Duration = Duration::from_secs(5);
+/// The pause after a failed pull. It doubles each time.
+const PULL_PAUSE_MIN: Duration = Duration::from_secs(10);
+const PULL_PAUSE_MAX: Duration = Duration::from_secs(600);
+const PULLS_AT_ONCE: usize = 2;
+
+struct Watched {
+    project: ComposeSpec,
+    problem: watch::Receiver<Option<Text>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+pub struct Projects {
+    watched: BTreeMap<String, Watched>,
+    pulls: Arc<Semaphore>,
+    changed: Arc<Notify>,
+}
+
+impl Projects {
+    pub fn new() -> Self {
+        Self {
+            watched: BTreeMap::new(),
+            pulls: Arc::new(Semaphore::new(PULLS_AT_ONCE)),
+            changed: Arc::default(),
+        }
+    }
+
+    /// Watches the workload if it is a project that this host may have to start. Returns why it couldn't.
+    pub fn watch(&mut self, spec: &WorkloadSpec, may_start_here: bool) -> Option<Text> {
+        let Some(project) = spec.compose().filter(|_| may_start_here) else {
+            self.watched.remove(&spec.name);
+            return None;
+        };
+        if self.watched.get(&spec.name).is_none_or(|watched| watched.project != *project) {
+            let (found, problem) = watch::channel(None);
+            let task =
+                tokio::spawn(keep_ready(project.clone(), self.pulls.clone(), found, self.changed.clone()));
+            let watched = Watched { project: project.clone(), problem, _task: AbortOnDropHandle::new(task) };
+            self.watched.insert(spec.name.clone(), watched);
+        }
+        self.watched[&spec.name].problem.borrow().clone()
+    }
+
+    pub fn retain(&mut self, exists: impl Fn(&str) -> bool) {
+        self.watched.retain(|name, _| exists(name));
+    }
+
+    /// Waits until the problem of a project has changed, and returns all projects.
+    pub async fn next_change(&self) -> Vec<String> {
+        self.changed.notified().await;
+        self.watched.keys().cloned().collect()
+    }
+}
+
+/// An engine that doesn't answer changes nothing: it may just be restarting.
+async fn keep_ready(
+    project: ComposeSpec,
+    pulls: Arc<Semaphore>,
+    found: watch::Sender<Option<Text>>,
+    changed: Arc<Notify>,
+) {
+    let images = holdfast_docker::Settings {
+        project_images: project.images.values().cloned().collect(),
+        ..Default::default()
+    };
+    let (mut pull_at, mut pull_pause) = (Instant::now(), PULL_PAUSE_MIN);
+    loop {
+        let state = examine_host(&project).await;
+        let problem = match &state {
+            Ok(HostState::Ready) => None,
+            Ok(HostState::Unfit(why)) => Some(why.clone()),
+            Ok(HostState::LacksImages) if Instant::now() >= pull_at => {
+                let _turn = pulls.acquire().await;
+                let error = download(OWN_PROGRAM.as_ref(), &images).await.err();
+                pull_at = Instant::now() + pull_pause;
+                pull_pause =
+                    if error.is_some() { (pull_pause * 2).min(PULL_PAUSE_MAX) } else { PULL_PAUSE_MIN };
+                error
+            }
+            Ok(HostState::LacksImages) | Err(_) => found.borrow().clone(),
+        };
+        if found.send_replace(problem.clone()) != problem {
+            changed.notify_one();
+        }
+        sleep(if matches!(state, Ok(HostState::Ready)) { EXAMINE_EVERY } else { RETRY_EVERY }).await;
+    }
+}

@@ -1,0 +1,90 @@
+//! Records what the services of a project do, and the ports that an update in place has changed.
+
+use super::state::ServiceStatus;
+use crate::{
+    ledger::{
+        EventType, Ledger, Placement, READY_CHECK, Workload, WorkloadSpec, apply::Entry,
+        instances::apply::ReportedInstance,
+    },
+    limits::{CHECK_OUTPUT_BYTES, SENTENCE_BYTES, SERVICES_MAX, clip},
+    text::{Text, catalogue::compose},
+};
+use std::collections::BTreeMap;
+
+impl Ledger {
+    /// A service that was restarted is an event. It becomes a failure only if its instance exits.
+    pub(in crate::ledger) fn apply_services(
+        &mut self,
+        entry: &Entry<'_>,
+        reported: ReportedInstance<'_>,
+        services: &[ServiceStatus],
+    ) {
+        let placement = self.placement_mut(reported).filter(|placed| placed.instance == reported.instance);
+        let Some(placement) = placement else { return };
+        let services: Vec<ServiceStatus> = services.iter().take(SERVICES_MAX).map(clipped).collect();
+        let was_restarted = |service: &&ServiceStatus| {
+            let mut known = placement.services.iter();
+            let before = known.find(|known| known.name == service.name && known.number == service.number);
+            service.restarts > before.map_or(0, |before| before.restarts)
+        };
+        let failures: Vec<Text> =
+            services.iter().filter(was_restarted).filter_map(|one| one.last_failure.clone()).collect();
+        if let Some(readiness) = placement.checks.get_mut(READY_CHECK).filter(|result| result.starting)
+            && let Some(why) = ServiceStatus::why_not_ready(&services)
+        {
+            readiness.output = why.clipped(CHECK_OUTPUT_BYTES);
+        }
+        placement.services = services;
+        let node = self.node_name(reported.node);
+        for failure in failures {
+            let summary = compose::SERVICE_RESTARTED.with(&[&reported.workload, &node, &failure]);
+            let fields = [("node", node.clone()), ("index", reported.index.to_string())];
+            self.event(entry, EventType::InstanceExited, reported.workload, summary, &fields);
+        }
+    }
+
+    /// Whether another instance on the node has a port that a project would get by an update in place.
+    #[must_use]
+    pub fn has_port_conflict(&self, workload: &Workload, placement: &Placement) -> bool {
+        if workload.spec.compose().is_none() {
+            return false;
+        }
+        let others = self.placements_on(placement.node).filter(|(name, ..)| *name != workload.spec.name);
+        let mut taken = others.flat_map(|(_, _, other)| other.ports.values());
+        taken.any(|port| workload.spec.ports.values().any(|wanted| wanted == port))
+    }
+}
+
+fn clipped(service: &ServiceStatus) -> ServiceStatus {
+    ServiceStatus {
+        name: clip(&service.name, CHECK_OUTPUT_BYTES).to_string(),
+        last_failure: service.last_failure.as_ref().map(|failure| failure.clipped(SENTENCE_BYTES)),
+        ..*service
+    }
+}
+
+impl WorkloadSpec {
+    /// Whether a running instance can't get the ports of `new`. A project can, unless a port has to be assigned.
+    pub(in crate::ledger) fn needs_restart_for_ports(&self, new: &Self) -> bool {
+        if new.compose().is_none() {
+            return self.ports != new.ports;
+        }
+        new.ports.iter().any(|(name, port)| *port == 0 && self.ports.get(name) != Some(&0))
+    }
+}
+
+impl Workload {
+    /// Gives the instance of a project the ports of the version that it has taken on without a restart.
+    pub(in crate::ledger) fn update_ports_in_place(&mut self, index: u32, version: u64) {
+        let spec = self.spec_at(version);
+        let Some(wanted) = spec.compose().map(|_| spec.ports.clone()) else { return };
+        let Some(placement) = self.slots.get_mut(&index).and_then(|slot| slot.placement.as_mut()) else {
+            return;
+        };
+        let number = |(name, port): (String, u16)| {
+            let port = if port == 0 { *placement.ports.get(&name)? } else { port };
+            Some((name, port))
+        };
+        placement.ports = wanted.into_iter().filter_map(number).collect::<BTreeMap<_, _>>();
+    }
+}

@@ -1,0 +1,89 @@
+//! The public part of a project, and the states of its services.
+
+use crate::{
+    ledger::{Driver, Pull, WorkloadSpec},
+    text::{Text, catalogue::compose},
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ComposeSpec {
+    pub source: ComposeSource,
+    /// By the name of the service.
+    pub images: BTreeMap<String, PinnedImage>,
+    /// What the project mounts from its host. It doesn't move with the project.
+    pub host_paths: Vec<String>,
+    pub external_networks: Vec<String>,
+}
+
+/// How the command line has read the project. Hosts don't use it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ComposeSource {
+    pub files: Vec<String>,
+    pub env_files: Vec<String>,
+    pub profiles: Vec<String>,
+    pub allow_engine_socket: bool,
+}
+
+/// An image that is the same on each host. Without `digest` and `id`, each host decides what the name means.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PinnedImage {
+    /// As the Compose file has it.
+    pub name: String,
+    /// Identifies the image in its registry.
+    pub digest: Option<String>,
+    /// Identifies the image in an engine, also if it was built or loaded there.
+    pub id: Option<String>,
+    pub platform: Option<String>,
+    pub pull: Pull,
+}
+
+impl PinnedImage {
+    #[must_use]
+    pub const fn is_pinned(&self) -> bool {
+        self.digest.is_some() || self.id.is_some()
+    }
+}
+
+/// One container of a project.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceStatus {
+    pub name: String,
+    /// Counts the replicas of the service from 1.
+    pub number: u32,
+    pub state: ServiceState,
+    pub restarts: u32,
+    /// Why it was last restarted.
+    pub last_failure: Option<Text>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServiceState {
+    /// For the services that it depends on.
+    Waiting,
+    Starting,
+    /// It has no health check.
+    Running,
+    Healthy,
+    Completed,
+    Restarting,
+}
+
+impl ServiceStatus {
+    /// What the first service that isn't up waits for. A failure says more than the services that wait for it.
+    #[must_use]
+    pub fn why_not_ready(services: &[Self]) -> Option<Text> {
+        use ServiceState::{Restarting, Starting, Waiting};
+        let late = services.iter().filter(|service| matches!(service.state, Waiting | Starting | Restarting));
+        let first = late.min_by_key(|service| (service.last_failure.is_none(), service.state == Waiting))?;
+        Some(first.last_failure.clone().unwrap_or_else(|| compose::WAITS_FOR_SERVICE.with(&[&first.name])))
+    }
+}
+
+impl WorkloadSpec {
+    #[must_use]
+    pub fn compose(&self) -> Option<&ComposeSpec> {
+        if let Driver::Compose(project) = &self.driver { Some(project) } else { None }
+    }
+}

@@ -1,0 +1,52 @@
+//! Compose projects.
+
+templates! {
+    6300 INVALID_KIND "workload {0}: a Compose project is a singleton with data, and has no command, \
+        variables or reload of its own"
+    6301 INVALID_PROJECT "workload {0}: a project has 1 to {1} services, and at most {2} paths and networks \
+        of its host; their names are single lines"
+    6302 WAITS_FOR_SERVICES "waits until each service runs, is healthy or has completed"
+    6303 WAITS_FOR_SERVICE "waits for service {0}"
+    6304 SERVICES_READY "each service runs, is healthy or has completed"
+    6305 SERVICE_RESTARTED "{0} on {1} restarts a service: {2}"
+    6306 SERVICE_EXITED "service {0} exited with code {1}"
+    6307 SERVICE_OUT_OF_MEMORY "service {0} was killed for lack of memory"
+    6308 SERVICE_UNHEALTHY "service {0} fails its health check"
+    6309 SERVICE_NOT_STARTED "service {0} can't be started: {1}"
+    6310 SERVICE_REMOVED "the container of service {0} was removed"
+    6311 UPDATE_TOO_SLOW "the changed services weren't up within {0}: {1}"
+    6312 UPDATE_UNDONE "{0}; the earlier services run again, but changes that the new ones made to the data, \
+        such as a migration, remain"
+    6313 NO_PROGRAM "Docker Compose 2 or later isn't installed; install Docker's package \
+        docker-compose-plugin, or docker-compose-v2 on Ubuntu, or docker-compose on Debian 13"
+    6314 PROGRAM_FAILED "`docker compose {0}` failed: {1}"
+    6315 NEEDS_DOCKER "Compose projects need Docker Engine, but this host has Podman; install the package \
+        docker.io or docker-ce"
+    6316 IMAGE_NOT_HERE "image {0} isn't on this host in the recorded version, and no registry has it; copy \
+        it with `docker save {0} | ssh HOST docker load`"
+    6317 HOST_PATH_MISSING "{0} doesn't exist, and doesn't move with the project; provide it on each host"
+    6318 NETWORK_MISSING "the external network {0} doesn't exist; run `docker network create {0}` on each \
+        host"
+    6319 DATA_ELSEWHERE "{0} is on {1}, and must be copied in there; run `holdfast workload migrate {2} --to \
+        {1}`"
+    6320 SOURCE_MISSING "{0} had files when the project was applied, but is gone; restore it, or delete the \
+        workload and apply it again"
+    6321 TARGET_FILLED "{0} can't be copied in, because {1} already has files; merge them by hand, and \
+        rename {0}"
+    6322 ORIGINAL_RUNS "the project {0} also runs without Holdfast, with other data; to continue with \
+        Holdfast's data, run `docker compose -p {0} stop`; to copy the other data in, remove {1}"
+    6323 GIVEN_BACK "its data was given back to Docker on {0}; to adopt the project again, run \
+        `holdfast workload delete {1}`, and apply it on {0}"
+    6324 UNREADABLE "{0} can't be read: {1}"
+    6325 ENGINE_REQUEST_FAILED "a request to the engine failed: {0}"
+    6326 ENGINE_GONE "its containers have exited, and the engine doesn't answer: {0}"
+    6327 COMMAND_RUN "{0} was run in {1}"
+    6328 ADOPTION_FAILED "the adoption failed, and the original containers were started again: {0}; apply a \
+        corrected project, or remove {1} to try again"
+    6329 OTHER_IMAGE "{0} is another image on this host than the one that has written the data; run \
+        `docker tag {1} {0}`"
+    6330 NO_CONTAINER "{0} has no running container; see `holdfast workload show {1}`"
+    6331 UNKNOWN_SERVICE "{0} has the services {1}; name one of them after the workload"
+    6332 NO_CONTAINERS "{0} runs no containers, so this works only for the drivers docker and compose"
+    6333 NO_SERVICES "{0} is no Compose project, so it has no services"
+}
