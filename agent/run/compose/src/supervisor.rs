@@ -158,6 +158,10 @@ impl Supervisor {
         self.limits = project.limits;
         self.containers.retain(|key, _| !changed.contains(&key.service));
         let kept = self.containers.len();
+        // The grace period of the start would delay a rollback.
+        if !changed.is_empty() {
+            self.grace = now..now;
+        }
         for (name, service) in project.services.iter().filter(|(name, _)| changed.contains(*name)) {
             let container = Container {
                 phase: Phase::Waiting { until: now, stops_first: false },

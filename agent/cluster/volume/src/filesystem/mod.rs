@@ -8,6 +8,7 @@ pub mod handover;
 mod loop_setup;
 pub mod mount;
 mod owners;
+mod sqlite;
 mod users;
 
 use crate::{
@@ -21,8 +22,10 @@ use cluster_core::{
 };
 use mount::LoopDevice;
 use rustix::fs::{StatVfsMountFlags, fstatvfs, syncfs};
+use sqlite::JournalWatch;
 use std::{
     fs::{self, File},
+    io,
     path::PathBuf,
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     thread::{self, JoinHandle},
@@ -147,7 +150,8 @@ impl Worker {
         // The device stays meanwhile, so that a person can repair the file system on it.
         let root = self
             .retry(|| ext4::prepare(&device, usable_bytes).and_then(|()| ext4::mount(&device, &self.run)))?;
-        let result = self.offer(&root, start).and_then(|()| self.serve(&device, &root));
+        let result =
+            watching_journals(&root, || self.offer(&root, start).and_then(|()| self.serve(&device, &root)));
         // Without the mount, the service would write to the directory below it.
         self.state().users.kill();
         self.state().progress.mount = MountState::Unmounted;
@@ -301,4 +305,21 @@ impl Worker {
         drop(self.changed.wait_timeout_while(self.state(), time, |state| !state.is_cancelled));
         if self.is_cancelled() { Err(Error::Cancelled) } else { Ok(()) }
     }
+}
+
+fn watching_journals(root: &File, work: impl FnOnce() -> Result<(), Error>) -> Result<(), Error> {
+    let (stop, running) = io::pipe().to("create a pipe")?;
+    let watch = JournalWatch::begin(root);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            if let Err(error) = watch.and_then(|watch| watch.run(&stop)) {
+                say(format_args!(
+                    "a failover may undo the last commit of SQLite with a rollback journal, because new journals can't \
+                     be watched (this needs Linux 5.9): {error}; `sync = \"always\"` prevents that"
+                ));
+            }
+        });
+        let _stops_the_watch_when_dropped = running;
+        work()
+    })
 }

@@ -46,8 +46,13 @@ const FAULTS: [(&str, Fault); 17] = [
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     let is_short = report.ask.short;
-    let service =
-        Service { kinds: if is_short { &["rows", "sqlite"] } else { &["rows", "sqlite", "git", "mariadb"] } };
+    let service = Service {
+        kinds: if is_short {
+            &["rows", "sqlite", "journal"]
+        } else {
+            &["rows", "sqlite", "journal", "git", "mariadb"]
+        },
+    };
     let chosen = FAULTS.into_iter().filter(|(label, _)| label.contains(&report.ask.only));
     let mut faults: Vec<_> = chosen.cycle().take(count).collect();
     if !is_short {

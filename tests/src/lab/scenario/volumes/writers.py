@@ -46,11 +46,12 @@ class Rows:
 
 
 class Sqlite:
+    FILE = "sqlite"
+    SETTINGS = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;"
+
     def __init__(self) -> None:
-        self.database = sqlite3.connect(DATA / "sqlite", isolation_level=None)
-        self.database.executescript(
-            "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; CREATE TABLE IF NOT EXISTS t (n INTEGER PRIMARY KEY)"
-        )
+        self.database = sqlite3.connect(DATA / self.FILE, isolation_level=None)
+        self.database.executescript(self.SETTINGS + "CREATE TABLE IF NOT EXISTS t (n INTEGER PRIMARY KEY)")
 
     def count(self) -> int:
         assert self.database.execute("PRAGMA integrity_check").fetchone() == ("ok",)
@@ -58,6 +59,13 @@ class Sqlite:
 
     def append(self, number: int) -> None:
         self.database.execute("INSERT INTO t VALUES (?)", [number])
+
+
+class SqliteWithJournal(Sqlite):
+    """SQLite's defaults: it commits by deleting a journal, and doesn't sync the deletion."""
+
+    FILE = "journalled"
+    SETTINGS = ""
 
 
 class Git:
@@ -113,7 +121,7 @@ class Mariadb:
 
 
 def write(kind: str) -> None:
-    storage = {"rows": Rows, "sqlite": Sqlite, "git": Git, "mariadb": Mariadb}[kind]()
+    storage = {"rows": Rows, "sqlite": Sqlite, "journal": SqliteWithJournal, "git": Git, "mariadb": Mariadb}[kind]()
     confirmed = os.open(RESULTS / f"{kind}.confirmed", os.O_WRONLY | os.O_CREAT)
     number, expected = storage.count(), os.fstat(confirmed).st_size
     if number < expected:

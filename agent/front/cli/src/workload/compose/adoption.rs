@@ -113,7 +113,8 @@ impl Site {
                 _ if is_in_version => {}
                 Some(&bytes) if bytes > 0 || is_adopted => {
                     total += bytes;
-                    translation.notes.push(format!("{source} ({}) is copied in on {node}, and is kept", size(bytes)));
+                    let what = described(&path, &source);
+                    translation.notes.push(format!("{what} ({}) is copied in on {node}, and is kept", size(bytes)));
                     translation.project.imports.insert(path, Import { node: node.clone(), source });
                 }
                 _ if has_files_here(&source) => translation.refusals.push(format!(
@@ -124,9 +125,10 @@ impl Site {
             }
         }
         if earlier.is_none() && translation.project.imports.is_empty() && !is_adopted {
-            translation.notes.push(
-                "nothing is copied in; to adopt a running project, run this command on its host".to_owned(),
-            );
+            translation.notes.push(format!(
+                "it starts without data, because {node} has none of it; to adopt a project from another host, run this \
+                 command there"
+            ));
         }
         total
     }
@@ -152,6 +154,14 @@ impl Site {
             "the project {} on {} is adopted: its containers are stopped once, and are kept",
             self.project, self.node
         ));
+    }
+}
+
+/// The engine's name of an anonymous volume tells a person nothing.
+fn described(path: &str, source: &Source) -> String {
+    match path.strip_prefix("anonymous/").and_then(|rest| rest.split_once('/')) {
+        Some((service, _)) => format!("an anonymous volume of service {service}"),
+        None => source.to_string(),
     }
 }
 
