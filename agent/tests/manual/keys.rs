@@ -23,7 +23,8 @@ fn known_keys(template: &str) -> Option<Vec<String>> {
     let error = errors.iter().map(ToString::to_string).find(|error| error.contains("qqqq; known"))?;
     let list = error.split_once("qqqq; known here: ")?.1.lines().next()?;
     // `{ file = … }` is a form of a value, which the reference explains once.
-    (!list.contains("file,")).then(|| list.split(", ").map(String::from).collect())
+    (!list.contains("file,") || list.contains("env_file"))
+        .then(|| list.split(", ").map(String::from).collect())
 }
 
 fn discover(prefix: &str, template: &str, keys: &mut Keys) {

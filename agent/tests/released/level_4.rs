@@ -55,7 +55,11 @@ pub fn commands() -> Vec<Command> {
         (bodies.len() + with_volume.len()) as u64 + 1,
         Generation(GENERATION.0 + 3),
     );
-    let bodies = bodies.into_iter().chain(with_volume).chain(site);
+    let project = crate::level_4_project::bodies(
+        (bodies.len() + with_volume.len() + site.len()) as u64 + 1,
+        Generation(GENERATION.0 + 4),
+    );
+    let bodies = bodies.into_iter().chain(with_volume).chain(site).chain(project);
     (1..).zip(bodies).map(|(request, body)| command(4, request, request * 10, body)).collect()
 }
 
@@ -122,6 +126,7 @@ fn spec_with_volume() -> WorkloadSpec {
         strict: true,
         from: Some("n1".to_owned()),
         port: 7_500,
+        expected_bytes: 0,
     }));
     spec
 }

@@ -131,7 +131,7 @@ impl Database<'_> {
     }
 
     /// Whether the server on this node still starts or replays its WAL, without a problem.
-    fn is_getting_ready(&self, node: NodeId) -> bool {
+    pub(super) fn is_getting_ready(&self, node: NodeId) -> bool {
         let Some(server) = self.server(node) else { return false };
         let has_problem = server.report().is_some_and(|report| !report.trouble.is_empty());
         self.ledger.is_back(node) && !has_problem && self.held().iter().all(|held| held.server.node != node)

@@ -914,6 +914,9 @@ pub struct PinnedImage {
     pub platform: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(enumeration = "PullPolicy", tag = "5")]
     pub pull: i32,
+    /// A checksum of its layers and settings, which is the same on hosts that have imported the same archive.
+    #[prost(string, optional, tag = "6")]
+    pub content: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// 0: no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2875,6 +2878,9 @@ pub struct ExamineProjectRequest {
     pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "6")]
     pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The containers of this workload don't count as writers.
+    #[prost(string, tag = "7")]
+    pub workload: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExamineProjectResponse {
@@ -2891,17 +2897,29 @@ pub struct ExamineProjectResponse {
     pub project: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "5")]
     pub containers: ::prost::alloc::vec::Vec<ExaminedContainer>,
-    /// The space that each path and each volume needs, if it has files.
-    #[prost(btree_map = "string, uint64", tag = "6")]
-    pub path_bytes: ::prost::alloc::collections::BTreeMap<
+    /// Those of the request and of `containers` that exist.
+    #[prost(btree_map = "string, message", tag = "6")]
+    pub paths: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
-        u64,
+        ExaminedSource,
     >,
-    #[prost(btree_map = "string, uint64", tag = "7")]
-    pub volume_bytes: ::prost::alloc::collections::BTreeMap<
+    #[prost(btree_map = "string, message", tag = "7")]
+    pub volumes: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
-        u64,
+        ExaminedSource,
     >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExaminedSource {
+    /// The space that its files need.
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    /// A running container outside the project that may write it.
+    #[prost(string, optional, tag = "2")]
+    pub writer: ::core::option::Option<::prost::alloc::string::String>,
+    /// The workload that has copied it in, and so has newer data.
+    #[prost(string, optional, tag = "3")]
+    pub copied_to: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExaminedImage {
@@ -2927,6 +2945,20 @@ pub struct ExaminedContainer {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// The same for the paths that it mounts from its host, without symbolic links.
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub binds: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(string, tag = "7")]
+    pub image: ::prost::alloc::string::String,
+    /// The first 32 hexadecimal digits of the SHA-256 of each `NAME=value`.
+    #[prost(string, repeated, tag = "8")]
+    pub variables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Their numbers in the container.
+    #[prost(uint32, repeated, tag = "9")]
+    pub published_ports: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExecCommandRequest {

@@ -60,6 +60,19 @@ impl Engine {
         signal(self.process.id().cast_signed(), wanted);
     }
 
+    /// Has the engine's mounts, and so the same files as its containers get.
+    #[must_use]
+    pub fn mount_namespace(&self) -> PathBuf {
+        format!("/proc/{}/ns/mnt", self.process.id()).into()
+    }
+
+    /// Runs a command with the engine's mounts. A client of Docker finds the engine.
+    pub fn run(&self, words: &[&str]) -> Result<String, LabError> {
+        let mounts = format!("--mount={}", self.mount_namespace().display());
+        let host = format!("DOCKER_HOST=unix://{}", self.socket().display());
+        tool(&[&["nsenter", &mounts, "env", &host], words].concat(), None)
+    }
+
     /// The names of the running containers.
     pub fn running(&self) -> Result<Vec<String>, LabError> {
         let names = self.docker(&["ps", "--format", "{{.Names}}"])?;
@@ -80,7 +93,8 @@ impl Engine {
         };
         make().map_err(LabError::io("make an image"))?;
         let (root, archive) = (root.display().to_string(), archive.display().to_string());
-        tool(&["tar", "-C", &root, "-cf", &archive, "."], None)?;
+        // The image is the same on all hosts, although each engine gives it another id.
+        tool(&["tar", "--mtime=@0", "--sort=name", "-C", &root, "-cf", &archive, "."], None)?;
         self.docker(&["import", &archive, IMAGE]).map(drop)
     }
 }

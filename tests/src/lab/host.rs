@@ -31,6 +31,7 @@ pub struct Host {
     agent: Option<Child>,
     /// What only this host sees.
     mounts: Vec<Mount>,
+    mount_namespace: Option<PathBuf>,
     /// The environment of its next agent, beside PATH.
     variables: Vec<(String, String)>,
 }
@@ -68,6 +69,7 @@ pub fn make(
             http: format!("{ip}:{http}"),
             agent: None,
             mounts: Vec::new(),
+            mount_namespace: None,
             variables: Vec::new(),
             name,
         };
@@ -160,6 +162,11 @@ impl Host {
         Ok(source)
     }
 
+    /// Starts the agents in this mount namespace from now on, instead of one with the host's mounts.
+    pub fn use_mount_namespace(&mut self, namespace: PathBuf) {
+        self.mount_namespace = Some(namespace);
+    }
+
     /// Mounts an empty tmpfs for each agent that starts from now on.
     pub fn add_tmpfs(&mut self, at: &str) {
         self.mounts.push(Mount { option: "-ttmpfs", source: "tmpfs".into(), at: at.into() });
@@ -197,6 +204,14 @@ impl Host {
 
     /// A command that runs the program with this host's mounts.
     fn with_mounts(&self, binary: &Path, namespace: Option<&Path>) -> Command {
+        let within = |mounts: &Path| {
+            let mut command = Command::new("nsenter");
+            command.arg(format!("--mount={}", mounts.display())).arg(binary);
+            command
+        };
+        if let Some(mounts) = &self.mount_namespace {
+            return within(mounts);
+        }
         if self.mounts.is_empty() {
             return Command::new(binary);
         }
@@ -204,9 +219,7 @@ impl Host {
         if let Some(server) =
             namespace.and_then(|namespace| process::running(namespace, "volume-server").pop())
         {
-            let mut command = Command::new("nsenter");
-            command.arg(format!("--mount=/proc/{server}/ns/mnt")).arg(binary);
-            return command;
+            return within(format!("/proc/{server}/ns/mnt").as_ref());
         }
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh", "-c", WITH_MOUNTS, "sh"]);

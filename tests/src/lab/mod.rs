@@ -245,8 +245,10 @@ impl Lab {
     }
 
     fn client_as(&self, files: &Files, host: usize, arguments: &[&str]) -> Command {
-        let mut command = self.client(host, arguments);
-        command.args(files.arguments());
+        // What follows `--` is the command of `workload exec`.
+        let (own, passed) = arguments.split_at(arguments.iter().take_while(|word| **word != "--").count());
+        let mut command = self.client(host, own);
+        command.args(files.arguments()).args(passed);
         command
     }
 

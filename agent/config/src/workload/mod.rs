@@ -377,6 +377,8 @@ pub(super) fn one_of<T: Copy>(
 mod tests;
 
 #[cfg(test)]
+mod containers_tests;
+#[cfg(test)]
 mod mistakes_tests;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Says what a new version changes. It names keys, and never values.
 
-use crate::project::{File, Project, Service, is_within};
+use crate::project::{File, MountKind, Project, Service, Source, is_within, place_of};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -28,6 +28,55 @@ pub fn between(old: &Project, new: &Project) -> Vec<String> {
     lines
 }
 
+/// Says where a service gets other data than it has now. Compose would do the same without a word.
+#[must_use]
+pub fn of_data(old: &Project, new: &Project) -> Vec<String> {
+    let (old_paths, new_paths) = (old.data_paths(), new.data_paths());
+    let mut lines = Vec::new();
+    for (name, after) in &new.services {
+        let Some(before) = old.services.get(name) else { continue };
+        for (target, mount) in &before.mounts {
+            if mount.kind != MountKind::ReadOnlyFiles
+                && !new_paths.iter().any(|path| is_within(&mount.path, path))
+            {
+                lines.push(format!(
+                    "warning: service {name} no longer gets its data at {target}; that is kept in {} of the data directory",
+                    mount.path
+                ));
+            }
+        }
+        for (target, mount) in after.mounts.iter().filter(|(_, mount)| mount.kind != MountKind::ReadOnlyFiles)
+        {
+            if let Some(passed) = before.list("volumes").find(|passed| passed["target"] == **target) {
+                let source = passed["source"].as_str().unwrap_or(target);
+                lines.push(format!(
+                    "warning: a rollback gives service {name} {source} again, without later writes"
+                ));
+            } else if !old_paths.contains(mount.path.as_str()) && !new.imports.contains_key(&mount.path) {
+                lines.push(format!(
+                    "service {name} gets a new volume at {target}, without the files that it has there now"
+                ));
+            }
+        }
+    }
+    lines
+}
+
+/// The paths of the host that services have written in the data, and that `new` would take from the host again.
+#[must_use]
+pub fn outdated_sources(old: &Project, new: &Project) -> BTreeSet<String> {
+    let is_directory = |path: &str| !old.files.contains_key(path);
+    let mounts = new.services.values().flat_map(|service| service.mounts.values());
+    let read_again =
+        mounts.filter(|mount| mount.kind == MountKind::ReadOnlyFiles && is_directory(&mount.path));
+    let read_again = read_again.map(|mount| (mount.path.clone(), mount.path.replacen("project/", "./", 1)));
+    let mounted_again = new
+        .host_paths
+        .difference(&old.host_paths)
+        .filter_map(|source| Some((place_of(&old.sources, &Source::Path(source.clone()))?, source.clone())));
+    read_again.chain(mounted_again).filter(|(path, _)| old.writes(path)).map(|(_, source)| source).collect()
+}
+
 fn changed_keys(old: &Project, new: &Project, name: &str) -> Vec<String> {
     let (before, after) = (&old.services[name], &new.services[name]);
     let keys: BTreeSet<&String> = before.definition.keys().chain(after.definition.keys()).collect();
@@ -47,4 +96,33 @@ fn changed_keys(old: &Project, new: &Project, name: &str) -> Vec<String> {
 
 fn files_of<'p>(project: &'p Project, service: &'p Service) -> impl Iterator<Item = (&'p String, &'p File)> {
     project.files.iter().filter(|(path, _)| service.mounts.values().any(|mount| is_within(path, &mount.path)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{bind, read_only, version, volume};
+    use serde_json::json;
+    use std::fs;
+
+    #[test]
+    fn an_update_never_changes_the_data_of_a_service_in_silence() {
+        let place = tempfile::tempdir().unwrap();
+        let absolute = place.path().join("certs").display().to_string();
+        fs::create_dir(&absolute).unwrap();
+        fs::write(place.path().join("certs/old.pem"), "old").unwrap();
+        let with = |mount: Value| version(place.path(), json!({ "web": { "volumes": [mount] } })).project;
+        let (written, of_host) = (with(bind("./certs", "/c")), with(bind(&absolute, "/c")));
+        let read = with(read_only("./certs", "/c"));
+
+        assert_eq!(Vec::from_iter(outdated_sources(&written, &read)), ["./certs"]);
+        assert_eq!(Vec::from_iter(outdated_sources(&written, &of_host)), [absolute]);
+        assert!(
+            outdated_sources(&read, &of_host).is_empty() && outdated_sources(&written, &written).is_empty()
+        );
+        assert!(of_data(&written, &written).is_empty());
+        assert!(of_data(&of_host, &written)[0].contains("a rollback"));
+        let lines = of_data(&written, &with(volume("certs", "/c")));
+        assert!(lines[0].contains("kept in project/certs") && lines[1].contains("a new volume"), "{lines:?}");
+    }
 }

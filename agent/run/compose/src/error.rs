@@ -33,10 +33,7 @@ pub enum Error {
         node: String,
         workload: String,
     },
-    AdoptionFailed {
-        why: String,
-        record: PathBuf,
-    },
+    AdoptionFailed(String),
 }
 
 impl ToText for Error {
@@ -55,7 +52,7 @@ impl ToText for Error {
                 compose::TARGET_FILLED.with(&[source_name, &target.display()])
             }
             Self::GivenBack { node, workload } => compose::GIVEN_BACK.with(&[node, workload]),
-            Self::AdoptionFailed { why, record } => compose::ADOPTION_FAILED.with(&[why, &record.display()]),
+            Self::AdoptionFailed(why) => compose::ADOPTION_FAILED.with(&[why]),
         }
     }
 }

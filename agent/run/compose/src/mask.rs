@@ -6,6 +6,8 @@ use std::{borrow::Cow, cmp::Reverse, collections::BTreeSet};
 const BYTES_MIN: usize = 4;
 /// A value of this length with letters and digits, and nothing of a path or a host name, is taken to be generated.
 const GENERATED_BYTES: usize = 12;
+/// Each line of output is searched for each of them.
+const SECRET_LINES_MAX: usize = 100;
 const WORDS: [&str; 12] =
     ["PASS", "PWD", "PW", "SECRET", "TOKEN", "KEY", "SALT", "CREDENTIAL", "PSK", "AUTH", "PEPPER", "COOKIE"];
 const SWITCHES: [&str; 7] = ["true", "false", "none", "null", "enabled", "disabled", "local"];
@@ -14,6 +16,10 @@ const SWITCHES: [&str; 7] = ["true", "false", "none", "null", "enabled", "disabl
 pub(crate) fn passwords_in<'v>(name: &str, value: &'v str) -> Vec<&'v str> {
     let in_url =
         value.split("://").skip(1).filter_map(|rest| Some(rest.rsplit_once('@')?.0.split_once(':')?.1));
+    // As in `user:password@tcp(db)/name`.
+    let in_mysql_address = ["@tcp(", "@unix("]
+        .into_iter()
+        .filter_map(|mark| Some(value.rsplit_once(mark)?.0.split_once(':')?.1));
     let name = name.to_ascii_uppercase();
     let is_named = WORDS.iter().any(|word| name.contains(word)) && !name.ends_with("_FILE");
     let is_generated = value.len() >= GENERATED_BYTES
@@ -22,7 +28,13 @@ pub(crate) fn passwords_in<'v>(name: &str, value: &'v str) -> Vec<&'v str> {
         && !value.contains(['/', '.', ' ']);
     let is_switch = SWITCHES.iter().any(|word| value.eq_ignore_ascii_case(word));
     let whole = value.lines().map(str::trim).filter(|_| (is_named || is_generated) && !is_switch);
-    whole.chain(in_url).filter(|part| part.len() >= BYTES_MIN).collect()
+    whole.chain(in_url).chain(in_mysql_address).filter(|part| part.len() >= BYTES_MIN).collect()
+}
+
+/// What is masked of a file that the project declares as a secret.
+pub(crate) fn lines_of_secret(content: &[u8]) -> Vec<String> {
+    let lines = str::from_utf8(content).unwrap_or_default().lines().map(str::trim);
+    lines.filter(|line| line.len() >= BYTES_MIN).take(SECRET_LINES_MAX).map(str::to_owned).collect()
 }
 
 #[derive(Clone, Debug, Default)]
@@ -66,6 +78,8 @@ mod tests {
         assert_eq!(passwords_in("db_pw", "open sesame"), ["open sesame"]);
         assert_eq!(passwords_in("ROOT", "x7Kq2mPz91ab"), ["x7Kq2mPz91ab"]);
         assert_eq!(passwords_in("DATABASE_URL", "postgres://app:s3c@ret@db/app"), ["s3c@ret"]);
+        assert_eq!(passwords_in("DSN", "app:s3c-ret@tcp(db)/app"), ["s3c-ret"]);
+        assert_eq!(lines_of_secret(b"{\r\n sesame\r\n}"), ["sesame"]);
         for (name, value) in
             [("DB_NAME", "wordpress"), ("USE_AUTH", "False"), ("KEY_FILE", "/run/key"), ("PW", "a")]
         {

@@ -1,7 +1,7 @@
 //! Makes the complete Compose file for one instance on one host. No I/O, apart from `Version::load`.
 
 use crate::{
-    Error, checksum, config, plain_name,
+    Error, checksum, config, mask, plain_name,
     project::{Content, Installation, Mount, MountKind, Project, Service, anonymous_path, is_within},
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -29,7 +29,7 @@ pub struct Version {
 impl Version {
     pub fn load(installation: &Installation) -> Result<Self, Error> {
         let read = |path: PathBuf| fs::read(&path).at("read", &path);
-        let project = Project::decode(&read(installation.project())?)?;
+        let mut project = Project::decode(&read(installation.project())?)?;
         let mut contents = BTreeMap::new();
         for (path, file) in &project.files {
             let content = match &file.content {
@@ -41,6 +41,8 @@ impl Version {
             };
             contents.insert(path.clone(), content);
         }
+        let secrets = contents.iter().filter(|(path, _)| is_within(path, "secrets"));
+        project.hidden.extend(secrets.flat_map(|(_, content)| mask::lines_of_secret(content)));
         Ok(Self { project, contents })
     }
 
@@ -164,13 +166,13 @@ fn with_volumes_of_image(
     image: &LocalImage,
     earlier: &BTreeMap<String, PlannedService>,
 ) -> BTreeMap<String, Mount> {
-    let list = |key: &str| service.definition.get(key).and_then(Value::as_array).into_iter().flatten();
     let before_colon =
         |entry: &'_ Value| entry.as_str().and_then(|text| text.split(':').next()).map(str::to_owned);
-    let providers = list("volumes_from").filter_map(|entry| earlier.get(&before_colon(entry)?));
-    let mounted: Vec<String> = list("volumes")
+    let providers = service.list("volumes_from").filter_map(|entry| earlier.get(&before_colon(entry)?));
+    let mounted: Vec<String> = service
+        .list("volumes")
         .filter_map(|mount| mount["target"].as_str().map(str::to_owned))
-        .chain(list("tmpfs").filter_map(before_colon))
+        .chain(service.list("tmpfs").filter_map(before_colon))
         .chain(providers.flat_map(|provider| provider.mounts.keys().cloned()))
         .chain(service.mounts.keys().cloned())
         .collect();
@@ -211,10 +213,9 @@ fn networks_of(service: &Service) -> impl Iterator<Item = &String> {
 /// The relay needs port 53 in an ordinary container on the project's own bridges, and must not open an internal network.
 fn suits_name_server(project: &Project, service: &Service, image: &LocalImage) -> bool {
     let networks = || networks_of(service).filter_map(|key| project.networks.get(key));
-    let ports = service.definition.get("ports").and_then(Value::as_array).into_iter().flatten();
     !["dns", "network_mode", "runtime"].iter().any(|key| service.definition.contains_key(*key))
         && !image.exposes_dns
-        && ports.into_iter().all(|port| port["target"] != DNS_PORT)
+        && service.list("ports").all(|port| port["target"] != DNS_PORT)
         && networks().all(|network| {
             !network.contains_key("external") && network.get("driver").is_none_or(|driver| driver == "bridge")
         })

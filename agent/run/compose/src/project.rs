@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 pub const VERSION: u32 = 1;
@@ -29,6 +29,8 @@ pub struct Project {
     pub host_paths: BTreeSet<String>,
     /// By their paths, which are those that they have in the data if a service may write them.
     pub files: BTreeMap<String, File>,
+    /// Where Compose would have the content of each path in the data, also of those that earlier versions had.
+    pub sources: BTreeMap<String, Source>,
     /// What is copied in once, by its path in the data.
     pub imports: BTreeMap<String, Import>,
     pub original: Option<Original>,
@@ -124,6 +126,8 @@ pub enum Content {
 pub struct Import {
     pub node: String,
     pub source: Source,
+    /// A random id if the source is newer than what the data may have at this path. It is then copied in once more.
+    pub replaces: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,6 +151,8 @@ impl fmt::Display for Source {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Original {
     pub node: String,
+    /// They ran at `apply`, so they must be stopped even if an earlier workload has adopted them.
+    pub runs: bool,
     /// By service. Some programs find their data by the host name.
     pub hostnames: BTreeMap<String, String>,
 }
@@ -174,6 +180,13 @@ impl Limits {
     }
 }
 
+impl Service {
+    /// The entries of a list in `definition`, such as `ports`.
+    pub fn list(&self, key: &str) -> impl Iterator<Item = &Value> {
+        self.definition.get(key).and_then(Value::as_array).into_iter().flatten()
+    }
+}
+
 impl Project {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -192,6 +205,13 @@ impl Project {
             .filter(|mount| mount.kind != MountKind::ReadOnlyFiles)
             .map(|mount| mount.path.as_str())
             .collect()
+    }
+
+    /// Whether a service may write the data at this path.
+    #[must_use]
+    pub fn writes(&self, path: &str) -> bool {
+        let mut mounts = self.services.values().flat_map(|service| service.mounts.values());
+        mounts.any(|mount| !mount.read_only && (is_within(path, &mount.path) || is_within(&mount.path, path)))
     }
 
     /// These services, and those that must be replaced with them.
@@ -257,10 +277,23 @@ pub fn anonymous_path(service: &str, target: &str) -> String {
     format!("anonymous/{service}/{name}")
 }
 
+/// The path in the data that has the content of `source`. A directory also has what is in it.
+#[must_use]
+pub fn place_of(sources: &BTreeMap<String, Source>, source: &Source) -> Option<String> {
+    let places = sources.iter().filter_map(|(path, known)| match (known, source) {
+        (Source::Path(outer), Source::Path(inner)) => {
+            Some((path, Path::new(inner).strip_prefix(outer).ok()?))
+        }
+        _ => (known == source).then_some((path, Path::new(""))),
+    });
+    let (path, rest) = places.min_by_key(|(_, rest)| rest.as_os_str().len())?;
+    Some(format!("{path}/{}", rest.display()).trim_end_matches('/').to_owned())
+}
+
 /// Whether `path` is `directory`, or lies below it.
 #[must_use]
 pub fn is_within(path: &str, directory: &str) -> bool {
-    std::path::Path::new(path).starts_with(directory)
+    Path::new(path).starts_with(directory)
 }
 
 /// Where the agent installs the files of a project.

@@ -41,10 +41,9 @@ pub enum Error {
         name: String,
         id: String,
     },
-    OriginalRuns {
-        project: String,
-        record: PathBuf,
-    },
+    OriginalRuns(String),
+    /// The name of a container, and a path that it writes.
+    PathInUse(String, PathBuf),
     /// The text is from `reason`.
     EngineGone(Text),
 }
@@ -77,9 +76,8 @@ impl ToText for Error {
             Self::Request(why) => compose::ENGINE_REQUEST_FAILED.with(&[why]),
             Self::ImageNotHere(name) => compose::IMAGE_NOT_HERE.with(&[name]),
             Self::OtherImage { name, id } => compose::OTHER_IMAGE.with(&[name, id]),
-            Self::OriginalRuns { project, record } => {
-                compose::ORIGINAL_RUNS.with(&[project, &record.display()])
-            }
+            Self::OriginalRuns(project) => compose::ORIGINAL_RUNS.with(&[project]),
+            Self::PathInUse(container, path) => compose::PATH_IN_USE.with(&[container, &path.display()]),
             Self::EngineGone(why) => compose::ENGINE_GONE.with(&[why]),
             Self::Settings(_) => self.to_string().into(),
         }

@@ -118,8 +118,12 @@ impl Volume<'_> {
         let Some((service, node)) = self.service().zip(self.copies.ledger.nodes.get(&id)) else {
             return false;
         };
-        needs(&service.spec).iter().any(|need| node.profile.lacks.contains_key(need))
-            || !fulfils(&service.spec.placement.require, node)
-            || obstacles::missing(self.copies.ledger, service, id).is_some()
+        !fulfils(&service.spec.placement.require, node) || self.lack_for_service(id).is_some()
+    }
+
+    pub(super) fn lack_for_service(&self, id: NodeId) -> Option<Text> {
+        let (service, node) = self.service().zip(self.copies.ledger.nodes.get(&id))?;
+        let lack = needs(&service.spec).iter().find_map(|need| node.profile.lacks.get(need)).cloned();
+        lack.or_else(|| obstacles::missing(self.copies.ledger, service, id))
     }
 }

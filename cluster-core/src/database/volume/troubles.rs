@@ -5,6 +5,7 @@ use crate::{
     database::troubles::{Kind, Trouble},
     ids::NodeId,
     ledger::{Confirming, MountState, NodeState, ServerState, VOLUME_ABILITY},
+    recovery::places::fulfils,
     text::{Text, catalogue::volumes},
 };
 
@@ -36,6 +37,8 @@ impl Volume<'_> {
         for node in self.copies.nodes() {
             if let Some((kind, text)) = self.trouble_of_copy(node) {
                 add(kind, Some(node), text);
+            } else if let Some(why) = self.why_standby_is_useless(node) {
+                add(Kind::Fails, Some(node), why);
             }
         }
         troubles
@@ -70,6 +73,16 @@ impl Volume<'_> {
         }
     }
 
+    /// A copy that `placement.require` excludes is meant to be only a copy.
+    fn why_standby_is_useless(&self, id: NodeId) -> Option<Text> {
+        let (primary, _) = self.copies.leading().filter(|(primary, _)| primary.node != id)?;
+        let (service, node) = self.service().zip(self.copies.ledger.nodes.get(&id))?;
+        let is_meant =
+            fulfils(&service.spec.placement.require, node) && !self.is_unfit_for_service(primary.node);
+        let why = self.lack_for_service(id).filter(|_| is_meant)?;
+        Some(volumes::CANNOT_TAKE_OVER.with(&[&self.service_name, &node.profile.name, &why]))
+    }
+
     fn why_unprotected(&self) -> Option<Text> {
         let (primary, _) = self.copies.leading()?;
         let template = match self.copies.roles.confirming {
@@ -98,6 +111,9 @@ impl Volume<'_> {
         }
         let complete = self.copies.nodes_with_every_commit();
         Some(match self.origin() {
+            None if complete.iter().any(|node| self.copies.is_getting_ready(*node)) => {
+                volumes::AWAITS_SOURCE.with(&[&name, &names(&complete)])
+            }
             None if !complete.is_empty() => volumes::AWAITS_COMPLETE_COPY.with(&[&name, &names(&complete)]),
             None | Some(Origin::UnknownImages) => volumes::NEWEST_UNKNOWN.with(&[&name]),
             Some(Origin::Directory(node) | Origin::Image(node)) => {

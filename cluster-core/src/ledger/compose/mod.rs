@@ -6,6 +6,3 @@
 mod apply;
 pub(super) mod state;
 pub(super) mod validate_spec;
-
-#[cfg(test)]
-mod tests;

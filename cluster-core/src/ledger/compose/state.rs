@@ -35,6 +35,8 @@ pub struct PinnedImage {
     pub digest: Option<String>,
     /// Identifies the image in an engine, also if it was built or loaded there.
     pub id: Option<String>,
+    /// A checksum of its layers and settings. Hosts that import the same archive have other ids, but the same content.
+    pub content: Option<String>,
     pub platform: Option<String>,
     pub pull: Pull,
 }

@@ -28,7 +28,12 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec, project: &ComposeSpec) -> Ch
 impl ComposeSpec {
     pub(in crate::ledger) fn texts(&self) -> impl Iterator<Item = &String> {
         let of_images = self.images.iter().flat_map(|(service, image)| {
-            [service, &image.name].into_iter().chain(&image.digest).chain(&image.id).chain(&image.platform)
+            [service, &image.name]
+                .into_iter()
+                .chain(&image.digest)
+                .chain(&image.id)
+                .chain(&image.content)
+                .chain(&image.platform)
         });
         let source = &self.source;
         let lists =

@@ -15,6 +15,7 @@ pub(crate) mod newest_data;
 mod obstacles;
 mod orders;
 mod placements;
+mod projects;
 mod quarantine;
 mod relations;
 mod reloads;

@@ -34,7 +34,7 @@ templates! {
     6321 TARGET_FILLED "{0} can't be copied in, because {1} already has files; merge them by hand, and \
         rename {0}"
     6322 ORIGINAL_RUNS "the project {0} also runs without Holdfast, with other data; to continue with \
-        Holdfast's data, run `docker compose -p {0} stop`; to copy the other data in, remove {1}"
+        Holdfast's data, run `docker compose -p {0} stop`"
     6323 GIVEN_BACK "its data was given back to Docker on {0}; to adopt the project again, run \
         `holdfast workload delete {1}`, and apply it on {0}"
     6324 UNREADABLE "{0} can't be read: {1}"
@@ -42,11 +42,12 @@ templates! {
     6326 ENGINE_GONE "its containers have exited, and the engine doesn't answer: {0}"
     6327 COMMAND_RUN "{0} was run in {1}"
     6328 ADOPTION_FAILED "the adoption failed, and the original containers were started again: {0}; apply a \
-        corrected project, or remove {1} to try again"
+        corrected project, or delete the workload and apply it again"
     6329 OTHER_IMAGE "{0} is another image on this host than the one that has written the data; run \
         `docker tag {1} {0}`"
     6330 NO_CONTAINER "{0} has no running container; see `holdfast workload show {1}`"
     6331 UNKNOWN_SERVICE "{0} has the services {1}; name one of them after the workload"
     6332 NO_CONTAINERS "{0} runs no containers, so this works only for the drivers docker and compose"
     6333 NO_SERVICES "{0} is no Compose project, so it has no services"
+    6334 PATH_IN_USE "the container {0} runs, and may write {1}; stop it first"
 }

@@ -39,4 +39,5 @@ templates! {
     4332 NO_ROOM_FOR_RESTORE "the volume of {0} has no room for a snapshot beside its present files; raise \
         data.size first"
     4333 NO_COPY_FITS "{0} may not run on any host that has its data"
+    4334 CANNOT_TAKE_OVER "{0} has a copy on {1}, but couldn't start there: {2}"
 }

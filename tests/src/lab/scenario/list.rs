@@ -187,6 +187,15 @@ pub const ALL: &[Scenario] = &[
         run: workloads::containers::run,
     },
     Scenario {
+        name: "compose",
+        about: "a running Compose project is adopted, updated, loses its host, and is given back: no row is missing",
+        short: 1,
+        usual: 3,
+        namespaces: true,
+        peer: Some("docker-compose"),
+        run: workloads::compose::run,
+    },
+    Scenario {
         name: "database",
         about: "a database loses its primary, its standby or the network, or is switched: how long writes pause",
         short: 1,

@@ -84,3 +84,27 @@ impl ServiceFilter {
         Ok(selected)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_guard::{logs::Writer, spec::LogLimits};
+
+    #[test]
+    fn lines_of_the_service_are_found_across_chunks() {
+        let mut filter = ServiceFilter::of("db").unwrap();
+        let chunks = ["db2 | no\nweb | db | no\nd", "b | one\ndb | t", "wo\nholdfast: no\ndb | unfinished"];
+        assert_eq!(chunks.map(|chunk| filter.apply(chunk.as_bytes())).concat(), b"one\ntwo\n");
+        assert_eq!(filter.pending_bytes(), 15);
+    }
+
+    #[test]
+    fn limits_count_only_the_lines_of_the_service() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = format!("db | one\ndb | two\ndb | three\n{}", "web | noise\n".repeat(50_000));
+        Writer::open(dir.path(), LogLimits::default()).unwrap().write(text.as_bytes()).unwrap();
+        let all = Selected { range: 0..text.len() as u64, ..Selected::default() };
+        let newest = ServiceFilter::of("db").unwrap().narrow(dir.path(), None, all, 2, 1_000).unwrap();
+        assert_eq!((newest.range.start, newest.omitted_bytes), (9, 4));
+    }
+}

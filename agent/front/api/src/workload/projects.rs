@@ -17,7 +17,7 @@ use cluster_core::{
     },
 };
 use holdfast_config::convert::{FromWire, ToWire as _};
-use holdfast_docker::project::{self, Question};
+use holdfast_docker::project::{self, ExistingSource, Question};
 use holdfast_proto::v1;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -75,10 +75,10 @@ async fn examine_here(
     api: &Api,
     request: v1::ExamineProjectRequest,
 ) -> Result<v1::ExamineProjectResponse, Status> {
-    let v1::ExamineProjectRequest { file, project, images, paths, volumes, .. } = request;
+    let v1::ExamineProjectRequest { workload, file, project, images, paths, volumes, .. } = request;
     let images =
         Vec::<PinnedImage>::from_wire(&images).map_err(|why| errors::invalid("INVALID", why.to_string()))?;
-    let found = project::examine(Question { file, project, images, paths, volumes }).await;
+    let found = project::examine(Question { workload, file, project, images, paths, volumes }).await;
     let found = found.map_err(|error| engine_failed(api, &error))?;
     let images = found.images.into_iter();
     let images = images.map(|(image, problem)| v1::ExaminedImage {
@@ -91,14 +91,21 @@ async fn examine_here(
         unhealthy: container.unhealthy,
         hostname: container.hostname,
         volumes: container.volumes,
+        binds: container.binds,
+        image: container.image,
+        variables: container.variables,
+        published_ports: container.published_ports,
     });
+    let source = |(name, ExistingSource { bytes, writer, copied_to })| {
+        (name, v1::ExaminedSource { bytes, writer, copied_to })
+    };
     Ok(v1::ExamineProjectResponse {
         node: api.backend.identity.name.clone(),
         host: project::host_identity(),
         images: images.collect(),
         project: found.project,
         containers: containers.collect(),
-        path_bytes: found.path_bytes,
-        volume_bytes: found.volume_bytes,
+        paths: found.paths.into_iter().map(source).collect(),
+        volumes: found.volumes.into_iter().map(source).collect(),
     })
 }

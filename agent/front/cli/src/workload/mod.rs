@@ -207,7 +207,8 @@ async fn delete(
     }
     if known.volume.is_some() {
         eprintln!(
-            "holdfast: the data directory of {name} is unmounted. Its images are kept, and are used again if it is applied with data.copies"
+            "holdfast: the data directory of {name} is unmounted. Its data is kept, and is used again if it is applied \
+             with data.copies. To free the space, delete volumes/{name}.img in the agent's data directory on each host"
         );
     }
     session.acted(PlanAction::Delete, &format!("{name} is deleted; its instances stop."))

@@ -16,6 +16,9 @@ use std::{
 /// How often new devices are looked for.
 const DEVICES_EVERY: Duration = Duration::from_secs(60);
 
+/// Container engines create and remove such interfaces with their containers.
+const OF_ENGINES: [&str; 4] = ["veth", "br-", "docker", "podman"];
+
 /// The columns of `/proc/net/dev` after the name.
 const RECEIVED: usize = 0;
 const SENT: usize = 8;
@@ -55,7 +58,7 @@ impl Network {
 }
 
 impl Source for Network {
-    /// Measures the devices, or all interfaces if none is a device, as in a container.
+    /// Measures the devices, or all interfaces but those of engines if none is a device, as in a container.
     fn read(&mut self, now: Instant, out: &mut Readings) {
         let Some(text) = self.dev.read(now) else { return };
         if self.listed_at.is_none_or(|at| now.saturating_duration_since(at) >= DEVICES_EVERY) {
@@ -68,7 +71,7 @@ impl Source for Network {
             let Some((name, columns)) = line.rsplit_once(':') else { continue };
             let name = name.trim_start();
             let is_measured = if self.devices.is_empty() {
-                name != "lo"
+                name != "lo" && !OF_ENGINES.iter().any(|prefix| name.starts_with(prefix))
             } else {
                 self.devices.iter().any(|device| device == name)
             };
@@ -145,7 +148,10 @@ mod tests {
     fn without_a_device_all_interfaces_are_measured() {
         let mut fixture = Fixture::new();
         let idle = "0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0";
-        fixture.write("proc/self/net/dev", &format!("{HEAD}lo: {idle}\neth0: {idle}\n a:b: {idle}\n"));
+        fixture.write(
+            "proc/self/net/dev",
+            &format!("{HEAD}lo: {idle}\neth0: {idle}\n a:b: {idle}\nveth1: {idle}\n"),
+        );
         let mut network = Network::new(fixture.roots());
         fixture.read(&mut network);
         let readings = fixture.read(&mut network);

@@ -12,7 +12,7 @@ use std::{
     fs::{self, Permissions},
     io::{self, Write as _},
     os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// The checksums of a writable file.
@@ -22,6 +22,15 @@ pub(super) struct Written {
     version: String,
     /// What the original containers left. The file in the project's directory has that, too, so it is no edit.
     adopted: Option<String>,
+    /// What the last change of `version` has set aside. A rollback brings it back.
+    replaced: Option<Replaced>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Replaced {
+    version: String,
+    /// In the same directory.
+    kept_as: String,
 }
 
 impl Storage {
@@ -33,24 +42,35 @@ impl Storage {
         let present = target.is_file().then(|| fs::read(&target).at("read", &target)).transpose()?;
         let present = present.map(|content| checksum(&content));
         let known = self.record.files.get(path).filter(|_| !self.record.copying.contains(path));
-        let adopted = match known {
-            None if present.is_some() => present,
+        let mut written = Written { version: wanted.clone(), adopted: None, replaced: None };
+        match known {
+            None if present.is_some() => written.adopted = present,
             Some(known) if present.is_some() && known.version == wanted => return Ok(()),
-            Some(known) if present.is_some() && known.adopted.as_ref() == Some(&wanted) => None,
+            Some(known) if present.is_some() && known.adopted.as_ref() == Some(&wanted) => {}
             _ => {
+                let earlier =
+                    known.and_then(|known| known.replaced.as_ref()).filter(|old| old.version == wanted);
+                let earlier =
+                    earlier.map(|old| target.with_file_name(&old.kept_as)).filter(|kept| kept.is_file());
                 if target.exists() && present.as_ref() != known.map(|known| &known.version) {
-                    keep_aside(&target)?;
+                    let kept_as =
+                        keep_aside(&target)?.file_name().unwrap_or_default().to_string_lossy().into_owned();
+                    written.replaced =
+                        known.map(|known| Replaced { version: known.version.clone(), kept_as });
                 }
-                let staged = self.root.join("staged");
-                write(&staged, &version.project.files[path], content).at("write", &target)?;
-                fs::File::open(&staged).and_then(|file| file.sync_all()).at("sync", &target)?;
+                let next = earlier.map_or_else(|| self.stage(&version.project.files[path], content), Ok);
                 target.parent().map_or(Ok(()), fs::create_dir_all).at("write", &target)?;
-                fs::rename(&staged, &target).at("write", &target)?;
-                None
+                next.and_then(|next| fs::rename(next, &target)).at("write", &target)?;
             }
-        };
-        self.record.files.insert(path.to_owned(), Written { version: wanted, adopted });
+        }
+        self.record.files.insert(path.to_owned(), written);
         Ok(())
+    }
+
+    fn stage(&self, file: &File, content: &[u8]) -> io::Result<PathBuf> {
+        let staged = self.root.join("staged");
+        write(&staged, file, content)?;
+        fs::File::open(&staged)?.sync_all().map(|()| staged)
     }
 
     /// Removes the read-only files that `plan` doesn't mount. Without a plan it removes all, because they aren't synced.

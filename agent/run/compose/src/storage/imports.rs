@@ -19,17 +19,23 @@ impl Storage {
         workload: &str,
         node: &str,
     ) -> Result<Vec<(&'p String, &'p Import)>, Error> {
+        self.check_not_given_back(project, workload)?;
         match &self.record.adoption {
-            Adoption::GivenBack { id, node } if *id == project.id => {
-                return Err(Error::GivenBack { node: node.clone(), workload: workload.to_owned() });
-            }
             Adoption::GivenBack { .. } => self.record = Record { version: VERSION, ..Record::default() },
             Adoption::Failed { version, why } if *version == checksum(&project.encode()) => {
-                return Err(Error::AdoptionFailed { why: why.clone(), record: self.record_path() });
+                return Err(Error::AdoptionFailed(why.clone()));
             }
-            Adoption::None | Adoption::Failed { .. } | Adoption::Done => {}
+            Adoption::None | Adoption::Failed { .. } | Adoption::Done { .. } => {}
         }
-        let pending: Vec<_> = project.imports.iter().filter(|(path, _)| !self.was_used(path)).collect();
+        let mut pending = Vec::new();
+        for (path, import) in &project.imports {
+            if import.replaces.as_ref().is_some_and(|id| !self.record.replaced.contains(id)) {
+                self.record.used.retain(|used| !is_within(used, path));
+                pending.push((path, import));
+            } else if !self.was_used(path) {
+                pending.push((path, import));
+            }
+        }
         let original = project.original.iter().filter(|_| self.awaits_adoption(project));
         let mut places = pending
             .iter()
@@ -46,7 +52,20 @@ impl Storage {
     /// Whether the original containers still have to be stopped.
     #[must_use]
     pub fn awaits_adoption(&self, project: &Project) -> bool {
-        project.original.is_some() && self.record.adoption != Adoption::Done
+        project.original.as_ref().is_some_and(|original| match &self.record.adoption {
+            Adoption::Done { id } => original.runs && *id != project.id,
+            Adoption::None | Adoption::Failed { .. } | Adoption::GivenBack { .. } => true,
+        })
+    }
+
+    /// Fails if this workload has given its data back, which is therefore outdated.
+    pub fn check_not_given_back(&self, project: &Project, workload: &str) -> Result<(), Error> {
+        match &self.record.adoption {
+            Adoption::GivenBack { id, node } if *id == project.id || project.imports.is_empty() => {
+                Err(Error::GivenBack { node: node.clone(), workload: workload.to_owned() })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// One pass of a copy. A later pass writes only what has changed.

@@ -4,6 +4,7 @@
 
 mod files;
 mod imports;
+pub mod marks;
 #[cfg(test)]
 mod tests;
 
@@ -34,6 +35,8 @@ struct Record {
     version: u32,
     /// The paths that a service has had. Nothing is copied into them any more.
     used: BTreeSet<String>,
+    /// The values of `Import::replaces` that were carried out.
+    replaced: BTreeSet<String>,
     /// The paths that have an incomplete copy.
     copying: BTreeSet<String>,
     /// For each volume that is still empty, the ids of the images that had no files for it.
@@ -56,8 +59,10 @@ enum Adoption {
         version: String,
         why: String,
     },
-    Done,
     /// By the workload with this `Project::id`.
+    Done {
+        id: String,
+    },
     GivenBack {
         id: String,
         node: String,
@@ -100,8 +105,7 @@ impl Storage {
         &self.root
     }
 
-    #[must_use]
-    pub fn record_path(&self) -> PathBuf {
+    fn record_path(&self) -> PathBuf {
         self.root.join(RECORD)
     }
 
@@ -225,12 +229,14 @@ impl Storage {
         let mounts = plan.services.values().flat_map(|service| service.mounts.values());
         let in_data = mounts.filter(|placed| placed.mount.kind != MountKind::ReadOnlyFiles);
         self.record.used.extend(in_data.map(|placed| placed.mount.path.clone()));
-        self.record.used.extend(plan.version.project.imports.keys().cloned());
+        let project = &plan.version.project;
+        self.record.used.extend(project.imports.keys().cloned());
+        self.record.replaced.extend(project.imports.values().filter_map(|import| import.replaces.clone()));
         for path in std::mem::take(&mut self.record.copying) {
             sync(&self.root.join(path))?;
         }
-        if plan.version.project.original.is_some() {
-            self.record.adoption = Adoption::Done;
+        if project.original.is_some() {
+            self.record.adoption = Adoption::Done { id: project.id.clone() };
         }
         self.save()
     }

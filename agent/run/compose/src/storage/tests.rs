@@ -1,1 +1,208 @@
-//! Tests.
+//! Tests that nothing which a service has written is replaced or deleted.
+
+use super::*;
+use crate::{
+    project::{Import, Original, Source},
+    testing::{bind, plan, site, version, volume},
+};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+/// A project's directory, and its data beside it.
+struct Host(TempDir);
+
+impl Host {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.0.path().canonicalize().unwrap().join(path)
+    }
+
+    fn write(&self, path: &str, text: &str) {
+        fs::create_dir_all(self.path(path).parent().unwrap()).unwrap();
+        fs::write(self.path(path), text).unwrap();
+    }
+
+    fn read(&self, path: &str) -> String {
+        fs::read_to_string(self.path(path)).unwrap()
+    }
+
+    /// As a new instance finds it.
+    fn open(&self) -> Storage {
+        Storage::open(&self.path("data")).unwrap()
+    }
+
+    fn plan(&self, mount: &Value) -> Plan {
+        plan(version(&self.path("shop"), json!({ "web": { "volumes": [mount] } })), &site(&self.path("data")))
+    }
+
+    /// Returns whether the service starts without data.
+    fn start(&self, plan: &Plan) -> Result<bool, Error> {
+        let mut storage = self.open();
+        let fresh = storage.provide_mounts(plan, &web())?;
+        storage.commit(plan).map(|()| !fresh.is_empty())
+    }
+
+    /// The volume `db`, which the original containers on n1 have in `old`.
+    fn adoption(&self) -> Plan {
+        let mut plan = self.plan(&volume("db", "/db"));
+        let (node, project) = ("n1".to_owned(), &mut plan.version.project);
+        let source = Source::Volume("shop_db".to_owned());
+        project
+            .imports
+            .insert("volumes/db".to_owned(), Import { node: node.clone(), source, replaces: None });
+        project.original = Some(Original { node, runs: true, hostnames: BTreeMap::new() });
+        plan
+    }
+
+    fn pending(&self, project: &Project, node: &str) -> Result<usize, Error> {
+        self.open().pending_imports(project, "shop", node).map(|pending| pending.len())
+    }
+}
+
+fn web() -> BTreeSet<String> {
+    ["web".to_owned()].into()
+}
+
+#[test]
+fn an_interrupted_adoption_is_repeated_and_a_finished_one_never() {
+    let host = Host::new();
+    let plan = host.adoption();
+    let project = &plan.version.project;
+    assert!(matches!(host.pending(project, "n2"), Err(Error::DataElsewhere { .. })));
+    host.write("data/volumes/db/earlier", "kept");
+    host.write("old/table", "one");
+    host.open().copy_in("volumes/db", &host.path("old")).unwrap();
+
+    host.write("old/table", "two");
+    assert_eq!(host.pending(project, "n1").unwrap(), 1);
+    host.open().copy_in("volumes/db", &host.path("old")).unwrap();
+    assert!(!host.start(&plan).unwrap());
+    assert_eq!(
+        [host.read("data/volumes/db/table"), host.read("data/volumes/db.kept-1/earlier")],
+        ["two", "kept"]
+    );
+    assert_eq!(host.pending(project, "n2").unwrap(), 0);
+    assert!(!host.open().awaits_adoption(project));
+    assert!(matches!(host.open().copy_in("volumes", &host.path("old")), Err(Error::TargetFilled { .. })));
+}
+
+#[test]
+fn a_missing_source_is_no_empty_one() {
+    let host = Host::new();
+    assert!(matches!(host.open().copy_in("volumes/db", &host.path("old")), Err(Error::SourceMissing(_))));
+}
+
+#[test]
+fn a_failed_adoption_stops_the_originals_only_once_for_each_version() {
+    let host = Host::new();
+    let mut project = host.adoption().version.project;
+    host.open().note_failed_adoption(&project, "no room").unwrap();
+    assert!(matches!(host.pending(&project, "n1"), Err(Error::AdoptionFailed(_))));
+    project.limits.restart_attempts += 1;
+    assert_eq!(host.pending(&project, "n1").unwrap(), 1);
+}
+
+#[test]
+fn data_that_was_given_back_is_used_only_after_a_new_adoption() {
+    let host = Host::new();
+    let plan = host.adoption();
+    host.start(&plan).unwrap();
+    let mut project = plan.version.project;
+    host.open().note_given_back(&project, "n1").unwrap();
+    assert!(matches!(host.pending(&project, "n1"), Err(Error::GivenBack { .. })));
+    project.id = "another".to_owned();
+    assert_eq!(host.pending(&project, "n1").unwrap(), 1);
+    project.imports.clear();
+    assert!(matches!(host.pending(&project, "n2"), Err(Error::GivenBack { .. })));
+}
+
+#[test]
+fn data_of_a_deleted_workload_is_replaced_only_by_a_newer_source() {
+    let host = Host::new();
+    let mut plan = host.adoption();
+    host.start(&plan).unwrap();
+    host.write("data/volumes/db/table", "of the deleted workload");
+    let project = &mut plan.version.project;
+    project.id = "another".to_owned();
+    project.original.as_mut().unwrap().runs = false;
+    assert_eq!(host.pending(project, "n2").unwrap(), 0);
+
+    project.original.as_mut().unwrap().runs = true;
+    project.imports.get_mut("volumes/db").unwrap().replaces = Some("1".to_owned());
+    assert!(matches!(host.pending(project, "n2"), Err(Error::DataElsewhere { .. })));
+    let mut storage = host.open();
+    assert!(
+        storage.awaits_adoption(project)
+            && storage.pending_imports(project, "shop", "n1").unwrap().len() == 1
+    );
+    host.write("old/table", "newer");
+    storage.copy_in("volumes/db", &host.path("old")).unwrap();
+    storage.commit(&plan).unwrap();
+    assert_eq!(host.read("data/volumes/db/table"), "newer");
+    assert_eq!(host.read("data/volumes/db.kept-1/table"), "of the deleted workload");
+    assert_eq!(host.pending(&plan.version.project, "n2").unwrap(), 0);
+}
+
+#[test]
+fn a_writable_file_keeps_its_changes_until_it_is_edited() {
+    let host = Host::new();
+    let start_with = |text: &str| {
+        host.write("shop/app.ini", text);
+        host.start(&host.plan(&bind("./app.ini", "/app.ini"))).unwrap();
+        host.read("data/project/app.ini")
+    };
+    assert_eq!([start_with("one"), start_with("two")], ["one", "two"]);
+    assert!(!host.path("data/project/app.ini.kept-1").exists(), "the service had changed nothing");
+    host.write("data/project/app.ini", "of the service");
+    assert_eq!([start_with("two"), start_with("three")], ["of the service", "three"]);
+    assert_eq!(host.read("data/project/app.ini.kept-1"), "of the service");
+    assert_eq!(start_with("two"), "of the service", "after a rollback");
+}
+
+#[test]
+fn only_an_empty_volume_gets_the_files_of_its_image_and_never_a_part_of_them() {
+    let host = Host::new();
+    let (plan, mut storage) = (host.plan(&volume("site", "/site")), host.open());
+    assert_eq!(storage.provide_mounts(&plan, &web()).unwrap(), web());
+    let seed = storage.seeds(&plan, &web()).remove(0);
+    fs::write(storage.begin_seed(&seed).unwrap().unwrap().join("before-a-crash"), "").unwrap();
+    let filled = storage.begin_seed(&seed).unwrap().unwrap();
+    fs::write(filled.join("index.php"), "").unwrap();
+    storage.finish_seed(&seed, &filled).unwrap();
+    let names: Vec<_> =
+        fs::read_dir(&seed.directory).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(names, ["index.php"]);
+    assert_eq!(storage.begin_seed(&seed).unwrap(), None);
+}
+
+#[test]
+fn a_link_of_a_service_never_mounts_files_of_the_host() {
+    let host = Host::new();
+    host.write("data/project/other", "");
+    std::os::unix::fs::symlink("/etc", host.path("data/project/files")).unwrap();
+    let error = host.start(&host.plan(&bind("./files/ssl", "/ssl"))).unwrap_err();
+    assert!(error.to_string().contains("leads out of the project's data"), "{error}");
+}
+
+#[test]
+fn a_path_of_the_host_is_created_only_at_its_first_use() {
+    let host = Host::new();
+    let plan = host.plan(&bind(host.path("photos").to_str().unwrap(), "/photos"));
+    let mut storage = host.open();
+    storage.provide_host_paths(&plan.version.project).unwrap();
+    storage.commit(&plan).unwrap();
+    fs::remove_dir(host.path("photos")).unwrap();
+    assert!(matches!(host.open().provide_host_paths(&plan.version.project), Err(Error::HostPathMissing(_))));
+}
+
+#[test]
+fn a_record_of_format_1_is_read_whole_and_a_damaged_one_is_no_new_one() {
+    let (host, stored) = (Host::new(), include_str!("../../fixtures/record-1.json"));
+    host.write("data/holdfast.json", stored);
+    assert_eq!(serde_json::to_value(&host.open().record).unwrap(), stored.parse::<Value>().unwrap());
+    host.write("data/holdfast.json", &stored[..40]);
+    assert!(matches!(Storage::open(&host.path("data")), Err(Error::Format { .. })));
+}

@@ -1,5 +1,6 @@
 //! Makes a `Project` of what Compose has read, and says what is replicated, what stays on a host, and what is refused.
 
+mod addresses;
 mod files;
 mod keys;
 mod mounts;
@@ -29,6 +30,8 @@ pub struct Options {
     /// Those of the workload.
     pub addresses: Vec<IpAddr>,
     pub data_path: String,
+    /// `Project::sources` of the present version. A source keeps its data, however the file spells it.
+    pub sources: BTreeMap<String, Source>,
 }
 
 #[derive(Debug, Default)]
@@ -89,6 +92,8 @@ impl Translator<'_> {
         self.complete_awaited_services();
         self.limit_ports();
         self.check_sizes();
+        self.result.project.sources = self.result.sources.clone();
+        self.result.project.sources.extend(self.options.sources.clone());
     }
 
     fn networks(&mut self) {
@@ -105,6 +110,7 @@ impl Translator<'_> {
                 self.note(format!("network {key} becomes a bridge, because all services run on one host"));
                 definition.retain(|key, _| !["driver", "driver_opts", "attachable"].contains(&key.as_str()));
             }
+            addresses::separate_dynamic(key, &mut definition, &self.config.resolved["services"]);
             self.result.project.networks.insert(key.clone(), definition);
         }
     }

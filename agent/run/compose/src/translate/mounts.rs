@@ -1,7 +1,7 @@
 //! Decides for each mount whether it is replicated, is a part of the version, or stays on its host.
 
 use super::{Translator, fields, items, text, without_extensions};
-use crate::project::{Mount, MountKind, Service, Source, anonymous_path};
+use crate::project::{Mount, MountKind, Service, Source, anonymous_path, place_of};
 use serde_json::Value;
 use std::{
     collections::BTreeMap,
@@ -29,7 +29,8 @@ impl Translator<'_> {
         // A directory comes before what is in it.
         let mut binds = Binds::new();
         for (source, is_writable) in &is_written {
-            let path = self.path_in_data(source);
+            let origin = Source::Path(source.display().to_string());
+            let path = self.known_place(&origin).unwrap_or_else(|| self.path_in_data(source));
             let is_in_data =
                 binds.iter().any(|(outer, (kind, _))| source.starts_with(outer) && *kind == MountKind::Data);
             let has_writer =
@@ -46,12 +47,26 @@ impl Translator<'_> {
             if !is_in_data {
                 self.note_bind(source, kind);
                 if kind != MountKind::ReadOnlyFiles {
-                    self.result.sources.insert(path.clone(), Source::Path(source.display().to_string()));
+                    self.add_source(&path, origin);
                 }
             }
             binds.insert(source.clone(), (kind, path));
         }
         binds
+    }
+
+    fn known_place(&self, source: &Source) -> Option<String> {
+        place_of(&self.options.sources, source).or_else(|| place_of(&self.result.sources, source))
+    }
+
+    fn add_source(&mut self, path: &str, source: Source) {
+        if let Some(other) =
+            self.result.sources.insert(path.to_owned(), source.clone()).filter(|other| *other != source)
+        {
+            self.refuse(format!(
+                "{source} would get the data of {other}; give the new one another name in the file"
+            ));
+        }
     }
 
     fn is_relative(&self, service: &str, mount: &Value) -> bool {
@@ -95,6 +110,11 @@ impl Translator<'_> {
         let mut passed = Vec::new();
         for mount in items(&written["volumes"]) {
             let (source, target) = (text(&mount["source"]), text(&mount["target"]));
+            if !target.starts_with('/') {
+                self.refuse(format!(
+                    "service {name}: {target} is no absolute path; Compose takes a volume's name of one letter for a drive"
+                ));
+            }
             let provided = match text(&mount["type"]) {
                 "volume" if source.is_empty() => self.anonymous_volume(name, target, service.replicas),
                 "volume" => self.named_volume(source),
@@ -162,8 +182,14 @@ impl Translator<'_> {
             self.result.project.volumes.insert(key.to_owned(), without_extensions(volume));
             return None;
         }
-        let path = format!("volumes/{key}");
-        self.result.sources.insert(path.clone(), Source::Volume(text(&volume["name"]).to_owned()));
+        let source = Source::Volume(text(&volume["name"]).to_owned());
+        let path = self.known_place(&source).unwrap_or_else(|| format!("volumes/{key}"));
+        if self.options.sources.get(&path).is_some_and(|earlier| *earlier != source) {
+            self.warn(format!(
+                "volume {key} keeps its data, although its `name` has changed; for other data, change its key"
+            ));
+        }
+        self.add_source(&path, source);
         self.note(format!("volume {key} is replicated"));
         Some((MountKind::Volume, path))
     }

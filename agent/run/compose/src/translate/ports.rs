@@ -24,6 +24,10 @@ impl Translator<'_> {
                 .map_or_else(|| text(&port["published"]).to_owned(), |n| n.to_string());
             let prefix = plain_name(name, SERVICE_BYTES);
             match published.parse::<u16>() {
+                Ok(number @ 1..) if service.replicas > 1 => self.refuse(format!(
+                    "service {name}: its replicas run on one host, so they can't share port {number}; use one replica, \
+                     or put a proxy before them"
+                )),
                 Ok(number @ 1..) => self.add_port(format!("{prefix}-{number}"), number, protocol),
                 // The engine chooses from a range, and for each of several replicas.
                 _ if published.contains('-') || service.replicas != 1 => {}
@@ -48,8 +52,8 @@ impl Translator<'_> {
             ));
         } else if !ip.is_unspecified() && !self.options.addresses.contains(&ip) {
             self.refuse(format!(
-                "service {name}: other hosts don't have the address {ip}; remove it from `ports`, or have it move with \
-                 --address {ip}"
+                "service {name}: other hosts don't have the address {ip}; remove it from `ports`, or write the \
+                 workload's --address there"
             ));
         }
     }

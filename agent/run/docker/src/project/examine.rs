@@ -3,6 +3,7 @@
 use super::{
     images,
     original::{self, Original},
+    writers::Writers,
 };
 use crate::{
     engine::{connect, engine, find_socket},
@@ -15,8 +16,9 @@ use cluster_core::{
     text::{Text, catalogue::compose},
 };
 use futures::future::try_join_all;
+use holdfast_compose::{checksum, storage::marks};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
     time::Duration,
@@ -29,6 +31,7 @@ const ENTRY_BYTES: u64 = 8 << 10;
 
 /// What `apply` asks. The fields are those of `ExamineProjectRequest`.
 pub struct Question {
+    pub workload: String,
     pub file: String,
     pub project: String,
     pub images: Vec<PinnedImage>,
@@ -42,17 +45,28 @@ pub struct Findings {
     pub images: Vec<(PinnedImage, Option<Text>)>,
     pub project: String,
     pub containers: Vec<ExistingContainer>,
-    pub path_bytes: BTreeMap<String, u64>,
-    pub volume_bytes: BTreeMap<String, u64>,
+    pub paths: BTreeMap<String, ExistingSource>,
+    pub volumes: BTreeMap<String, ExistingSource>,
 }
 
+/// The fields are those of `ExaminedSource`.
+pub struct ExistingSource {
+    pub bytes: u64,
+    pub writer: Option<String>,
+    pub copied_to: Option<String>,
+}
+
+/// The fields are those of `ExaminedContainer`.
 pub struct ExistingContainer {
     pub service: String,
     pub running: bool,
     pub unhealthy: bool,
     pub hostname: String,
-    /// By their paths in the container.
     pub volumes: BTreeMap<String, String>,
+    pub binds: BTreeMap<String, String>,
+    pub image: String,
+    pub variables: Vec<String>,
+    pub published_ports: Vec<u32>,
 }
 
 pub async fn examine(question: Question) -> Result<Findings, Error> {
@@ -66,29 +80,48 @@ pub async fn examine(question: Question) -> Result<Findings, Error> {
     findings.containers = originals.iter().map(describe).collect();
     findings.images =
         try_join_all(question.images.into_iter().map(|image| pin(&docker, image, &originals))).await?;
+    let writers =
+        Writers::find(&docker, &question.workload, &Vec::from_iter(originals.iter().map(Original::id)))
+            .await?;
+    let source = async |path: PathBuf| {
+        let (writer, copied_to) = (writers.of(&path), marks::read(&path));
+        Ok::<_, Error>(ExistingSource { bytes: measure(path).await?, writer, copied_to })
+    };
     for path in question.paths.into_iter().filter(|path| Path::new(path).exists()) {
-        findings.path_bytes.insert(path.clone(), measure(path.into()).await?);
+        findings.paths.insert(path.clone(), source(path.into()).await?);
     }
     let of_containers = findings.containers.iter().flat_map(|container| container.volumes.values().cloned());
-    for name in question.volumes.into_iter().chain(of_containers).collect::<std::collections::BTreeSet<_>>() {
+    for name in question.volumes.into_iter().chain(of_containers).collect::<BTreeSet<_>>() {
         match docker.inspect_volume(&name).await {
             Err(error) if has_status(&error, 404) => {}
-            found => drop(findings.volume_bytes.insert(name, measure(found?.mountpoint.into()).await?)),
+            found => drop(findings.volumes.insert(name, source(found?.mountpoint.into()).await?)),
         }
     }
     Ok(findings)
 }
 
 fn describe(original: &Original) -> ExistingContainer {
-    let found = &original.0;
+    let (found, config) = (&original.0, original.0.config.clone().unwrap_or_default());
     let health = found.state.as_ref().and_then(|state| state.health.as_ref()?.status);
-    let mounts = found.mounts.iter().flatten();
+    let mounts = || found.mounts.iter().flatten();
+    let binds = mounts().filter(|mount| mount.name.is_none()).filter_map(|mount| {
+        let source = mount.source.as_ref().filter(|source| !source.is_empty())?;
+        let real = Path::new(source)
+            .canonicalize()
+            .map_or_else(|_| source.clone(), |real| real.display().to_string());
+        Some((mount.destination.clone()?, real))
+    });
+    let bindings = found.host_config.iter().flat_map(|host| host.port_bindings.iter().flatten());
     ExistingContainer {
         service: original.service().to_owned(),
         running: original.runs(),
         unhealthy: original.runs() && health == Some(HealthStatusEnum::UNHEALTHY),
-        hostname: found.config.as_ref().and_then(|config| config.hostname.clone()).unwrap_or_default(),
-        volumes: mounts.filter_map(|mount| mount.destination.clone().zip(mount.name.clone())).collect(),
+        hostname: config.hostname.unwrap_or_default(),
+        volumes: mounts().filter_map(|mount| mount.destination.clone().zip(mount.name.clone())).collect(),
+        binds: binds.collect(),
+        image: config.image.unwrap_or_default(),
+        variables: config.env.iter().flatten().map(|variable| checksum(variable.as_bytes())).collect(),
+        published_ports: bindings.filter_map(|(port, _)| port.split('/').next()?.parse().ok()).collect(),
     }
 }
 
@@ -129,7 +162,8 @@ async fn pin(
         }
     }
     let digest = local.as_ref().and_then(|found| images::digest_of(found, &image.name));
-    Ok((PinnedImage { digest, id: local.and_then(|found| found.id), ..image }, problem))
+    let content = local.as_ref().and_then(images::content_of);
+    Ok((PinnedImage { digest, content, id: local.and_then(|found| found.id), ..image }, problem))
 }
 
 async fn ask_registry(docker: &Docker, name: &str) -> Result<Option<String>, EngineError> {

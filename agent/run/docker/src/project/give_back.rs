@@ -1,6 +1,6 @@
 //! Returns a project to Docker Compose on this host: copies its data into Compose's own volumes and directories.
 
-use super::{images, original};
+use super::{images, original, writers::Writers};
 use crate::{
     engine::{connect, find_socket},
     error::Error,
@@ -12,7 +12,7 @@ use holdfast_compose::{
     config::Request,
     program::{self, Program},
     project::{MountKind, Project, anonymous_path},
-    storage::{Storage, keep_aside, sync},
+    storage::{Storage, keep_aside, marks, sync},
 };
 use holdfast_mirror::{Context as _, mirror};
 use std::{
@@ -36,11 +36,16 @@ pub struct GiveBack {
 
 impl GiveBack {
     /// Has Compose create its containers without starting them. The workload may still run.
-    pub async fn prepare(request: &Request, project: Project, data: &Path) -> Result<Self, Error> {
+    pub async fn prepare(
+        request: &Request,
+        project: Project,
+        workload: &str,
+        data: &Path,
+    ) -> Result<Self, Error> {
         let docker = connect(&find_socket()).await.map_err(Error::Engine)?;
+        Storage::open(data)?.check_not_given_back(&project, workload)?;
         if original::find(&docker, &project.name).await?.iter().any(original::Original::runs) {
-            let record = Storage::open(data)?.record_path();
-            return Err(Error::OriginalRuns { project: project.name, record });
+            return Err(Error::OriginalRuns(project.name));
         }
         name_images(&docker, &project).await?;
         let program = Program::find()?;
@@ -68,7 +73,11 @@ impl GiveBack {
         }
         // A directory comes before what is in it.
         let mut sources = BTreeMap::new();
+        let writers = Writers::find(&docker, workload, &[]).await?;
         for (destination, source) in found {
+            if let Some(container) = writers.of(&destination) {
+                return Err(Error::PathInUse(container, destination));
+            }
             if !sources.values().any(|outer: &PathBuf| source.starts_with(outer)) {
                 check_renamable(&destination)?;
                 sources.insert(destination, source);
@@ -96,6 +105,7 @@ impl GiveBack {
             if fs::remove_dir(destination).is_err() && destination.exists() {
                 kept.push(keep_aside(destination)?);
             }
+            marks::clear(&staging(destination));
             fs::rename(staging(destination), destination).at("rename", destination)?;
             holdfast_common::files::sync_parent(destination)
                 .map_err(io::Error::other)

@@ -7,7 +7,9 @@ use crate::{
 };
 use bollard::{Docker, models::ImageInspect};
 use cluster_core::ledger::{PinnedImage, Pull};
-use holdfast_compose::plan::LocalImage;
+use holdfast_compose::{checksum, plan::LocalImage};
+use serde_json::json;
+use std::collections::BTreeSet;
 
 /// `None` if the engine has no image with this name, digest or id.
 pub async fn inspect(docker: &Docker, reference: &str) -> Result<Option<ImageInspect>, Error> {
@@ -24,7 +26,18 @@ pub async fn find(docker: &Docker, pinned: &PinnedImage) -> Result<Option<ImageI
             return Ok(Some(found));
         }
     }
-    Ok(None)
+    let named = inspect(docker, &pinned.name).await?;
+    Ok(named.filter(|named| pinned.content.is_some() && content_of(named) == pinned.content))
+}
+
+/// Leaves out when and by which engine the image was made.
+pub fn content_of(found: &ImageInspect) -> Option<String> {
+    let (layers, config) =
+        (found.root_fs.as_ref()?.layers.as_ref()?, found.config.clone().unwrap_or_default());
+    let lists = [config.env, config.cmd, config.entrypoint].map(Option::unwrap_or_default);
+    let texts = [config.user, config.working_dir].map(Option::unwrap_or_default);
+    let volumes = BTreeSet::from_iter(config.volumes.unwrap_or_default());
+    Some(checksum(json!([layers, lists, texts, volumes]).to_string().as_bytes()))
 }
 
 pub async fn provide(

@@ -13,8 +13,11 @@ mod output;
 mod provision;
 mod supervision;
 mod update;
+mod writers;
 
-pub use examine::{ExistingContainer, Findings, HostState, Question, examine, examine_host, host_identity};
+pub use examine::{
+    ExistingContainer, ExistingSource, Findings, HostState, Question, examine, examine_host, host_identity,
+};
 pub use give_back::GiveBack;
 
 use crate::{

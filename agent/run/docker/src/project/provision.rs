@@ -21,7 +21,7 @@ use holdfast_compose::{
     plan::{Plan, Site, Version},
     program::{self, Program},
     project::{Project, Source},
-    storage::{Seed, Storage},
+    storage::{Seed, Storage, marks},
 };
 use serde_json::json;
 use std::{
@@ -140,8 +140,7 @@ impl Provider {
         if project.original.as_ref().is_some_and(|original| original.node == self.settings.node)
             && original::find(self.docker(), &project.name).await?.iter().any(original::Original::runs)
         {
-            let record = self.with_storage(|storage| Ok(storage.record_path())).await?;
-            return Err(Error::OriginalRuns { project: project.name.clone(), record });
+            return Err(Error::OriginalRuns(project.name.clone()));
         }
         let fresh = self.create(plan, &plan.services.keys().cloned().collect()).await?;
         self.commit(plan).await.map(|()| fresh)
@@ -212,8 +211,14 @@ impl Provider {
     }
 
     pub async fn commit(&self, plan: &Arc<Plan>) -> Result<(), Error> {
-        let plan = plan.clone();
-        self.with_storage(move |storage| storage.commit(&plan)).await
+        let (copied, plan) = (self.pending_imports(&plan.version.project).await?, plan.clone());
+        self.with_storage(move |storage| storage.commit(&plan)).await?;
+        for (_, source) in copied {
+            if let Ok(directory) = self.directory_of(&source).await {
+                marks::set(&directory, &self.settings.workload);
+            }
+        }
+        Ok(())
     }
 
     pub async fn remove_other_files(&self, plan: Option<Arc<Plan>>) -> Result<(), Error> {
@@ -232,18 +237,22 @@ impl Provider {
 
     async fn copy_in(&self, project: &Project) -> Result<(), Error> {
         for (path, source) in self.pending_imports(project).await? {
-            let directory = match &source {
-                Source::Path(directory) => PathBuf::from(directory),
-                Source::Volume(name) => match self.docker().inspect_volume(name).await {
-                    Err(error) if has_status(&error, 404) => {
-                        return Err(ProjectError::SourceMissing(source.to_string()).into());
-                    }
-                    found => found?.mountpoint.into(),
-                },
-            };
+            let directory = self.directory_of(&source).await?;
             self.with_storage(move |storage| storage.copy_in(&path, &directory)).await?;
         }
         Ok(())
+    }
+
+    async fn directory_of(&self, source: &Source) -> Result<PathBuf, Error> {
+        match source {
+            Source::Path(directory) => Ok(directory.into()),
+            Source::Volume(name) => match self.docker().inspect_volume(name).await {
+                Err(error) if has_status(&error, 404) => {
+                    Err(ProjectError::SourceMissing(source.to_string()).into())
+                }
+                found => Ok(found?.mountpoint.into()),
+            },
+        }
     }
 
     async fn seed(&self, seed: Seed) -> Result<(), Error> {

@@ -6,7 +6,7 @@ use crate::{
     client::Client,
     dockerd::{Dockerd, IMAGE_CHECKED, IMAGE_USR1, LIVE_RESTORE},
 };
-use cluster_core::ledger::StopSignal;
+use cluster_core::ledger::{ContainerOptions, StopSignal, Ulimit};
 use holdfast_docker::Settings;
 use holdfast_guard::client_files::{ClientFiles, Readiness, StopSettings};
 use rustix::process::Signal;
@@ -19,6 +19,7 @@ pub const ALL: &[Case] = &[
     ("stop_timeout_of_the_image", stop_timeout_of_the_image),
     ("stop_settings_that_change_meanwhile", stop_settings_that_change_meanwhile),
     ("group", group),
+    ("entry_point_capabilities_and_limits", entry_point_capabilities_and_limits),
     ("health_of_the_image", health_of_the_image),
     ("ready_without_a_healthcheck", ready_without_a_healthcheck),
 ];
@@ -74,6 +75,24 @@ fn group(engine: &Dockerd) -> Result {
         Settings { user: Some("5".into()), group: Some("7".into()), ..script("group", "id -u; id -g") };
     let (_, output) = Client::start(engine, &settings, &[])?.finish()?;
     check(output == "5\n7\n", &output)
+}
+
+fn entry_point_capabilities_and_limits(engine: &Dockerd) -> Result {
+    let text =
+        "echo $0; ulimit -Sn; ulimit -Hn; busybox grep CapBnd /proc/self/status; busybox df -k /dev/shm";
+    let options = ContainerOptions {
+        entrypoint: Some(["sh", "-c", text].map(str::to_owned).to_vec()),
+        cap_add: vec!["NET_ADMIN".to_owned()],
+        cap_drop: vec!["ALL".to_owned()],
+        shm_bytes: Some(3 << 20),
+        ulimits: [("nofile".to_owned(), Ulimit { soft: Some(100), hard: Some(200) })].into(),
+    };
+    let settings = Settings { options, ..script("options", "") };
+    let (_, output) = Client::start(engine, &settings, &[])?.finish()?;
+    check(
+        output.starts_with("sh\n100\n200\nCapBnd:\t0000000000001000\n") && output.contains(" 3072 "),
+        &output,
+    )
 }
 
 fn health_of_the_image(engine: &Dockerd) -> Result {

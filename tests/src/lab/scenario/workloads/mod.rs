@@ -1,5 +1,6 @@
 //! Services, jobs and containers, with their data and addresses.
 
+pub(super) mod compose;
 pub(super) mod containers;
 pub(super) mod data;
 pub(super) mod hung;

@@ -1,7 +1,7 @@
 //! Makes the workload of a project from its files, its options, and the version that the cluster has.
 
 use super::{
-    ComposeArgs, ROLLBACK_KEEPS_DATA, adoption, images, invalid, is_own_file,
+    ComposeArgs, ROLLBACK_KEEPS_DATA, adoption, images, imports, invalid, is_own_file,
     stored::{NewSecret, Stored},
 };
 use crate::{
@@ -130,7 +130,7 @@ impl Draft {
     pub async fn complete(
         mut self,
         client: &CliClient,
-        pull: bool,
+        args: &ComposeArgs,
         dry_run: bool,
     ) -> Result<Completed, CliError> {
         let program = Program::find().map_err(invalid)?;
@@ -152,13 +152,21 @@ impl Draft {
             allow_engine_socket: self.allow_engine_socket,
             addresses: self.spec.addresses.iter().map(|address| address.ip).collect(),
             data_path: self.spec.data_directory().unwrap_or_default().to_owned(),
+            sources: earlier.as_ref().map(|earlier| earlier.sources.clone()).unwrap_or_default(),
         };
         let mut translation = translate(&config, &options);
         self.check_identity(&mut translation, earlier.as_ref());
         self.check_refusals(&translation, dry_run)?;
-        let found = site.examine(client, &translation, earlier.as_ref(), pull).await?;
-        images::pin(&mut translation, earlier.as_ref(), pull, &found);
-        let imported_bytes = site.plan(&mut translation, earlier.as_ref(), &found);
+        let found = site.examine(client, &self.spec.name, &translation, earlier.as_ref(), args.pull).await?;
+        images::pin(&mut translation, earlier.as_ref(), args.pull, &found);
+        let target = imports::Target {
+            workload: &self.spec.name,
+            earlier: earlier.as_ref(),
+            node: stored.as_ref().and_then(|stored| stored.data_node()),
+            replaces_data: args.replace_data,
+        };
+        site.adopt(&mut translation, earlier.as_ref(), &found);
+        let imported_bytes = imports::plan(&mut translation, &target, &found);
         translation.project.id =
             earlier.as_ref().map_or_else(request_ids::first, |earlier| earlier.id.clone());
         translation.project.limits = Limits::of(&self.spec);
@@ -246,6 +254,9 @@ impl Draft {
             earlier.map(|earlier| differences::between(earlier, &translation.project)).unwrap_or_default();
         if !changes.is_empty() {
             notes.extend(changes);
+            notes.extend(
+                earlier.iter().flat_map(|earlier| differences::of_data(earlier, &translation.project)),
+            );
             notes.push(ROLLBACK_KEEPS_DATA.to_owned());
         }
         notes

@@ -3,7 +3,7 @@
 use super::{
     draft::{all_absolute, default_name, keep_options},
     invalid,
-    stored::Stored,
+    stored::{Stored, data_node},
 };
 use crate::{
     client::CliClient,
@@ -49,7 +49,8 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
         CliError::Failed(format!("{shown} wasn't given back: {}", clean(&error.to_string())))
     };
     let data = Path::new(spec.data_directory().unwrap_or_default());
-    let give_back = GiveBack::prepare(&request, project, data).await.map_err(|error| unchanged(&error))?;
+    let give_back =
+        GiveBack::prepare(&request, project, &name, data).await.map_err(|error| unchanged(&error))?;
     give_back.copy().map_err(|error| unchanged(&error))?;
 
     let stopping =
@@ -75,14 +76,6 @@ pub async fn run(session: &Session, client: &CliClient, args: GiveBackArgs) -> R
         PlanAction::Update,
         &format!("Docker Compose runs the project on {} now, without the workload's address. Remove the stopped workload with: holdfast workload delete {shown}", or_dash(&node)),
     )
-}
-
-/// The node on which the data is mounted.
-fn data_node(workload: &Workload) -> Option<&str> {
-    match &workload.volume {
-        Some(volume) => volume.copies.as_ref()?.primary.as_deref(),
-        None => workload.instances.first()?.node.as_deref(),
-    }
 }
 
 /// Returns the name of this host's node, if that has the data.

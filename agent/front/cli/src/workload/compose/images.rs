@@ -53,7 +53,12 @@ pub fn pin(
             answer.image.as_ref().and_then(|image| PinnedImage::from_wire(image).ok()).unwrap_or_default();
         let (pin, note) = choose(&wanted, &offered, answer.problem.as_deref(), &found.node);
         chosen.push((
-            PinnedImage { digest: pin.digest.clone(), id: pin.id.clone(), ..wanted.image.clone() },
+            PinnedImage {
+                digest: pin.digest.clone(),
+                id: pin.id.clone(),
+                content: pin.content.clone(),
+                ..wanted.image.clone()
+            },
             wanted.image.clone(),
         ));
         translation.notes.extend(note);
@@ -75,7 +80,10 @@ fn choose<'i>(
     let name = &wanted.image.name;
     if let Some(recorded) = wanted.recorded {
         let is_same = |one: &Option<String>, other: &Option<String>| one.is_some() && one == other;
-        if is_same(&recorded.digest, &offered.digest) || is_same(&recorded.id, &offered.id) {
+        if is_same(&recorded.digest, &offered.digest)
+            || is_same(&recorded.id, &offered.id)
+            || is_same(&recorded.content, &offered.content)
+        {
             return (recorded, None);
         }
         // The host's own image may be older than the recorded one.

@@ -5,6 +5,8 @@ mod adoption;
 mod draft;
 pub(super) mod give_back;
 mod images;
+mod imports;
+mod mismatch;
 pub(super) mod show;
 mod stored;
 
@@ -53,11 +55,16 @@ pub struct ComposeArgs {
     /// Record the newest image for each tag, instead of keeping the recorded one
     #[arg(long)]
     pub pull: bool,
+    /// Use the host's volumes and directories, although a workload has newer data of them; that data is kept aside
+    #[arg(long)]
+    pub replace_data: bool,
 }
 
 impl ComposeArgs {
     pub fn check(&self, compose_files: &[PathBuf]) -> Result<(), CliError> {
-        if compose_files.is_empty() && *self != (Self { pull: self.pull, ..Self::default() }) {
+        if compose_files.is_empty()
+            && *self != (Self { pull: self.pull, replace_data: self.replace_data, ..Self::default() })
+        {
             let what = "options such as --name, --address and --copies are for a Compose file (*.yaml); a workload file has keys for them";
             return Err(CliError::Usage(what.to_owned()));
         }
@@ -94,13 +101,13 @@ pub async fn complete(
     let mut projects = Vec::new();
     for message in specs.iter_mut().filter(|message| message.compose.is_some()) {
         let spec = from_wire(message).map_err(|error| CliError::InvalidFiles(error.to_string()))?;
-        let completed = Draft::of_workload(client, spec).await?.complete(client, args.pull, dry_run).await?;
+        let completed = Draft::of_workload(client, spec).await?.complete(client, args, dry_run).await?;
         *message = to_wire(&completed.spec);
         projects.push(completed);
     }
     if !files.is_empty() {
         let completed =
-            Draft::of_arguments(client, files, args).await?.complete(client, args.pull, dry_run).await?;
+            Draft::of_arguments(client, files, args).await?.complete(client, args, dry_run).await?;
         specs.push(to_wire(&completed.spec));
         projects.push(completed);
     }

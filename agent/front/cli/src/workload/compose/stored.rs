@@ -51,6 +51,18 @@ impl Stored {
         let project = Project::decode(&value.value).map_err(super::invalid)?;
         Ok(Some(Self { workload, project: Some((secret, project)) }))
     }
+
+    pub fn data_node(&self) -> Option<&str> {
+        data_node(&self.workload)
+    }
+}
+
+/// The node on which the data is mounted.
+pub fn data_node(workload: &Workload) -> Option<&str> {
+    match &workload.volume {
+        Some(volume) => volume.copies.as_ref()?.primary.as_deref(),
+        None => workload.instances.first()?.node.as_deref(),
+    }
 }
 
 pub struct NewSecret {
