@@ -66,11 +66,11 @@ impl Engine {
         format!("/proc/{}/ns/mnt", self.process.id()).into()
     }
 
-    /// Runs a command with the engine's mounts. A client of Docker finds the engine.
+    /// Runs a command with the engine's mounts and network. A client of Docker finds the engine.
     pub fn run(&self, words: &[&str]) -> Result<String, LabError> {
-        let mounts = format!("--mount={}", self.mount_namespace().display());
+        let target = format!("--target={}", self.process.id());
         let host = format!("DOCKER_HOST=unix://{}", self.socket().display());
-        tool(&[&["nsenter", &mounts, "env", &host], words].concat(), None)
+        tool(&[&["nsenter", &target, "--mount", "--net", "env", &host], words].concat(), None)
     }
 
     /// The names of the running containers.

@@ -95,6 +95,7 @@ fn every_method_beyond_a_viewer_is_audited_or_only_reads() {
     // They write their entries themselves, or call `Api::record`.
     let recorded = [
         "EndDrill",
+        "ExecCommand",
         "ExportSecretKeys",
         "GetSecret",
         "ImportSecretKeys",
@@ -109,6 +110,7 @@ fn every_method_beyond_a_viewer_is_audited_or_only_reads() {
     ];
     let reading = [
         "ExamineNode",
+        "ExamineProject",
         "ExamineRules",
         "ExamineWorkloads",
         "ListStoredLedgers",

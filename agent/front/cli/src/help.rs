@@ -50,7 +50,7 @@ mod tests {
             .unwrap_err()
             .to_string();
         let parts =
-            ["--dry-run", "--yes", "--json", "Connection options:", "--addr", "--token", "--wait site/"];
+            ["--dry-run", "--yes", "--json", "Connection options:", "--addr <", "--token", "--wait site/"];
         assert!(parts.map(|part| help.find(part).expect(part)).is_sorted(), "{help}");
     }
 }

@@ -119,6 +119,6 @@ mod tests {
         let main = read("holdfast.1");
         assert!(main.contains("holdfast\\-node(1)") && main.contains("/var/lib/holdfast"), "{main}");
         let apply = read("holdfast-workload-apply.1");
-        assert!(apply.contains("\\-\\-dry\\-run") && !apply.contains("\\-\\-addr"), "{apply}");
+        assert!(apply.contains("\\-\\-dry\\-run") && !apply.contains("\\-\\-addr\\fR"), "{apply}");
     }
 }

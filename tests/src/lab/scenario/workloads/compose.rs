@@ -192,11 +192,10 @@ impl<'l> Site<'l> {
         self.finish(run)
     }
 
-    fn given_back(&mut self) -> Result<Run, LabError> {
+    fn given_back(&self) -> Result<Run, LabError> {
         let host = self.await_whole(0)?;
-        let network = format!("--net={}", self.lab.net().hub().display());
         let (binary, file) = (self.lab.binary().display().to_string(), self.path("compose.yaml"));
-        let mut words = vec!["nsenter", &network, &binary, "workload", "give-back", &file];
+        let mut words = vec![&binary, "workload", "give-back", &file];
         words.extend(["--addr", &self.lab.hosts[host].address]);
         let certificates = self.lab.client_arguments();
         words.extend(certificates.iter().map(String::as_str));
