@@ -41,6 +41,8 @@ pub enum Error {
         name: String,
         id: String,
     },
+    /// A Compose project has no other engine.
+    NoDocker,
     OriginalRuns(String),
     /// The name of a container, and a path that it writes.
     PathInUse(String, PathBuf),
@@ -76,6 +78,7 @@ impl ToText for Error {
             Self::Request(why) => compose::ENGINE_REQUEST_FAILED.with(&[why]),
             Self::ImageNotHere(name) => compose::IMAGE_NOT_HERE.with(&[name]),
             Self::OtherImage { name, id } => compose::OTHER_IMAGE.with(&[name, id]),
+            Self::NoDocker => compose::NEEDS_DOCKER.text(),
             Self::OriginalRuns(project) => compose::ORIGINAL_RUNS.with(&[project]),
             Self::PathInUse(container, path) => compose::PATH_IN_USE.with(&[container, &path.display()]),
             Self::EngineGone(why) => compose::ENGINE_GONE.with(&[why]),

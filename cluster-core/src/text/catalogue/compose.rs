@@ -20,8 +20,8 @@ templates! {
     6313 NO_PROGRAM "Docker Compose 2 or later isn't installed; install Docker's package \
         docker-compose-plugin, or docker-compose-v2 on Ubuntu, or docker-compose on Debian 13"
     6314 PROGRAM_FAILED "`docker compose {0}` failed: {1}"
-    6315 NEEDS_DOCKER "Compose projects need Docker Engine, but this host has Podman; install the package \
-        docker.io or docker-ce"
+    6315 NEEDS_DOCKER "Docker Engine doesn't run, and Compose projects can't use Podman; install and start the \
+        package docker.io or docker-ce"
     6316 IMAGE_NOT_HERE "image {0} isn't on this host in the recorded version, and no registry has it; copy \
         it with `docker save {0} | ssh HOST docker load`"
     6317 HOST_PATH_MISSING "{0} doesn't exist, and doesn't move with the project; provide it on each host"

@@ -70,7 +70,8 @@ pub struct ExistingContainer {
 }
 
 pub async fn examine(question: Question) -> Result<Findings, Error> {
-    let docker = connect(&find_socket()).await.map_err(Error::Engine)?;
+    let socket = Some(find_socket()).filter(|socket| socket.exists()).ok_or(Error::NoDocker)?;
+    let docker = connect(&socket).await.map_err(Error::Engine)?;
     let mut findings = Findings::default();
     let mut originals = Vec::new();
     if !question.project.is_empty() {
