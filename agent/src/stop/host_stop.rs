@@ -17,10 +17,9 @@ use cluster_core::{
 };
 use holdfast_common::{StorageError, files};
 use holdfast_node::{propose::Proposer, raft::RaftHandle as _, replica::Replica};
-use holdfast_process::Kill;
+use holdfast_workload::host_shutdown::systemd_is_stopping;
 use std::{
     path::{Path, PathBuf},
-    process::Command,
     sync::Arc,
     time::Duration,
 };
@@ -33,8 +32,6 @@ use tokio::{
 const MARK: &str = "drained_for_stop";
 /// Exists while the package is being removed. `deploy/package/remove.sh` makes it.
 const REMOVAL: &str = "/run/holdfast/removal";
-/// How long systemd may take to answer whether the host is stopping.
-const SYSTEMD_ANSWERS_WITHIN: Duration = Duration::from_secs(3);
 /// How long to wait until the drain is in the ledger. After that, there is no leader that could move anything.
 const DRAIN_WRITTEN_WITHIN: Duration = Duration::from_secs(5);
 /// Moves count as finished when nothing has changed for this long and nothing is being stopped.
@@ -48,25 +45,6 @@ const UNDRAIN_AGAIN: Duration = Duration::from_secs(1);
 /// Whether everything that runs on this node must end with this agent.
 pub async fn must_stop_workloads(dev: bool) -> bool {
     dev || std::process::id() == 1 || Path::new(REMOVAL).exists() || systemd_is_stopping().await
-}
-
-async fn systemd_is_stopping() -> bool {
-    if !Path::new("/run/systemd/system").exists() {
-        return false;
-    }
-    let mut asked = Command::new("systemctl");
-    asked.arg("is-system-running");
-    match timeout(SYSTEMD_ANSWERS_WITHIN, holdfast_process::output(asked, Kill::Process)).await {
-        Ok(Ok(answer)) => answer.stdout.trim_ascii() == b"stopping",
-        Ok(Err(error)) => {
-            tracing::warn!(%error, "can't run systemctl, so a shutdown of the host isn't detected");
-            false
-        }
-        Err(_) => {
-            tracing::warn!("systemd didn't answer whether the host is stopping");
-            false
-        }
-    }
 }
 
 /// Drains this node and stops everything on it.

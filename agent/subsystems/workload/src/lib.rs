@@ -15,6 +15,7 @@ pub mod exec_check;
 pub mod exported;
 pub mod files;
 pub mod health_checks;
+pub mod host_shutdown;
 pub mod known_messages;
 pub mod last_words;
 pub mod preparations;

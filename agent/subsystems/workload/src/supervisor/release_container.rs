@@ -3,6 +3,7 @@
 //! As long as a start could still be queued in the engine, the group must stay: it is closed, so the start fails.
 
 use super::blocking;
+use crate::host_shutdown::systemd_is_stopping;
 use cluster_core::ids::InstanceId;
 use holdfast_guard::outside;
 use std::time::Duration;
@@ -47,9 +48,14 @@ async fn kill_late_starts(groups: &[String]) {
     }
 }
 
+/// During a shutdown, this is left to the next boot. Some versions of Docker, such as that of Debian 12, never start
+/// again if they are stopped while they remove a network.
 async fn discard(instance: InstanceId) {
-    while let Err(error) = holdfast_docker::discard(None, &instance.to_string()).await {
-        tracing::debug!(%instance, %error, "can't remove the container of an ended instance yet");
+    loop {
+        if !systemd_is_stopping().await {
+            let Err(error) = holdfast_docker::discard(None, &instance.to_string()).await else { return };
+            tracing::debug!(%instance, %error, "can't remove the container of an ended instance yet");
+        }
         tokio::time::sleep(TRY_AGAIN).await;
     }
 }
