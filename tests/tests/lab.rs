@@ -7,23 +7,23 @@ use holdfast_tests::lab::{
     attempts::{self, Stalls},
     options::ScenarioOptions,
     scenario::{self, Scenario},
-    stamp, wait,
+    stamp,
+    turns::{Load, Machine},
+    wait,
 };
 use libtest_mimic::{Arguments, Failed, Trial};
 use std::{
     process::ExitCode,
-    sync::{LazyLock, Mutex, PoisonError, RwLock},
+    sync::{LazyLock, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
-/// How many scenarios run at a time, unless `--test-threads` says otherwise. Five agents without optimisation and the
-/// client that watches them take almost half a core, and agents that are starved elect leaders instead of recovering.
-const SIDE_BY_SIDE: usize = 3;
 /// These measure speed or costs, and check no safety promise. Their tests are named `slow::NAME`, which `.ci/run` skips.
 const ALONE: [&str; 5] = ["causes", "detect", "idle", "many", "versus-serf"];
+/// Scenarios whose names begin like this run database servers or a container engine, which take a core by themselves.
+const HEAVY: [&str; 2] = ["database", "compose"];
 
-/// Scenarios hold it for reading, or for writing if they run alone.
-static MACHINE: RwLock<()> = RwLock::new(());
+static MACHINE: Machine = Machine::new();
 static STALLS: LazyLock<Stalls> = LazyLock::new(Stalls::default);
 static FINISHED: Mutex<Vec<Finished>> = Mutex::new(Vec::new());
 
@@ -37,7 +37,8 @@ struct Finished {
 fn main() -> ExitCode {
     stamp::run_if_asked();
     let mut arguments = Arguments::from_args();
-    arguments.test_threads.get_or_insert(SIDE_BY_SIDE);
+    // Each scenario waits for its turn in a thread of its own.
+    arguments.test_threads.get_or_insert(scenario::ALL.len());
     let mut options = ScenarioOptions { short: true, ..ScenarioOptions::default() };
     if let Ok(seed) = std::env::var("LAB_SEED") {
         let Ok(seed) = seed.parse() else {
@@ -49,12 +50,8 @@ fn main() -> ExitCode {
     std::thread::spawn(|| STALLS.watch());
     wait::spare_the_cpu();
 
-    let mut scenarios: Vec<_> = scenario::ALL.iter().filter(|scenario| scenario.short > 0).collect();
-    // Those that run alone come last, so that none of the others waits for them. Of the others, those that need another
-    // program are the longest and the busiest. They are spread over the run, so that they seldom meet.
-    scenarios = spread(scenarios);
-    scenarios.sort_by_key(|scenario| ALONE.contains(&scenario.name));
-    let trials = scenarios.into_iter().map(|scenario| trial(&arguments, scenario, options.clone())).collect();
+    let scenarios = scenario::ALL.iter().filter(|scenario| scenario.short > 0);
+    let trials = scenarios.map(|scenario| trial(&arguments, scenario, options.clone())).collect();
     let conclusion = libtest_mimic::run(&arguments, trials);
     if !arguments.list {
         print_summary();
@@ -69,18 +66,14 @@ fn main() -> ExitCode {
     conclusion.exit_code()
 }
 
-/// Puts a scenario that needs another program before each two that don't.
-fn spread(scenarios: Vec<&'static Scenario>) -> Vec<&'static Scenario> {
-    let (busy, others): (Vec<_>, Vec<_>) =
-        scenarios.into_iter().partition(|scenario| scenario.peer.is_some());
-    let mut others = others.into_iter();
-    let mut order = Vec::new();
-    for scenario in busy {
-        order.push(scenario);
-        order.extend(others.by_ref().take(2));
+fn load_of(scenario: &Scenario) -> Load {
+    if ALONE.contains(&scenario.name) {
+        Load::Whole
+    } else if HEAVY.iter().any(|start| scenario.name.starts_with(start)) {
+        Load::Heavy
+    } else {
+        Load::Light
     }
-    order.extend(others);
-    order
 }
 
 fn trial(arguments: &Arguments, scenario: &'static Scenario, options: ScenarioOptions) -> Trial {
@@ -101,9 +94,7 @@ fn trial(arguments: &Arguments, scenario: &'static Scenario, options: ScenarioOp
 }
 
 fn play(scenario: &Scenario, options: &ScenarioOptions) -> Result<(), Failed> {
-    let is_alone = ALONE.contains(&scenario.name);
-    let _alone = is_alone.then(|| MACHINE.write().unwrap_or_else(PoisonError::into_inner));
-    let _shared = (!is_alone).then(|| MACHINE.read().unwrap_or_else(PoisonError::into_inner));
+    let _turn = MACHINE.wait_for_turn(load_of(scenario));
     let began = Instant::now();
     let outcome = attempts::run(&STALLS, || scenario.run(scenario.short, options.clone()));
     let finished = Finished { name: scenario.name, took: began.elapsed(), retries: outcome.retries };

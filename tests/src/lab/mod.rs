@@ -33,6 +33,7 @@ pub mod stamp;
 pub mod starvation;
 pub mod state;
 pub mod throttle;
+pub mod turns;
 pub mod wait;
 pub mod writer;
 
