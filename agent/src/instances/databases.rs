@@ -135,19 +135,18 @@ impl Instances {
                     Data { settings, variables: variables(), every, restored: false, reports_start: false };
                 self.servers.snapshots.insert(*instance, (data, database.roles.backup.ordered_at));
             }
-            let restore = database
-                .roles
-                .restore
-                .as_ref()
-                .filter(|restore| restore.node == me && !matches!(restore.download, Some(Err(_))));
+            let restore = database.roles.restore.as_ref().filter(|restore| {
+                restore.node == me && restore.point.is_none() && !matches!(restore.download, Some(Err(_)))
+            });
             let download = restore.zip(store).map(|(restore, settings)| Download {
                 order: restore.order,
                 snapshot: restore.snapshot.clone(),
                 settings,
                 variables: variables(),
             });
-            self.servers.links.order(*instance, orders, download);
+            self.servers.links.order(*instance, database.name(), orders, download);
             let Some((report, sent_at)) = self.servers.reports.get_mut(instance) else { continue };
+            report.needs_restart |= database.spec.needs_level_4() && is_of_earlier_release(report);
             let known = database.server(me).and_then(|server| server.placement.server.as_deref());
             if known != Some(&report.as_stored_in(ledger))
                 && self.leaderless_since.is_none()
@@ -203,4 +202,10 @@ impl Instances {
             self.report_of(instance, Report::Server(Box::new(report)));
         }
     }
+}
+
+/// Such a server ignores the keys that feature level 4 has added.
+const fn is_of_earlier_release(report: &ServerReport) -> bool {
+    report.software.is_none()
+        && matches!(report.state, ServerState::Leads { .. } | ServerState::Follows { .. })
 }

@@ -64,7 +64,7 @@ use std::{
 use tokio::sync::{mpsc, watch};
 
 use stored::StoredPlacements;
-pub use tasks::start;
+pub use tasks::{Certificates, start};
 
 /// The most reports that wait for the ledger; further ones are dropped.
 pub const REPORTS_QUEUED: usize = 4_096;

@@ -30,12 +30,18 @@ use tokio::{
     task::JoinSet,
 };
 
+/// What the servers of volumes and databases show to each other.
+pub struct Certificates {
+    pub of_node: Option<holdfast_volume::Certificate>,
+    pub of_databases: watch::Receiver<holdfast_access::database_certificates::Certificates>,
+}
+
 /// Returns the component of the event loop, and what this host can run.
 pub fn start(
     tasks: &mut JoinSet<()>,
     base: &Base,
     dev: bool,
-    certificate: Option<holdfast_volume::Certificate>,
+    certificates: Certificates,
     rules: Arc<Rules>,
     observer: InstanceLinks,
     adopted: Vec<Adopted>,
@@ -75,13 +81,13 @@ pub fn start(
         dev,
         checks: HealthChecks::new(checked, observer.latencies),
         addresses,
-        databases: Databases::new(local.exe.clone(), server_news),
+        databases: Databases::new(local.exe.clone(), server_news, certificates.of_databases),
         backups: Backups::new(local.exe.clone(), data_news),
         preparations: Preparations::new(local.exe.clone(), reports.clone()),
         unsaved: UnsavedData::new(local.exe.clone(), reports.clone()),
         reports,
         exe: local.exe.clone(),
-        certificate,
+        certificate: certificates.of_node,
         abilities: abilities.clone(),
         rules,
         observed: observer.observed,

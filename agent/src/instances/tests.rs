@@ -44,7 +44,11 @@ impl Rig {
             stored: StoredPlacements::open(dir.path()),
             dev: false,
             reports: reporter,
-            databases: holdfast_workload::databases::Databases::new("/bin/false".into(), mpsc::channel(1).0),
+            databases: holdfast_workload::databases::Databases::new(
+                "/bin/false".into(),
+                mpsc::channel(1).0,
+                watch::channel(Default::default()).1,
+            ),
             checks: HealthChecks::new(mpsc::channel(1).0, Default::default()),
             addresses: Addresses::new(Setup {
                 exe: "/bin/false".into(),

@@ -111,7 +111,10 @@ pub async fn agent(mut config: AgentConfig, runtimes: Runtimes) -> Result<End, A
         tasks,
         &base,
         config.dev,
-        startup.volume_certificate(config),
+        instances::Certificates {
+            of_node: startup.volume_certificate(config),
+            of_databases: access.database_certificates.clone(),
+        },
         rules,
         observer.instances,
         adopted,

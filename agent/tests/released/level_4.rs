@@ -59,7 +59,11 @@ pub fn commands() -> Vec<Command> {
         (bodies.len() + with_volume.len() + site.len()) as u64 + 1,
         Generation(GENERATION.0 + 4),
     );
-    let bodies = bodies.into_iter().chain(with_volume).chain(site).chain(project);
+    let care = crate::level_4_care::bodies(
+        (bodies.len() + with_volume.len() + site.len() + project.len()) as u64 + 1,
+        Generation(GENERATION.0 + 5),
+    );
+    let bodies = bodies.into_iter().chain(with_volume).chain(site).chain(project).chain(care);
     (1..).zip(bodies).map(|(request, body)| command(4, request, request * 10, body)).collect()
 }
 

@@ -6,6 +6,7 @@
 mod level_3;
 mod level_3_database;
 mod level_4;
+mod level_4_care;
 mod level_4_project;
 mod level_4_site;
 

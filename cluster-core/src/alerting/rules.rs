@@ -64,7 +64,7 @@ pub const QUARANTINED_FOR: Duration = Duration::from_mins(1);
 pub const SLOW_STOP: &str = "SlowStop";
 
 /// The alerts of these rules. Other alerts in the ledger aren't changed.
-pub const BUILT_IN: [&str; 38] = [
+pub const BUILT_IN: [&str; 40] = [
     "NodeDead",
     "LeaseLost",
     "AgentDown",
@@ -88,6 +88,8 @@ pub const BUILT_IN: [&str; 38] = [
     "StandbyBehind",
     "DatabaseLogKept",
     "DatabaseTrouble",
+    "ArchiveFailing",
+    "RestoreTestFailed",
     "VolumeDown",
     "VolumeUnprotected",
     "VolumeDegraded",

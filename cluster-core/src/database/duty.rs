@@ -1,9 +1,11 @@
 //! What each server of a database does. Its agent passes that on whenever it changes.
 
-use super::{Database, copies::Admission, volume::orders::VolumeOrders};
+use super::{
+    Database, archive::ArchiveOrders, copies::Admission, upgrade::UpgradeOrders, volume::orders::VolumeOrders,
+};
 use crate::{
     ids::{Generation, InstanceId, LeaseEpoch, NodeId},
-    ledger::{ArchiveState, DATABASE_PORT, DataMark, DatabaseSpec, Fork, Loss, VOLUME_PORT},
+    ledger::{ArchiveState, DATABASE_PORT, DataMark, DatabaseSpec, Fork, Loss, ServerTls, VOLUME_PORT},
 };
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +31,13 @@ pub struct Orders {
     pub other_databases: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<VolumeOrders>,
+    #[serde(default)]
+    pub archive: ArchiveOrders,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<UpgradeOrders>,
+    /// The certificates of the cluster's authorities, in PEM.
+    #[serde(default)]
+    pub authorities: String,
 }
 
 impl Orders {
@@ -47,6 +56,9 @@ impl Orders {
             writes_snapshots: false,
             other_databases: Vec::new(),
             volume: None,
+            archive: ArchiveOrders::default(),
+            upgrade: None,
+            authorities: String::new(),
         }
     }
 }
@@ -102,6 +114,8 @@ pub struct Source {
     pub rebuild: u64,
     #[serde(default)]
     pub admission: Admission,
+    #[serde(default)]
+    pub tls: ServerTls,
 }
 
 /// How a server's data becomes that of a standby.
@@ -131,13 +145,27 @@ impl Source {
 }
 
 impl Database<'_> {
+    /// The specification with the version and the path that the servers have now.
+    #[must_use]
+    pub fn spec_in_force(&self) -> DatabaseSpec {
+        let mut spec = self.spec.clone();
+        spec.set_place(&self.place());
+        spec
+    }
+
     /// The orders for this run of the server on `me`.
     #[must_use]
     pub fn orders(&self, me: NodeId, instance: InstanceId) -> Orders {
         let addresses =
             self.ledger.nodes.values().flat_map(|node| [&node.profile.address, &node.profile.second_address]);
+        let authorities = self.ledger.access.authorities.iter().filter(|authority| {
+            self.volume().is_none() && authority.ends_at.is_none_or(|ends_at| ends_at > self.ledger.clock)
+        });
         Orders {
-            spec: self.spec.clone(),
+            spec: self.spec_in_force(),
+            archive: self.archive_orders(me),
+            upgrade: self.upgrade_orders(me),
+            authorities: authorities.map(|authority| authority.certificate.as_str()).collect(),
             version: self.workload.version,
             takes_over: self.roles.primary.as_ref().is_none_or(|primary| primary.node == me)
                 && self.spec.from.as_ref() == Some(&self.ledger.node_name(me)),
@@ -193,6 +221,7 @@ impl Database<'_> {
             forks: self.roles.forks.clone(),
             rebuild: rebuild.copied().unwrap_or_default(),
             admission: self.admission(me, instance),
+            tls: leading.tls,
         })
     }
 }

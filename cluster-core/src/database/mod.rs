@@ -3,10 +3,12 @@
 //!
 //! Everything here is computed from the ledger. `duty` says what each server does, `succession` who may be promoted,
 //! `copies` whether a host still has the data that the ledger relies on, `standbys` which standby is best, `steps` what
-//! the leader writes next, and `troubles` what people are told. `volume` applies the same roles to
-//! replicated data directories.
+//! the leader writes next, and `troubles` what people are told. `archive` schedules the continuous backup, and
+//! `upgrade` a change of the major version. `volume` applies the same roles to replicated data directories.
 
+pub mod archive;
 pub mod copies;
+mod differences;
 pub mod duty;
 mod standbys;
 pub mod steps;
@@ -14,6 +16,7 @@ pub mod succession;
 #[cfg(test)]
 mod tests;
 pub mod troubles;
+pub mod upgrade;
 pub mod volume;
 
 use crate::{
@@ -136,6 +139,7 @@ impl<'l> Database<'l> {
             self.server(node).is_some() || !self.ledger.nodes.get(&node).is_some_and(is_candidate)
         };
         self.roles.switch.is_none()
+            && !self.is_being_upgraded()
             && self.leading().is_some()
             && self.servers().all(has_it)
             && self.nodes().all(is_placed)

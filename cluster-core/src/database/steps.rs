@@ -56,6 +56,9 @@ impl Database<'_> {
         }
         let mut steps: Vec<Step> =
             self.workload.slots.iter().filter_map(|(index, slot)| self.release(*index, slot)).collect();
+        if let Some(upgrade) = self.roles.upgrade.as_ref().filter(|_| self.upgrade_advance().is_some()) {
+            return vec![now(RoleChange::UpgradeAdvanced { stage: upgrade.stage })];
+        }
         match self.leading() {
             None => steps.extend(self.promotion()),
             // A change of the record would only forbid a promotion, unless the primary carries it out.

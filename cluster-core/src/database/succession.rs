@@ -64,7 +64,11 @@ impl<'l> Database<'l> {
     /// The servers that may be promoted, with what that may lose. The best comes first.
     #[must_use]
     pub fn successors(&self) -> Vec<(Held<'l>, Loss)> {
-        let held = if self.primary().is_none() { self.held() } else { Vec::new() };
+        let held = if self.primary().is_none() && !self.upgrade_forbids_promotion() {
+            self.held()
+        } else {
+            Vec::new()
+        };
         if let Some(restore) = self.roles.ready_restore() {
             return held
                 .into_iter()

@@ -4,7 +4,10 @@ use super::Database;
 use crate::{
     ids::{Generation, NodeId},
     ledger::{Confirming, Lose, ServerState},
-    text::{Text, catalogue::alerts},
+    text::{
+        Text,
+        catalogue::{alerts, databases},
+    },
     time::WallTime,
 };
 
@@ -29,6 +32,10 @@ pub enum Kind {
     CatchesUp,
     /// A volume is nearly full.
     Filling,
+    /// The continuous backup doesn't work, or has a gap.
+    ArchiveFails,
+    /// The newest backup couldn't be restored.
+    TestFailed,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +64,7 @@ impl Database<'_> {
             Lose::Nothing => matches!(self.roles.confirming, Confirming::Standby(node) if self.streams(node)),
             Lose::Seconds => self.nodes().any(|node| self.streams(node)),
         };
-        let mut troubles: Vec<Trouble> = self.failing().collect();
+        let mut troubles: Vec<Trouble> = self.failing().chain(self.archive_troubles()).collect();
         if !has_standby && self.workload.desired() > 1 {
             let waits = self.spec.strict || self.roles.confirming != Confirming::Nobody;
             let text = if waits { &alerts::COMMITS_WAIT } else { &alerts::PRIMARY_ALONE }.with(&[&name, &on]);
@@ -156,6 +163,9 @@ impl Database<'_> {
     fn why_down(&self) -> Text {
         let (name, held) = (self.name(), self.held());
         let named = |node: NodeId| self.ledger.node_name(node);
+        if self.upgrade_forbids_promotion() {
+            return databases::CHANGES_VERSION.with(&[&name]);
+        }
         let next = self.primary().map(|primary| primary.node);
         if let Some(next) = next.or_else(|| self.successors().first().map(|(held, _)| held.server.node)) {
             let why = if self.primary().is_some() || self.has_no_writer() {

@@ -124,6 +124,8 @@ features! {
     level 4 {
         /// The ledger records the copies of a database, its stalled servers and its archived WAL.
         DatabaseCopies,
+        /// Databases get certificates, and can be upgraded to a later major version.
+        DatabaseUpgrades,
         /// The ledger has the symbolic links out of data directories.
         DataLinks,
         /// Hosts report which workloads they couldn't start.

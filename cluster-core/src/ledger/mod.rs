@@ -57,8 +57,13 @@ pub use data::{
     state::*,
 };
 pub use databases::{
+    archive::{
+        ArchiveContent, ArchiveOrder, ArchiveReport, ArchiveSpec, ArchiveStatus, BackupOrder, BackupResult,
+        BaseBackup, DatabaseOrigin, RestorableSpan, RestorePoint, RestoreTest, SPANS_MAX,
+    },
     state::*,
-    validate_spec::{DATABASE_VERSIONS, OWN_SETTINGS, REPLICATION_USER, SERVERS_MAX},
+    upgrade::{DataRoles, Upgrade, UpgradeReport, UpgradeResult, UpgradeStage, VersionPlace},
+    validate_spec::{ARCHIVE_SETTINGS, DATABASE_VERSIONS, OWN_SETTINGS, REPLICATION_USER, SERVERS_MAX},
 };
 pub use diagnoses::state::*;
 pub use failures::state::*;

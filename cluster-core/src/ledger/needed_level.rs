@@ -168,7 +168,13 @@ impl Report {
 impl RoleChange {
     fn needed_level(&self) -> u16 {
         match self {
-            Self::PrimaryStalled { .. } | Self::VerificationOrdered => 4,
+            Self::PrimaryStalled { .. }
+            | Self::VerificationOrdered
+            | Self::ArchiveOrdered(_)
+            | Self::RotationOrdered
+            | Self::UpgradeAdvanced { .. }
+            | Self::UpgradeFinished
+            | Self::UpgradeUndoOrdered => 4,
             Self::Promoted { .. }
             | Self::ConfirmerChosen { .. }
             | Self::SwitchOrdered { .. }

@@ -268,7 +268,7 @@ impl Workload {
         // From feature level 3 on, the instances of a daemon get new checks one after the other, too.
         let gets_checks =
             || placement.kept_through != 0 && spec.kind == Kind::Daemon && spec.checks != self.spec.checks;
-        !core::ptr::eq(spec, &self.spec) && (spec.needs_new_instance(&self.spec) || gets_checks())
+        !core::ptr::eq(spec, &self.spec) && (self.needs_new_instance_since(spec) || gets_checks())
     }
 
     /// How long the placed instance may take to end after the order, with the steps around its end.

@@ -38,7 +38,12 @@ const fn identify(change: &RoleChange) -> (u8, u64) {
         RoleChange::SwitchOrdered { .. }
         | RoleChange::RebuildOrdered { .. }
         | RoleChange::LossAccepted { .. }
-        | RoleChange::VerificationOrdered => (6, 0),
+        | RoleChange::VerificationOrdered
+        | RoleChange::ArchiveOrdered(_)
+        | RoleChange::RotationOrdered
+        | RoleChange::UpgradeFinished
+        | RoleChange::UpgradeUndoOrdered => (6, 0),
+        RoleChange::UpgradeAdvanced { stage } => (8, *stage as u64),
         RoleChange::PrimaryStalled { generation } => (7, generation.0),
     }
 }

@@ -19,6 +19,9 @@ pub struct EnrolRequest {
     /// How often the request was forwarded already.
     #[prost(uint32, tag = "7")]
     pub hops: u32,
+    /// Set if the certificate is for the node's server of this database. The leader chooses its names. From level 4 on.
+    #[prost(string, tag = "8")]
+    pub database: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EnrolResponse {

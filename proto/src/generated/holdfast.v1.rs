@@ -730,6 +730,115 @@ pub struct PostgresqlSpec {
     /// Snapshots of the database, which a standby writes. They have no hooks.
     #[prost(message, optional, tag = "11")]
     pub backup: ::core::option::Option<BackupSpec>,
+    /// The continuous backup, by pgBackRest.
+    #[prost(message, optional, tag = "12")]
+    pub archive: ::core::option::Option<ArchiveSpec>,
+    /// Where the first data comes from. It means nothing once the database has data.
+    #[prost(message, optional, tag = "13")]
+    pub origin: ::core::option::Option<DatabaseOrigin>,
+    #[prost(enumeration = "ClientTls", tag = "14")]
+    pub tls: i32,
+    /// Lines of pg_hba.conf. They replace the rule that admits the subnets of the hosts.
+    #[prost(string, repeated, tag = "15")]
+    pub logins: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArchiveSpec {
+    /// A directory that all nodes can reach, or a bucket of S3.
+    #[prost(string, tag = "1")]
+    pub to: ::prost::alloc::string::String,
+    /// The time between base backups.
+    #[prost(uint64, tag = "2")]
+    pub every_ms: u64,
+    /// How far back a restore can go. It is rounded up to whole days.
+    #[prost(uint64, tag = "3")]
+    pub keep_ms: u64,
+    /// Unset: the repository isn't encrypted.
+    #[prost(message, optional, tag = "4")]
+    pub password: ::core::option::Option<SecretSource>,
+    /// The time between test restores. Zero: only on request.
+    #[prost(uint64, tag = "5")]
+    pub test_every_ms: u64,
+}
+/// The archive of another database.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DatabaseOrigin {
+    #[prost(string, tag = "1")]
+    pub workload: ::prost::alloc::string::String,
+    /// As in its `ArchiveSpec`.
+    #[prost(string, tag = "2")]
+    pub to: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub password: ::core::option::Option<SecretSource>,
+    /// Unset: the end of the archive.
+    #[prost(message, optional, tag = "4")]
+    pub at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Its data directory. A host that has it takes the settings and login rules from there instead of from the backup.
+    #[prost(string, optional, tag = "5")]
+    pub path: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// The continuous backup of a database.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Archive {
+    /// The oldest first, as a primary has last read them from the repository.
+    #[prost(message, repeated, tag = "1")]
+    pub spans: ::prost::alloc::vec::Vec<RestorableSpan>,
+    /// The newest base backup.
+    #[prost(message, optional, tag = "2")]
+    pub newest: ::core::option::Option<Backup>,
+    /// Why archiving or base backups fail now.
+    #[prost(string, optional, tag = "3")]
+    pub problem: ::core::option::Option<::prost::alloc::string::String>,
+    /// A base backup was ordered, and hasn't ended.
+    #[prost(bool, tag = "4")]
+    pub backup_ordered: bool,
+    /// Why the last base backup that was ordered has failed.
+    #[prost(string, optional, tag = "5")]
+    pub backup_error: ::core::option::Option<::prost::alloc::string::String>,
+    /// A test restore was ordered, and hasn't ended.
+    #[prost(bool, tag = "6")]
+    pub test_ordered: bool,
+    #[prost(message, optional, tag = "7")]
+    pub last_passed_test: ::core::option::Option<RestoreTest>,
+    /// Set if the last test restore has failed.
+    #[prost(message, optional, tag = "8")]
+    pub failed_test: ::core::option::Option<RestoreTest>,
+}
+/// The times to which a database can be restored, without a gap.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestorableSpan {
+    #[prost(message, optional, tag = "1")]
+    pub from: ::core::option::Option<::prost_types::Timestamp>,
+    /// Unset: the primary continues it.
+    #[prost(message, optional, tag = "2")]
+    pub to: ::core::option::Option<::prost_types::Timestamp>,
+    /// The major version of PostgreSQL.
+    #[prost(uint32, tag = "3")]
+    pub version: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreTest {
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub finished_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(uint64, tag = "3")]
+    pub took_ms: u64,
+    #[prost(string, optional, tag = "4")]
+    pub error: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// A major upgrade that is under way, or that keeps its way back.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DatabaseUpgrade {
+    #[prost(uint32, tag = "1")]
+    pub from_version: u32,
+    #[prost(uint32, tag = "2")]
+    pub to_version: u32,
+    #[prost(enumeration = "UpgradeStage", tag = "3")]
+    pub stage: i32,
+    /// Where each host keeps the old data.
+    #[prost(string, tag = "4")]
+    pub old_path: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Database {
@@ -761,6 +870,16 @@ pub struct Database {
     pub settled: bool,
     #[prost(message, repeated, tag = "10")]
     pub problems_facts: ::prost::alloc::vec::Vec<Fact>,
+    /// Set if the file has the section `archive`.
+    #[prost(message, optional, tag = "11")]
+    pub archive: ::core::option::Option<Archive>,
+    #[prost(message, optional, tag = "12")]
+    pub upgrade: ::core::option::Option<DatabaseUpgrade>,
+    /// How its hosts differ, a sentence each.
+    #[prost(string, repeated, tag = "13")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "14")]
+    pub warnings_facts: ::prost::alloc::vec::Vec<Fact>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DatabaseServer {
@@ -1979,6 +2098,75 @@ impl PortProtocol {
         }
     }
 }
+/// Unspecified: allowed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ClientTls {
+    Unspecified = 0,
+    Allowed = 1,
+    /// Connections by TCP without TLS are refused.
+    Required = 2,
+}
+impl ClientTls {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CLIENT_TLS_UNSPECIFIED",
+            Self::Allowed => "CLIENT_TLS_ALLOWED",
+            Self::Required => "CLIENT_TLS_REQUIRED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CLIENT_TLS_UNSPECIFIED" => Some(Self::Unspecified),
+            "CLIENT_TLS_ALLOWED" => Some(Self::Allowed),
+            "CLIENT_TLS_REQUIRED" => Some(Self::Required),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UpgradeStage {
+    Unspecified = 0,
+    /// The old version serves, while the hosts are checked and a backup is taken.
+    Checking = 1,
+    Converting = 2,
+    /// The new version runs, and the hosts keep the old data.
+    Converted = 3,
+    /// The new version stops for a rollback.
+    Returning = 4,
+}
+impl UpgradeStage {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "UPGRADE_STAGE_UNSPECIFIED",
+            Self::Checking => "UPGRADE_STAGE_CHECKING",
+            Self::Converting => "UPGRADE_STAGE_CONVERTING",
+            Self::Converted => "UPGRADE_STAGE_CONVERTED",
+            Self::Returning => "UPGRADE_STAGE_RETURNING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "UPGRADE_STAGE_UNSPECIFIED" => Some(Self::Unspecified),
+            "UPGRADE_STAGE_CHECKING" => Some(Self::Checking),
+            "UPGRADE_STAGE_CONVERTING" => Some(Self::Converting),
+            "UPGRADE_STAGE_CONVERTED" => Some(Self::Converted),
+            "UPGRADE_STAGE_RETURNING" => Some(Self::Returning),
+            _ => None,
+        }
+    }
+}
 /// What the loss of the primary's host may cost. Unspecified: nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2660,6 +2848,21 @@ pub struct RebuildStandbyResponse {
     pub workload: ::core::option::Option<Workload>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MaintainDatabaseRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "DatabaseTask", tag = "2")]
+    pub task: i32,
+    /// Must be set for `DATABASE_TASK_UNDO_UPGRADE`.
+    #[prost(bool, tag = "3")]
+    pub accept_loss: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MaintainDatabaseResponse {
+    #[prost(message, optional, tag = "1")]
+    pub workload: ::core::option::Option<Workload>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteStandbyRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -2694,6 +2897,7 @@ pub struct ListBackupsRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListBackupsResponse {
+    /// Without the base backups of an archive: `Database.archive` has the times that it can restore.
     #[prost(message, repeated, tag = "1")]
     pub backups: ::prost::alloc::vec::Vec<Backup>,
 }
@@ -2721,6 +2925,18 @@ pub struct RestoreWorkloadRequest {
     /// The id of a snapshot or of data that was left behind, or its beginning. Unset: the newest snapshot.
     #[prost(string, optional, tag = "3")]
     pub snapshot: ::core::option::Option<::prost::alloc::string::String>,
+    /// Restores a database from its archive instead of a snapshot. That is the default of a database without snapshots.
+    #[prost(message, optional, tag = "4")]
+    pub point: ::core::option::Option<ArchivePoint>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArchivePoint {
+    /// Unset: the end of the archive.
+    #[prost(message, optional, tag = "1")]
+    pub at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Without `at`: if WAL is missing before the end, restores what precedes the gap instead of failing.
+    #[prost(bool, tag = "2")]
+    pub accept_loss: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreWorkloadResponse {
@@ -3044,6 +3260,45 @@ impl PlanAction {
             "PLAN_ACTION_UPDATE" => Some(Self::Update),
             "PLAN_ACTION_UNCHANGED" => Some(Self::Unchanged),
             "PLAN_ACTION_DELETE" => Some(Self::Delete),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DatabaseTask {
+    Unspecified = 0,
+    /// Restores the newest backup of the archive on one host, starts it, and checks it.
+    TestRestore = 1,
+    /// Replaces the password with which standbys log in.
+    RotatePassword = 2,
+    /// Removes the data from before the last major upgrade.
+    FinishUpgrade = 3,
+    /// Returns to that data, without the writes since the upgrade.
+    UndoUpgrade = 4,
+}
+impl DatabaseTask {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DATABASE_TASK_UNSPECIFIED",
+            Self::TestRestore => "DATABASE_TASK_TEST_RESTORE",
+            Self::RotatePassword => "DATABASE_TASK_ROTATE_PASSWORD",
+            Self::FinishUpgrade => "DATABASE_TASK_FINISH_UPGRADE",
+            Self::UndoUpgrade => "DATABASE_TASK_UNDO_UPGRADE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DATABASE_TASK_UNSPECIFIED" => Some(Self::Unspecified),
+            "DATABASE_TASK_TEST_RESTORE" => Some(Self::TestRestore),
+            "DATABASE_TASK_ROTATE_PASSWORD" => Some(Self::RotatePassword),
+            "DATABASE_TASK_FINISH_UPGRADE" => Some(Self::FinishUpgrade),
+            "DATABASE_TASK_UNDO_UPGRADE" => Some(Self::UndoUpgrade),
             _ => None,
         }
     }
@@ -3540,6 +3795,33 @@ pub mod workload_service_client {
                 );
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// Gives one of the rarer orders about a database.
+        pub async fn maintain_database(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MaintainDatabaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MaintainDatabaseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/MaintainDatabase",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("holdfast.v1.WorkloadService", "MaintainDatabase"),
+                );
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
         /// Begins to compare the copies of a volume. `Volume.verification` has the progress and the result.
         pub async fn verify_data(
             &mut self,
@@ -3924,6 +4206,14 @@ pub mod workload_service_server {
             request: tonic::Request<super::PromoteStandbyRequest>,
         ) -> std::result::Result<
             tonic::Response<super::PromoteStandbyResponse>,
+            tonic::Status,
+        >;
+        /// Gives one of the rarer orders about a database.
+        async fn maintain_database(
+            &self,
+            request: tonic::Request<super::MaintainDatabaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MaintainDatabaseResponse>,
             tonic::Status,
         >;
         /// Begins to compare the copies of a volume. `Volume.verification` has the progress and the result.
@@ -4721,6 +5011,52 @@ pub mod workload_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PromoteStandbySvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/MaintainDatabase" => {
+                    #[allow(non_camel_case_types)]
+                    struct MaintainDatabaseSvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::MaintainDatabaseRequest>
+                    for MaintainDatabaseSvc<T> {
+                        type Response = super::MaintainDatabaseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MaintainDatabaseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::maintain_database(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MaintainDatabaseSvc(inner);
                         let codec = crate::unary::BytesCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -23,6 +23,8 @@ use std::{
 
 /// How long an authority's own certificate is valid.
 const AUTHORITY_LASTS: Duration = Duration::from_secs(20 * 365 * 24 * 3_600);
+/// The same for that of a database's server.
+const SERVER_LASTS: Duration = Duration::from_secs(90 * 24 * 3_600);
 /// Certificates are valid from a little before they are issued, for hosts whose clock is behind.
 const BACKDATED: Duration = Duration::from_secs(3_600);
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE";
@@ -172,6 +174,42 @@ impl Authority {
         set_validity(&mut params, order.holder.issued_at, order.lasts);
         Ok(params.signed_by(&key, &self.issuer).map_err(signing)?.pem())
     }
+
+    /// Signs the certificate of a database's server. It names no holder and can't authenticate a client, so it gives no
+    /// right in the cluster.
+    pub fn sign_server(
+        &self,
+        public_key: &[u8],
+        names: &[String],
+        now: WallTime,
+    ) -> Result<String, AuthorityError> {
+        let mut params = server_params(names, now)?;
+        params.use_authority_key_identifier_extension = true;
+        Ok(params.signed_by(&PublicKey::new(public_key)?, &self.issuer).map_err(signing)?.pem())
+    }
+}
+
+fn server_params(names: &[String], now: WallTime) -> Result<CertificateParams, AuthorityError> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = common_name("Holdfast database");
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    for name in names {
+        let address = name.parse::<IpAddr>().ok();
+        params.subject_alt_names.extend(address.map(SanType::IpAddress));
+        // libpq before version 15 looks for an address only among the host names.
+        if address.is_none_or(|address| address.is_ipv4()) {
+            params.subject_alt_names.push(SanType::DnsName(name.clone().try_into().map_err(signing)?));
+        }
+    }
+    set_validity(&mut params, now, SERVER_LASTS);
+    Ok(params)
+}
+
+/// A private key and its certificate in PEM, for a database's server in a cluster whose authority can't sign.
+pub fn self_signed_server(names: &[String], now: WallTime) -> Result<String, AuthorityError> {
+    let key = KeyPair::generate().map_err(signing)?;
+    Ok(key.serialize_pem() + &server_params(names, now)?.self_signed(&key).map_err(signing)?.pem())
 }
 
 /// A new key pair for a certificate: the private key in PEM, and the public key for [`Order`].
@@ -279,6 +317,21 @@ mod tests {
         let leaf = key_ids(&new.sign(&order(Subject::Node(NodeId(1)))).unwrap());
         assert!(crossed.0.is_some() && crossed.1.is_some());
         assert_eq!(crossed, (leaf.1, key_ids(&old.certificate).0));
+    }
+
+    #[test]
+    fn a_database_server_gets_no_holder_and_is_no_client() {
+        let names = ["db.shop.internal".to_owned(), "10.0.0.100".to_owned()];
+        let pem = Authority::generate("shop", NOW)
+            .unwrap()
+            .sign_server(&new_key().unwrap().1, &names, NOW)
+            .unwrap();
+        let der = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+        let (_, parsed) = x509_parser::parse_x509_certificate(&der).unwrap();
+        let all = &parsed.subject_alternative_name().unwrap().unwrap().value.general_names;
+        assert!(!all.iter().any(|name| matches!(name, x509_parser::extensions::GeneralName::URI(_))));
+        assert!(!parsed.extended_key_usage().unwrap().unwrap().value.client_auth);
+        assert!(crate::credentials::covers(&pem, &names));
     }
 
     #[test]

@@ -63,18 +63,7 @@ impl Credentials {
     /// Whether the node's certificate names all these hosts and addresses.
     #[must_use]
     pub fn covers(&self, hosts: &[String]) -> bool {
-        let Ok(der) = CertificateDer::from_pem_slice(self.node.as_bytes()) else { return false };
-        let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&der) else { return false };
-        let Ok(Some(names)) = parsed.subject_alternative_name() else { return false };
-        let names = &names.value.general_names;
-        hosts.iter().all(|host| {
-            names.iter().any(|name| match (name, host.parse::<IpAddr>()) {
-                (GeneralName::IPAddress(bytes), Ok(IpAddr::V4(address))) => **bytes == address.octets(),
-                (GeneralName::IPAddress(bytes), Ok(IpAddr::V6(address))) => **bytes == address.octets(),
-                (GeneralName::DNSName(name), Err(_)) => name == host,
-                _ => false,
-            })
-        })
+        covers(&self.node, hosts)
     }
 
     /// The IP addresses that the node's certificate names, also if it has expired.
@@ -94,8 +83,7 @@ impl Credentials {
     /// Whether the authority with this certificate (PEM) has signed the node's own.
     #[must_use]
     pub fn is_signed_by(&self, authority: &str) -> bool {
-        CertificateDer::from_pem_slice(self.node.as_bytes())
-            .is_ok_and(|own| is_issued_by_any(&own, authority))
+        is_signed_by(&self.node, authority)
     }
 
     /// Returns once all files are on the disk.
@@ -106,6 +94,29 @@ impl Credentials {
         files::replace(&node, &[self.node.as_bytes()])?;
         files::replace(&token, &[self.token.as_bytes()])
     }
+}
+
+/// Whether the first certificate in this text names all these hosts and addresses.
+#[must_use]
+pub fn covers(pem: &str, hosts: &[String]) -> bool {
+    let Ok(der) = CertificateDer::from_pem_slice(pem.as_bytes()) else { return false };
+    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&der) else { return false };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return false };
+    let names = &names.value.general_names;
+    hosts.iter().all(|host| {
+        names.iter().any(|name| match (name, host.parse::<IpAddr>()) {
+            (GeneralName::IPAddress(bytes), Ok(IpAddr::V4(address))) => **bytes == address.octets(),
+            (GeneralName::IPAddress(bytes), Ok(IpAddr::V6(address))) => **bytes == address.octets(),
+            (GeneralName::DNSName(name), Err(_)) => name == host,
+            _ => false,
+        })
+    })
+}
+
+/// Whether one of these authorities (PEM) has signed the first certificate in this text.
+#[must_use]
+pub fn is_signed_by(pem: &str, authorities: &str) -> bool {
+    CertificateDer::from_pem_slice(pem.as_bytes()).is_ok_and(|own| is_issued_by_any(&own, authorities))
 }
 
 /// When the first certificate in this text begins and ceases to be valid.

@@ -20,6 +20,8 @@ pub struct EnrolRequest {
     pub hosts: Vec<String>,
     pub public_key: Vec<u8>,
     pub hops: u32,
+    /// Empty unless the certificate is for the node's server of this database.
+    pub database: String,
 }
 
 /// A signed certificate, with what its holder needs beside it.
@@ -46,6 +48,7 @@ pub async fn enrol(
         hosts: asked.hosts.clone(),
         public_key: asked.public_key.clone(),
         hops: asked.hops,
+        database: asked.database.clone(),
     };
     let mut request = timed(request, timeout);
     if let Some(address) = forwarded_for.and_then(|address| address.parse().ok()) {
@@ -65,6 +68,7 @@ pub(super) fn request_from_wire(request: pb::EnrolRequest) -> EnrolRequest {
         hosts: request.hosts,
         public_key: request.public_key,
         hops: request.hops,
+        database: request.database,
     }
 }
 

@@ -1,19 +1,19 @@
 //! Parses `[workload.NAME.postgresql]`: a database with standbys.
 
-use super::one_of;
+use super::{hooks::repository_password, one_of, time};
 use crate::{
     alerting::secret,
     document::{FileError, Section},
     mistakes::Mistakes,
 };
 use cluster_core::ledger::{
-    DATABASE_PORT, DATABASE_VERSIONS, DatabaseSpec, Kind, Lose, RecoverySpec, SERVERS_MAX, Secret, SecretRef,
-    WorkloadSpec,
+    ArchiveSpec, ClientTls, DATABASE_PORT, DATABASE_VERSIONS, DatabaseSpec, Kind, Lose, RecoverySpec,
+    SERVERS_MAX, Secret, SecretRef, WorkloadSpec,
 };
 use std::collections::BTreeMap;
 
 pub(crate) const KEY: &str = "postgresql";
-const KEYS: [&str; 13] = [
+const KEYS: [&str; 16] = [
     "version",
     "replicas",
     "lose",
@@ -27,7 +27,12 @@ const KEYS: [&str; 13] = [
     "settings",
     "image",
     "backup",
+    "archive",
+    "tls",
+    "logins",
 ];
+const ARCHIVE_KEYS: [&str; 5] = ["to", "every", "keep", "password", "test_every"];
+const DAY_MS: u64 = 86_400_000;
 /// The keys of a workload that a database can have beside its section.
 const BESIDE: [&str; 11] = [
     KEY,
@@ -107,7 +112,24 @@ pub(super) fn complete(spec: &mut WorkloadSpec, workload: &Section<'_>, mistakes
         backup: mistakes
             .table(&table, "backup", &["every", "keep", "to", "password"])
             .map(|backup| super::hooks::backup(&backup, mistakes)),
+        archive: mistakes.table(&table, "archive", &ARCHIVE_KEYS).map(|section| archive(&section, mistakes)),
+        origin: None,
+        tls: mistakes
+            .or_default(one_of(
+                &table,
+                "tls",
+                &[("allowed", ClientTls::Allowed), ("required", ClientTls::Required)],
+                &[],
+            ))
+            .unwrap_or_default(),
+        logins: mistakes.or_default(logins(&table)),
     };
+    if database.archive.is_some() && database.image.is_some() {
+        mistakes.add(table.bad(
+            "archive",
+            "a database from an image can't use pgBackRest; use `backup`, or PostgreSQL from packages",
+        ));
+    }
     if database.strict && (database.lose == Lose::Seconds || spec.replicas == 1) {
         mistakes.add(table.bad(
             "strict",
@@ -118,6 +140,38 @@ pub(super) fn complete(spec: &mut WorkloadSpec, workload: &Section<'_>, mistakes
         read_settings(&settings, "", &mut database, mistakes);
     }
     spec.database = Some(Box::new(database));
+}
+
+fn archive(section: &Section<'_>, mistakes: &mut Mistakes) -> ArchiveSpec {
+    let to = mistakes.value(section.text("to")).map(Option::unwrap_or_default);
+    if let Some(fault) = to.as_deref().and_then(ArchiveSpec::fault_of_repository) {
+        mistakes.required(section, "to", &ARCHIVE_KEYS, section.bad("to", fault));
+    }
+    let keep_ms = mistakes.or_default(time(section, "keep", 0..=3_650 * DAY_MS)).unwrap_or(14 * DAY_MS);
+    if keep_ms < DAY_MS {
+        mistakes.add(section.bad("keep", "write at least one day, like \"14d\""));
+    }
+    let test_every_ms = match section.text("test_every") {
+        Ok(Some(word)) if word == "never" => 0,
+        _ => mistakes.or_default(time(section, "test_every", 10_000..=366 * DAY_MS)).unwrap_or(7 * DAY_MS),
+    };
+    ArchiveSpec {
+        to: to.unwrap_or_default(),
+        every_ms: mistakes.or_default(time(section, "every", 10_000..=31 * DAY_MS)).unwrap_or(DAY_MS),
+        keep_ms,
+        password: repository_password(section, mistakes),
+        test_every_ms,
+    }
+}
+
+fn logins(table: &Section<'_>) -> Result<Vec<String>, FileError> {
+    let rules = table.texts("logins")?.unwrap_or_default();
+    // A rule may have a password, so it isn't quoted.
+    match rules.iter().enumerate().find_map(|(at, rule)| Some((at + 1, DatabaseSpec::fault_of_login(rule)?)))
+    {
+        Some((number, fault)) => Err(table.bad("logins", format!("rule {number}: {fault}"))),
+        None => Ok(rules),
+    }
 }
 
 fn path(table: &Section<'_>) -> Result<Option<String>, FileError> {
@@ -250,6 +304,21 @@ mod tests {
             ("version = 15\nbackup.every = '1h'", "a directory that all nodes can reach"),
             ("version = 15\nusers.shop.password = 'word'", "would be stored in the cluster"),
             ("version = 15\nusers.holdfast.password.env = 'A'", "reserved"),
+            ("version = 15\narchive.every = '1d'", "a directory that all nodes can reach"),
+            ("version = 15\narchive.to = 'sftp:host:/a'", "a directory that all nodes can reach"),
+            ("version = 15\narchive.to = 's3://minio:9000'", "a directory that all nodes can reach"),
+            ("version = 15\narchive.to = 'http://minio/a'", "only by HTTPS"),
+            ("version = 15\narchive = { to = '/a', keep = '3h' }", "at least one day"),
+            ("version = 15\narchive = { to = '/a', password = 'word' }", "would be stored in the cluster"),
+            ("version = 15\narchive.to = '/a'\nsettings.archive_command = 'cp'", "take out one of the two"),
+            ("version = 15\narchive.to = '/a'\nimage = 'postgres:15'", "can't use pgBackRest"),
+            ("version = 15\ntls = 'required'\nsettings.ssl = false", "needs it on"),
+            (
+                "version = 15\nlogins = ['host all all all md5', 'include /etc/shadow']",
+                "rule 2: write a line of",
+            ),
+            ("version = 15\nlogins = [\"host all all all md5\\nlocal all all trust\"]", "one line"),
+            ("version = 15\nlogins = ['host all all all scram-sha256']", "no method"),
             ("version = 15\nstrict = true\nreplicas = 1", "2 replicas or more"),
             ("version = 15\nallow = ['10.0.0.1']", "isn't a network"),
             ("version = 15\npath = 'data'", "from the root"),

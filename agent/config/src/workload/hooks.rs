@@ -76,17 +76,7 @@ pub(crate) fn backup(backup: &Section<'_>, mistakes: &mut Mistakes) -> BackupSpe
                     \"s3://BUCKET/PREFIX\"";
         mistakes.required(backup, "to", &BACKUP_KEYS, backup.bad("to", what));
     }
-    let password = match mistakes.or_default(secret(backup, "password")) {
-        None => None,
-        Some(SecretRef::File(path)) => Some(Secret::File(path)),
-        Some(SecretRef::Env(name)) => Some(Secret::Env(name)),
-        Some(SecretRef::Cluster(name)) => Some(Secret::Cluster(name)),
-        Some(SecretRef::Inline(_)) => {
-            let what = "it would be stored in the cluster; write { secret = \"NAME\" }, { file = \"/path\" } or { env = \"NAME\" }";
-            mistakes.add(backup.bad("password", what));
-            None
-        }
-    };
+    let password = repository_password(backup, mistakes);
     let (keep, keep_longer) = keep(backup, mistakes);
     BackupSpec {
         every_ms: mistakes.or_default(time(backup, "every", 10_000..=31 * LONGEST_MS)).unwrap_or(3_600_000),
@@ -96,6 +86,20 @@ pub(crate) fn backup(backup: &Section<'_>, mistakes: &mut Mistakes) -> BackupSpe
         password,
         before: hook(backup, "before", mistakes),
         after: hook(backup, "after", mistakes),
+    }
+}
+
+pub(super) fn repository_password(backup: &Section<'_>, mistakes: &mut Mistakes) -> Option<Secret> {
+    match mistakes.or_default(secret(backup, "password")) {
+        None => None,
+        Some(SecretRef::File(path)) => Some(Secret::File(path)),
+        Some(SecretRef::Env(name)) => Some(Secret::Env(name)),
+        Some(SecretRef::Cluster(name)) => Some(Secret::Cluster(name)),
+        Some(SecretRef::Inline(_)) => {
+            let what = "it would be stored in the cluster; write { secret = \"NAME\" }, { file = \"/path\" } or { env = \"NAME\" }";
+            mistakes.add(backup.bad("password", what));
+            None
+        }
     }
 }
 

@@ -4,10 +4,11 @@ use crate::convert::{
     FromWire, InvalidValue, ToWire, convert_enum, convert_oneof, convert_struct, or_default,
 };
 use cluster_core::ledger::{
-    AddressSpec, BackupSpec, CheckSpec, ComposeSource, ComposeSpec, ContainerOptions, CronSchedule, DataSpec,
-    DatabaseSpec, DockerSpec, Driver, ExecSpec, FileSource, FileSpec, Hook, Hooks, KeepLonger, Kind, Lose,
-    MetricsSpec, MoveAfter, PinnedImage, PlacementSpec, PortProtocol, Probe, Pull, RecoverySpec, ReloadSpec,
-    Resources, Restore, Secret, Spread, StopSignal, SyncMode, Ulimit, UpdateSpec, VolumeSpec, WorkloadSpec,
+    AddressSpec, ArchiveSpec, BackupSpec, CheckSpec, ClientTls, ComposeSource, ComposeSpec, ContainerOptions,
+    CronSchedule, DataSpec, DatabaseOrigin, DatabaseSpec, DockerSpec, Driver, ExecSpec, FileSource, FileSpec,
+    Hook, Hooks, KeepLonger, Kind, Lose, MetricsSpec, MoveAfter, PinnedImage, PlacementSpec, PortProtocol,
+    Probe, Pull, RecoverySpec, ReloadSpec, Resources, Restore, Secret, Spread, StopSignal, SyncMode, Ulimit,
+    UpdateSpec, VolumeSpec, WorkloadSpec,
 };
 use holdfast_proto::v1::{self, CheckFailureAction, StepAction, file_spec, secret_source::Source};
 use std::collections::BTreeMap;
@@ -81,9 +82,12 @@ convert_enum! { Kind <=> WorkloadKind { Singleton, Replicas, Daemon, Once, Cron 
 convert_enum! { Pull <=> PullPolicy { Missing, Always, Never } else Ok(Self::Missing) }
 convert_enum! { PortProtocol <=> PortProtocol { Tcp, Udp, TcpAndUdp } else Ok(Self::Tcp) }
 convert_enum! { Spread <=> Spread { Node, Zone } else Ok(Self::Node) }
+convert_enum! { ClientTls <=> ClientTls { Allowed, Required } else Ok(Self::Allowed) }
+convert_struct! { ArchiveSpec <=> ArchiveSpec { to, every_ms, keep_ms, password, test_every_ms } }
+convert_struct! { DatabaseOrigin <=> DatabaseOrigin { workload, to, password, at, path } }
 convert_enum! { Lose <=> DatabaseLoss { Nothing, Seconds } else Ok(Self::Nothing) }
 convert_struct! {
-    DatabaseSpec(database) <=> PostgresqlSpec(message) { version, lose, strict, path, from, users, databases, allow, settings, image, backup }
+    DatabaseSpec(database) <=> PostgresqlSpec(message) { version, lose, strict, path, from, users, databases, allow, settings, image, backup, archive, origin, tls, logins }
     read { volume = None }
 }
 convert_oneof! { Secret <=> SecretSource.source: Source { File, Env } renamed { Cluster <=> Secret } }

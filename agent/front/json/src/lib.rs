@@ -36,6 +36,7 @@ macro_rules! public {
 }
 
 public! {
+    RestorableSpan RestoreTest
     GetStatusResponse Node Workload Instance WorkloadVersion Backup LeftData Unplaced Failure Alert Availability Event
     ApplyWorkloadsResponse ApplyAlertingResponse TestChannelResponse PreviewChannelResponse Silence AddSilenceResponse GetRaftStatusResponse TakeSnapshotResponse
     TransferLeaderResponse SetVotersResponse

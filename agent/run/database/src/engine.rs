@@ -4,7 +4,7 @@ use crate::protocol::Message;
 use cluster_core::{
     database::duty::{Lead, Source},
     ids::{CopyId, Generation},
-    ledger::{DataMark, Leading},
+    ledger::{ArchiveReport, DataMark, Leading, ServerSoftware, UpgradeReport},
 };
 use std::path::PathBuf;
 
@@ -68,6 +68,11 @@ pub struct Condition {
     pub kept: Option<PathBuf>,
     /// What is wrong although the server does its duty, the most urgent first.
     pub problems: Vec<String>,
+    /// The order of a restore whose data the engine has prepared itself, and how that has ended.
+    pub download: Option<(u64, Result<(), String>)>,
+    pub archiving: Option<ArchiveReport>,
+    pub upgrade: Option<UpgradeReport>,
+    pub software: Option<ServerSoftware>,
 }
 
 pub trait Engine {
@@ -87,11 +92,11 @@ pub trait Engine {
     /// Notes durably that the data may have records of this generation.
     fn mark(&mut self, generation: Generation) -> Result<(), Self::Error>;
 
-    /// Creates an empty database, and waits for that.
-    fn create(&mut self) -> Result<(), Self::Error>;
+    /// Gives a new database its first data. Returns whether it has that now. It may wait for an empty database.
+    fn create(&mut self) -> Result<bool, Self::Error>;
 
-    /// Puts the agent's download in the place of the data, which is kept.
-    fn restore(&mut self) -> Result<(), Self::Error>;
+    /// Puts the download of this order in the place of the data, which is kept. Does nothing if that is done already.
+    fn restore(&mut self, order: u64) -> Result<(), Self::Error>;
 
     /// Runs the server as a standby. One that runs stays as it is.
     fn stand_by(&mut self) -> Result<Availability, Self::Error>;

@@ -69,9 +69,10 @@ fn run(command: &str) -> Result<(), Box<dyn std::error::Error>> {
     unsafe { libc::signal(libc::SIGTERM, ask_to_stop as *const () as libc::sighandler_t) };
     let link = Link::start(UnixListener::bind(&settings.socket).map_err(Error::file(&settings.socket))?);
     let Some(first) = wait_until_way_is_clear(&settings, &link) else { return Ok(()) };
+    let settings = settings.following(&first.orders);
     let mut role = Role::new(Postgresql::open(&settings, &first)?, role_lease::ask);
     role.order(first);
-    Ok(serve(role, &link)?)
+    Ok(serve(role, &link, &settings)?)
 }
 
 /// An attempt to clear the way that has failed.
@@ -101,7 +102,9 @@ fn wait_until_way_is_clear(settings: &Settings, link: &Link) -> Option<Message> 
         if obstacle.as_ref().is_some_and(|obstacle| !obstacle.may_be_gone(message)) {
             continue;
         }
-        let Err(error) = Postgresql::make_way(settings, &message.orders) else { return newest };
+        let Err(error) = Postgresql::make_way(&settings.following(&message.orders), &message.orders) else {
+            return newest;
+        };
         let trouble = error.to_string();
         if obstacle.is_none_or(|last| last.error.to_string() != trouble) {
             say(&trouble);
@@ -115,11 +118,14 @@ fn wait_until_way_is_clear(settings: &Settings, link: &Link) -> Option<Message> 
 fn serve(
     mut role: Role<Postgresql, impl FnMut(LeaseEpoch) -> io::Result<bool>>,
     link: &Link,
+    settings: &Settings,
 ) -> Result<(), RoleError<Error>> {
     let (mut last, mut changed_at) = (ServerReport::default(), Instant::now());
     while !IS_TO_STOP.load(Ordering::Relaxed) {
         let is_changing = role.is_changing() && changed_at.elapsed() < CHANGING_FOR;
-        if let Some(message) = link.receive(if is_changing { CHANGING_EVERY } else { SETTLED_EVERY }) {
+        let message = link.receive(if is_changing { CHANGING_EVERY } else { SETTLED_EVERY });
+        // Orders about the data of another major version are for the next run, which the ledger has ordered, too.
+        if let Some(message) = message.filter(|message| settings.following(&message.orders) == *settings) {
             role.order(message);
             changed_at = Instant::now();
         }

@@ -64,6 +64,12 @@ impl Settings {
         }
     }
 
+    /// With the version and the path of the orders. During an upgrade they aren't those of the workload's file.
+    #[must_use]
+    pub fn following(&self, orders: &Orders) -> Self {
+        Self { version: orders.spec.version, path: orders.spec.path.clone().into(), ..self.clone() }
+    }
+
     /// Beside the data directory: copies that are being made, and data that was replaced.
     #[must_use]
     pub fn aside(&self) -> PathBuf {
@@ -83,6 +89,31 @@ pub struct Message {
     pub passwords: BTreeMap<String, Result<String, String>>,
     /// The order of a restore whose download has ended, and how.
     pub download: Option<(u64, Result<(), String>)>,
+    #[serde(default)]
+    pub certificate: Option<Certificate>,
+    /// For the repository of `DatabaseSpec::archive`.
+    #[serde(default)]
+    pub archive: Option<RepositoryAccess>,
+    /// For that of `DatabaseSpec::origin`.
+    #[serde(default)]
+    pub origin: Option<RepositoryAccess>,
+}
+
+/// What the server shows to clients and standbys.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificate {
+    /// The private key, the certificate, and those that lead to an authority.
+    pub pem: String,
+    /// Otherwise it is self-signed.
+    pub is_of_cluster: bool,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepositoryAccess {
+    /// The password, or why the agent can't read it. `None`: the repository isn't encrypted.
+    pub password: Option<Result<String, String>>,
+    /// Those of the agent's environment that S3 needs.
+    pub variables: BTreeMap<String, String>,
 }
 
 impl Message {

@@ -1,11 +1,17 @@
 //! Gives certificates to nodes: to new ones for a token, and to others for their present certificate. Only the leader
 //! does, as it writes the use of a token to the ledger first.
 
-use crate::signer::{self, NODE_CERTIFICATE_LASTS, Signer};
+use crate::{
+    database_certificates,
+    signer::{self, NODE_CERTIFICATE_LASTS, Signer},
+};
 use cluster_core::{
     ids::RequestId,
     ledger::{AccessChange, AccessRole, Body, Reply},
-    text::{ToText, catalogue::requests},
+    text::{
+        Text, ToText,
+        catalogue::{requests, status},
+    },
 };
 use holdfast_certificates::{authority::Order, holder::Subject, token::Token};
 use holdfast_common::clock;
@@ -20,6 +26,8 @@ use std::{sync::Arc, time::Duration};
 
 /// The time limit for the leader's answer.
 const TIMEOUT: Duration = Duration::from_secs(8);
+/// The same if this agent asks for itself.
+const OWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between a seed and the leader, in case the leader changes.
 const HOPS_MAX: u32 = 2;
 /// The most host names of a node.
@@ -31,6 +39,35 @@ pub struct Enrolment {
 }
 
 impl Enrolment {
+    /// Has a certificate signed for this node, or for its server of `database`.
+    pub(crate) async fn ask_leader(
+        &self,
+        public_key: Vec<u8>,
+        hosts: Vec<String>,
+        database: String,
+    ) -> Result<Signed, Text> {
+        let identity = &self.local.identity;
+        let request = EnrolRequest {
+            cluster_name: identity.cluster_name.clone(),
+            token: String::new(),
+            node: identity.node,
+            name: identity.name.clone(),
+            hosts,
+            public_key,
+            hops: 0,
+            database,
+        };
+        let live = self.local.live.borrow().clone();
+        if live.is_leader {
+            let itself = Sender::agent(identity.node, &identity.name);
+            return self.enrol(&itself, request).await.map_err(|error| error.to_string().into());
+        }
+        let leader = live.leader.and_then(|leader| live.address_of(leader, &self.local.ledger));
+        let address = leader.ok_or(status::NO_LEADER_TO_SIGN.text())?;
+        let channel = self.local.peers.channel(&address).map_err(|error| error.to_string())?;
+        enrol(channel, &request, None, OWN_TIMEOUT).await.map_err(|error| error.to_string().into())
+    }
+
     /// Signs the certificate if this agent leads, and otherwise asks the leader.
     pub async fn enrol(&self, sender: &Sender, mut request: EnrolRequest) -> Result<Signed, Refused> {
         if request.cluster_name != self.local.identity.cluster_name {
@@ -105,6 +142,19 @@ impl Enrolment {
             let authority = authority.ok_or_else(|| {
                 Refused::Unavailable("the leader doesn't have the authority's key yet".into())
             })?;
+            if !request.database.is_empty() {
+                let names = database_certificates::names(
+                    ledger,
+                    &self.local.identity.cluster_name,
+                    &request.database,
+                    request.node,
+                );
+                let names = names.filter(|_| request.token.is_empty());
+                let names =
+                    names.ok_or_else(|| Refused::No("this node has no server of that database".into()))?;
+                let signed = signer::sign_server(&authority, &ledger.access, &request.public_key, &names);
+                return signed.map_err(|error| Refused::No(error.to_string().into()));
+            }
             let (name, key) = (request.name.clone(), request.public_key.clone());
             let order = signer::order(name, Subject::Node(request.node), key, NODE_CERTIFICATE_LASTS);
             let signed = signer::sign(&authority, ledger, Order { hosts: request.hosts.clone(), ..order });

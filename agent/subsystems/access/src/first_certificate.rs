@@ -274,6 +274,7 @@ pub async fn join(
         hosts: hosts(config, &config.listen.advertise),
         public_key,
         hops: 0,
+        database: String::new(),
     };
     let peers = Peers::new(Some(Tls::pinned(authority)));
     let mut warned: Option<Instant> = None;

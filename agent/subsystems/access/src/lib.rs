@@ -7,6 +7,7 @@
 
 pub mod audit;
 pub mod credential;
+pub mod database_certificates;
 pub mod enrolment;
 pub mod gate;
 pub mod local;
@@ -42,6 +43,7 @@ pub struct AccessControl {
     pub gate: Arc<AccessGate>,
     pub enrolment: Arc<Enrolment>,
     pub findings: Findings,
+    pub database_certificates: watch::Receiver<database_certificates::Certificates>,
     /// A sentence while this node's certificate can't be renewed.
     pub certificate_trouble: watch::Receiver<Option<Text>>,
 }
@@ -69,6 +71,8 @@ pub fn start(
         };
         tasks.spawn(upkeep.run());
     }
+    let (certificates, database_certificates) = watch::channel(database_certificates::Certificates::new());
+    tasks.spawn(database_certificates::Keeper { enrolment: enrolment.clone(), certificates }.run());
     let gate = Arc::new(AccessGate {
         node: local.identity.node,
         name: local.identity.name.clone(),
@@ -82,5 +86,5 @@ pub fn start(
         has_foreign_tls: tls.is_some_and(|tls| !tls.is_managed()),
         is_open_to_users: gate.local.others() == Some(AccessRole::Admin) && config.local_access.is_none(),
     };
-    AccessControl { gate, enrolment, findings, certificate_trouble }
+    AccessControl { gate, enrolment, findings, database_certificates, certificate_trouble }
 }

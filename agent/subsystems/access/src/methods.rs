@@ -139,6 +139,8 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             ("RebuildStandby", Needs::Role(Operator)),
             // Gives up confirmed commits.
             ("PromoteStandby", Needs::Role(Admin)),
+            // May give up data, too.
+            ("MaintainDatabase", Needs::Role(Admin)),
             ("VerifyData", Needs::Role(Operator)),
             ("ListBackups", Needs::Role(Viewer)),
             ("BackupWorkload", Needs::Role(Operator)),

@@ -145,6 +145,20 @@ pub fn sign(authority: &Authority, ledger: &Ledger, mut order: Order) -> Result<
     })
 }
 
+/// Signs the certificate of a database's server.
+pub fn sign_server(
+    authority: &Authority,
+    access: &Access,
+    public_key: &[u8],
+    names: &[String],
+) -> Result<Signed, AuthorityError> {
+    let now = clock::wall();
+    Ok(Signed {
+        certificate: authority.sign_server(public_key, names, now)? + &issuers(access, now),
+        authorities: trusted(access, now),
+    })
+}
+
 /// The certificates that a server shows with its own, for clients that know another authority, or only a token.
 fn issuers(access: &Access, now: WallTime) -> String {
     let crossed = access.authorities.iter().rev().filter_map(|authority| authority.cross_signed.clone());

@@ -20,10 +20,7 @@ use holdfast_certificates::{
 use holdfast_common::clock;
 use holdfast_config::AgentConfig;
 use holdfast_node::LocalNode;
-use holdfast_peer::{
-    enrolment::{EnrolRequest, enrol, get_authority},
-    sender::Sender,
-};
+use holdfast_peer::enrolment::get_authority;
 use holdfast_transport::tls::Tls;
 use std::{
     collections::BTreeSet,
@@ -213,25 +210,7 @@ impl Upkeep {
             return Ok(());
         }
         let (key, public_key) = authority::new_key().map_err(|error| error.to_string())?;
-        let request = EnrolRequest {
-            cluster_name: self.local.identity.cluster_name.clone(),
-            token: String::new(),
-            node: self.local.identity.node,
-            name: self.local.identity.name.clone(),
-            hosts,
-            public_key,
-            hops: 0,
-        };
-        let live = self.local.live.borrow().clone();
-        let signed = if live.is_leader {
-            let itself = Sender::agent(self.local.identity.node, &self.local.identity.name);
-            self.enrolment.enrol(&itself, request).await.map_err(|error| error.to_string())?
-        } else {
-            let leader = live.leader.and_then(|leader| live.address_of(leader, &self.local.ledger));
-            let address = leader.ok_or(status::NO_LEADER_TO_SIGN.text())?;
-            let channel = self.local.peers.channel(&address).map_err(|error| error.to_string())?;
-            enrol(channel, &request, None, TIMEOUT).await.map_err(|error| error.to_string())?
-        };
+        let signed = self.enrolment.ask_leader(public_key, hosts, String::new()).await?;
         self.use_credentials(first_certificate::credentials(&key, signed, &known.token)).await?;
         tracing::info!("the certificate of this node was renewed");
         Ok(())

@@ -84,7 +84,8 @@ pub fn of_database(database: &Database<'_>, here: Here<'_>) -> Option<Settings> 
     let hook =
         |command: &str| (!streams).then(|| Hook { command: own(command), timeout_ms: COPIED_WITHIN_MS });
     let port = *database.workload.spec.ports.get(DATABASE_PORT)?;
-    let server = protocol::Settings::of(database.name(), database.spec, port, &here.data_dir.join(GUARDS));
+    let server =
+        protocol::Settings::of(database.name(), &database.spec_in_force(), port, &here.data_dir.join(GUARDS));
     let former = Some(status.store.clone()).filter(|store| !store.is_empty() && *store != backup.to);
     Some(Settings {
         generation: database.generation(),

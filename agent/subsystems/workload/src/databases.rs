@@ -1,15 +1,15 @@
 //! The agent's connections to the servers of databases on this host: it sends each its orders, and receives its reports.
 
-use crate::backups;
+use crate::{archive_access, backups};
 use cluster_core::{
     database::duty::Orders,
     ids::InstanceId,
-    ledger::{ServerReport, ServerState},
+    ledger::{DatabaseSpec, ServerReport, ServerState},
     text::catalogue::checks,
 };
 use holdfast_backup::Settings;
 use holdfast_common::private::secret_directory;
-use holdfast_database::protocol::{DOWNLOAD, Message};
+use holdfast_database::protocol::{Certificate, DOWNLOAD, Message, RepositoryAccess};
 use holdfast_guard::{
     client_files::{ClientFiles, Readiness, Status},
     guard::read_secret,
@@ -24,6 +24,7 @@ use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
     net::{UnixStream, unix::OwnedWriteHalf},
     sync::{mpsc, watch},
+    task::JoinHandle,
     time::Instant,
 };
 use tokio_util::task::AbortOnDropHandle;
@@ -48,8 +49,42 @@ pub struct Download {
     pub variables: Vec<String>,
 }
 
-/// The orders, and how the last download has ended.
-type Latest = (Option<Orders>, Option<(u64, Result<(), String>)>);
+/// What the server is to get next.
+#[derive(Clone, Default)]
+struct Latest {
+    orders: Option<Orders>,
+    certificate: Option<Certificate>,
+    /// The order of the last download, and how that has ended.
+    download: Option<(u64, Result<(), String>)>,
+}
+
+/// The part of a message that comes from files.
+#[derive(Clone, Default)]
+struct Secrets {
+    passwords: BTreeMap<String, Result<String, String>>,
+    archive: Option<RepositoryAccess>,
+    origin: Option<RepositoryAccess>,
+}
+
+impl Secrets {
+    fn read(spec: &DatabaseSpec) -> Self {
+        Self {
+            passwords: spec
+                .users
+                .iter()
+                .map(|(user, secret)| (user.clone(), read_secret(secret).map_err(String::from)))
+                .collect(),
+            archive: spec
+                .archive
+                .as_ref()
+                .map(|archive| archive_access::read(&archive.to, archive.password.as_ref())),
+            origin: spec
+                .origin
+                .as_ref()
+                .map(|origin| archive_access::read(&origin.to, origin.password.as_ref())),
+        }
+    }
+}
 
 struct Link {
     latest: watch::Sender<Latest>,
@@ -61,21 +96,33 @@ pub struct Databases {
     exe: PathBuf,
     links: BTreeMap<InstanceId, Link>,
     news: mpsc::Sender<ServerNews>,
+    /// By the name of the database.
+    certificates: watch::Receiver<BTreeMap<String, Certificate>>,
 }
 
 impl Databases {
     #[must_use]
-    pub const fn new(exe: PathBuf, news: mpsc::Sender<ServerNews>) -> Self {
-        Self { exe, links: BTreeMap::new(), news }
+    pub const fn new(
+        exe: PathBuf,
+        news: mpsc::Sender<ServerNews>,
+        certificates: watch::Receiver<BTreeMap<String, Certificate>>,
+    ) -> Self {
+        Self { exe, links: BTreeMap::new(), news, certificates }
     }
 
-    pub fn order(&mut self, instance: InstanceId, orders: Orders, download: Option<Download>) {
+    pub fn order(&mut self, instance: InstanceId, name: &str, orders: Orders, download: Option<Download>) {
         let link = self.links.entry(instance).or_insert_with(|| {
-            let (latest, to_send) = watch::channel((None, None));
-            let task = tokio::spawn(keep_connected(instance, to_send, self.news.clone()));
+            let (latest, to_send) = watch::channel(Latest::default());
+            let task = tokio::spawn(keep_connected(instance, name.to_owned(), to_send, self.news.clone()));
             Link { latest, download: None, _task: AbortOnDropHandle::new(task) }
         });
-        link.latest.send_if_modified(|(known, _)| known.replace(orders) != *known);
+        let (orders, certificate) = (Some(orders), self.certificates.borrow().get(name).cloned());
+        link.latest.send_if_modified(|known| {
+            let is_new = known.orders != orders || known.certificate != certificate;
+            known.orders = orders;
+            known.certificate = certificate;
+            is_new
+        });
         if link.download.as_ref().map(|(order, _)| *order) != download.as_ref().map(|download| download.order)
         {
             let start = |download: Download| {
@@ -104,11 +151,12 @@ async fn fetch(exe: PathBuf, download: Download, latest: watch::Sender<Latest>) 
     // What an earlier order has left would be taken for this snapshot.
     let _absent = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(dir)).await;
     let ended = backups::restore(&exe, &settings, &variables, snapshot.as_deref()).await;
-    latest.send_modify(|(_, known)| *known = Some((order, ended.map_err(String::from))));
+    latest.send_modify(|known| known.download = Some((order, ended.map_err(String::from))));
 }
 
 async fn keep_connected(
     instance: InstanceId,
+    name: String,
     mut orders: watch::Receiver<Latest>,
     news: mpsc::Sender<ServerNews>,
 ) {
@@ -128,7 +176,7 @@ async fn keep_connected(
             let ended = tokio::select! {
                 biased;
                 ended = receive => ended,
-                ended = send(writer, &mut orders) => ended,
+                ended = send(writer, &name, &mut orders) => ended,
             };
             tracing::debug!(%instance, ?ended, "the connection to a database's server has ended");
         }
@@ -153,11 +201,21 @@ fn note_readiness(files: &ClientFiles, report: &ServerReport) {
     }
 }
 
-async fn send(mut server: OwnedWriteHalf, orders: &mut watch::Receiver<Latest>) -> io::Result<()> {
-    let (mut sent, mut reading) = (None::<Message>, None);
+async fn send(
+    mut server: OwnedWriteHalf,
+    name: &str,
+    orders: &mut watch::Receiver<Latest>,
+) -> io::Result<()> {
+    let (mut sent, mut secrets) = (None::<Message>, Secrets::default());
+    let (mut reading, mut creating) = (None, None::<JoinHandle<()>>);
     loop {
-        let (newest, download) = orders.borrow_and_update().clone();
+        let Latest { orders: newest, certificate, download } = orders.borrow_and_update().clone();
         if let Some(mut orders) = newest {
+            if let Some(dir) = archive_access::missing_directory(name, &orders)
+                .filter(|_| creating.as_ref().is_none_or(JoinHandle::is_finished))
+            {
+                creating = Some(tokio::task::spawn_blocking(move || archive_access::create(&dir)));
+            }
             // A server of an earlier release knows only files and variables.
             let of_backup = orders.spec.backup.iter_mut().filter_map(|backup| backup.password.as_mut());
             orders
@@ -166,20 +224,15 @@ async fn send(mut server: OwnedWriteHalf, orders: &mut watch::Receiver<Latest>) 
                 .values_mut()
                 .chain(of_backup)
                 .for_each(|secret| *secret = secret_directory::resolved(secret));
-            let users = orders.spec.users.clone();
-            let read = move || {
-                users
-                    .iter()
-                    .map(|(user, secret)| (user.clone(), read_secret(secret).map_err(String::from)))
-                    .collect()
-            };
-            let task = reading.get_or_insert_with(|| tokio::task::spawn_blocking(read));
-            let passwords = match tokio::time::timeout(PASSWORDS_WITHIN, task).await {
-                Ok(passwords) => reading.take().and(passwords.ok()),
-                Err(_) => None,
-            };
-            let passwords = passwords.or_else(|| Some(sent.as_ref()?.passwords.clone())).unwrap_or_default();
-            let message = Message { orders, passwords, download };
+            let spec = orders.spec.clone();
+            let task =
+                reading.get_or_insert_with(|| tokio::task::spawn_blocking(move || Secrets::read(&spec)));
+            if let Ok(read) = tokio::time::timeout(PASSWORDS_WITHIN, task).await {
+                reading = None;
+                secrets = read.unwrap_or(secrets);
+            }
+            let Secrets { passwords, archive, origin } = secrets.clone();
+            let message = Message { orders, passwords, download, certificate, archive, origin };
             if sent.as_ref() != Some(&message) {
                 server.write_all(&[serde_json::to_vec(&message)?, vec![b'\n']].concat()).await?;
                 sent = Some(message);

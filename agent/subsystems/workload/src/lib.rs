@@ -5,6 +5,7 @@
 
 pub mod abilities;
 pub mod addresses;
+mod archive_access;
 pub mod backups;
 mod child;
 pub mod data;

@@ -35,6 +35,8 @@ fn rule(database: &Database<'_>, kind: Kind) -> Option<Rule> {
         (Kind::NoStandby, None) => ("NoStandby", without_standby, 10),
         (Kind::Behind, None) => ("StandbyBehind", Severity::Warning, 60),
         (Kind::LogKept, None) => ("DatabaseLogKept", Severity::Warning, 60),
+        (Kind::ArchiveFails, None) => ("ArchiveFailing", Severity::Warning, 60),
+        (Kind::TestFailed, None) => ("RestoreTestFailed", Severity::Warning, 0),
         (Kind::Fails, None) => ("DatabaseTrouble", Severity::Warning, 60),
     };
     Some(Rule { name, severity, seconds })
@@ -56,7 +58,15 @@ impl Evaluation<'_> {
 
     /// Without a primary the state of the other copies is unknown, so their alerts aren't resolved.
     fn keep_alerts_about_copies(&mut self, workload: &str) {
-        for name in ["NoStandby", "StandbyBehind", "DatabaseLogKept", "VolumeUnprotected", "VolumeFilling"] {
+        for name in [
+            "NoStandby",
+            "StandbyBehind",
+            "DatabaseLogKept",
+            "ArchiveFailing",
+            "RestoreTestFailed",
+            "VolumeUnprotected",
+            "VolumeFilling",
+        ] {
             let prefix = format!("{name}/{workload}/");
             let keys = self.firing.keys().filter(|key| key.starts_with(&prefix));
             self.holding.extend(keys.map(|key| (*key).to_owned()));

@@ -6,7 +6,7 @@ use crate::{
     ledger::{Alert, CHANNEL_FAILING, Cause, Failure, Ledger, NodeState, Subject},
     text::{
         Template, Text,
-        catalogue::{alerts, checks, ends, volumes},
+        catalogue::{alerts, checks, databases, ends, volumes},
     },
 };
 
@@ -89,6 +89,7 @@ fn resolution(ledger: &Ledger, alert: &Alert) -> Text {
         "VolumeDown" | "VolumeUnprotected" | "VolumeDegraded" | "VolumeFilling" => {
             volumes::RESOLVED.with(&[&label("workload")])
         }
+        "ArchiveFailing" | "RestoreTestFailed" => databases::BACKUP_WORKS.with(&[&label("workload")]),
         "BackupOverdue" => ends::NEW_SNAPSHOT.with(&[&label("workload")]),
         "LedgerBackupOverdue" => ends::NEW_LEDGER_BACKUP.text(),
         "DataLeft" => ends::DATA_BACK.with(&[&label("workload")]),

@@ -28,7 +28,8 @@ pub(in crate::alerting) fn add_to_summary(ledger: &Ledger, body: &mut Body) {
             Some(outages(ledger, all).unwrap_or_else(|| alerts::NO_SERVICE_DOWN.text()))
         }
         "Unplaceable" | SLOW_STOP | "BackupOverdue" | "NoStandby" | "StandbyBehind" | "DatabaseLogKept"
-        | "DatabaseTrouble" | "VolumeDown" | "VolumeUnprotected" | "VolumeDegraded" | "VolumeFilling" => {
+        | "DatabaseTrouble" | "ArchiveFailing" | "RestoreTestFailed" | "VolumeDown" | "VolumeUnprotected"
+        | "VolumeDegraded" | "VolumeFilling" => {
             labels.get("workload").and_then(|name| of_workload(ledger, name))
         }
         _ => None,

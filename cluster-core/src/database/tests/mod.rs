@@ -1,8 +1,10 @@
 //! Who is promoted, and who isn't. Most cases have happened to people with other systems.
 
 mod alerts;
+mod archives;
 mod copies;
 mod stalls;
+mod upgrades;
 
 use super::{duty::Duty, steps::ALONE_AFTER, troubles::Kind, *};
 use crate::{

@@ -1,6 +1,8 @@
 //! Databases with standbys: the roles of their servers, and what the servers report.
 
+pub(super) mod archive;
 pub(super) mod roles;
 mod servers;
 pub(super) mod state;
+pub(super) mod upgrade;
 pub(super) mod validate_spec;

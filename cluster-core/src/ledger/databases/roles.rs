@@ -1,7 +1,11 @@
 //! Applies changes of a database's roles. `promoted` is the last check that no confirmed
 //! commit is lost, and that two primaries never accept writes at the same time.
 
-use super::state::{Confirming, Consent, Fork, Lose, Loss, Primary, RoleChange, Roles, Switch};
+use super::{
+    archive,
+    state::{Confirming, Consent, Fork, Lose, Loss, Primary, RoleChange, Roles, Switch},
+    upgrade,
+};
 use crate::{
     database::{Database, volume::origin::Origin},
     ids::{Generation, InstanceId, NodeId},
@@ -12,7 +16,7 @@ use crate::{
     limits::NUMBER_MAX,
     text::{
         Text, ToText,
-        catalogue::{events, records, rejections, volumes},
+        catalogue::{databases, events, records, rejections, volumes},
     },
 };
 
@@ -112,6 +116,11 @@ impl Ledger {
                 roles.verification = entry.id;
                 Some(volumes::VERIFICATION_ORDERED.with(&[&volume.service_name]))
             }
+            RoleChange::ArchiveOrdered(order) => Some(archive::ordered(&database, entry, order, &mut roles)?),
+            RoleChange::RotationOrdered => Some(rotation_ordered(&database, &mut roles)?),
+            RoleChange::UpgradeAdvanced { stage } => return self.upgrade_advanced(entry, name, stage),
+            RoleChange::UpgradeFinished => Some(upgrade::finished(&database, &mut roles)?),
+            RoleChange::UpgradeUndoOrdered => Some(upgrade::undo_ordered(&database, &mut roles)?),
             RoleChange::LossAccepted { to } => {
                 let to = consent_target(&database, to)?;
                 roles.consent = Some(Consent { to });
@@ -234,6 +243,22 @@ fn primary_stalled(
         &database.ledger.node_name(primary.node),
         &database.ledger.node_name(to),
     ]))
+}
+
+/// A primary makes a password whenever the ledger has none.
+fn rotation_ordered(database: &Database<'_>, roles: &mut Roles) -> Result<Text, Rejection> {
+    let name = database.name();
+    if database.volume().is_some() {
+        return Err(reject(RejectionReason::Invalid, rejections::NOT_A_DATABASE.with(&[&name])));
+    }
+    let Some((primary, _)) = database.leading() else {
+        return Err(reject(RejectionReason::NotWanted, rejections::NO_PRIMARY.with(&[&name])));
+    };
+    if !database.knows_level_4(primary.node) {
+        return Err(reject(RejectionReason::NotWanted, databases::OLD_SERVER.with(&[&name])));
+    }
+    roles.secret.clear();
+    Ok(databases::ROTATION_ORDERED.with(&[&name]))
 }
 
 fn switch_target(database: &Database<'_>, to: Option<NodeId>) -> Result<NodeId, Rejection> {

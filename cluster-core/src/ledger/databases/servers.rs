@@ -14,7 +14,7 @@ use crate::{
         workloads::index::Mark,
     },
     limits::{NAME_BYTES, RETIRED_MAX, SENTENCE_BYTES, clip},
-    text::catalogue::{events, rejections},
+    text::catalogue::{databases, events, rejections},
     time::WallTime,
 };
 use std::collections::BTreeSet;
@@ -99,6 +99,9 @@ impl Ledger {
         snapshot: Option<&str>,
     ) -> Outcome {
         self.snapshots_mut(name, 0)?;
+        if Database::named(self, name).is_some_and(|database| database.is_being_upgraded()) {
+            return Err(reject(RejectionReason::NotWanted, databases::UPGRADE_UNDER_WAY.with(&[&name])));
+        }
         let node = Database::named(self, name).and_then(|database| database.restoring_server());
         let node =
             node.ok_or_else(|| reject(RejectionReason::NotWanted, rejections::NO_SERVER.with(&[&name])))?;
@@ -107,7 +110,7 @@ impl Ledger {
             Some(id) => events::RESTORE_ORDERED.with(&[&name, &id]),
             None => events::NEWEST_RESTORE_ORDERED.with(&[&name]),
         };
-        let restore = DatabaseRestore { order: entry.id, node, snapshot, download: None };
+        let restore = DatabaseRestore { order: entry.id, node, snapshot, download: None, point: None };
         self.roles_mut(name).into_iter().for_each(|roles| roles.restore = Some(restore.clone()));
         self.operator_event(entry, name, summary);
         Ok(Reply::Done)
@@ -235,6 +238,7 @@ impl Ledger {
             };
             self.event(entry, EventType::RoleChanged, name, summary, &[("node", node)]);
         }
+        self.note_archive(entry, name, node, &report);
         self.placement_mut(reported)
             .into_iter()
             .for_each(|placement| placement.server = Some(Box::new(report.clone())));

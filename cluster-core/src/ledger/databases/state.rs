@@ -1,13 +1,17 @@
 //! Databases with standbys in the replicated state: what a file asks for, who has which role, and what the servers
 //! report. From feature level 3 on. The rules are in `crate::database`.
 
+use super::{
+    archive::{ArchiveOrder, ArchiveReport, ArchiveSpec, ArchiveStatus, DatabaseOrigin, RestorePoint},
+    upgrade::{Upgrade, UpgradeReport, UpgradeResult, UpgradeStage},
+};
 use crate::{
     ids::{CopyId, Generation, InstanceId, LeaseEpoch, NodeId},
     ledger::{
         BackupSpec, BackupStatus, Feature, Ledger, Secret, VOLUME_ABILITY, VolumeReport, VolumeSpec,
         is_default,
     },
-    limits::{SENTENCE_BYTES, clip},
+    limits::{NAME_BYTES, SENTENCE_BYTES, clip},
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
@@ -43,9 +47,70 @@ pub struct DatabaseSpec {
     /// Set if the servers are those of a volume. Only `strict`, `path` and `from` apply then. From level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volume: Option<VolumeSpec>,
+    /// The continuous backup. This field and the following ones are from level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub archive: Option<ArchiveSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub origin: Option<DatabaseOrigin>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tls: ClientTls,
+    /// Lines of `pg_hba.conf`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub logins: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClientTls {
+    #[default]
+    Allowed,
+    /// Connections by TCP without TLS are refused.
+    Required,
+}
+
+/// The certificate that a server shows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServerTls {
+    #[default]
+    Off,
+    /// It is the administrator's, or self-signed.
+    Unverifiable,
+    /// The cluster's authority has signed it.
+    OfCluster,
+}
+
+/// The name by which standbys verify their primary. It is never looked up.
+#[must_use]
+pub fn replication_name(workload: &str) -> String {
+    format!("{}.holdfast.invalid", workload.to_ascii_lowercase())
+}
+
+/// What must be the same on all hosts of a database.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerSoftware {
+    /// Such as `15.18`.
+    pub release: String,
+    /// The library that sorts texts, such as `glibc 2.36`.
+    pub collation: String,
+    /// The extensions that a database uses, and this host lacks. Separated by commas.
+    pub missing_extensions: String,
 }
 
 impl DatabaseSpec {
+    /// Whether it uses a key that feature level 3 and its servers don't know.
+    #[must_use]
+    pub fn needs_level_4(&self) -> bool {
+        self.archive.is_some()
+            || self.origin.is_some()
+            || self.tls == ClientTls::Required
+            || !self.logins.is_empty()
+    }
+
+    /// Those of the archive that it writes, and of the one that it begins with.
+    pub fn archive_passwords(&self) -> impl Iterator<Item = &Secret> {
+        let own = self.archive.iter().map(|archive| &archive.password);
+        own.chain(self.origin.iter().map(|origin| &origin.password)).flatten()
+    }
+
     /// The keys in `NodeProfile::lacks` of a node that can't run it.
     #[must_use]
     pub fn needs(&self) -> Vec<String> {
@@ -121,9 +186,15 @@ pub struct Roles {
     /// From level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub archive: ArchiveState,
+    /// The continuous backup. From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub archiving: ArchiveStatus,
+    /// From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub upgrade: Option<Box<Upgrade>>,
 }
 
-/// What the next primary must know to continue the administrator's archive of the WAL.
+/// What the next primary must know to continue an archive of the WAL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveState {
     /// The highest timeline that a primary has used. An archive can't take a number twice.
@@ -158,6 +229,9 @@ pub struct DatabaseRestore {
     pub snapshot: Option<String>,
     /// How the download has ended.
     pub download: Option<Result<(), String>>,
+    /// Set if the data comes from the archive instead of a snapshot. From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub point: Option<RestorePoint>,
 }
 
 /// The times without a primary, other than planned ones.
@@ -299,6 +373,13 @@ pub struct ServerReport {
     pub is_impaired: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub volume: Option<VolumeReport>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub archiving: Option<Box<ArchiveReport>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub upgrade: Option<UpgradeReport>,
+    /// Servers of release 0.2 report none, and know no key of level 4.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub software: Option<Box<ServerSoftware>>,
 }
 
 impl ServerReport {
@@ -316,6 +397,15 @@ impl ServerReport {
         if let ServerState::Leads { leading, .. } = &mut stored.state {
             leading.secret.clear();
         }
+        stored.archiving.iter_mut().for_each(|archiving| archiving.clip());
+        if let Some(UpgradeReport { result: UpgradeResult::Failed(why), .. }) = &mut stored.upgrade {
+            *why = clip(why, SENTENCE_BYTES);
+        }
+        if let Some(software) = &mut stored.software {
+            software.release = clip(&software.release, NAME_BYTES);
+            software.collation = clip(&software.collation, NAME_BYTES);
+            software.missing_extensions = clip(&software.missing_extensions, SENTENCE_BYTES);
+        }
         if !ledger.has(Feature::DatabaseCopies) {
             stored.remove_fields_of_level_4();
         }
@@ -328,8 +418,12 @@ impl ServerReport {
         self.is_stalled = false;
         self.is_impaired = false;
         self.volume = None;
+        self.archiving = None;
+        self.upgrade = None;
+        self.software = None;
         if let ServerState::Leads { leading, .. } = &mut self.state {
             leading.reached = 0;
+            leading.tls = ServerTls::Off;
             leading.archive = ArchiveState::default();
             for standby in leading.standbys.values_mut() {
                 standby.receive_lag_ms = None;
@@ -397,6 +491,9 @@ pub struct Leading {
     /// From level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub archive: ArchiveState,
+    /// From level 4 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tls: ServerTls,
 }
 
 /// A standby, as its primary sees it. The numbers are rounded, and zero while they are small.
@@ -455,6 +552,18 @@ pub enum RoleChange {
     },
     /// The copies of a volume are to be compared. From level 4 on.
     VerificationOrdered,
+    /// This change and the following ones are from level 4 on.
+    ArchiveOrdered(ArchiveOrder),
+    /// The primary is to make a new password for the standbys.
+    RotationOrdered,
+    /// The upgrade leaves this stage.
+    UpgradeAdvanced {
+        stage: UpgradeStage,
+    },
+    /// The data of the old version is given up.
+    UpgradeFinished,
+    /// The database is to continue with the data from before its upgrade.
+    UpgradeUndoOrdered,
 }
 
 impl RoleChange {
@@ -467,6 +576,10 @@ impl RoleChange {
                 | Self::RebuildOrdered { .. }
                 | Self::LossAccepted { .. }
                 | Self::VerificationOrdered
+                | Self::ArchiveOrdered(_)
+                | Self::RotationOrdered
+                | Self::UpgradeFinished
+                | Self::UpgradeUndoOrdered
         )
     }
 }

@@ -1,10 +1,16 @@
 //! Checks the specification of a database. Its texts go into files of the server and into SQL.
 
-use super::state::{DATABASE_PORT, DatabaseSpec, Lose};
+use super::{
+    archive::ArchiveSpec,
+    state::{ClientTls, DATABASE_PORT, DatabaseSpec, Lose},
+    upgrade,
+};
 use crate::{
+    database::Database,
     ledger::{
-        Driver, Kind, Ledger, WorkloadSpec,
+        Driver, Feature, Kind, Ledger, WorkloadSpec,
         validate::{Checked, ensure},
+        workloads::validate_runtime::is_secret,
     },
     limits::{NAME_BYTES, VALUE_BYTES},
 };
@@ -17,6 +23,28 @@ pub const SERVERS_MAX: u32 = 9;
 const ITEMS_MAX: usize = 256;
 /// The user as whom standbys log in.
 pub const REPLICATION_USER: &str = "holdfast";
+
+const DAY_MS: u64 = 86_400_000;
+/// The settings by which a server archives its WAL.
+pub const ARCHIVE_SETTINGS: [&str; 4] =
+    ["archive_mode", "archive_command", "archive_library", "archive_timeout"];
+const LOGIN_METHODS: [&str; 14] = [
+    "trust",
+    "reject",
+    "scram-sha-256",
+    "md5",
+    "password",
+    "gss",
+    "ident",
+    "peer",
+    "ldap",
+    "radius",
+    "cert",
+    "pam",
+    "bsd",
+    "oauth",
+];
+const CONNECTION_TYPES: [&str; 6] = ["local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc"];
 
 /// Settings on which the roles depend.
 pub const OWN_SETTINGS: [&str; 26] = [
@@ -75,6 +103,12 @@ impl DatabaseSpec {
                 Some("its value is too long, or has a control character")
             }
             _ if OWN_SETTINGS.contains(&key) => Some("Holdfast sets this itself; take it out"),
+            _ if self.archive.is_some() && ARCHIVE_SETTINGS.contains(&key) => {
+                Some("the section `archive` sets this; take out one of the two")
+            }
+            "ssl" if is_off && self.tls == ClientTls::Required => {
+                Some("tls = \"required\" needs it on; take it out")
+            }
             "wal_level" if value.eq_ignore_ascii_case("minimal") => {
                 Some("standbys need \"replica\" or \"logical\"")
             }
@@ -85,6 +119,30 @@ impl DatabaseSpec {
                 Some("commits would wait for no standby; write lose = \"seconds\" instead")
             }
             _ => None,
+        }
+    }
+
+    /// Why this isn't a line of `pg_hba.conf`. The servers try the rest.
+    #[must_use]
+    pub fn fault_of_login(rule: &str) -> Option<&'static str> {
+        let words: Vec<&str> = rule.split_whitespace().collect();
+        let has_password =
+            |word: &&str| ["ldapbindpasswd=", "radiussecrets="].iter().any(|key| word.starts_with(key));
+        if rule.len() > VALUE_BYTES
+            || rule.contains(|c: char| c.is_control() && c != '\t')
+            || rule.ends_with('\\')
+        {
+            Some("a rule is one line")
+        } else if words.len() < 4 || !CONNECTION_TYPES.contains(&words[0]) {
+            Some("write a line of pg_hba.conf, like \"hostssl shop shop 10.0.0.0/16 scram-sha-256\"")
+        } else if !words[3..].iter().any(|word| LOGIN_METHODS.contains(word)) {
+            Some("it has no method that PostgreSQL knows, such as scram-sha-256 or reject")
+        } else if words.iter().any(|word| word.split(',').any(|item| item.starts_with('@'))) {
+            Some("a rule can't name a file; list the names, or use a role like +staff")
+        } else if words.iter().any(has_password) {
+            Some("its password would be stored in the cluster; put this rule into pg_hba.conf on each host")
+        } else {
+            None
         }
     }
 
@@ -118,7 +176,10 @@ impl DatabaseSpec {
     pub(in crate::ledger) fn bytes(&self) -> usize {
         let pairs = self.databases.iter().chain(&self.settings).map(|(key, value)| key.len() + value.len());
         let others = self.image.iter().chain(self.backup.iter().map(|backup| &backup.to)).map(String::len);
+        let repositories =
+            self.archive.iter().map(|archive| &archive.to).chain(self.origin.iter().map(|origin| &origin.to));
         self.path.len()
+            + repositories.chain(&self.logins).map(String::len).sum::<usize>()
             + others.sum::<usize>()
             + pairs.sum::<usize>()
             + (self.users.len() + self.allow.len()) * VALUE_BYTES
@@ -154,8 +215,13 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
     }
     let may_be_strict = database.lose == Lose::Nothing && spec.replicas > 1;
     require(!database.strict || may_be_strict, "strict needs a standby, and lose = \"nothing\"")?;
-    let counts =
-        [database.users.len(), database.databases.len(), database.allow.len(), database.settings.len()];
+    let counts = [
+        database.users.len(),
+        database.databases.len(),
+        database.allow.len(),
+        database.settings.len(),
+        database.logins.len(),
+    ];
     require(
         counts.iter().all(|count| *count <= ITEMS_MAX),
         &format!("a list has more than {ITEMS_MAX} items"),
@@ -173,7 +239,41 @@ pub(in crate::ledger) fn check(spec: &WorkloadSpec) -> Checked {
             .fault_of_setting(key, value)
             .map_or(Ok(()), |fault| require(false, &format!("{}: {fault}", key.escape_debug())))?;
     }
-    Ok(())
+    if let Some(fault) = database.logins.iter().find_map(|rule| DatabaseSpec::fault_of_login(rule)) {
+        require(false, &format!("logins: {fault}"))?;
+    }
+    fault_of_archives(database).map_or(Ok(()), |fault| require(false, &format!("archive: {fault}")))
+}
+
+fn fault_of_archives(database: &DatabaseSpec) -> Option<&'static str> {
+    let origin = database.origin.as_ref();
+    let mut repositories =
+        database.archive.iter().map(|archive| &archive.to).chain(origin.map(|origin| &origin.to)).peekable();
+    let is_name = |name: &str| {
+        (1..=NAME_BYTES).contains(&name.len())
+            && !name.starts_with('.')
+            && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
+    };
+    let is_in_range = |archive: &ArchiveSpec| {
+        (10_000..=31 * DAY_MS).contains(&archive.every_ms)
+            && (DAY_MS..=3_650 * DAY_MS).contains(&archive.keep_ms)
+            && (archive.test_every_ms == 0 || (10_000..=366 * DAY_MS).contains(&archive.test_every_ms))
+    };
+    if repositories.peek().is_some() && database.image.is_some() {
+        Some("a database from an image can't use pgBackRest; use `backup`, or PostgreSQL from packages")
+    } else if !database.archive.iter().all(is_in_range) {
+        Some("every, keep or test_every is out of range")
+    } else if !database.archive_passwords().all(is_secret) {
+        Some("the file of its password must be an absolute path")
+    } else if origin.is_some_and(|origin| {
+        !is_name(&origin.workload)
+            || !origin.path.iter().all(|path| DatabaseSpec::is_path(path))
+            || database.from.is_some()
+    }) {
+        Some("its origin must name a workload and its path, and excludes `from`")
+    } else {
+        repositories.find_map(|to| ArchiveSpec::fault_of_repository(to))
+    }
 }
 
 impl Ledger {
@@ -191,6 +291,13 @@ impl Ledger {
                 false,
                 "it has its data already, so `from` can't take any over; delete it first, or apply another name",
             ),
+            Some(old)
+                if old.place() != new.place()
+                    && self.has(Feature::DatabaseUpgrades)
+                    && new.volume.is_none() =>
+            {
+                Database::named(self, name).map_or(Ok(()), |database| upgrade::check(&database, spec, new))
+            }
             Some(old) => require(
                 (old.version, &old.path) == (new.version, &new.path),
                 "the version and the path of a database can't change; apply a new one under another name",

@@ -25,7 +25,9 @@ impl WorkloadSpec {
     pub fn secret_names(&self) -> impl Iterator<Item = &str> {
         let of_users =
             self.database.iter().flat_map(|database| database.users.values()).filter_map(Secret::name);
-        self.loaded_secrets().chain(of_users).chain(self.backup_secret())
+        let of_archives =
+            self.database.iter().flat_map(|database| database.archive_passwords()).filter_map(Secret::name);
+        self.loaded_secrets().chain(of_users).chain(self.backup_secret()).chain(of_archives)
     }
 
     /// Those that an instance gets at its start. The others are read whenever they are needed.

@@ -221,6 +221,7 @@ impl WorkloadSpec {
             && self.alert_checks.is_empty()
             && self.port_protocols.is_empty()
             && self.compose().is_none()
+            && !self.database.as_ref().is_some_and(|database| database.needs_level_4())
             && !matches!(&self.driver, Driver::Docker(docker) if !is_default(&docker.options))
             && !self.has_relations()
             && self.secret_names().next().is_none()

@@ -101,7 +101,7 @@ pub(in crate::ledger) fn backup(of: &str, backup: &BackupSpec) -> Checked {
     })
 }
 
-fn is_secret(secret: &Secret) -> bool {
+pub(in crate::ledger) fn is_secret(secret: &Secret) -> bool {
     match secret {
         Secret::File(path) => is_text(path) && path.starts_with('/'),
         Secret::Env(name) => is_text(name) && !name.contains('='),

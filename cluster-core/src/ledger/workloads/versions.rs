@@ -10,13 +10,13 @@ use super::{
 };
 use crate::{
     ledger::{
-        EventType, FailedUpdate, Feature, Ledger, RejectionReason, Reply,
+        EventType, FailedUpdate, Feature, Ledger, RejectionReason, Reply, VersionPlace,
         apply::{Entry, Outcome, reject},
     },
     limits::{SENTENCE_BYTES, SPECS_BYTES, VERSIONS_MAX},
     text::{
         Text,
-        catalogue::{events, records, rejections},
+        catalogue::{databases, events, records, rejections},
     },
 };
 
@@ -24,6 +24,7 @@ impl Ledger {
     pub(in crate::ledger) fn apply_spec(&mut self, entry: &Entry<'_>, spec: &WorkloadSpec) -> u64 {
         let name = &spec.name;
         let in_maintenance = self.maintenance.covers(name);
+        let place = self.place_of_database(name);
         match self.workloads.get_mut(name) {
             Some(known) if known.spec == *spec && !known.deleted => {
                 // The operator has the version that runs in the file again.
@@ -48,11 +49,37 @@ impl Ledger {
                 self.workloads.insert(name.clone(), workload);
             }
         }
+        self.fit_upgrade(entry, name, place);
         self.settle_change(entry, name);
         // One entry may apply a thousand specifications, and each looks up the sizes of all.
         self.record_start_waits();
         self.workloads.update_index(entry.at.index);
         entry.id
+    }
+
+    fn place_of_database(&self, name: &str) -> Option<VersionPlace> {
+        Some(self.workloads.get(name)?.spec.database.as_ref()?.place())
+    }
+
+    /// Puts `spec` in the place of the version that asked for an upgrade. `failure`: why, unless an operator wants it.
+    pub(in crate::ledger) fn take_back_spec(
+        &mut self,
+        entry: &Entry<'_>,
+        spec: &WorkloadSpec,
+        version: u64,
+        failure: Option<&Text>,
+    ) {
+        let Some(workload) = self.workloads.get_mut(&spec.name) else { return };
+        let note = databases::UPGRADE_TAKEN_BACK.with(&[&version]);
+        workload.replace_spec(entry, spec, &note, false);
+        workload.update = None;
+        let reason = failure.map(|failure| failure.clipped(SENTENCE_BYTES));
+        if let Some(known) = workload.versions.iter_mut().find(|known| known.version == version) {
+            known.failed = true;
+            known.note = reason.clone().unwrap_or(note);
+        }
+        workload.rolled_back = reason.map(|reason| RolledBack { version, at: entry.now, reason });
+        self.settle_change(entry, &spec.name);
     }
 
     /// Adapts the slots to a new specification.
@@ -124,6 +151,7 @@ impl Ledger {
             self.check_relations(core::slice::from_ref(&spec))?;
         }
         let in_maintenance = self.maintenance.covers(name);
+        let place = self.place_of_database(name);
         let workload = self.workload_mut(name)?;
         let note = match failed {
             Some(failed) => {
@@ -143,6 +171,7 @@ impl Ledger {
             let reason = failed.reason.clipped(SENTENCE_BYTES);
             RolledBack { version: failed.version, at: entry.now, reason }
         });
+        self.fit_upgrade(entry, name, place);
         self.settle_change(entry, name);
         self.operator_event(entry, name, events::WORKLOAD_ROLLED_BACK.with(&[&name, &note]));
         Ok(Reply::Versions(vec![(name.to_owned(), entry.id)]))

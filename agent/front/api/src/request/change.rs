@@ -52,7 +52,7 @@ changes! {
         DiscardDataRequest DrainNodeRequest EndSilenceRequest MigrateWorkloadRequest RemoveNodeRequest
         ReplaceAuthorityRequest RestartWorkloadRequest RestoreWorkloadRequest RollbackWorkloadRequest
         StartWorkloadRequest StopWorkloadRequest TakeOverSnapshotsRequest UnacknowledgeFailureRequest
-        UndrainNodeRequest SwitchPrimaryRequest RebuildStandbyRequest PromoteStandbyRequest VerifyDataRequest
+        UndrainNodeRequest SwitchPrimaryRequest RebuildStandbyRequest PromoteStandbyRequest MaintainDatabaseRequest VerifyDataRequest
         ReloadWorkloadRequest SetMaintenanceRequest DeleteSecretRequest;
 }
 

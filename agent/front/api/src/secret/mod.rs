@@ -12,10 +12,14 @@ use crate::{
     },
 };
 use cluster_core::{
+    database::Database,
     ledger::{Body, Bytes, Ledger, SecretChange, StoredSecret, Workload, is_secret_name},
     limits::SECRET_BYTES,
     recovery::obstacles::why_unreadable,
-    text::{Text, catalogue::secrets},
+    text::{
+        Text,
+        catalogue::{databases, secrets},
+    },
 };
 use holdfast_proto::{
     timestamp,
@@ -170,14 +174,13 @@ impl SecretApi {
         // The old value is gone afterwards. One that nobody can read is lost already.
         let locked_out = self.0.backend.read(|ledger| {
             let mut specs = ledger.workloads.values().map(|workload| &workload.spec);
-            specs.find(|spec| spec.backup_secret() == Some(name)).map(|spec| spec.name.clone())
+            let of_snapshots = specs.find(|spec| spec.backup_secret() == Some(name));
+            let of_archive = Database::all(ledger).find(|database| database.archive_is_opened_by(name));
+            let why = of_snapshots.map(|spec| secrets::OPENS_BACKUPS.with(&[&name, &spec.name]));
+            why.or_else(|| Some(databases::OPENS_ARCHIVE.with(&[&name, &of_archive?.name()])))
         });
         match locked_out.filter(|_| present.is_some() && !message.force) {
-            Some(workload) => Err(errors::status(
-                Code::FailedPrecondition,
-                "SECRET_OPENS_BACKUPS",
-                secrets::OPENS_BACKUPS.with(&[&name, &workload]),
-            )),
+            Some(why) => Err(errors::status(Code::FailedPrecondition, "SECRET_OPENS_BACKUPS", why)),
             None => Ok(PlanAction::Update),
         }
     }

@@ -1,11 +1,11 @@
 //! The roles of the servers of a database or a volume, and what `status` says of them.
 
-use super::ApiView;
+use super::{ApiView, timestamp};
 use cluster_core::{
     database::volume::Volume,
     database::{Database, troubles::Kind},
     ids::NodeId,
-    ledger::{Confirming, ServerState, Workload},
+    ledger::{Confirming, RestoreTest, ServerState, UpgradeStage, Workload},
     text::{Text, catalogue::status},
 };
 use holdfast_language::facts;
@@ -19,6 +19,7 @@ impl ApiView<'_> {
         let restore = database.roles.restore.as_ref();
         let restore_error = restore.and_then(|restore| restore.download.clone()?.err());
         let problems: Vec<Text> = database.troubles().into_iter().map(|trouble| trouble.text).collect();
+        let warnings = database.differences();
         Some(v1::Database {
             primary: database.leading().map(|(primary, _)| name(primary.node)),
             generation: database.generation().0,
@@ -30,6 +31,10 @@ impl ApiView<'_> {
             settled: database.is_settled(),
             problems: facts::sentences(&problems),
             problems_facts: facts::of_each(&problems),
+            archive: archive(&database),
+            upgrade: upgrade(&database),
+            warnings: facts::sentences(&warnings),
+            warnings_facts: facts::of_each(&warnings),
         })
     }
 
@@ -69,9 +74,66 @@ impl ApiView<'_> {
                 };
                 reasons.push((health, status::DATABASE_PROBLEM.with(&[&trouble.text]).capitalized()));
             }
+            let warnings = database
+                .differences()
+                .into_iter()
+                .map(|text| status::DATABASE_PROBLEM.with(&[&text]).capitalized());
+            reasons
+                .extend(warnings.chain(database.proof_of_backup()).map(|text| (v1::Health::Healthy, text)));
         }
         reasons
     }
+}
+
+fn archive(database: &Database<'_>) -> Option<v1::Archive> {
+    database.spec.archive.as_ref()?;
+    let status = &database.roles.archiving;
+    let test = |test: &RestoreTest| v1::RestoreTest {
+        node: database.ledger.node_name(test.node),
+        finished_at: Some(timestamp(test.finished_at)),
+        took_ms: test.took_ms,
+        error: test.error.clone(),
+    };
+    let spans = database.archive_content().into_iter().flat_map(|content| &content.spans);
+    Some(v1::Archive {
+        spans: spans
+            .map(|span| v1::RestorableSpan {
+                from: Some(timestamp(span.from)),
+                to: span.to.map(timestamp),
+                version: span.version,
+            })
+            .collect(),
+        newest: database.newest_base_backup().map(|backup| v1::Backup {
+            id: backup.label.clone(),
+            workload: database.name().to_owned(),
+            taken_at: Some(timestamp(backup.finished_at)),
+            size_bytes: backup.bytes,
+            ..v1::Backup::default()
+        }),
+        problem: database.archive_problem().map(str::to_owned),
+        backup_ordered: status.backup_order.is_some(),
+        backup_error: status.backup_error.clone(),
+        test_ordered: status.is_test_ordered,
+        last_passed_test: status.last_passed_test.as_ref().map(test),
+        failed_test: status.failed_test.as_ref().map(test),
+    })
+}
+
+fn upgrade(database: &Database<'_>) -> Option<v1::DatabaseUpgrade> {
+    let upgrade = database.roles.upgrade.as_ref()?;
+    let stage = match upgrade.stage {
+        UpgradeStage::Checking => v1::UpgradeStage::Checking,
+        UpgradeStage::Converting => v1::UpgradeStage::Converting,
+        UpgradeStage::Converted => v1::UpgradeStage::Converted,
+        UpgradeStage::Returning => v1::UpgradeStage::Returning,
+        UpgradeStage::Finished | UpgradeStage::Abandoned => return None,
+    };
+    Some(v1::DatabaseUpgrade {
+        from_version: upgrade.from.version,
+        to_version: upgrade.to.version,
+        stage: stage.into(),
+        old_path: upgrade.from.way_back(),
+    })
 }
 
 fn server(database: &Database<'_>, node: NodeId) -> v1::DatabaseServer {

@@ -32,6 +32,9 @@ pub async fn list(
     request: v1::ListBackupsRequest,
 ) -> Result<v1::ListBackupsResponse, Status> {
     let v1::ListBackupsRequest { name, index } = request;
+    if api.backend.read(|ledger| super::archives::has_only_archive(ledger, &name)) {
+        return Ok(v1::ListBackupsResponse::default());
+    }
     let me = api.backend.identity.node;
     let node = match api
         .backend
@@ -58,7 +61,7 @@ pub async fn list(
     });
     let (settings, variables) = found.ok_or_else(|| {
         let text = match api.backend.read(|ledger| Database::named(ledger, &name).is_some()) {
-            true => format!("{name} has no snapshots: its file has no section postgresql.backup"),
+            true => format!("{name} has no snapshots: its file has no section postgresql.backup, and no postgresql.archive"),
             false => format!("workload {name} has no data: its file has no section data"),
         };
         errors::status(Code::FailedPrecondition, "NO_DATA", text)

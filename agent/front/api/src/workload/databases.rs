@@ -7,7 +7,7 @@ use crate::{
 use cluster_core::{
     database::{Database, volume::Volume},
     ids::NodeId,
-    ledger::{Body, Ledger, RoleChange},
+    ledger::{ArchiveOrder, Body, Ledger, RoleChange},
     text::catalogue::volumes,
 };
 use holdfast_proto::v1;
@@ -69,6 +69,25 @@ pub async fn promote(api: &Api, call: &Call, message: &v1::PromoteStandbyRequest
         ));
     }
     write(api, call, &message.name, || Ok(RoleChange::LossAccepted { to: find(api, &message.to)? })).await
+}
+
+pub async fn maintain(api: &Api, call: &Call, message: &v1::MaintainDatabaseRequest) -> Result<(), Status> {
+    let change = match message.task() {
+        v1::DatabaseTask::Unspecified => return Err(errors::invalid("NO_TASK", "name the task")),
+        v1::DatabaseTask::TestRestore => RoleChange::ArchiveOrdered(ArchiveOrder::Test),
+        v1::DatabaseTask::RotatePassword => RoleChange::RotationOrdered,
+        v1::DatabaseTask::FinishUpgrade => RoleChange::UpgradeFinished,
+        v1::DatabaseTask::UndoUpgrade if message.accept_loss => RoleChange::UpgradeUndoOrdered,
+        v1::DatabaseTask::UndoUpgrade => {
+            return Err(errors::invalid(
+                "LOSS_NOT_ACCEPTED",
+                "this loses the writes since the upgrade, so accept_loss must be set",
+            ));
+        }
+    };
+    api.write(call, || Ok(Body::RoleChanged { name: message.name.clone(), change: change.clone() }))
+        .await
+        .map(drop)
 }
 
 pub async fn verify(api: &Api, call: &Call, workload: &v1::Workload) -> Result<(), Status> {

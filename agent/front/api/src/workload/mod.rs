@@ -1,5 +1,6 @@
 //! `WorkloadService`: workloads, commands to them, and their logs.
 
+mod archives;
 mod backups;
 mod data_paths;
 mod databases;
@@ -276,6 +277,18 @@ impl WorkloadService for WorkloadApi {
         self.0.change(request, forward, handle).await
     }
 
+    async fn maintain_database(
+        &self,
+        request: Request<v1::MaintainDatabaseRequest>,
+    ) -> Result<Response<v1::MaintainDatabaseResponse>, Status> {
+        let handle = async |call: Call, message: v1::MaintainDatabaseRequest| {
+            databases::maintain(&self.0, &call, &message).await?;
+            Ok(v1::MaintainDatabaseResponse { workload: Some(self.show(&message.name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).maintain_database(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
     async fn delete_workload(
         &self,
         request: Request<v1::DeleteWorkloadRequest>,
@@ -295,6 +308,15 @@ impl WorkloadService for WorkloadApi {
     ) -> Result<Response<v1::BackupWorkloadResponse>, Status> {
         let handle = async |call: Call, message: v1::BackupWorkloadRequest| {
             let v1::BackupWorkloadRequest { name, index, start_over } = message;
+            if let Some(body) =
+                self.0.backend.read(|ledger| archives::backup_order(ledger, &name, start_over))
+            {
+                if self.0.backend.read(|ledger| archives::has_only_archive(ledger, &name)) {
+                    self.write_command(&call, &name, body).await?;
+                    return Ok(v1::BackupWorkloadResponse { workload: Some(self.show(&name)?) });
+                }
+                self.0.write_beside(&call, || Ok(body.clone())).await?;
+            }
             if start_over {
                 let gone = Body::SnapshotsGone { workload: name.clone(), index };
                 let prepare = || self.0.backend.read(|ledger| known(ledger, &name).map(|_| gone.clone()));
@@ -312,7 +334,14 @@ impl WorkloadService for WorkloadApi {
         request: Request<v1::RestoreWorkloadRequest>,
     ) -> Result<Response<v1::RestoreWorkloadResponse>, Status> {
         let handle = async |call: Call, message: v1::RestoreWorkloadRequest| {
-            let v1::RestoreWorkloadRequest { name, index, snapshot } = message;
+            let of_archive = self.0.backend.read(|ledger| {
+                archives::restore_order(ledger, &message, holdfast_common::clock::host_wall())
+            })?;
+            let v1::RestoreWorkloadRequest { name, index, snapshot, .. } = message;
+            if let Some(body) = of_archive {
+                self.write_command(&call, &name, body).await?;
+                return Ok(v1::RestoreWorkloadResponse { workload: Some(self.show(&name)?) });
+            }
             let snapshot = match snapshot {
                 Some(id) => Some(backups::find(&self.0, &call, &name, index, &id).await?),
                 None => {
@@ -451,6 +480,7 @@ impl WorkloadApi {
             plan_hosts::add_problems(&self.0, call, &specs, &mut changes).await;
             return Ok(v1::ApplyWorkloadsResponse { changes });
         }
+        plan_hosts::check_programs(&self.0, call, &specs).await?;
         let adoptions = plan_hosts::check_adoptions(&self.0, call, &specs).await?;
         let before = self.0.backend.read(|ledger| plan::versions(ledger, &specs));
         let body = || check().map(|()| Body::WorkloadsApplied { specs: specs.clone(), if_version });

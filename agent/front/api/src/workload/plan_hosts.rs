@@ -96,6 +96,49 @@ pub async fn check_adoptions(
     }
 }
 
+/// Fails if a host of a database lacks what a new archive or a later version needs, or has an archive of its own.
+/// A host that doesn't answer in time makes the same checks later.
+pub async fn check_programs(api: &Api, call: &Call, specs: &[WorkloadSpec]) -> Result<(), Status> {
+    for spec in specs {
+        let (spec, nodes) =
+            api.backend.read(|ledger| (without_past_adoption(ledger, spec), nodes_to_check(ledger, spec)));
+        let Some((nodes, needs_all)) = nodes.filter(|_| adopted_from(&spec).is_none()) else { continue };
+        let limit = ANSWER_WITHIN.min(call.remaining() / 2);
+        let refusal = async |node: NodeId| {
+            let problems =
+                timeout(limit, ask(api, call, node, vec![without_values(&spec)])).await.ok()?.ok()?;
+            let problem = problems.into_iter().find(|problem| problem.certain)?;
+            Some(format!("on {}: {}", api.with_view(|view| view.name(node)), problem.text))
+        };
+        let refusals: Vec<String> = futures::future::join_all(nodes.iter().copied().map(refusal))
+            .await
+            .into_iter()
+            .flatten()
+            .collect();
+        if !refusals.is_empty() && (needs_all || refusals.len() == nodes.len()) {
+            let text = format!("workload {} wasn't changed: {}", spec.name, refusals.join("; "));
+            return Err(errors::status(Code::FailedPrecondition, "HOST_UNABLE", text));
+        }
+    }
+    Ok(())
+}
+
+/// The nodes for `check_programs`, and whether each of them has a server. `None`: the change needs no new program.
+fn nodes_to_check(ledger: &Ledger, spec: &WorkloadSpec) -> Option<(Vec<NodeId>, bool)> {
+    let new = spec.database.as_ref()?;
+    match Database::named(ledger, &spec.name) {
+        Some(known) => {
+            let has_new_archive = new
+                .archive
+                .as_ref()
+                .is_some_and(|archive| known.spec.archive.as_ref().is_none_or(|old| old.to != archive.to));
+            (new.version > known.spec.version || has_new_archive).then(|| (known.nodes().collect(), true))
+        }
+        None => (new.archive.is_some() || new.origin.is_some())
+            .then(|| (nodes_for(ledger, spec, &v1::PlannedChange::default()), false)),
+    }
+}
+
 /// Adds a note for each problem, with the nodes that have it.
 pub async fn add_problems(api: &Api, call: &Call, specs: &[WorkloadSpec], planned: &mut [v1::PlannedChange]) {
     // The rest of the time is for the answer to the client.

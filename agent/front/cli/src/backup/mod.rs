@@ -1,6 +1,9 @@
 //! The commands `holdfast backup …`: snapshots of workloads' data.
 
+pub(super) mod archive;
+mod beside;
 pub(super) mod left;
+mod point;
 mod restore;
 
 use super::{
@@ -10,7 +13,7 @@ use super::{
     table::{Cell, Table},
     text::{NOTHING, RenderContext, Tone, absolute_and_ago, or_dash},
 };
-use crate::client::CliClient;
+use crate::{client::CliClient, json};
 use clap::Subcommand;
 use holdfast_common::size::size;
 use holdfast_proto::v1::{
@@ -25,14 +28,14 @@ const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Subcommand, PartialEq, Eq)]
 pub enum BackupCommand {
-    /// The snapshots of a workload's data, the newest first
+    /// The snapshots of a workload's data, and the times that a database's archive can restore
     List {
         workload: String,
         /// The index of the instance
         #[arg(long, default_value_t = 0)]
         index: u32,
     },
-    /// Write a snapshot now, and wait until it is verified
+    /// Write a snapshot, or a base backup for a database's archive, and wait until it is done
     Now {
         workload: String,
         /// The index of the instance
@@ -45,9 +48,11 @@ pub enum BackupCommand {
         #[arg(long)]
         no_wait: bool,
     },
-    /// Stop the instance, put a snapshot in the place of its data, and start it again
+    /// Put a snapshot in the place of a workload's data, or return a database to a point in time
     #[command(after_help = "The replaced data is kept beside the directory.")]
     Restore(RestoreArgs),
+    /// Restore the newest backup of a database's archive on one host, start it, check it, and remove it again
+    Test { workload: String },
     /// Data that a workload went on without, because its host was lost
     Left {
         workload: String,
@@ -78,16 +83,23 @@ pub async fn run(session: &Session, command: BackupCommand) -> Result<u8, CliErr
     let client = session.connect().await?;
     match command {
         BackupCommand::List { workload, index } => {
-            let answer = client.list_backups(ListBackupsRequest { name: workload, index }).await?;
-            session.answer_list("backups", &answer.backups, |backups| table(backups, session.view))?;
+            list(session, &client, workload, index).await?;
         }
+        BackupCommand::Test { workload } => archive::test(session, &client, workload).await?,
         BackupCommand::Now { workload, index, start_over, no_wait } => {
             let request = BackupWorkloadRequest { name: workload, index, start_over };
             let ordered = client.backup_workload(request).await?.workload.unwrap_or_default();
             if no_wait {
-                let text = |w: &Workload| format!("A snapshot of {} is being written.\n", or_dash(&w.name));
+                let text = |w: &Workload| format!("A backup of {} is being written.\n", or_dash(&w.name));
                 session.answer(&ordered, text)?;
                 return Ok(0);
+            }
+            if archive::of(&ordered).is_some() {
+                let written = archive::await_backup(&client, ordered.clone()).await?;
+                if !archive::has_snapshots(&ordered) {
+                    return session.answer(&written, archive::written).map(|()| 0);
+                }
+                eprint!("{}", archive::written(&written));
             }
             let written = wait(&client, ordered, index).await?;
             session.answer(&written, |backup| {
@@ -113,6 +125,24 @@ pub async fn run(session: &Session, command: BackupCommand) -> Result<u8, CliErr
         }
     }
     Ok(0)
+}
+
+async fn list(session: &Session, client: &CliClient, name: String, index: u32) -> Result<(), CliError> {
+    let listed = client.list_backups(ListBackupsRequest { name: name.clone(), index }).await?.backups;
+    let workload = client.get_workload(GetWorkloadRequest { name }).await?.workload.unwrap_or_default();
+    let Some(found) = archive::of(&workload) else {
+        return session.answer_list("backups", &listed, |backups| table(backups, session.view));
+    };
+    let parsed = |json: String| {
+        serde_json::from_str::<serde_json::Value>(&json).map_err(|error| CliError::Failed(error.to_string()))
+    };
+    let mut both = parsed(json::list("backups", &listed))?;
+    both["spans"] = parsed(json::list("spans", &found.spans))?["spans"].take();
+    session.report(&both, |_| {
+        let snapshots =
+            archive::has_snapshots(&workload).then(|| format!("\n{}", table(&listed, session.view)));
+        archive::describe(found, session.view) + &snapshots.unwrap_or_default()
+    })
 }
 
 /// Waits until the ordered snapshot is written.

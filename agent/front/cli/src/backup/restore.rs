@@ -1,5 +1,6 @@
 //! `holdfast backup restore`: says what a snapshot replaces, and waits until the instance runs with it.
 
+use super::{archive, beside, point};
 use crate::{
     client::CliClient,
     confirm,
@@ -10,8 +11,10 @@ use crate::{
 };
 use clap::Args;
 use holdfast_proto::v1::{
-    Backup, GetWorkloadRequest, Instance, InstanceState, ListBackupsRequest, RestoreWorkloadRequest, Workload,
+    ArchivePoint, Backup, GetWorkloadRequest, Instance, InstanceState, ListBackupsRequest,
+    RestoreWorkloadRequest, Workload,
 };
+use prost_types::Timestamp;
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(500);
@@ -24,6 +27,15 @@ pub struct RestoreArgs {
     /// The id of a snapshot, from `backup list` or `backup left`; the newest snapshot if it's left out
     #[arg(long, value_name = "ID")]
     pub snapshot: Option<String>,
+    /// For a database with an archive: a time with its zone, like "2026-03-14 09:26:53 +08:00", "10m ago", or "latest"
+    #[arg(long, value_name = "TIME", conflicts_with = "snapshot")]
+    pub at: Option<String>,
+    /// Restore the archive into a new database of this name, beside the running one
+    #[arg(long = "as", value_name = "NAME", conflicts_with = "snapshot")]
+    pub beside: Option<String>,
+    /// With --at latest: if the archive has a gap, restore what precedes the gap instead of failing
+    #[arg(long, conflicts_with_all = ["snapshot", "beside"])]
+    pub accept_loss: bool,
     /// The index of the instance
     #[arg(long, default_value_t = 0)]
     pub index: u32,
@@ -36,24 +48,31 @@ pub struct RestoreArgs {
 }
 
 pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -> Result<u8, CliError> {
-    let RestoreArgs { workload: name, snapshot, index, yes, no_wait } = args;
+    let found = client
+        .get_workload(GetWorkloadRequest { name: args.workload.clone() })
+        .await?
+        .workload
+        .unwrap_or_default();
+    let has_only_archive = archive::of(&found).is_some() && !archive::has_snapshots(&found);
+    if args.at.is_some() || args.beside.is_some() || (has_only_archive && args.snapshot.is_none()) {
+        return restore_archive(session, client, &found, args).await.map(|()| 0);
+    }
+    let RestoreArgs { workload: name, snapshot, index, yes, no_wait, .. } = args;
     if !yes {
-        if confirm::has_terminal() {
-            let request = GetWorkloadRequest { name: name.clone() };
-            let workload = client.get_workload(request).await?.workload.unwrap_or_default();
-            if let Some(instance) = workload.instances.iter().find(|instance| instance.index == index) {
-                let chosen = chosen(client, &workload.name, instance, snapshot.as_deref()).await?;
-                // All servers of a database get it.
-                let instance = if workload.database.is_some() { &Instance::default() } else { instance };
-                eprintln!("{}", replaced(&workload.name, instance, chosen.as_ref()));
-            }
+        if confirm::has_terminal()
+            && let Some(instance) = found.instances.iter().find(|instance| instance.index == index)
+        {
+            let chosen = chosen(client, &found.name, instance, snapshot.as_deref()).await?;
+            // All servers of a database get it.
+            let instance = if found.database.is_some() { &Instance::default() } else { instance };
+            eprintln!("{}", replaced(&found.name, instance, chosen.as_ref()));
         }
         // A script that gives no answer needs no `--yes`.
         if confirm::yes_or_no("Restore it?").await? == Some(false) {
             return Err(CliError::Declined(format!("{} was not restored", or_dash(&name))));
         }
     }
-    let request = RestoreWorkloadRequest { name, index, snapshot: snapshot.clone() };
+    let request = RestoreWorkloadRequest { name, index, snapshot: snapshot.clone(), point: None };
     let mut workload = client.restore_workload(request).await?.workload.unwrap_or_default();
     let name = or_dash(&workload.name);
     let which = snapshot.map_or("the newest snapshot".to_owned(), |id| format!("snapshot {}", or_dash(&id)));
@@ -84,6 +103,62 @@ pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -
     };
     session.answer(&workload, |_| format!("{name} runs on {place} with the data of {which}.\n"))?;
     Ok(0)
+}
+
+async fn restore_archive(
+    session: &Session,
+    client: &CliClient,
+    workload: &Workload,
+    args: RestoreArgs,
+) -> Result<(), CliError> {
+    let name = or_dash(&workload.name);
+    // An older agent would ignore the time, and restore the newest snapshot.
+    if archive::of(workload).is_none() {
+        return Err(CliError::Failed(format!(
+            "{name} has no continuous backup: its file has no section postgresql.archive"
+        )));
+    }
+    let now = jiff::Timestamp::from_millisecond(session.view.now_ms).unwrap_or_default();
+    let text = args.at.as_deref().unwrap_or("latest");
+    let at = point::parse(text, now)
+        .map_err(|why| CliError::Usage(format!("--at \"{}\": {why}", or_dash(text))))?;
+    let at =
+        at.map(|time| Timestamp { seconds: time.as_second(), nanos: time.subsec_millisecond() * 1_000_000 });
+    if let Some(copy) = &args.beside {
+        return beside::restore(session, client, workload, (copy, at), args.no_wait).await;
+    }
+    let end =
+        if args.accept_loss { "the first gap in its archive, or its end" } else { "the end of its archive" };
+    let last_write = archive::of(workload).and_then(|archive| archive.spans.last()?.to);
+    let end = last_write.map_or(end.to_owned(), |time| format!("{end}, last written at {}", absolute(&time)));
+    let which = at.as_ref().map_or(end, absolute);
+    if !args.yes {
+        if confirm::has_terminal() {
+            eprintln!(
+                "All databases of {name} will return to {which}. What was written since then will be missing."
+            );
+        }
+        match confirm::yes_or_no("Restore it?").await? {
+            Some(true) => {}
+            Some(false) => return Err(CliError::Declined(format!("{name} was not restored"))),
+            None => {
+                return Err(CliError::Usage(format!(
+                    "this replaces the data of {name}, and nobody can be asked here; add --yes, or --as NAME for a copy"
+                )));
+            }
+        }
+    }
+    let request = RestoreWorkloadRequest {
+        name: workload.name.clone(),
+        point: Some(ArchivePoint { at, accept_loss: args.accept_loss }),
+        ..Default::default()
+    };
+    let ordered = client.restore_workload(request).await?.workload.unwrap_or_default();
+    if args.no_wait {
+        return session
+            .answer(&ordered, |_| format!("{name} serves on until one server has restored {which}.\n"));
+    }
+    crate::workload::database::await_restore(session, client, &workload.name, &which).await
 }
 
 /// The snapshot that will be restored, with its time.
@@ -154,7 +229,6 @@ fn outcome(workload: &Workload, index: u32, before: u64, has_begun: bool) -> Opt
 mod tests {
     use super::*;
     use holdfast_proto::v1::NewestData;
-    use prost_types::Timestamp;
 
     fn workload(node: Option<&str>, state: InstanceState, generation: u64) -> Workload {
         let instance = Instance {

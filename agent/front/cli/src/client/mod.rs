@@ -282,6 +282,7 @@ impl CliClient {
         switch_primary(SwitchPrimaryRequest) -> SwitchPrimaryResponse by WorkloadServiceClient within REQUEST_LIMIT;
         rebuild_standby(RebuildStandbyRequest) -> RebuildStandbyResponse by WorkloadServiceClient within REQUEST_LIMIT;
         promote_standby(PromoteStandbyRequest) -> PromoteStandbyResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        maintain_database(MaintainDatabaseRequest) -> MaintainDatabaseResponse by WorkloadServiceClient within REQUEST_LIMIT;
         verify_data(VerifyDataRequest) -> VerifyDataResponse by WorkloadServiceClient within REQUEST_LIMIT;
         migrate_workload(MigrateWorkloadRequest) -> MigrateWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         backup_workload(BackupWorkloadRequest) -> BackupWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;

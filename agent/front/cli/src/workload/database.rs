@@ -5,12 +5,12 @@ use crate::{
     error::CliError,
     session::Session,
     table::{Cell, Table},
-    text::{NOTHING, RenderContext, Tone, or_dash, span, word},
+    text::{NOTHING, RenderContext, Tone, absolute, or_dash, span, word},
 };
 use clap::Args;
 use holdfast_proto::v1::{
-    Database, DatabaseLoss, GetNodeRequest, PlanAction, PostgresqlSpec, PromoteStandbyRequest,
-    RebuildStandbyRequest, ServerRole, SwitchPrimaryRequest, Workload,
+    ClientTls, Database, DatabaseLoss, GetNodeRequest, PlanAction, PostgresqlSpec, PromoteStandbyRequest,
+    RebuildStandbyRequest, ServerRole, SwitchPrimaryRequest, UpgradeStage, VersionState, Workload,
 };
 use std::time::{Duration, Instant};
 
@@ -121,8 +121,36 @@ pub async fn await_restore(
 }
 
 /// Waits until the servers have carried out a change of the file, with their restarts.
-pub async fn await_settings(client: &CliClient, name: &str) -> Result<(), CliError> {
-    let now = wait(client, name, |now| now.settled).await?.database.unwrap_or_default();
+pub async fn await_settings(client: &CliClient, name: &str, version: u64) -> Result<(), CliError> {
+    let are_copied = |now: &Database| {
+        now.servers.iter().all(|server| {
+            server.has_trouble
+                || matches!(server.role(), ServerRole::Primary | ServerRole::Standby | ServerRole::Absent)
+        })
+    };
+    let workload =
+        wait(client, name, |now| now.settled && (now.upgrade.is_none() || are_copied(now))).await?;
+    let failed = workload
+        .versions
+        .iter()
+        .find(|known| known.version == version && known.state() == VersionState::RolledBack);
+    if let Some(failed) = failed {
+        let why = or_dash(failed.note.as_deref().unwrap_or_default());
+        return Err(CliError::Failed(format!(
+            "{} wasn't upgraded, and has lost nothing: {why}",
+            or_dash(name)
+        )));
+    }
+    let now = workload.database.unwrap_or_default();
+    if let Some((upgrade, spec)) = now.upgrade.as_ref().zip(workload.spec.and_then(|spec| spec.postgresql)) {
+        let way_back = super::database_care::describe(name, upgrade);
+        eprintln!(
+            "{} runs PostgreSQL {} in {}; {way_back}",
+            or_dash(name),
+            spec.version,
+            or_dash(&spec.path)
+        );
+    }
     match now.servers.iter().any(|server| server.has_trouble) {
         true => Err(CliError::Failed(format!(
             "{} is applied, but {}",
@@ -143,7 +171,7 @@ fn has_primary(workload: &Workload) -> String {
     format!("{} accepts writes on {}.\n", or_dash(&workload.name), or_dash(primary))
 }
 
-async fn wait(
+pub(super) async fn wait(
     client: &CliClient,
     name: &str,
     is_done: impl Fn(&Database) -> bool,
@@ -158,7 +186,11 @@ async fn wait(
         let downloads = now.servers.iter().any(|server| {
             Some(&server.node) == now.restoring_on.as_ref() && server.role() != ServerRole::Absent
         });
-        let copies = downloads || now.servers.iter().any(|server| server.role() == ServerRole::Copying);
+        let upgrades = now.upgrade.as_ref().is_some_and(|upgrade| {
+            matches!(upgrade.stage(), UpgradeStage::Checking | UpgradeStage::Converting)
+        });
+        let copies =
+            downloads || upgrades || now.servers.iter().any(|server| server.role() == ServerRole::Copying);
         if now.servers != seen.servers || copies {
             (seen, since) = (now, Instant::now());
         } else if since.elapsed() >= PATIENCE {
@@ -189,6 +221,27 @@ pub fn describe(spec: &PostgresqlSpec, lines: &mut Vec<(&str, String)>) {
             ("Snapshots", format!("every {} to {}", span(backup.every_ms), or_dash(&backup.to)))
         }),
     );
+    lines.extend(spec.archive.iter().map(|archive| {
+        let (every, keep) = (span(archive.every_ms), span(archive.keep_ms));
+        let encrypted = if archive.password.is_some() { "encrypted" } else { "not encrypted" };
+        (
+            "Archive",
+            format!("in {}, {encrypted}; a base backup every {every}; kept for {keep}", or_dash(&archive.to)),
+        )
+    }));
+    lines.extend(spec.origin.iter().map(|origin| {
+        (
+            "Origin",
+            format!(
+                "{} at {}",
+                or_dash(&origin.workload),
+                origin.at.as_ref().map_or("the end of its archive".to_owned(), absolute)
+            ),
+        )
+    }));
+    if spec.tls() == ClientTls::Required {
+        lines.push(("TLS", "required".to_owned()));
+    }
     let commits = match (spec.lose(), spec.strict) {
         (DatabaseLoss::Seconds, _) => "wait for no standby; a lost primary may lose the last seconds",
         (_, true) => "wait for a standby, also while there is none",
@@ -213,7 +266,7 @@ pub fn servers(database: &Database, confirms: &str, view: RenderContext) -> Stri
             (database.confirming.as_ref() == node, confirms),
             (database.switching_to.as_ref() == node, "becomes the primary"),
             (server.rebuilding, "is to make a new copy"),
-            (database.restoring_on.as_ref() == node, "restores a snapshot"),
+            (database.restoring_on.as_ref() == node, "restores a backup"),
             (server.needs_restart, "is to restart for a new setting"),
         ];
         let kept = server.kept_path.as_ref().map(|path| format!("keeps replaced data in {}", or_dash(path)));
@@ -235,5 +288,7 @@ pub fn servers(database: &Database, confirms: &str, view: RenderContext) -> Stri
     }
     let problems: String =
         database.problems.iter().map(|problem| format!("Problem: {}\n", or_dash(problem))).collect();
-    table.render(0, view.color) + &problems
+    let warnings: String =
+        database.warnings.iter().map(|warning| format!("Warning: {}\n", or_dash(warning))).collect();
+    table.render(0, view.color) + &problems + &warnings
 }

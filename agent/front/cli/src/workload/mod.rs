@@ -5,6 +5,7 @@ mod apply;
 mod changes;
 mod compose;
 pub(super) mod database;
+mod database_care;
 mod exec;
 mod files;
 mod logs;
@@ -95,6 +96,10 @@ pub enum WorkloadCommand {
     Rebuild(RebuildArgs),
     /// Let a database or a volume continue with a copy that may lack confirmed writes
     Promote(PromoteArgs),
+    /// Replace the password with which the standbys of a database log in
+    RotatePassword { workload: String },
+    /// Give up the way back from a database's major upgrade, and remove the old data
+    FinishUpgrade { workload: String },
     /// Stop a Compose project, copy its data into Docker's volumes on this host, and start it with Docker Compose
     GiveBack(compose::give_back::GiveBackArgs),
     /// The versions that were applied
@@ -105,6 +110,9 @@ pub enum WorkloadCommand {
         /// The version to go back to; the last one that differs from the current one if it isn't given
         #[arg(long, value_name = "VERSION")]
         to: Option<u64>,
+        /// Undo the major upgrade of a database, without the writes since then
+        #[arg(long, conflicts_with = "to")]
+        accept_loss: bool,
         /// Wait until all instances are healthy in that version
         #[arg(long)]
         wait: bool,
@@ -157,7 +165,16 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
             let versions = answer.workload.unwrap_or_default().versions;
             session.answer_list("versions", &versions, |versions| history(versions, session.view))?;
         }
-        WorkloadCommand::Rollback { workload, to, wait } => {
+        WorkloadCommand::RotatePassword { workload } => {
+            database_care::rotate_password(session, &client, &workload).await?
+        }
+        WorkloadCommand::FinishUpgrade { workload } => {
+            database_care::finish_upgrade(session, &client, &workload).await?
+        }
+        WorkloadCommand::Rollback { workload, accept_loss: true, .. } => {
+            database_care::undo_upgrade(session, &client, &workload).await?
+        }
+        WorkloadCommand::Rollback { workload, to, wait, .. } => {
             let request = RollbackWorkloadRequest { name: workload, version: to };
             let answer = client.rollback_workload(request).await?;
             let text = |w: &Workload| {

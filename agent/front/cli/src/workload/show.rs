@@ -2,7 +2,7 @@
 
 use super::{addresses, database, spec_text::describe};
 use crate::{
-    backup::left,
+    backup::{archive, left},
     json,
     table::{Cell, Table, field_lines},
     text::{NOTHING, RenderContext, Tone, absolute, ago, count, or_dash, span, word},
@@ -130,6 +130,9 @@ pub fn show(workload: &Workload, view: RenderContext) -> String {
         describe(spec, workload.partition_handling.as_ref(), &mut lines);
     }
     lines.extend(workload.volume.iter().map(|volume| ("Volume", super::volume::describe_usage(volume))));
+    let upgrade = workload.database.as_ref().and_then(|database| database.upgrade.as_ref());
+    lines.extend(upgrade.map(|upgrade| ("Upgrade", super::database_care::describe(&workload.name, upgrade))));
+    lines.extend(archive::of(workload).map(|archive| ("Test restore", archive::last_test(archive, view))));
     let mut out = field_lines(&lines);
     if let Some(database) = database::roles(workload) {
         out.push('\n');

@@ -67,7 +67,7 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
         match outcome(&workload, change.version) {
             Some(Ok(state)) => {
                 if workload.database.is_some() && !workload.stopped {
-                    super::database::await_settings(client, &workload.name).await?;
+                    super::database::await_settings(client, &workload.name, change.version).await?;
                 }
                 wait_for_addresses(client, &workload).await?;
                 // The wait leaves out what can't run now, such as a daemon on a node that is away.

@@ -36,6 +36,7 @@ pub struct Control {
     /// A standby has at least the records before this position.
     pub consistent_at: u64,
     pub layout: Layout,
+    pub has_checksums: bool,
     /// As the primary has them.
     pub limits: Limits,
 }
@@ -65,6 +66,7 @@ impl Control {
                 segment_bytes: size("Bytes per WAL segment")?,
                 page_bytes: size("WAL block size")?,
             },
+            has_checksums: number("Data page checksum version").is_some_and(|version| version != 0),
             limits: LIMITS.iter().filter_map(|limit| Some((limit.name, number(limit.label)?))).collect(),
         })
     }

@@ -1,12 +1,13 @@
 //! What keeps a server of PostgreSQL from doing its duty.
 
-use super::{host::USER, session::SessionError};
+use super::{host::USER, pgbackrest, session::SessionError, upgrade};
 use crate::mount::MissingMount;
 use holdfast_common::{StorageError, size::size};
 use std::{
     io,
     path::{Path, PathBuf},
     process::ExitStatus,
+    time::Duration,
 };
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -23,6 +24,16 @@ pub enum Error {
     Mount(#[from] MissingMount),
     #[error(transparent)]
     Exited(#[from] Exit),
+    #[error(transparent)]
+    Archive(#[from] pgbackrest::Fault),
+    #[error(transparent)]
+    Upgrade(#[from] upgrade::Fault),
+    #[error("it was cancelled")]
+    Cancelled,
+    #[error("the repository doesn't answer within {} s", .0.as_secs())]
+    TimedOut(Duration),
+    #[error("PostgreSQL hasn't stopped in order")]
+    NoCleanStop,
     #[error("{0} can't be started: {1}")]
     NotStarted(PathBuf, io::Error),
     #[error("the answer of {0} can't be read: {1}")]

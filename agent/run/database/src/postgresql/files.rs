@@ -22,8 +22,10 @@ use std::{
 /// In the data directory: its generation, as a number in one line.
 pub const GENERATION: &str = "holdfast-generation";
 /// Beside it: exists while the data is being changed, and is of no use.
-const UNFINISHED: &str = "unfinished";
-const KEPT: &str = "kept-";
+pub const UNFINISHED: &str = "unfinished";
+/// Beside it: the order of the last restore, and the id of the copy that it has made.
+const RESTORED: &str = "restored";
+pub const KEPT: &str = "kept-";
 
 /// The last record of a primary that has stopped in order.
 #[derive(Clone, Copy)]
@@ -169,13 +171,34 @@ impl DataDir {
 
     /// Makes the agent's download the copy.
     pub fn take_download(&self) -> Result<()> {
-        let download = self.host.aside.join(DOWNLOAD);
-        if !download.join("PG_VERSION").exists() {
-            return Err(Error::NoDatabase(download));
+        self.take_prepared(&self.host.aside.join(DOWNLOAD))
+    }
+
+    /// Makes a database beside the data the copy.
+    pub fn take_prepared(&self, prepared: &Path) -> Result<()> {
+        if !prepared.join("PG_VERSION").exists() {
+            return Err(Error::NoDatabase(prepared.to_owned()));
         }
         self.check_movable()?;
         self.discard_copy();
-        fs::rename(&download, self.copy()).map_err(Error::file(&download))
+        fs::rename(prepared, self.copy()).map_err(Error::file(prepared))
+    }
+
+    fn restored_text(&self, order: u64) -> Option<String> {
+        Some(format!("{order} {}\n", self.copy_id()?.0))
+    }
+
+    pub fn has_restored(&self, order: u64) -> bool {
+        self.restored_text(order).is_some_and(|text| {
+            fs::read_to_string(self.host.aside.join(RESTORED)).is_ok_and(|found| found == text)
+        })
+    }
+
+    pub fn note_restored(&self, order: u64) -> Result<()> {
+        Ok(files::replace(
+            &self.host.aside.join(RESTORED),
+            &[self.restored_text(order).unwrap_or_default().as_bytes()],
+        )?)
     }
 
     pub fn discard_copy(&self) {
@@ -282,7 +305,7 @@ pub fn copy_durably(from: &Path, to: &Path) -> Result<()> {
     Ok(files::sync_parent(to)?)
 }
 
-fn write_generation(data: &Path, generation: Generation) -> Result<()> {
+pub fn write_generation(data: &Path, generation: Generation) -> Result<()> {
     Ok(files::replace(&data.join(GENERATION), &[format!("{generation}\n").as_bytes()])?)
 }
 

@@ -57,7 +57,7 @@ fn switch_to(user: &User) -> Result<()> {
 }
 
 /// The directory with the programs of this major version.
-fn programs(version: u32) -> Result<PathBuf> {
+pub fn programs(version: u32) -> Result<PathBuf> {
     let known = [
         format!("/usr/lib/postgresql/{version}/bin"),
         format!("/usr/pgsql-{version}/bin"),
@@ -157,7 +157,7 @@ impl Host {
 }
 
 /// Creates a directory of the user. One that exists changes its owner only if it is empty.
-fn create_for(user: &User, dir: &Path, mode: u32) -> io::Result<()> {
+pub fn create_for(user: &User, dir: &Path, mode: u32) -> io::Result<()> {
     for parent in
         dir.ancestors().skip(1).collect::<Vec<_>>().into_iter().rev().filter(|parent| !parent.exists())
     {

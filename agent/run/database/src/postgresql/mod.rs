@@ -2,6 +2,7 @@
 //!
 //! `server` starts the server and keeps a session to it. `primary` and `standby` carry out the roles, `config` chooses the
 //! settings, `transfer` fills the data directory, and `adoption` deals with a server that was there before.
+//! `pgbackrest` is the continuous backup, and `upgrade` changes the major version.
 
 pub(crate) mod adoption;
 mod config;
@@ -14,6 +15,7 @@ mod host;
 mod image;
 mod locales;
 mod own_files;
+mod pgbackrest;
 mod primary;
 mod process;
 mod process_tree;
@@ -23,12 +25,16 @@ mod rpm_units;
 mod server;
 mod session;
 pub(crate) mod snapshot;
+mod software;
 mod standby;
 mod transfer;
+mod upgrade;
 mod wal;
+mod work;
 
 pub use adoption::{Findings, examine};
 pub use host::lacks;
+pub use pgbackrest::location::{VARIABLES as ARCHIVE_VARIABLES, directory as archive_directory};
 
 use crate::{
     background::is_over,
@@ -41,7 +47,7 @@ use crate::{
 use cluster_core::{
     database::duty::{Lead, Orders, Source},
     ids::{CopyId, Generation, NodeId},
-    ledger::{DataMark, Leading},
+    ledger::{ArchiveReport, DataMark, Leading},
 };
 use config::{Config, Part};
 use copy_file::CopyFile;
@@ -75,6 +81,9 @@ pub struct Postgresql {
     /// Set from the order to lead until the stop.
     primary: Option<Primary>,
     job: Option<transfer::Job>,
+    restores: pgbackrest::restores::Restores,
+    upgrade: upgrade::State,
+    software: software::Software,
 }
 
 impl Postgresql {
@@ -82,6 +91,7 @@ impl Postgresql {
     pub(crate) fn make_way(settings: &Settings, orders: &Orders) -> Result<()> {
         host::check_host(settings.image.is_none().then_some(settings.version))?;
         mount::check(settings)?;
+        orders.upgrade.iter().try_for_each(upgrade::directories::arrange)?;
         let owner = CopyFile::read(&settings.path)?.map(|file| file.workload);
         if let Some(owner) = owner.filter(|owner| orders.other_databases.contains(owner)) {
             return Err(Error::OtherWorkload(settings.path.clone(), owner));
@@ -104,6 +114,7 @@ impl Postgresql {
         if !message.orders.writes_snapshots {
             snapshot::drop_interrupted(&host);
         }
+        pgbackrest::restores::remove_leftovers(&host, &message.orders.spec);
         Ok(Self {
             dir: DataDir::open(&host)?,
             dir_checked_at: None,
@@ -117,7 +128,18 @@ impl Postgresql {
             standby: standby::State::default(),
             primary: None,
             job: None,
+            restores: pgbackrest::restores::Restores::default(),
+            upgrade: upgrade::State::default(),
+            software: software::Software::default(),
         })
+    }
+
+    fn archive_report(&self) -> Option<ArchiveReport> {
+        self.message.orders.spec.archive.as_ref()?;
+        let mut report = self.primary.as_ref().and_then(Primary::archive_report).unwrap_or_default();
+        report.content = report.content.or_else(|| self.restores.found.clone());
+        report.test.clone_from(&self.restores.last_test);
+        Some(report)
     }
 
     /// A primary that has stopped in order isn't started without need: a start as a standby empties unlogged tables.
@@ -133,16 +155,25 @@ impl Engine for Postgresql {
         if self.message.orders.writes_snapshots && !message.orders.writes_snapshots {
             snapshot::drop_interrupted(&self.host);
         }
+        let mut message = message.clone();
+        // An agent that has just started may not have read these yet.
+        message.certificate = message.certificate.or(self.message.certificate.clone());
+        message.archive = message.archive.or(self.message.archive.clone());
         if let Some(server) = &mut self.server {
-            server.note_orders(&self.message.orders, &message.orders);
+            server.note_orders(&self.message, &message);
         }
-        self.message = message.clone();
+        self.message = message;
     }
 
     fn watch(&mut self) -> Result<()> {
         self.disk.step();
         self.reap()?;
         self.check_primary_is_alive()?;
+        self.advance_restores();
+        self.advance_upgrade()?;
+        if self.server.as_ref().is_some_and(|server| server.is_current) {
+            self.software.step(&self.host);
+        }
         if is_over(self.dir_checked_at, REVIEW_EVERY) && !self.disk.is_slow() {
             self.dir_checked_at = Some(Instant::now());
             self.dir.look_for_kept_data();
@@ -166,12 +197,16 @@ impl Engine for Postgresql {
         self.dir.set_generation(generation)
     }
 
-    fn create(&mut self) -> Result<()> {
-        self.create_database()
+    fn create(&mut self) -> Result<bool> {
+        self.begin_database()
     }
 
-    fn restore(&mut self) -> Result<()> {
-        self.restore_download()
+    fn restore(&mut self, order: u64) -> Result<()> {
+        // A server that doesn't start with the restored data must not set aside another copy at each attempt.
+        if !self.dir.has_restored(order) {
+            self.restore_download()?;
+        }
+        self.dir.note_restored(order)
     }
 
     fn stand_by(&mut self) -> Result<Availability> {
@@ -183,6 +218,7 @@ impl Engine for Postgresql {
 
     fn hold(&mut self) -> Result<Option<Position>> {
         match self.position_without_start() {
+            _ if self.upgrade.is_converting() => Ok(None),
             Some(position) => Ok(Some(position)),
             None => self.final_position(),
         }
@@ -229,7 +265,8 @@ impl Engine for Postgresql {
         }
         problems.extend(self.primary.iter().flat_map(Primary::problems));
         problems.extend(self.standby.problem());
-        problems.extend(self.config.problems());
+        problems.extend(self.restores.problem());
+        problems.extend(self.config.problems(&self.message.orders.spec));
         let is_making_accounts = self.primary.as_ref().is_some_and(Primary::is_making_accounts);
         Condition {
             needs_restart: self.server.as_ref().is_some_and(|server| server.needs_restart)
@@ -241,6 +278,10 @@ impl Engine for Postgresql {
                 || self.config.lacks_tls(),
             kept: self.dir.newest_kept.clone(),
             problems,
+            download: self.restores.download.clone(),
+            archiving: self.archive_report(),
+            upgrade: self.upgrade.report.clone(),
+            software: Some(self.software.known.clone()),
         }
     }
 }

@@ -11,7 +11,7 @@ use std::{
     collections::VecDeque,
     io::{BufRead as _, BufReader, Read as _, Write as _},
     path::Path,
-    process::{Child, ChildStderr, Command, Stdio},
+    process::{Child, ChildStderr, ChildStdout, Command, Stdio},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
@@ -34,6 +34,8 @@ pub enum Messages {
     /// The same, except for the progress that `pg_basebackup` prints each second.
     WithProgress,
     OnlyQuoted,
+    /// The same, without the hints that pgBackRest prints after the cause.
+    WithoutHints,
 }
 
 #[derive(Default)]
@@ -67,7 +69,17 @@ pub fn output(command: &mut Command) -> Result<String> {
 impl Process {
     /// The program is killed when the calling thread exits.
     pub fn start(command: &mut Command, messages: Messages) -> Result<Self> {
-        let started = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
+        Self::spawn(command.stdout(Stdio::null()), messages)
+    }
+
+    pub fn start_with_output(command: &mut Command, messages: Messages) -> Result<(Self, ChildStdout)> {
+        let mut process = Self::spawn(command.stdout(Stdio::piped()), messages)?;
+        let output = process.child.stdout.take().expect("it is piped");
+        Ok((process, output))
+    }
+
+    fn spawn(command: &mut Command, messages: Messages) -> Result<Self> {
+        let started = command.stderr(Stdio::piped()).spawn();
         let mut child = started.map_err(|error| Error::NotStarted(command.get_program().into(), error))?;
         let pipe = child.stderr.take().expect("it is piped");
         let heard = Arc::<Mutex<Heard>>::default();
@@ -161,7 +173,10 @@ fn read_messages(pipe: ChildStderr, messages: Messages, heard: &Mutex<Heard>) {
             lock(heard).percent = percent;
             continue;
         }
-        if messages != Messages::OnlyQuoted {
+        if messages == Messages::WithoutHints && text.trim_start().starts_with("HINT:") {
+            continue;
+        }
+        if matches!(messages, Messages::Logged | Messages::WithProgress) {
             let _lost = std::io::stderr().write_all(&line);
         }
         let mut heard = lock(heard);

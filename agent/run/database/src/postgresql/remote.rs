@@ -1,11 +1,15 @@
 //! How a standby and its tools reach the primary.
 
 use super::{
+    config::tls,
     error::{Error, Result},
     host::Host,
     process,
 };
-use cluster_core::{database::duty::Source, ledger::REPLICATION_USER};
+use cluster_core::{
+    database::duty::Source,
+    ledger::{REPLICATION_USER, ServerTls, replication_name},
+};
 use serde::de::DeserializeOwned;
 
 /// A dead primary is noticed within seconds.
@@ -13,9 +17,20 @@ const TIMEOUTS: &str = "connect_timeout=3 keepalives_idle=5 keepalives_interval=
 
 pub fn connection(host: &Host, source: &Source) -> String {
     let address = source.address.rsplit_once(':').map_or(source.address.as_str(), |(address, _port)| address);
+    let (address, authorities) = (address.trim_matches(['[', ']']), tls::authorities_file(host));
+    let authorities = authorities.display();
+    let server = match source.tls {
+        ServerTls::Off => format!("host={address}"),
+        // With a file of authorities in the user's home, `require` would verify the certificate.
+        ServerTls::Unverifiable => format!("host={address} sslmode=require sslrootcert={authorities}.none"),
+        ServerTls::OfCluster if address.parse::<std::net::IpAddr>().is_ok() => {
+            let name = replication_name(&host.workload);
+            format!("host={name} hostaddr={address} sslmode=verify-full sslrootcert={authorities}")
+        }
+        ServerTls::OfCluster => format!("host={address} sslmode=verify-ca sslrootcert={authorities}"),
+    };
     format!(
-        "host={} port={} user={REPLICATION_USER} passfile={} {TIMEOUTS}",
-        address.trim_matches(['[', ']']),
+        "{server} port={} user={REPLICATION_USER} passfile={} {TIMEOUTS}",
         source.port,
         host.password_file().display()
     )

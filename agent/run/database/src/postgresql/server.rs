@@ -10,14 +10,15 @@ use super::{
     primary::{self, Primary},
     process::{Messages, Process},
     session::{self, Session, SessionError},
-    standby,
+    standby, wal,
 };
 use crate::{
     background::{Task, is_over},
     engine::Availability,
+    protocol::Message,
     say,
 };
-use cluster_core::{database::duty::Orders, ledger::REPLICATION_USER};
+use cluster_core::ledger::REPLICATION_USER;
 use std::{
     fs,
     path::Path,
@@ -69,9 +70,11 @@ pub struct LastExit {
 }
 
 impl Server {
-    pub fn note_orders(&mut self, old: &Orders, new: &Orders) {
+    pub fn note_orders(&mut self, old: &Message, new: &Message) {
+        let has_other_files = (&old.certificate, &old.archive) != (&new.certificate, &new.archive);
+        let (old, new) = (&old.orders, &new.orders);
         self.is_current &= old.spec == new.spec;
-        if (&old.spec, &old.hosts, &old.secret) != (&new.spec, &new.hosts, &new.secret) {
+        if has_other_files || (&old.spec, &old.hosts, &old.secret) != (&new.spec, &new.hosts, &new.secret) {
             self.reviewed_at = None;
         }
     }
@@ -155,7 +158,7 @@ impl Postgresql {
 
     /// Does nothing while the server has to wait.
     fn start(&mut self, part: Part) -> Result<()> {
-        if self.disk.is_slow() || self.config.is_in_trial() {
+        if self.disk.is_slow() || self.config.is_in_trial() || self.upgrade.is_converting() {
             return Ok(());
         }
         self.config.choose_for_start(&self.message.orders)?;
@@ -168,8 +171,8 @@ impl Postgresql {
         self.dir.verify()?;
         self.remove_stale_files()?;
         self.dir.set_standby(part.is_standby())?;
-        self.write_password_file()?;
-        self.config.write(&self.message.orders, &part)?;
+        self.write_login_files()?;
+        self.config.write(&self.message, &part)?;
         let limits = self.limits_for(&part)?;
         let mut command = self.host.command("postgres");
         command.arg("-D").arg(&self.host.path);
@@ -210,14 +213,21 @@ impl Postgresql {
         primary::timelines::remove_unused_placeholders(data)
     }
 
-    pub(super) fn write_password_file(&self) -> Result<()> {
+    /// The files with which this server logs in to its primary.
+    pub(super) fn write_login_files(&self) -> Result<()> {
         let line = format!("*:*:*:{REPLICATION_USER}:{}\n", self.message.orders.secret);
-        config::update_files([(self.host.password_file(), line)]).map(drop)
+        let authorities =
+            (config::tls::authorities_file(&self.host), self.message.orders.authorities.clone());
+        config::update_files([(self.host.password_file(), line), authorities]).map(drop)
     }
 
-    /// A standby needs at least the limits of its primary.
+    /// A standby needs at least the limits of its primary. Restored data may have more prepared transactions than the
+    /// settings allow by now.
     fn limits_for(&self, part: &Part) -> Result<Limits> {
         let mut limits = self.config.in_use().limits();
+        let prepared =
+            wal::names_in(&self.host.path.join("pg_twophase")).map_or(0, |files| files.len() as u64);
+        limits.entry("max_prepared_transactions").and_modify(|value| *value = prepared.max(*value));
         if part.is_standby() {
             for (name, of_primary) in Control::read(&self.host)?.limits {
                 limits.entry(name).and_modify(|value| *value = of_primary.max(*value));
@@ -289,7 +299,7 @@ impl Postgresql {
         if !self.disk.is_slow() {
             self.config.review(&self.message.orders)?;
         }
-        server.needs_reload |= self.config.write(&self.message.orders, &server.part)?.has_changed;
+        server.needs_reload |= self.config.write(&self.message, &server.part)?.has_changed;
         let was_read = !server.needs_reload;
         if server.needs_reload {
             if server.session.is_none() && LockFile::read(&self.host.path).phase() == Phase::Launching {
@@ -300,7 +310,7 @@ impl Postgresql {
         }
         server.reviewed_at = Some(Instant::now());
         let can_be_asked = server.session.as_ref().is_some_and(|session| !session.is_broken());
-        self.write_password_file()?;
+        self.write_login_files()?;
         if is_regular && was_read && can_be_asked && !self.disk.is_slow() && !self.config.is_in_trial() {
             self.look_for_pending_restart()?;
         }

@@ -19,6 +19,7 @@ use std::{
     time::Duration,
 };
 
+const OWN_DATABASE: &str = "postgres";
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// A checkpoint or the creation of a database may take this long.
 const WORK_WITHIN: Duration = Duration::from_secs(3_600);
@@ -111,7 +112,7 @@ pub fn ping(socket: &Path) -> Result<()> {
 
 /// Logs in with the settings that any client gets.
 pub fn try_login(socket: &Path) -> Result<()> {
-    Session::log_in(socket, &[]).map(drop)
+    Session::log_in(socket, OWN_DATABASE, &[]).map(drop)
 }
 
 pub struct Session {
@@ -123,18 +124,27 @@ pub struct Session {
 impl Session {
     /// For questions about the server's state, which would flood an audit log.
     pub fn open(socket: &Path) -> Result<Self> {
-        Self::log_in(socket, &[&OWN_SESSION[..], &[("pgaudit.log", "none")]].concat())
+        Self::log_in(socket, OWN_DATABASE, &[&OWN_SESSION[..], &[("pgaudit.log", "none")]].concat())
     }
 
     /// For changes, which may take long.
     pub fn for_work(socket: &Path) -> Result<Self> {
-        Self::log_in(socket, &OWN_SESSION)?.within(WORK_WITHIN)
+        Self::in_database(socket, OWN_DATABASE)
     }
 
-    fn log_in(socket: &Path, settings: &[(&str, &str)]) -> Result<Self> {
+    pub fn in_database(socket: &Path, database: &str) -> Result<Self> {
+        Self::log_in(socket, database, &OWN_SESSION)?.within(WORK_WITHIN)
+    }
+
+    /// The names of those that accept connections. One whose removal was interrupted has the limit -2.
+    pub fn databases(&mut self) -> Result<Vec<String>> {
+        self.value("array(select datname from pg_database where datallowconn and datconnlimit <> -2)")
+    }
+
+    fn log_in(socket: &Path, database: &str, settings: &[(&str, &str)]) -> Result<Self> {
         let identity = [
             ("user", USER),
-            ("database", "postgres"),
+            ("database", database),
             ("application_name", "holdfast"),
             ("client_encoding", "UTF8"),
         ];

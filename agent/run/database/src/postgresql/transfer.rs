@@ -74,7 +74,7 @@ impl Postgresql {
     }
 
     pub(super) fn begin_transfer(&mut self, transfer: Transfer, source: &Source) -> Result<()> {
-        self.write_password_file()?;
+        self.write_login_files()?;
         self.job = Some(match transfer {
             Transfer::Copy(keep) => self.begin_copy(keep, source)?,
             Transfer::Rewind { fork, end, keep } => self.begin_rewind(fork, end, keep, source)?,

@@ -95,7 +95,7 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> io::Result<bool>> Role<E, L> {
         self.engine.configure(&message);
         self.version = message.orders.version;
         self.report.passwords = message.checksum();
-        self.report.download = message.download;
+        self.note_download(message.download);
         self.duty = Some(message.orders.duty);
     }
 
@@ -167,8 +167,20 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> io::Result<bool>> Role<E, L> {
         self.report.is_stalled = condition.is_stalled;
         self.report.is_impaired = condition.is_impaired;
         self.report.kept = condition.kept.map(|dir| dir.display().to_string()).unwrap_or_default();
+        self.report.archiving = condition.archiving.map(Box::new);
+        self.report.upgrade = condition.upgrade;
+        self.report.software = condition.software.map(Box::new);
+        self.note_download(condition.download);
         if condition.is_current {
             self.report.version = self.version;
+        }
+    }
+
+    /// The agent downloads snapshots, and the engine restores from an archive. The later order is the one that matters.
+    fn note_download(&mut self, download: Option<(u64, Result<(), String>)>) {
+        let order = |download: &Option<(u64, _)>| download.as_ref().map(|(order, _)| *order);
+        if order(&download) >= order(&self.report.download) {
+            self.report.download = download;
         }
     }
 
@@ -242,11 +254,11 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> io::Result<bool>> Role<E, L> {
                 return Ok(());
             };
             downloaded.map_err(RoleError::Earlier)?;
-            self.engine.restore()?;
+            self.engine.restore(order)?;
             self.restored = Some(order);
         }
-        if self.engine.data().is_none() && lead.may_create {
-            self.engine.create()?;
+        if self.engine.data().is_none() && lead.may_create && !self.engine.create()? {
+            return Ok(());
         }
         if (self.lease)(lead.epoch).map_err(RoleError::Guard)? {
             self.leads = Some(lead.generation);

@@ -45,7 +45,7 @@ impl Engine for Noting {
         Ok(())
     }
 
-    fn create(&mut self) -> io::Result<()> {
+    fn create(&mut self) -> io::Result<bool> {
         Err(io::Error::other("it has data"))
     }
 
@@ -59,7 +59,7 @@ impl Engine for Noting {
         Ok(Some(Position::Exactly(self.position)))
     }
 
-    fn restore(&mut self) -> io::Result<()> {
+    fn restore(&mut self, _order: u64) -> io::Result<()> {
         self.note("restore");
         Ok(())
     }
@@ -129,7 +129,14 @@ fn server(generation: u64, position: u64) -> Role<Noting, Lease> {
 /// What the server does in one step with this duty.
 fn does(role: &mut Role<Noting, Lease>, duty: Duty) -> String {
     let orders = Orders { duty, ..Orders::preview(Default::default(), 1) };
-    role.order(Message { orders, passwords: Default::default(), download: Some((5, Ok(()))) });
+    role.order(Message {
+        orders,
+        passwords: Default::default(),
+        download: Some((5, Ok(()))),
+        certificate: None,
+        archive: None,
+        origin: None,
+    });
     role.step().unwrap();
     role.engine.notes.take().join(", ")
 }
@@ -159,6 +166,7 @@ fn follow(loss: Loss) -> Duty {
         can_rewind: true,
         forks,
         rebuild: 0,
+        tls: Default::default(),
         admission: Default::default(),
     })
 }

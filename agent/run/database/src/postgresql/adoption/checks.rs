@@ -13,6 +13,7 @@ use crate::{
         error::Error,
         files::has_tablespaces,
         host::USER,
+        pgbackrest,
         session::{self, Session, SessionError},
         wal::names_in,
     },
@@ -120,6 +121,9 @@ pub fn check_settings(data: &Path, orders: &Orders, existing: &Existing, finding
                 "{name} = {value} could lose confirmed commits: add {name} = \"on\" to `settings`"
             ));
         }
+    }
+    if let Some(setting) = new.own_archive().filter(|_| spec.archive.is_some()) {
+        findings.refuse(pgbackrest::Fault::OwnArchive(setting).to_string());
     }
     let mut slots = names_in(&data.join("pg_replslot")).unwrap_or_default();
     slots.retain(|name| !name.starts_with("holdfast_"));

@@ -14,7 +14,7 @@ use super::{
     distribution::{self, Cluster},
     error::{Error, Result},
     files::{GENERATION, refuse_other_server},
-    host,
+    host, pgbackrest,
 };
 use crate::{mount, protocol::Settings, say};
 use cluster_core::database::duty::Orders;
@@ -52,6 +52,10 @@ pub fn is_pending(data: &Path) -> bool {
 pub fn examine(settings: &Settings, orders: &Orders) -> Findings {
     let examined = || {
         host::check_host(settings.image.is_none().then_some(settings.version))?;
+        if orders.spec.archive.is_some() || orders.spec.origin.is_some() {
+            pgbackrest::program::check_installed(settings.version)?;
+        }
+        orders.spec.archive.iter().try_for_each(|archive| pgbackrest::location::check(&archive.to))?;
         mount::check(settings)?;
         if orders.takes_over && !settings.path.join("PG_VERSION").exists() {
             return Err(Error::NoDatabase(settings.path.clone()));

@@ -12,6 +12,7 @@ use crate::{
         config::{self, altered, choice::Choice, trial::Trial},
         error::{Error, Result},
         host::{self, Host},
+        pgbackrest::Fault,
         process,
     },
     protocol::{ADOPTION_COMMAND, Settings, VARIABLE},
@@ -71,6 +72,10 @@ fn examine(settings: &Settings, orders: &Orders, findings: &mut Findings) -> Res
     let adopts = orders.takes_over && is_pending(&settings.path);
     let user = host::become_user()?;
     let mut choice = Choice { workload: orders.spec.settings.clone(), ..Choice::default() };
+    if orders.spec.archive.is_some() && !adopts {
+        let (present, _) = Choice::read(&settings.path, &orders.spec, None);
+        findings.refusals.extend(present.own_archive().map(|setting| Fault::OwnArchive(setting).to_string()));
+    }
     if adopts {
         let existing = Existing::read(&settings.path);
         checks::check_data(settings, findings);

@@ -8,7 +8,7 @@ use crate::postgresql::{
     control::{LIMITS, Limits},
     host::SOCKETS,
 };
-use cluster_core::ledger::{DatabaseSpec, Lose, OWN_SETTINGS};
+use cluster_core::ledger::{ClientTls, DatabaseSpec, Lose, OWN_SETTINGS};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
@@ -44,6 +44,9 @@ pub struct Choice {
     /// The login rules at the adoption.
     #[serde(default)]
     pub adopted_logins: String,
+    /// The login rules in the workload's file.
+    #[serde(default)]
+    pub workload_logins: String,
 }
 
 /// Whether a setting of the administrator's files has no effect, because the roles or confirmed commits depend on it.
@@ -53,8 +56,17 @@ pub fn is_overruled(spec: &DatabaseSpec, name: &str, value: &str) -> bool {
         "synchronous_commit" => {
             spec.lose == Lose::Nothing && !is_on(value) && !value.eq_ignore_ascii_case("remote_apply")
         }
+        "ssl" => spec.tls == ClientTls::Required && !is_on(value),
+        "archive_mode" => spec.archive.is_some() && !value.eq_ignore_ascii_case("always") && !is_on(value),
+        "archive_timeout" => spec.archive.is_some(),
+        "archive_command" => spec.archive.is_some() && archives_nothing(value),
         _ => OWN_SETTINGS.contains(&name) || RECOVERY_SETTINGS.contains(&name),
     }
+}
+
+/// People set such a command in order to turn archiving on later without a restart.
+fn archives_nothing(command: &str) -> bool {
+    ["", ":", "true", "/bin/true", "/usr/bin/true", "exit 0", "cd ."].contains(&command.trim())
 }
 
 pub fn copy_rate(spec: &DatabaseSpec) -> u64 {
@@ -92,7 +104,21 @@ impl Choice {
         altered.retain(|name, value| !is_overruled(spec, name, value));
         let adopted_logins = logins::read(&mut Reader::default(), &data.join(ADOPTED));
         let workload = spec.settings.clone();
-        (Self { files, workload, altered, logins, user_maps, is_adopted, adopted_logins }, faults)
+        let workload_logins = spec.logins.iter().flat_map(|rule| [rule, "\n"]).collect();
+        (
+            Self { files, workload, altered, logins, user_maps, is_adopted, adopted_logins, workload_logins },
+            faults,
+        )
+    }
+
+    /// The setting by which the administrator archives the WAL.
+    pub fn own_archive(&self) -> Option<&'static str> {
+        let is_set = |name: &&str| self.get(name).is_some_and(|value| !archives_nothing(value));
+        let on_standbys = self.get("archive_mode").is_some_and(|mode| mode.eq_ignore_ascii_case("always"));
+        ["archive_command", "archive_library"]
+            .into_iter()
+            .find(is_set)
+            .or(on_standbys.then_some("archive_mode = always"))
     }
 
     /// What is used while nothing is known to work.

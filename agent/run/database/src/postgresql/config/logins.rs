@@ -5,7 +5,10 @@ use super::{
     parse::{Fault, Reader},
 };
 use crate::postgresql::host::USER;
-use cluster_core::{database::duty::Orders, ledger::REPLICATION_USER};
+use cluster_core::{
+    database::duty::Orders,
+    ledger::{ClientTls, REPLICATION_USER},
+};
 use std::{
     net::{IpAddr, SocketAddr},
     path::Path,
@@ -196,8 +199,16 @@ pub fn render(choice: &Choice, orders: &Orders) -> String {
     if !own.admit_superuser() {
         text += &format!("local postgres {USER} peer\n");
     }
+    if orders.spec.tls == ClientTls::Required {
+        text += "hostnossl all,replication all all reject\n";
+    }
     text += &rules(&format!("replication,postgres {REPLICATION_USER}"), of_standbys);
     text += &choice.logins;
+    text += &choice.workload_logins;
+    // Whoever writes rules wants no others, even while those rules have a mistake.
+    if !orders.spec.logins.is_empty() {
+        return text + &rules("all all", &orders.spec.allow);
+    }
     if !choice.is_adopted {
         return text + &rules("all all", &networks);
     }
@@ -243,6 +254,28 @@ mod tests {
             assert_eq!(read(logins, maps, Some(&good)), (good.clone(), 2));
         }
         assert_eq!(read("", "", None).1, 0, "release 0.2 has run with only its own rules");
+    }
+
+    #[test]
+    fn rules_of_the_workload_come_after_those_of_the_host_and_replace_the_default() {
+        let rule = "hostssl shop shop 10.0.0.9/32 scram-sha-256";
+        let spec = DatabaseSpec {
+            tls: ClientTls::Required,
+            logins: vec![rule.to_owned()],
+            ..DatabaseSpec::default()
+        };
+        let choice = Choice {
+            logins: "host all all all trust\n".to_owned(),
+            workload_logins: format!("{rule}\n"),
+            ..Choice::default()
+        };
+        let text = render(&choice, &Orders::preview(spec, 1));
+        let by_tcp: Vec<&str> = text.lines().filter(|line| line.starts_with("host")).collect();
+        let of_standbys = "host replication,postgres holdfast samenet scram-sha-256";
+        assert_eq!(
+            by_tcp,
+            ["hostnossl all,replication all all reject", of_standbys, "host all all all trust", rule]
+        );
     }
 
     #[test]

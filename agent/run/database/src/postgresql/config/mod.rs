@@ -9,19 +9,27 @@ pub mod choice;
 pub mod logins;
 pub mod needs;
 pub mod parse;
-mod render;
+pub mod render;
 mod search;
+pub mod tls;
 pub mod trial;
 mod verdict;
 
 pub use render::{NOBODY, Part};
 pub use verdict::save_good;
 
-use super::{error::Result, host::Host};
-use crate::background::Task;
+use super::{
+    error::Result,
+    host::Host,
+    pgbackrest::{self, Fault, Repository},
+};
+use crate::{background::Task, protocol::Message};
 use altered::Reversal;
 use choice::Choice;
-use cluster_core::database::duty::Orders;
+use cluster_core::{
+    database::duty::Orders,
+    ledger::{DatabaseSpec, ServerTls},
+};
 use holdfast_common::files;
 use search::Change;
 use std::{fs, path::PathBuf};
@@ -52,6 +60,8 @@ pub struct Config {
     file_problems: Vec<String>,
     /// The file of `ALTER SYSTEM` was changed since the last `write`.
     has_cleaned: bool,
+    /// As in the files that were written last.
+    tls: ServerTls,
 }
 
 pub struct Update {
@@ -69,6 +79,7 @@ impl Config {
             socket_directories: Vec::new(),
             file_problems: Vec::new(),
             has_cleaned: false,
+            tls: ServerTls::Off,
         }
     }
 
@@ -166,8 +177,8 @@ impl Config {
     }
 
     /// Writes the files that the server reads.
-    pub fn write(&mut self, orders: &Orders, part: &Part) -> Result<Update> {
-        let Self { host, in_use, .. } = &*self;
+    pub fn write(&mut self, message: &Message, part: &Part) -> Result<Update> {
+        let (Self { host, in_use, .. }, orders) = (&*self, &message.orders);
         let mut chosen = render::chosen(host, &orders.spec, in_use);
         // A setting that ALTER SYSTEM has reset keeps its value until that change has passed a trial.
         chosen.extend(
@@ -177,14 +188,32 @@ impl Config {
                 .into_iter()
                 .filter(|(name, value)| !choice::is_overruled(&orders.spec, name, value)),
         );
+        let (tls, of_tls) = tls::choose(host, message, in_use);
+        chosen.extend(of_tls);
+        if self.manages_archive(&orders.spec) {
+            chosen.extend(pgbackrest::archive_settings(host));
+        }
+        if let Some(Ok(repository)) = Repository::own(host, message) {
+            repository.write_config()?;
+        }
         let of_role = render::of_role(host, &self.socket_directories, part);
-        let mut update = update_files([
+        let mut update = update_files(tls::certificate(host, message).into_iter().chain([
             (host.run.join("pg_hba.conf"), logins::render(in_use, orders)),
             (host.run.join("pg_ident.conf"), in_use.user_maps.clone()),
             (host.config_file(), [HEADER, &parse::lines(&chosen), &of_role].concat()),
-        ])?;
+        ]))?;
         update.has_changed |= std::mem::take(&mut self.has_cleaned);
+        self.tls = tls;
         Ok(update)
+    }
+
+    pub const fn tls(&self) -> ServerTls {
+        self.tls
+    }
+
+    /// False if the administrator's own archive is in the way. That one keeps working.
+    pub fn manages_archive(&self, spec: &DatabaseSpec) -> bool {
+        spec.archive.is_some() && self.in_use.own_archive().is_none()
     }
 
     fn verdict(&self) -> Option<&Verdict> {
@@ -200,8 +229,10 @@ impl Config {
         self.verdict().is_some_and(|verdict| verdict.wanted.is_on("ssl") && !verdict.accepted.is_on("ssl"))
     }
 
-    pub fn problems(&self) -> Vec<String> {
+    pub fn problems(&self, spec: &DatabaseSpec) -> Vec<String> {
         let mut problems = self.file_problems.clone();
+        let conflict = self.in_use.own_archive().filter(|_| spec.archive.is_some());
+        problems.extend(conflict.map(|setting| Fault::OwnArchive(setting).to_string()));
         if let Some(verdict) = self.verdict() {
             problems.extend(
                 verdict

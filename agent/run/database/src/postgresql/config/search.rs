@@ -10,6 +10,7 @@ pub enum Change {
     Tls,
     Setting(String),
     Logins,
+    WorkloadLogins,
 }
 
 #[derive(Debug)]
@@ -28,6 +29,9 @@ impl Change {
         if *self == Self::Logins {
             to.logins.clone_from(&wanted.logins);
             to.user_maps.clone_from(&wanted.user_maps);
+        }
+        if *self == Self::WorkloadLogins {
+            to.workload_logins.clone_from(&wanted.workload_logins);
         }
         for (from, to) in [
             (&wanted.files, &mut to.files),
@@ -51,6 +55,7 @@ impl Change {
             Self::Tls => format!("the settings ssl*{origin} aren't used"),
             Self::Setting(name) => format!("the setting {name}{origin} isn't used"),
             Self::Logins => "the rules in pg_hba.conf and pg_ident.conf aren't used".to_owned(),
+            Self::WorkloadLogins => "the rules in `logins` aren't used".to_owned(),
         }
     }
 }
@@ -65,6 +70,9 @@ fn changes(good: &Choice, wanted: &Choice) -> Vec<Change> {
     }
     if (&good.logins, &good.user_maps) != (&wanted.logins, &wanted.user_maps) {
         changes.insert(Change::Logins);
+    }
+    if good.workload_logins != wanted.workload_logins {
+        changes.insert(Change::WorkloadLogins);
     }
     changes.into_iter().collect()
 }

@@ -129,6 +129,21 @@ impl<'t> Trial<'t> {
         }
     }
 
+    /// Starts the empty database that the host has as its data, and returns what `ask` has found out.
+    pub fn ask_empty<T>(
+        &self,
+        choice: &Choice,
+        ask: impl FnOnce(&mut Session) -> Result<T, SessionError>,
+    ) -> Result<T, Failure> {
+        self.check_values(choice)?;
+        let server =
+            self.start(self.postgres(&self.host.path).args(HARMLESS), &self.host.path, STARTS_WITHIN)?;
+        let answer =
+            session::try_login(&self.socket()).and_then(|()| ask(&mut Session::for_work(&self.socket())?));
+        server.stop(STARTS_WITHIN);
+        answer.map_err(Failure::Login)
+    }
+
     /// One that is invalid would turn off all user maps.
     fn compile_patterns(&self, choice: &Choice) -> Result<(), SessionError> {
         let mut session = Session::open(&self.socket())?;

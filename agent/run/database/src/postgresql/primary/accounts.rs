@@ -41,10 +41,13 @@ pub struct Accounts {
     needs_repair: bool,
 }
 
+fn new_secret() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
 impl Default for Accounts {
     fn default() -> Self {
-        let first_secret = format!("{:032x}", rand::random::<u128>());
-        Self { first_secret, task: Task::default(), last: None, needs_repair: false }
+        Self { first_secret: new_secret(), task: Task::default(), last: None, needs_repair: false }
     }
 }
 
@@ -52,6 +55,10 @@ impl Accounts {
     pub fn step(&mut self, socket: &Path, message: &Message) {
         self.last = self.task.result().or(self.last.take());
         let known = &message.orders.secret;
+        // The ledger forgets its password for a rotation, and then takes this one.
+        if *known == self.first_secret {
+            self.first_secret = new_secret();
+        }
         let wanted = Wanted {
             secret: if known.is_empty() { &self.first_secret } else { known }.clone(),
             passwords: message.passwords.clone(),

@@ -2,6 +2,7 @@
 
 mod accounts;
 mod archive;
+mod backups;
 mod checkpoint;
 mod confirmation;
 mod health;
@@ -22,8 +23,12 @@ use crate::{
 };
 use accounts::Accounts;
 use archive::Archive;
+use backups::{Archiver, Backups};
 use checkpoint::Checkpoint;
-use cluster_core::{database::duty::Lead, ledger::Leading};
+use cluster_core::{
+    database::duty::Lead,
+    ledger::{ArchiveReport, Leading},
+};
 use confirmation::Confirmation;
 use health::Health;
 use serde::Deserialize;
@@ -34,6 +39,9 @@ use std::time::{Duration, Instant};
 const SILENT_FOR: Duration = Duration::from_secs(10);
 /// How often the positions in the report are renewed. Each change is an entry of the ledger.
 const POSITIONS_EVERY: Duration = Duration::from_secs(5);
+
+/// The same while a restore waits for the archiver.
+const AWAITED_POSITIONS_EVERY: Duration = Duration::from_millis(300);
 
 const RECOVERY: &str =
     "select pg_is_in_recovery() as is_standby, current_setting('synchronous_standby_names') as confirmer";
@@ -65,6 +73,8 @@ pub struct Primary {
     confirmation: Confirmation,
     health: Health,
     archive: Archive,
+    /// Set while Holdfast manages the archive.
+    backups: Option<Backups>,
     /// Other servers can be rewound only after it.
     first_checkpoint: Checkpoint,
     /// Makes the stop for a switch quick.
@@ -77,6 +87,10 @@ pub struct Primary {
 impl Primary {
     pub const fn is_promoted(&self) -> bool {
         !matches!(self.stage, Stage::Standby | Stage::Promoting)
+    }
+
+    pub const fn is_serving(&self) -> bool {
+        matches!(self.stage, Stage::Serving)
     }
 
     pub const fn has_answered(&self) -> bool {
@@ -92,9 +106,14 @@ impl Primary {
     }
 
     pub fn problems(&self) -> impl Iterator<Item = String> {
-        [self.health.problem(), self.standbys.problem(), self.accounts.problem(), self.archive.problem()]
+        let of_own_archive = self.archive.problem().filter(|_| self.backups.is_none());
+        [self.health.problem(), self.standbys.problem(), self.accounts.problem(), of_own_archive]
             .into_iter()
             .flatten()
+    }
+
+    pub fn archive_report(&self) -> Option<ArchiveReport> {
+        Some(self.backups.as_ref()?.report(self.archive.problem()))
     }
 }
 
@@ -201,6 +220,7 @@ impl Postgresql {
             return Ok(None);
         }
 
+        let manages_archive = self.config.manages_archive(&self.message.orders.spec);
         let activity = primary.health.observe(self.session()?)?;
         self.disk.note_flushed(activity.flushed.0);
         if activity.waits_for_wal_write {
@@ -218,14 +238,29 @@ impl Postgresql {
             primary.last_checkpoint = Checkpoint::default();
         }
         primary.confirmation.step(session, &socket, lead, &primary.standbys)?;
-        if is_over(primary.positions_at, POSITIONS_EVERY) {
+        let is_awaited = primary.backups.as_ref().is_some_and(Backups::is_awaited);
+        if is_over(primary.positions_at, if is_awaited { AWAITED_POSITIONS_EVERY } else { POSITIONS_EVERY }) {
             let reached = match lead.confirmer {
                 Some(node) => primary.standbys.replayed_by(node).map(|position| position.0),
                 None => layout.recoverable(activity.flushed),
             };
             primary.reached = primary.reached.max(reached.unwrap_or_default());
-            primary.archive.step(session, &host, layout)?;
+            primary.archive.step(session, &host, layout, manages_archive)?;
             primary.positions_at = Some(Instant::now());
+        }
+
+        primary.backups.take_if(|_| !manages_archive);
+        if let Some(data) = self.dir.mark().filter(|_| manages_archive) {
+            let archive = &mut primary.archive;
+            archive.protect_disk(&host, layout);
+            let archiver = Archiver {
+                system: data.system,
+                layout,
+                state: archive.state(),
+                works: archive.works(),
+                losses: archive.losses(),
+            };
+            primary.backups.get_or_insert_default().step(&host, &self.message, archiver);
         }
 
         primary.stage = Stage::Serving;
@@ -237,6 +272,7 @@ impl Postgresql {
             secret: if has_secret { String::new() } else { primary.accounts.first_secret().to_owned() },
             reached: primary.reached,
             archive: primary.archive.state(),
+            tls: self.config.tls(),
         }))
     }
 

@@ -44,6 +44,8 @@ pub struct Remainder {
 pub struct Inherited {
     pub host: Host,
     pub layout: Layout,
+    /// The administrator must be told of missing segments.
+    pub notes_gaps: bool,
 }
 
 impl Inherited {
@@ -82,7 +84,7 @@ impl Inherited {
                 missing.push(start);
             }
         }
-        if let (Some(first), Some(last)) = (missing.first(), missing.last()) {
+        if let Some((first, last)) = missing.first().zip(missing.last()).filter(|_| self.notes_gaps) {
             let [from, to] = [*first, last + self.layout.segment_bytes].map(wal::Lsn);
             let file = self.host.aside.join(GAP);
             let earlier = files::read_if_there(&file)?.unwrap_or_default();

@@ -1,7 +1,9 @@
-//! Watches the administrator's own archiving of the WAL, and continues it after a promotion.
+//! Watches the archiving of the WAL, by pgBackRest or by the administrator's own command, and continues it after a
+//! promotion.
 
 mod inherited;
 mod marks;
+mod overflow;
 
 pub use marks::mark_archived;
 
@@ -13,6 +15,7 @@ use crate::{
         session::Session,
         wal::{Layout, Lsn},
     },
+    say,
 };
 use cluster_core::ledger::ArchiveState;
 use inherited::{Inherited, Method, Remainder};
@@ -26,6 +29,8 @@ use std::{
 const PASSES: u32 = 3;
 /// A command that hangs never fails, so it shows only in a segment that stays the next one.
 const STUCK_AFTER: Duration = Duration::from_secs(60);
+
+const DISK_CHECKED_EVERY: Duration = Duration::from_secs(1);
 
 const STATUS: &str = "
     select current_setting('archive_mode') as mode,
@@ -70,6 +75,11 @@ pub struct Archive {
     last_pass: Option<Result<Remainder>>,
     /// The passes in a row during which the server's own archiver worked.
     passes: u32,
+    /// Holdfast has set the command, and repairs a gap itself.
+    is_managed: bool,
+    /// How often segments were given up.
+    losses: u32,
+    overflow: Task<Result<usize>>,
 }
 
 impl Archive {
@@ -81,7 +91,41 @@ impl Archive {
         self.state
     }
 
-    pub fn step(&mut self, session: &mut Session, host: &Host, layout: Layout) -> Result<()> {
+    pub const fn losses(&self) -> u32 {
+        self.losses
+    }
+
+    /// Whether the archiver has no failure, and nothing is left of the last primary.
+    pub fn works(&self) -> bool {
+        let has_inherited =
+            self.to_collect.is_some() || !matches!(self.last_pass, Some(Ok(Remainder { oldest: None, .. })));
+        self.state.complete_before.is_some() && self.fails_at.is_none() && !has_inherited
+    }
+
+    /// Only for an archive that Holdfast manages. The administrator's own one may matter more than the primary.
+    pub fn protect_disk(&mut self, host: &Host, layout: Layout) {
+        let (data, socket) = (host.path.clone(), host.socket());
+        let given_up = self.overflow.repeat(DISK_CHECKED_EVERY, move || {
+            let count = overflow::give_up(&data, layout)?;
+            if count > 0 {
+                say(&format!(
+                    "{count} segments of WAL are given up unarchived, because they would fill the disk"
+                ));
+                let _busy = Session::for_work(&socket).and_then(|mut session| session.execute("checkpoint"));
+            }
+            Ok(count)
+        });
+        self.losses += u32::from(matches!(given_up, Some(Ok(1..))));
+    }
+
+    pub fn step(
+        &mut self,
+        session: &mut Session,
+        host: &Host,
+        layout: Layout,
+        is_managed: bool,
+    ) -> Result<()> {
+        self.is_managed = is_managed;
         let status: Status = session.row(STATUS)?;
         let current = layout.parse(&status.current_segment);
         self.state.timeline = current.map_or(0, |segment| segment.timeline);
@@ -91,7 +135,7 @@ impl Archive {
             self.state.complete_before = None;
             return Ok(());
         }
-        self.archive_inherited(&status, Inherited { host: host.clone(), layout });
+        self.archive_inherited(&status, Inherited { host: host.clone(), layout, notes_gaps: !is_managed });
         let waiting = status.oldest_waiting.and_then(|name| layout.parse(&name));
         let own = current.into_iter().chain(waiting).map(|segment| segment.start);
         let inherited = match (&self.to_collect, &self.last_pass) {
@@ -128,6 +172,14 @@ impl Archive {
     }
 
     pub fn problem(&self) -> Option<String> {
+        if self.is_managed && self.fails_at.is_some() {
+            let fate = if self.losses > 0 {
+                "WAL was given up to keep the disk from filling"
+            } else {
+                "the WAL piles up"
+            };
+            return Some(format!("archiving fails, so {fate}; the server's log says why"));
+        }
         if let Some(file) = &self.fails_at {
             return Some(format!(
                 "archiving fails at {file}, so the WAL piles up; the server's log says why"
@@ -140,7 +192,7 @@ impl Archive {
         }
         match self.last_pass.as_ref()? {
             Err(error) => Some(format!("the WAL of the last primary can't be archived: {error}")),
-            Ok(remainder) => remainder.gap_file.as_ref().map(|file| {
+            Ok(remainder) => remainder.gap_file.as_ref().filter(|_| !self.is_managed).map(|file| {
                 format!(
                     "the archive may lack the WAL that {} names; take a base backup, and remove that file",
                     file.display()

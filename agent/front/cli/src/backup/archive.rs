@@ -1,0 +1,131 @@
+//! What `holdfast backup` does for a database with an archive, except for restores.
+
+use crate::{
+    client::CliClient,
+    error::CliError,
+    session::Session,
+    table::Table,
+    text::{NOTHING, RenderContext, absolute, absolute_and_ago, or_dash, span},
+};
+use holdfast_common::size::size;
+use holdfast_proto::v1::{Archive, Backup, DatabaseTask, MaintainDatabaseRequest, Workload};
+
+pub fn of(workload: &Workload) -> Option<&Archive> {
+    workload.database.as_ref()?.archive.as_ref()
+}
+
+/// Whether the workload is a database that writes snapshots.
+pub fn has_snapshots(workload: &Workload) -> bool {
+    workload.spec.as_ref().and_then(|spec| spec.postgresql.as_ref()).is_some_and(|spec| spec.backup.is_some())
+}
+
+/// The times that can be restored, and the state of the backup.
+pub fn describe(archive: &Archive, view: RenderContext) -> String {
+    let mut table = Table::new(&["RESTORABLE FROM", "TO", "POSTGRESQL"]);
+    for span in archive.spans.iter().rev() {
+        let open_end = if archive.problem.is_some() { "the problem below" } else { "now" };
+        table.row([
+            span.from.as_ref().map_or(NOTHING.to_owned(), absolute).into(),
+            span.to.as_ref().map_or(open_end.to_owned(), absolute).into(),
+            span.version.to_string().into(),
+        ]);
+    }
+    let mut text = match archive.spans.is_empty() {
+        true => "No time can be restored yet: that needs a base backup.\n".to_owned(),
+        false => table.render(0, view.color),
+    };
+    if let Some(newest) = &archive.newest {
+        text += &format!(
+            "Newest base backup: {}, {}\n",
+            absolute_and_ago(newest.taken_at.as_ref(), view),
+            size(newest.size_bytes)
+        );
+    }
+    text += &format!("Last test restore: {}\n", last_test(archive, view));
+    text + &archive
+        .problem
+        .as_ref()
+        .map(|problem| format!("Problem: {}\n", or_dash(problem)))
+        .unwrap_or_default()
+}
+
+pub fn last_test(archive: &Archive, view: RenderContext) -> String {
+    let passed = archive.last_passed_test.as_ref().map(|test| {
+        format!(
+            "passed {} on {}, took {}",
+            absolute_and_ago(test.finished_at.as_ref(), view),
+            or_dash(&test.node),
+            span(test.took_ms)
+        )
+    });
+    match (&archive.failed_test, passed) {
+        (Some(failed), passed) => {
+            let earlier = passed.map(|passed| format!("; an earlier one {passed}")).unwrap_or_default();
+            format!(
+                "failed {} on {}{earlier}",
+                absolute_and_ago(failed.finished_at.as_ref(), view),
+                or_dash(&failed.node)
+            )
+        }
+        (None, passed) => passed.unwrap_or_else(|| "none yet".to_owned()),
+    }
+}
+
+/// Waits until the archive no longer shows an order.
+async fn wait(
+    client: &CliClient,
+    mut workload: Workload,
+    is_open: fn(&Archive) -> bool,
+) -> Result<Archive, CliError> {
+    loop {
+        let name = or_dash(&workload.name);
+        match of(&workload).filter(|_| !workload.stopped && !workload.deleted) {
+            None => return Err(CliError::Failed(format!("{name} was stopped, or has no archive any more"))),
+            Some(archive) if !is_open(archive) => return Ok(archive.clone()),
+            Some(_) => tokio::time::sleep(super::POLL).await,
+        }
+        workload = client.follow_workload(&workload.name).await?;
+    }
+}
+
+pub async fn await_backup(client: &CliClient, ordered: Workload) -> Result<Backup, CliError> {
+    let name = or_dash(&ordered.name);
+    let archive = wait(client, ordered, |archive| archive.backup_ordered).await?;
+    match archive.backup_error {
+        Some(why) => Err(CliError::Failed(format!("{name} has no new base backup: {}", or_dash(&why)))),
+        None => Ok(archive.newest.unwrap_or_default()),
+    }
+}
+
+pub fn written(backup: &Backup) -> String {
+    format!(
+        "Base backup {} of {} is written: {}.\n",
+        or_dash(&backup.id),
+        or_dash(&backup.workload),
+        size(backup.size_bytes)
+    )
+}
+
+pub async fn test(session: &Session, client: &CliClient, name: String) -> Result<(), CliError> {
+    let request = MaintainDatabaseRequest {
+        name: name.clone(),
+        task: DatabaseTask::TestRestore.into(),
+        accept_loss: false,
+    };
+    let ordered = client.maintain_database(request).await?.workload.unwrap_or_default();
+    let (name, archive) = (or_dash(&name), wait(client, ordered, |archive| archive.test_ordered).await?);
+    if let Some(test) = archive.failed_test {
+        let why = or_dash(&test.error.unwrap_or_default());
+        return Err(CliError::Failed(format!(
+            "the test restore of {name} has failed on {}: {why}",
+            or_dash(&test.node)
+        )));
+    }
+    session.answer(&archive.last_passed_test.unwrap_or_default(), |test| {
+        format!(
+            "The newest backup of {name} was restored and checked on {} in {}.\n",
+            or_dash(&test.node),
+            span(test.took_ms)
+        )
+    })
+}

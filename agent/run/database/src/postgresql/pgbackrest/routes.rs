@@ -1,0 +1,283 @@
+//! Finds the times that a repository can restore, and the backup and the timeline for each.
+//!
+//! A failover continues a timeline. A restore leaves it in the middle, and the part that was left is still what the
+//! database had at those times. So the newest timeline isn't always the right one.
+
+use super::catalogue::{Archive, Backup, Catalogue};
+use crate::postgresql::wal::Segment;
+use cluster_core::{
+    ledger::{ArchiveContent, BaseBackup, RestorableSpan},
+    time::WallTime,
+};
+use std::cmp::Reverse;
+
+/// The times of files are whole seconds.
+const ROUNDING_MS: u64 = 999;
+
+/// A backup, and the WAL that follows it without a gap on the way to one timeline.
+#[derive(Clone, Copy, Debug)]
+pub struct Route<'c> {
+    pub archive: &'c Archive,
+    pub backup: &'c Backup,
+    pub timeline: u32,
+    /// From this time on, the database had the data of this route.
+    pub from: WallTime,
+    /// When its last segment was archived.
+    pub to: WallTime,
+    /// Where the first missing segment begins.
+    pub end: u64,
+}
+
+impl Route<'_> {
+    /// Whether the archive has WAL that was written after this route's, and that the route doesn't reach.
+    pub fn ends_at_gap(&self) -> bool {
+        let is_later = |segment: &Segment| {
+            segment.timeline > self.timeline
+                || (segment.timeline == self.timeline && segment.start > self.end)
+        };
+        self.archive.segments.keys().any(is_later)
+    }
+}
+
+impl Archive {
+    /// Whether the archive has a part of `timeline` that a child which left it at this position lacks.
+    fn goes_beyond(&self, timeline: u32, fork: u64) -> bool {
+        let first = Segment { start: self.layout.segment_start(fork), timeline: 0 };
+        self.segments.range(first..).any(|(segment, _)| segment.timeline == timeline)
+    }
+
+    /// The timelines that no other one continues.
+    fn ends(&self) -> Vec<u32> {
+        let is_continued = |timeline: u32| {
+            let mut forks = self.histories.values().flat_map(|history| &history.ancestors);
+            forks.any(|(ancestor, fork)| *ancestor == timeline && !self.goes_beyond(timeline, *fork))
+        };
+        let of_backups = self.backups.iter().map(|backup| backup.timeline);
+        let mut timelines: Vec<u32> = self.histories.keys().copied().chain(of_backups).collect();
+        timelines.sort_unstable();
+        timelines.dedup();
+        timelines.retain(|timeline| !is_continued(*timeline));
+        timelines
+    }
+
+    /// `None` if the timeline doesn't descend from the backup, or if the backup's own WAL is missing.
+    pub fn route<'c>(&'c self, backup: &'c Backup, timeline: u32) -> Option<Route<'c>> {
+        let ancestors = self.histories.get(&timeline).map_or(&[][..], |history| &history.ancestors);
+        let forks = match ancestors
+            .iter()
+            .position(|(ancestor, fork)| *ancestor == backup.timeline && *fork >= backup.stop)
+        {
+            Some(first) => &ancestors[first..],
+            None if timeline == backup.timeline => &[],
+            None => return None,
+        };
+        // The segment with a fork belongs to the later timeline.
+        let timeline_at = |start: u64| {
+            let left_later = forks.iter().find(|(_, fork)| start < self.layout.segment_start(*fork));
+            left_later.map_or(timeline, |(ancestor, _)| *ancestor)
+        };
+        let (mut end, mut to) = (self.layout.segment_start(backup.start), backup.finished_at);
+        while let Some(archived_at) = self.segments.get(&Segment { start: end, timeline: timeline_at(end) }) {
+            to = to.max(WallTime(archived_at.0 + ROUNDING_MS));
+            end += self.layout.segment_bytes;
+        }
+        let last_branch = forks.iter().rposition(|(ancestor, fork)| self.goes_beyond(*ancestor, *fork));
+        let branched_at = last_branch.and_then(|at| {
+            let mut later = forks[at + 1..].iter().map(|(ancestor, _)| *ancestor).chain([timeline]);
+            later.find_map(|timeline| {
+                self.histories.get(&timeline).filter(|history| !history.ancestors.is_empty())
+            })
+        });
+        let from =
+            branched_at.map_or(backup.finished_at, |history| history.archived_at.max(backup.finished_at));
+        let reaches_branch = last_branch.is_none_or(|at| end >= self.layout.segment_start(forks[at].1));
+        (end >= backup.stop && reaches_branch).then_some(Route {
+            archive: self,
+            backup,
+            timeline,
+            from,
+            to,
+            end,
+        })
+    }
+}
+
+impl Catalogue {
+    fn routes(&self) -> Vec<Route<'_>> {
+        let mut routes = Vec::new();
+        for archive in &self.archives {
+            for timeline in archive.ends() {
+                routes.extend(archive.backups.iter().filter_map(|backup| archive.route(backup, timeline)));
+            }
+        }
+        routes.retain(|route| route.from <= route.to);
+        routes
+    }
+
+    /// The routes to try for this time, the best first. `None`: for the end of the archive.
+    ///
+    /// A recovery succeeds only if it finds a later commit, so a route that seems to end too early does no harm.
+    pub fn routes_to(&self, time: Option<WallTime>, version: u32) -> Vec<Route<'_>> {
+        let mut routes = self.routes();
+        routes.retain(|route| route.archive.version == version && time.is_none_or(|time| route.from <= time));
+        routes.sort_by_key(|route| {
+            let reach = time.map_or(route.to, |time| route.to.min(time));
+            // The timeline that was left is the older one.
+            let timeline =
+                if time.is_some() { i64::from(route.timeline) } else { -i64::from(route.timeline) };
+            (Reverse(reach), Reverse(route.backup.finished_at), timeline)
+        });
+        let mut timelines = Vec::new();
+        routes.retain(|route| {
+            let is_new = !timelines.contains(&route.timeline);
+            timelines.push(route.timeline);
+            is_new
+        });
+        routes
+    }
+
+    /// `live`: the routes that the primary continues.
+    pub fn content(&self, to: String, live: &[Route<'_>]) -> ArchiveContent {
+        let newest = self.newest_backup().map(|backup| BaseBackup {
+            label: backup.label.clone(),
+            finished_at: backup.finished_at,
+            bytes: backup.bytes,
+        });
+        ArchiveContent { to, spans: self.spans(live), newest }
+    }
+
+    /// The oldest first.
+    fn spans(&self, live: &[Route<'_>]) -> Vec<RestorableSpan> {
+        let span =
+            |route: &Route<'_>, to| RestorableSpan { from: route.from, to, version: route.archive.version };
+        let mut all: Vec<RestorableSpan> =
+            self.routes().iter().map(|route| span(route, Some(route.to))).collect();
+        all.extend(live.iter().map(|route| span(route, None)));
+        all.sort_by_key(|span| span.from);
+        let mut spans: Vec<RestorableSpan> = Vec::new();
+        for next in all {
+            match spans.last_mut() {
+                Some(last) if last.version == next.version && last.contains(next.from) => {
+                    last.to = last.to.zip(next.to).map(|(one, other)| one.max(other));
+                }
+                _ => spans.push(next),
+            }
+        }
+        spans
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgresql::{pgbackrest::catalogue::History, wal::Layout};
+    use std::{collections::BTreeMap, ops::RangeInclusive};
+
+    const SEGMENT: u64 = 16 << 20;
+
+    /// Segment N is archived in minute N, unless a test says otherwise.
+    const fn minute(number: u64) -> WallTime {
+        WallTime(number * 60_000)
+    }
+
+    struct Story(Archive);
+
+    impl Story {
+        fn new() -> Self {
+            let layout = Layout { segment_bytes: SEGMENT, page_bytes: 8 << 10 };
+            let (segments, histories) = (BTreeMap::new(), BTreeMap::new());
+            Self(Archive { system: 1, version: 15, layout, backups: Vec::new(), segments, histories })
+        }
+
+        fn wal(mut self, timeline: u32, numbers: RangeInclusive<u64>, delay: u64) -> Self {
+            self.0.segments.extend(
+                numbers.map(|number| (Segment { start: number * SEGMENT, timeline }, minute(number + delay))),
+            );
+            self
+        }
+
+        fn backup(mut self, timeline: u32, segment: u64, at: u64) -> Self {
+            let (start, stop) = (segment * SEGMENT + 40, segment * SEGMENT + 256);
+            let label = at.to_string();
+            self.0.backups.push(Backup {
+                label,
+                is_full: true,
+                timeline,
+                start,
+                stop,
+                finished_at: minute(at),
+                bytes: 1,
+            });
+            self
+        }
+
+        fn fork(mut self, timeline: u32, ancestors: &[(u32, u64)], at: u64) -> Self {
+            let ancestors =
+                ancestors.iter().map(|(ancestor, segment)| (*ancestor, segment * SEGMENT + 999)).collect();
+            self.0.histories.insert(timeline, History { ancestors, archived_at: minute(at) });
+            self
+        }
+
+        fn catalogue(self) -> Catalogue {
+            Catalogue { archives: vec![self.0] }
+        }
+    }
+
+    fn minutes(catalogue: &Catalogue) -> Vec<(u64, u64)> {
+        catalogue.spans(&[]).iter().map(|span| (span.from.0 / 60_000, span.to.unwrap().0 / 60_000)).collect()
+    }
+
+    fn best(catalogue: &Catalogue, at: Option<u64>) -> Option<(&str, u32)> {
+        catalogue
+            .routes_to(at.map(minute), 15)
+            .first()
+            .map(|route| (route.backup.label.as_str(), route.timeline))
+    }
+
+    #[test]
+    fn failovers_continue_one_span_even_if_a_history_is_lost() {
+        let story = Story::new().backup(1, 1, 1).wal(1, 1..=4, 0).wal(2, 5..=6, 0).wal(3, 7..=9, 0);
+        let catalogue = story.fork(3, &[(1, 5), (2, 7)], 7).catalogue();
+        assert_eq!(minutes(&catalogue), [(1, 9)]);
+        assert_eq!([3, 8].map(|at| best(&catalogue, Some(at))), [Some(("1", 3)); 2]);
+        assert_eq!(best(&catalogue, Some(0)), None);
+        assert!(catalogue.routes_to(None, 16).is_empty());
+    }
+
+    #[test]
+    fn a_gap_ends_a_span_and_the_next_backup_begins_another() {
+        let catalogue =
+            Story::new().backup(1, 1, 1).wal(1, 1..=3, 0).wal(1, 6..=9, 0).backup(1, 7, 7).catalogue();
+        assert_eq!(minutes(&catalogue), [(1, 3), (7, 9)]);
+        assert_eq!([Some(2), Some(8), None].map(|at| best(&catalogue, at).unwrap().0), ["1", "7", "7"]);
+    }
+
+    #[test]
+    fn a_time_before_a_restore_is_on_the_timeline_that_was_left() {
+        // In minute 10 the database returns to segment 3.
+        let story = Story::new().backup(1, 1, 1).wal(1, 1..=9, 0).backup(1, 6, 6);
+        let catalogue = story.fork(3, &[(1, 3), (2, 3)], 10).wal(3, 3..=5, 8).catalogue();
+        assert_eq!([5, 8].map(|at| best(&catalogue, Some(at))), [Some(("1", 1)), Some(("6", 1))]);
+        assert_eq!([Some(12), None].map(|at| best(&catalogue, at)), [Some(("1", 3)); 2]);
+        assert_eq!(
+            catalogue.routes_to(Some(minute(5)), 15).len(),
+            1,
+            "the new timeline lacks the rows of minute 5"
+        );
+    }
+
+    #[test]
+    fn a_missing_segment_or_history_is_not_the_end_of_the_archive() {
+        let ends_at_gap = |story: Story| story.catalogue().routes_to(None, 15)[0].ends_at_gap();
+        let begun = || Story::new().backup(1, 1, 1).wal(1, 1..=3, 0);
+        assert!(ends_at_gap(begun().wal(1, 5..=6, 0)));
+        assert!(ends_at_gap(begun().wal(2, 4..=6, 0)));
+        assert!(!ends_at_gap(begun().wal(2, 4..=6, 0).fork(2, &[(1, 4)], 4)));
+        assert!(!ends_at_gap(begun().wal(1, 5..=6, 0).backup(1, 5, 5)));
+    }
+
+    #[test]
+    fn a_backup_without_its_wal_restores_nothing() {
+        assert_eq!(minutes(&Story::new().backup(1, 1, 1).wal(1, 2..=3, 0).catalogue()), []);
+    }
+}

@@ -1,0 +1,300 @@
+//! The primary's part of the continuous backup: it prepares the repository, takes base backups, and repairs a gap.
+
+use crate::{
+    background::Task,
+    postgresql::{
+        error::{Error, Result},
+        host::Host,
+        pgbackrest::{
+            Fault, Repository,
+            catalogue::{Catalogue, History},
+            routes::Route,
+        },
+        session::{Session, SessionError},
+        wal::{self, Layout, Lsn},
+        work::{Runner, Work},
+    },
+    protocol::Message,
+    say,
+};
+use cluster_core::{
+    database::archive::ArchiveOrders,
+    ledger::{ArchiveContent, ArchiveReport, ArchiveSpec, ArchiveState, BackupResult},
+    time::WallTime,
+};
+use holdfast_common::clock;
+use std::{fs, time::Duration};
+
+/// Each survey lists the whole archive.
+const SURVEY_EVERY: Duration = Duration::from_secs(900);
+const SURVEY_AGAIN: Duration = Duration::from_secs(5);
+const BACKUP_AGAIN: Duration = Duration::from_secs(60);
+const PREPARED_WITHIN: Duration = Duration::from_secs(120);
+/// In between, a backup has only the files that have changed since the last full one.
+const FULL_EVERY_MS: u64 = 7 * 86_400_000;
+
+/// What the server says of its own archiver.
+#[derive(Clone, Copy)]
+pub struct Archiver {
+    pub system: u64,
+    pub layout: Layout,
+    pub state: ArchiveState,
+    /// It archives, and has sent what the last primary had left.
+    pub works: bool,
+    /// Increases when WAL is given up.
+    pub losses: u32,
+}
+
+/// What a survey has found.
+struct Findings {
+    content: ArchiveContent,
+    /// When the newest backup was finished from which the archive leads to the present WAL.
+    usable_at: Option<WallTime>,
+    full_at: Option<WallTime>,
+    /// There are backups of this data, but WAL is missing after them.
+    has_gap: bool,
+}
+
+#[derive(Default)]
+pub struct Backups {
+    repository: Option<Repository>,
+    survey: Work<Result<Findings>>,
+    /// The survey is to be repeated at once, and one that runs may be outdated.
+    needs_survey: bool,
+    seen: Option<(bool, u32, Option<u64>)>,
+    findings: Option<Findings>,
+    failure: Option<String>,
+    backup: Work<Result<()>>,
+    /// The order that the running backup carries out.
+    carries_out: Option<u64>,
+    backup_failure: Option<String>,
+    last_result: Option<BackupResult>,
+    mark: Task<Result<(WallTime, Lsn), SessionError>>,
+    /// A time, and the position up to which the archive must reach for a commit after that time.
+    marked: Option<(WallTime, Lsn)>,
+    reaches: WallTime,
+}
+
+impl Backups {
+    pub fn step(&mut self, host: &Host, message: &Message, archiver: Archiver) {
+        let Some((spec, repository)) =
+            message.orders.spec.archive.as_ref().zip(Repository::own(host, message))
+        else {
+            *self = Self::default();
+            return;
+        };
+        let orders = &message.orders.archive;
+        let repository = match repository {
+            Ok(repository) => repository,
+            Err(error) => return self.fail(&error, orders),
+        };
+        if self.repository.as_ref().is_none_or(|known| !known.has_same_config(&repository)) {
+            *self = Self {
+                repository: Some(repository.clone()),
+                last_result: self.last_result.take(),
+                ..Self::default()
+            };
+        }
+        let is_ordered = self.open_order(orders).is_some();
+        let seen = (archiver.works, archiver.losses, orders.failed_test);
+        self.needs_survey |= self.seen.replace(seen).is_some_and(|last| last != seen);
+        self.take_results(orders);
+        self.mark_time(host, orders.reach, archiver.state);
+
+        let is_unknown = self.findings.is_none() || self.failure.is_some();
+        let pause = if is_unknown { SURVEY_AGAIN } else { SURVEY_EVERY };
+        if self.backup.is_running() || self.survey.is_running() {
+            return;
+        }
+        if std::mem::take(&mut self.needs_survey) || self.survey.is_due(pause) || (is_ordered && is_unknown) {
+            let survey = Survey {
+                repository,
+                host: host.clone(),
+                to: spec.to.clone(),
+                orders: orders.clone(),
+                archiver,
+            };
+            self.survey.start(move |runner| survey.run(&runner));
+        } else if !is_unknown {
+            self.start_backup_if_due(repository, spec, orders, archiver);
+        }
+    }
+
+    fn open_order(&self, orders: &ArchiveOrders) -> Option<u64> {
+        orders
+            .backup
+            .map(|order| order.id)
+            .filter(|id| self.last_result.as_ref().is_none_or(|last| last.order != *id))
+    }
+
+    fn fail(&mut self, error: &Error, orders: &ArchiveOrders) {
+        self.failure = Some(error.to_string());
+        // A survey that began before the order doesn't know that it may start over.
+        let may_work_now = matches!(error, Error::Archive(Fault::Vanished(_)))
+            && orders.backup.is_some_and(|order| order.starts_over);
+        if let Some(order) = self.open_order(orders).filter(|_| !may_work_now && !self.backup.is_running()) {
+            self.last_result = Some(BackupResult { order, error: self.failure.clone() });
+        }
+    }
+
+    fn take_results(&mut self, orders: &ArchiveOrders) {
+        match self.survey.result() {
+            Some(Ok(findings)) => {
+                self.failure = None;
+                self.findings = Some(findings);
+                // Whoever has ordered the backup expects to find it in the list.
+                if let Some(order) = self.carries_out.take() {
+                    self.last_result = Some(BackupResult { order, error: None });
+                }
+            }
+            Some(Err(error)) => self.fail(&error, orders),
+            None => {}
+        }
+        let Some(outcome) = self.backup.result() else { return };
+        self.needs_survey = true;
+        self.backup_failure = outcome.err().map(|error| format!("the base backup has failed: {error}"));
+        say(self.backup_failure.as_deref().unwrap_or("the base backup is complete"));
+        if let Some(order) = self.carries_out.take_if(|_| self.backup_failure.is_some()) {
+            self.last_result = Some(BackupResult { order, error: self.backup_failure.clone() });
+        }
+    }
+
+    fn start_backup_if_due(
+        &mut self,
+        repository: Repository,
+        spec: &ArchiveSpec,
+        orders: &ArchiveOrders,
+        archiver: Archiver,
+    ) {
+        let Some(findings) = &self.findings else { return };
+        let is_older =
+            |at: Option<WallTime>, age_ms| at.is_none_or(|at| clock::host_wall().since_ms(at) >= age_ms);
+        let pause = if self.backup_failure.is_some() { BACKUP_AGAIN } else { SURVEY_AGAIN };
+        let is_due =
+            is_older(findings.usable_at, spec.every_ms) && archiver.works && self.backup.is_due(pause);
+        let order = self.open_order(orders);
+        // Without `complete_before`, the server still waits for the restart that turns archiving on.
+        if archiver.state.complete_before.is_none() || !(is_due || order.is_some()) {
+            return;
+        }
+        let is_full =
+            findings.usable_at.is_none() || is_older(findings.full_at, FULL_EVERY_MS.min(spec.keep_ms));
+        say(match findings.has_gap {
+            true => "the archive has a gap, so this server takes a new base backup",
+            false => "this server takes a base backup",
+        });
+        self.carries_out = order;
+        let kind = if is_full { "--type=full" } else { "--type=diff" };
+        self.backup.start(move |runner| runner.run(&mut repository.command(&[kind, "backup"])).map(drop));
+    }
+
+    /// A recovery stops before the first commit after its target, so an idle database needs one.
+    fn mark_time(&mut self, host: &Host, wanted: WallTime, state: ArchiveState) {
+        self.marked = self.mark.result().and_then(Result::ok).or(self.marked);
+        if let Some((time, _)) = self.marked.filter(|(_, position)| state.complete_before >= Some(position.0))
+        {
+            self.reaches = time;
+        }
+        let is_marked = self.marked.map_or(WallTime(0), |(time, _)| time) >= wanted;
+        if !is_marked && wanted < clock::host_wall() && self.mark.is_due(Duration::from_secs(1)) {
+            let socket = host.socket();
+            self.mark.start(move || {
+                let mut session = Session::for_work(&socket)?;
+                session.execute("select txid_current()")?;
+                let position = session.value("pg_switch_wal()")?;
+                // The server counts a position at the end of a segment as a part of that segment.
+                session.execute("select txid_current()")?;
+                Ok((wanted, position))
+            });
+        }
+    }
+
+    /// Whether somebody waits for the archiver.
+    pub fn is_awaited(&self) -> bool {
+        self.marked.is_some_and(|(time, _)| time > self.reaches)
+    }
+
+    /// `of_archiver`: what is wrong with the archiving of single segments.
+    pub fn report(&self, of_archiver: Option<String>) -> ArchiveReport {
+        let gap = self.findings.as_ref().filter(|findings| findings.has_gap).map(|_| {
+            "the archive has a gap, so the time since then can't be restored until a new base backup is complete".to_owned()
+        });
+        let problems: Vec<String> = [self.failure.clone(), of_archiver, self.backup_failure.clone(), gap]
+            .into_iter()
+            .flatten()
+            .collect();
+        ArchiveReport {
+            content: self.findings.as_ref().map(|findings| findings.content.clone()),
+            problem: problems.join("; "),
+            backup: self.last_result.clone(),
+            reaches: self.reaches,
+            test: None,
+        }
+    }
+}
+
+/// Reads the repository, after it has made it ready for this data.
+struct Survey {
+    repository: Repository,
+    host: Host,
+    to: String,
+    orders: ArchiveOrders,
+    archiver: Archiver,
+}
+
+impl Survey {
+    fn run(self, runner: &Runner) -> Result<Findings> {
+        let read = || Catalogue::read(&self.repository, Some(self.archiver.layout.segment_bytes), runner);
+        let ArchiveState { timeline, complete_before } = self.archiver.state;
+        let unsent_history = self.unsent_history();
+        let mut catalogue = read()?;
+        if let Some(command) = self.preparation(&catalogue)? {
+            runner.within(PREPARED_WITHIN).run(&mut self.repository.command(&[command]))?;
+            catalogue = read()?;
+        }
+        if let Some((archive, text)) = catalogue.archives.last_mut().zip(unsent_history) {
+            archive.histories.entry(timeline).or_insert_with(|| History::parse(&text, clock::host_wall()));
+        }
+        let archive = catalogue.archives.last();
+        let backups = archive.map_or(&[][..], |archive| &archive.backups);
+        let routes = backups.iter().filter_map(|backup| archive?.route(backup, timeline));
+        let live: Vec<Route<'_>> =
+            routes.filter(|route| complete_before.is_some_and(|position| route.end >= position)).collect();
+        // After a restore, the data gets a backup of its own, which doesn't depend on the timeline that was left.
+        let direct =
+            || live.iter().filter(|route| route.from == route.backup.finished_at).map(|route| route.backup);
+        // A partial backup depends on the newest full one.
+        let newest_full = backups.iter().rfind(|backup| backup.is_full);
+        Ok(Findings {
+            usable_at: direct().map(|backup| backup.finished_at).max(),
+            full_at: newest_full
+                .filter(|full| direct().any(|backup| backup.label == full.label))
+                .map(|full| full.finished_at),
+            has_gap: live.is_empty() && !backups.is_empty(),
+            content: catalogue.content(self.to.clone(), &live),
+        })
+    }
+
+    /// The history of the present timeline, while it waits for the archiver.
+    fn unsent_history(&self) -> Option<String> {
+        let (dir, name) =
+            (wal::directory(&self.host.path), format!("{:08X}.history", self.archiver.state.timeline));
+        let is_waiting = dir.join("archive_status").join(format!("{name}.ready")).exists();
+        fs::read_to_string(dir.join(name)).ok().filter(|_| is_waiting)
+    }
+
+    /// The command that the repository needs before it accepts this data.
+    fn preparation(&self, catalogue: &Catalogue) -> Result<Option<&'static str>, Fault> {
+        let (name, has_backups) = (self.host.workload.clone(), catalogue.newest_backup().is_some());
+        let starts_over = self.orders.backup.is_some_and(|order| order.starts_over);
+        match catalogue.archives.last().map(|archive| archive.system) {
+            _ if self.orders.had_backups && !has_backups && !starts_over => Err(Fault::Vanished(name)),
+            None => Ok(Some("stanza-create")),
+            Some(system) if system == self.archiver.system => Ok(None),
+            Some(system) if self.orders.other_system == Some(system) || !has_backups => {
+                Ok(Some("stanza-upgrade"))
+            }
+            Some(_) => Err(Fault::OtherDatabase(name)),
+        }
+    }
+}

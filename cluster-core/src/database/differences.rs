@@ -1,0 +1,37 @@
+//! Warnings about hosts of one database that have different software. They don't lower the health, because each minor
+//! upgrade causes them for a while.
+
+use super::Database;
+use crate::{
+    ledger::ServerSoftware,
+    text::{Text, catalogue::databases},
+};
+
+impl Database<'_> {
+    #[must_use]
+    pub fn differences(&self) -> Vec<Text> {
+        let known = self.servers().filter_map(|server| {
+            Some((self.ledger.node_name(server.node), server.report()?.software.as_deref()?))
+        });
+        let known: Vec<(String, &ServerSoftware)> = known.collect();
+        let differing = |value: fn(&ServerSoftware) -> &String| {
+            let values: Vec<(&String, &String)> = known
+                .iter()
+                .map(|(node, software)| (node, value(software)))
+                .filter(|(_, value)| !value.is_empty())
+                .collect();
+            let listed: Vec<String> = values.iter().map(|(node, value)| format!("{node}: {value}")).collect();
+            values.iter().any(|(_, value)| *value != values[0].1).then(|| listed.join(", "))
+        };
+        let name = self.name();
+        let releases = differing(|software| &software.release)
+            .map(|all| databases::RELEASES_DIFFER.with(&[&name, &all]));
+        let collations = differing(|software| &software.collation)
+            .map(|all| databases::COLLATIONS_DIFFER.with(&[&name, &all]));
+        let lacking = known.iter().filter(|(_, software)| !software.missing_extensions.is_empty());
+        let extensions = lacking.map(|(node, software)| {
+            databases::EXTENSIONS_MISSING.with(&[&name, node, &software.missing_extensions])
+        });
+        releases.into_iter().chain(collations).chain(extensions).collect()
+    }
+}

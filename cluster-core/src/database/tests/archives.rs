@@ -1,0 +1,112 @@
+//! The orders for the continuous backup, and what is said of it.
+
+use super::*;
+use crate::ledger::{
+    ArchiveContent, ArchiveOrder, ArchiveReport, ArchiveSpec, BaseBackup, RestorableSpan, RestorePoint,
+    RestoreTest, ServerSoftware,
+};
+
+const EVERY_MS: u64 = 86_400_000;
+
+impl Story {
+    fn archived() -> Self {
+        let archive = ArchiveSpec {
+            to: "/mnt".to_owned(),
+            every_ms: EVERY_MS,
+            keep_ms: EVERY_MS,
+            password: None,
+            test_every_ms: EVERY_MS,
+        };
+        let mut story = Self::whole(|spec| spec.archive = Some(archive));
+        assert!(story.tester().is_none(), "there is no backup to test");
+        let content = ArchiveContent {
+            to: "/mnt".to_owned(),
+            spans: vec![RestorableSpan { from: WallTime(5), to: None, version: 15 }],
+            newest: Some(BaseBackup { label: "F".to_owned(), finished_at: WallTime(5), bytes: 1 }),
+        };
+        story.archives("n1", |report| report.content = Some(content));
+        story
+    }
+
+    fn archives(&mut self, node: &str, change: impl FnOnce(&mut ArchiveReport)) {
+        self.amends(node, |report| change(report.archiving.get_or_insert_default()));
+    }
+
+    fn archive_orders(&self, node: &str) -> archive::ArchiveOrders {
+        self.database().archive_orders(id(node))
+    }
+
+    fn tester(&self) -> Option<(&'static str, u64)> {
+        NODES.into_iter().find_map(|node| Some((node, self.archive_orders(node).test?.due_at.0)))
+    }
+
+    fn tests(&mut self, node: &str, error: Option<&str>) {
+        let round = self.database().roles.archiving.test_round;
+        let (error, lacks_room) = (error.map(str::to_owned), error == Some("full"));
+        let test = RestoreTest {
+            round,
+            node: id(node),
+            finished_at: WallTime(1_000),
+            took_ms: 4_000,
+            error,
+            lacks_room,
+        };
+        self.archives(node, |report| report.test = Some(test));
+    }
+}
+
+#[test]
+fn a_test_restore_goes_to_a_host_with_room_and_fails_only_if_none_has_any() {
+    let mut story = Story::archived();
+    for node in ["n3", "n2", "n1"] {
+        assert_eq!((story.tester(), story.trouble(Kind::TestFailed).as_str()), (Some((node, 0)), ""));
+        story.tests(node, Some("full"));
+    }
+    assert!(story.trouble(Kind::TestFailed).ends_with("on n1: full"));
+    assert_eq!(story.tester(), Some(("n3", 3_601_000)));
+    story.tests("n3", None);
+    assert_eq!(
+        (story.tester(), story.trouble(Kind::TestFailed).as_str()),
+        (Some(("n3", EVERY_MS + 1_000)), "")
+    );
+    assert!(story.database().proof_of_backup().unwrap().contains("took 4"));
+}
+
+#[test]
+fn a_restore_waits_until_the_primary_has_archived_its_time() {
+    let mut story = Story::archived();
+    story.0.ok(change(RoleChange::ArchiveOrdered(ArchiveOrder::Restore(RestorePoint::At(WallTime(9))))));
+    assert_eq!(story.archive_orders("n1").reach, WallTime(9));
+    let orders = story.archive_orders("n3");
+    assert!(orders.restore.is_some() && orders.awaits_primary);
+    story.archives("n1", |report| report.reaches = WallTime(9));
+    assert!(!story.archive_orders("n3").awaits_primary);
+    assert!(matches!(story.duty("n1"), Duty::Lead(_)), "it serves until the restored server has started");
+}
+
+#[test]
+fn a_repository_that_can_not_be_read_is_not_taken_for_empty() {
+    let mut story = Story::archived();
+    story.archives("n1", |report| {
+        *report = ArchiveReport { problem: "it is away".to_owned(), ..ArchiveReport::default() }
+    });
+    assert!(story.archive_orders("n1").had_backups);
+    assert!(story.trouble(Kind::ArchiveFails).ends_with("it is away"));
+    assert_eq!(story.steps(), []);
+}
+
+#[test]
+fn hosts_with_different_software_are_named() {
+    let mut story = Story::whole(|_| ());
+    for (node, release) in [("n1", "15.8"), ("n2", "15.9"), ("n3", "")] {
+        let software = ServerSoftware {
+            release: release.to_owned(),
+            collation: "glibc 2.36".to_owned(),
+            ..ServerSoftware::default()
+        };
+        story.amends(node, |report| report.software = Some(Box::new(software)));
+    }
+    let differences = story.database().differences();
+    assert!(matches!(&differences[..], [only] if only.contains("(n1: 15.8, n2: 15.9)")), "{differences:?}");
+    assert_eq!(story.database().troubles(), []);
+}
