@@ -285,7 +285,12 @@ impl Lab {
 
     /// Like `cli`, for commands that must succeed.
     pub fn ask(&self, host: usize, arguments: &[&str]) -> Result<String, LabError> {
-        let done = self.cli(host, arguments)?;
+        self.ask_within(host, arguments, CLIENT_LIMIT)
+    }
+
+    /// Like `ask`, for a command that waits for long work.
+    pub fn ask_within(&self, host: usize, arguments: &[&str], limit: Duration) -> Result<String, LabError> {
+        let done = command::output(self.client_command(host, arguments)?, None, limit)?;
         if done.code == Some(0) {
             return Ok(done.stdout);
         }

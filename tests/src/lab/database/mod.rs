@@ -25,12 +25,22 @@ pub const WHOLE_WITHIN: Duration = Duration::from_secs(90);
 const PROGRAMS: &str = "/usr/lib/postgresql";
 /// Names another installation than the distribution's: the directory that has `bin`.
 const HOME_VARIABLE: &str = "LAB_POSTGRESQL";
+const LATER_HOME: &str = "/opt/holdfast-tests/postgresql";
 const TRUST: &str = "host lab lab samenet trust\n";
 
 /// The directory with the programs, and their major version.
 pub fn installation() -> Result<(PathBuf, u32), LabError> {
     let newest = || fs::read_dir(PROGRAMS).ok()?.flatten().map(|entry| entry.path()).max();
     let home = std::env::var_os(HOME_VARIABLE).map(PathBuf::from).or_else(newest).unwrap_or_default();
+    with_version(home)
+}
+
+/// The same of a later major version. `.ci/install` puts one there, where the database's user can reach it.
+pub fn later_installation() -> Result<(PathBuf, u32), LabError> {
+    with_version(LATER_HOME.into())
+}
+
+fn with_version(home: PathBuf) -> Result<(PathBuf, u32), LabError> {
     let said = command::tool(&[&home.join("bin/postgres").to_string_lossy(), "--version"], None)?;
     let version = said.split([' ', '.']).find_map(|word| word.parse().ok());
     Ok((home, version.ok_or_else(|| LabError::Failed(format!("no version in {said}")))?))
@@ -55,6 +65,24 @@ pub struct State {
     pub confirming: Option<String>,
     pub servers: Vec<Server>,
     pub problems: Vec<String>,
+    pub archive: Option<Archive>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct Archive {
+    pub spans: Vec<Span>,
+    pub newest: Option<Backup>,
+    pub last_passed_test: Option<serde_json::Value>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct Backup {
+    pub id: String,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct Span {
+    pub to: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -85,6 +113,7 @@ impl Lab {
         // The database doesn't run as root.
         let opened = fs::set_permissions(self.directory(), fs::Permissions::from_mode(0o755));
         opened.map_err(LabError::io("open the lab's directory"))?;
+        fs::create_dir(self.directory().join("repository")).map_err(LabError::io("make a repository"))?;
         self.write("password", &format!("{PASSWORD}\n"))?;
         for host in &mut self.hosts {
             let mode = |dir: PathBuf, mode| fs::set_permissions(dir, fs::Permissions::from_mode(mode));
@@ -103,8 +132,22 @@ impl Lab {
         Ok(())
     }
 
-    /// Applies the workload `db`. `keys` are further lines of its section `postgresql`.
+    /// After `install_postgresql`.
+    pub fn install_second_postgresql(&mut self, second: &Path, version: u32) -> Result<(), LabError> {
+        let (first, first_version) = installation()?;
+        for host in &mut self.hosts {
+            // The first one is about to be hidden by the host's own directory.
+            let dir = host.replace_directory(PROGRAMS)?;
+            let copy = dir.join(first_version.to_string());
+            command::tool(&["cp", "-a", &first.to_string_lossy(), &copy.to_string_lossy()], None)?;
+            symlink(second, dir.join(version.to_string())).map_err(LabError::io("link to PostgreSQL"))?;
+        }
+        Ok(())
+    }
+
+    /// Applies the workload `db`. `keys` are further lines of its section `postgresql`, with `@/` for the lab's directory.
     pub fn apply_database(&self, keys: &str) -> Result<(), LabError> {
+        let keys = keys.replace("@/", &format!("{}/", self.directory().display()));
         let (path, password) = (self.disk().join("db"), self.directory().join("password"));
         let text = format!(
             "[workload.db]\naddress = \"{ADDRESS}\"\n[workload.db.postgresql]\nversion = {}\npath = {path:?}\n\

@@ -1,5 +1,6 @@
 //! PostgreSQL with standbys, under a client that notes each confirmed row.
 
+pub mod archive;
 pub mod care;
 mod disks;
 pub mod faults;
@@ -7,6 +8,7 @@ pub mod image;
 pub mod lessons;
 pub mod times;
 pub mod tuned;
+pub mod upgrade;
 pub mod versus;
 
 use super::{Plan, in_empty_lab};
