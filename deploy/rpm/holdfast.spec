@@ -25,6 +25,7 @@ Requires: glibc >= %{holdfast_glibc}, libgcc
 Requires: bash >= 4.4, coreutils, grep, sed
 Requires(post): coreutils, sed, /usr/sbin/groupadd
 Recommends: ca-certificates, e2fsprogs
+Suggests: pgbackrest
 Suggests: restic
 
 %install
