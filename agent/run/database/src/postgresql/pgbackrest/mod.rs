@@ -17,6 +17,7 @@ use super::{
     work::Runner,
 };
 use crate::protocol::{Message, RepositoryAccess};
+use serde::Deserialize;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -170,6 +171,28 @@ impl Repository {
         );
         command.args(arguments);
         command
+    }
+
+    /// Removes what an interrupted `stanza-create` has left, which pgBackRest would refuse for ever, and the WAL that has
+    /// followed it. A repository with any file of a backup, or with the WAL of another system, stays as it is.
+    pub fn remove_unfinished_stanza(&self, system: u64, runner: &Runner) -> Result<()> {
+        #[derive(Deserialize)]
+        struct Entry {
+            #[serde(rename = "type")]
+            kind: String,
+        }
+        let json = runner.run(&mut self.command(&["--output=json", "--recurse", "repo-ls"]))?;
+        let mut files: BTreeMap<String, Entry> =
+            serde_json::from_str(&json).map_err(|error| Error::Answer("pgBackRest", error))?;
+        files.retain(|_, entry| entry.kind != "path");
+        let (dir, info) = (format!("archive/{STANZA}"), format!("archive/{STANZA}/archive.info"));
+        if files.contains_key(&info) && files.keys().all(|file| file.starts_with(&dir)) {
+            let text = runner.run(&mut self.command(&["repo-get", &info]))?;
+            if text.lines().any(|line| line == format!("db-system-id={system}")) {
+                runner.run(&mut self.command(&["--recurse", "repo-rm", &dir]))?;
+            }
+        }
+        Ok(())
     }
 
     /// PostgreSQL runs it in the data directory.

@@ -249,7 +249,11 @@ impl Survey {
         let unsent_history = self.unsent_history();
         let mut catalogue = read()?;
         if let Some(command) = self.preparation(&catalogue)? {
-            runner.within(PREPARED_WITHIN).run(&mut self.repository.command(&[command]))?;
+            let runner = runner.within(PREPARED_WITHIN);
+            if catalogue.archives.is_empty() {
+                self.repository.remove_unfinished_stanza(self.archiver.system, &runner)?;
+            }
+            runner.run(&mut self.repository.command(&[command]))?;
             catalogue = read()?;
         }
         if let Some((archive, text)) = catalogue.archives.last_mut().zip(unsent_history) {
