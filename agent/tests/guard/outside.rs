@@ -373,10 +373,15 @@ async fn a_paused_service_stays_held_when_its_engine_thaws_the_group() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root: run `.ci/run`, or add `-- --ignored`"]
 async fn a_paused_service_is_killed_when_a_process_beside_its_shelter_is_thawed() {
-    let Paused { engine, mut rig, .. } = Paused::in_group(ENGINES_GROUP).await;
+    let paused = Paused::in_group(ENGINES_GROUP).await;
+    // A guard that runs may move the new process into a shelter before the thaw.
+    paused.stop_guard().await;
+    let Paused { engine, mut rig, guard, .. } = paused;
     engine.order("start first");
     until("the new process", || engine.has_processes_in("first")).await;
     engine.thaw();
+    until("the service's end", || engine.runs_nothing()).await;
+    signal(guard, Signal::CONT);
     assert_eq!(rig.proven_end().await, killed(Cause::Deadline).0);
     assert!(engine.is_ready_for_a_start());
 }

@@ -110,7 +110,10 @@ fn mistakes(lab: &mut Lab, _: &Client, roles: Roles, run: &mut Run) -> Result<()
         state.problems.concat().matches("of ALTER SYSTEM").count() == mistakes.len()
     })?;
     for (host, name, _) in mistakes {
-        expect(lab, host, &format!("select count(*) from pg_file_settings where name = '{name}'"), "0", run)?;
+        // Holdfast's own file has `ssl`, for its own certificate.
+        let altered =
+            format!("select count(*) from pg_file_settings where name = '{name}' and sourcefile ~ 'auto'");
+        expect(lab, host, &altered, "0", run)?;
         lab.sql(host, "alter system reset all")?;
     }
     run.check(postmasters(lab) == before, || "a server was restarted".to_owned());

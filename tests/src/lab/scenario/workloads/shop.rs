@@ -92,8 +92,11 @@ fn order(lab: &Lab, item: &str) -> Result<(), String> {
 fn lose_the_database(lab: &mut Lab) -> Result<Run, LabError> {
     let mut run = Run::new("the host of the database is lost");
     let began = Instant::now();
-    wait_until("the first order", SERVES_WITHIN, || order(lab, "a lamp; DROP TABLE orders"))?;
+    wait_until("the shop to open", SERVES_WITHIN, || orders(lab))?;
     run.took("opened", Some(began.elapsed()));
+    // An order without an answer may have been taken, so none is sent while the database is still being copied.
+    lab.until_whole()?;
+    order(lab, "a lamp; DROP TABLE orders").map_err(LabError::Failed)?;
     for number in 1..ORDERS {
         order(lab, &format!("lamp {number}")).map_err(LabError::Failed)?;
     }
