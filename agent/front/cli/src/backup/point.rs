@@ -8,6 +8,22 @@ use jiff::{
 
 const EXAMPLES: &str = "write it like \"2026-03-14 09:26:53 +08:00\", \"2026-03-14 09:26 Asia/Shanghai\", \"10m ago\" or \"latest\"";
 
+const MONTHS: [&str; 12] = [
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
+];
+const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotATime {
     #[error("it isn't a time; {EXAMPLES}")]
@@ -32,6 +48,7 @@ pub fn parse(text: &str, now: Timestamp) -> Result<Option<Timestamp>, NotATime> 
         lower if lower.ends_with(" ago") => return before(now, &lower[..lower.len() - 4]).map(Some),
         _ => {}
     }
+    let text = with_numeric_date(&text).unwrap_or(text);
     let (civil, zone) = split(&text).ok_or(NotATime::Shape)?;
     let ambiguous = time_zone(zone)?.to_ambiguous_timestamp(civil);
     ambiguous.unambiguous().map(Some).map_err(|_| NotATime::ClockChange)
@@ -40,6 +57,31 @@ pub fn parse(text: &str, now: Timestamp) -> Result<Option<Timestamp>, NotATime> 
 fn before(now: Timestamp, span: &str) -> Result<Timestamp, NotATime> {
     let span: jiff::Span = span.parse().map_err(|_| NotATime::Shape)?;
     now.to_zoned(TimeZone::UTC).checked_sub(span).map(|time| time.timestamp()).map_err(|_| NotATime::Shape)
+}
+
+/// Rewrites a time that names its month, as `date` prints it in any order.
+fn with_numeric_date(text: &str) -> Option<String> {
+    let mut words: Vec<&str> = text.split([' ', ',']).filter(|word| !word.is_empty()).collect();
+    let mut take =
+        |fits: &dyn Fn(&str) -> bool| Some(words.remove(words.iter().position(|word| fits(word))?));
+    let is_name = |word: &str, name: &str| word.len() >= 3 && name.starts_with(&word.to_ascii_lowercase());
+    let is_number = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
+
+    let month = take(&|word| MONTHS.iter().any(|name| is_name(word, name)))?;
+    let month = MONTHS.iter().position(|name| is_name(month, name))? + 1;
+    let year = take(&|word| is_number(word) && word.len() == 4)?;
+    let day = take(&|word| is_number(word) && word.len() <= 2)?;
+    let (hour, rest) =
+        take(&|word| word.split_once(':').is_some_and(|(hour, _)| is_number(hour)))?.split_once(':')?;
+    let hour: u8 = hour.parse().ok()?;
+    let hour = match take(&|word| ["am", "pm"].contains(&word.to_ascii_lowercase().as_str())) {
+        None => hour,
+        Some(_) if !(1..=12).contains(&hour) => return None,
+        Some(half) if half.eq_ignore_ascii_case("am") => hour % 12,
+        Some(_) => hour % 12 + 12,
+    };
+    take(&|word| WEEKDAYS.iter().any(|name| is_name(word, name)));
+    Some(format!("{year}-{month}-{day} {hour}:{rest} {}", words.join(" ")))
 }
 
 /// The date and the time of day, and the rest. A date alone isn't taken for midnight.
@@ -108,6 +150,10 @@ mod tests {
             "2026-03-14 09:26 UTC+8",
             "2026-03-13 21:56:00,0 -03:30",
             "2026-03-14 09:26 asia/shanghai",
+            "Sat Mar 14 01:26:00 UTC 2026",
+            "Sat, 14 Mar 2026 09:26:00 +0800",
+            "Fri 13 Mar 2026 10:26:00 PM -03",
+            "March 14, 2026 12:26 am -01:00",
             "10m ago",
             "10 minutes ago",
         ] {
@@ -121,6 +167,8 @@ mod tests {
         for (text, error) in [
             ("2026-03-14 09:26", NotATime::NoZone),
             ("2026-03-14 09:26 CST", NotATime::Zone),
+            ("Sat Mar 14 09:26:00 CST 2026", NotATime::Zone),
+            ("14 Mar 2026 09:26", NotATime::NoZone),
             ("2026-03-14 09:26 +99", NotATime::Zone),
             ("2026-10-25 02:30 Europe/Berlin", NotATime::ClockChange),
             ("2026-03-14 UTC", NotATime::Shape),
