@@ -91,7 +91,9 @@ impl Postgresql {
     pub(crate) fn make_way(settings: &Settings, orders: &Orders) -> Result<()> {
         host::check_host(settings.image.is_none().then_some(settings.version))?;
         mount::check(settings)?;
-        orders.upgrade.iter().try_for_each(upgrade::directories::arrange)?;
+        if let Some(upgrade) = &orders.upgrade {
+            upgrade::directories::arrange(&settings.workload, upgrade)?;
+        }
         let owner = CopyFile::read(&settings.path)?.map(|file| file.workload);
         if let Some(owner) = owner.filter(|owner| orders.other_databases.contains(owner)) {
             return Err(Error::OtherWorkload(settings.path.clone(), owner));

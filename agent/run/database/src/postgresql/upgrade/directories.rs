@@ -1,9 +1,10 @@
 //! Puts the data of the version that is to run into its `path`, as root, before a server starts. Each step is one rename,
 //! and a repetition after a crash continues with the next one.
 
-use super::NEEDS_STATISTICS;
+use super::{Fault, NEEDS_STATISTICS};
 use crate::{
     postgresql::{
+        copy_file::CopyFile,
         error::{Error, Result},
         files::{GENERATION, KEPT, UNFINISHED, refuse_other_server},
         host::{USER, create_for},
@@ -39,6 +40,12 @@ fn has_its_version(place: &VersionPlace) -> bool {
     version.is_ok_and(|version| version.trim() == place.version.to_string())
 }
 
+/// Another database may have got the old path after the upgrade.
+fn has_data_of(workload: &str, place: &VersionPlace) -> Result<bool> {
+    Ok(has_its_version(place)
+        && CopyFile::read(Path::new(&place.path))?.is_some_and(|file| file.workload == workload))
+}
+
 pub fn is_empty(dir: &Path) -> bool {
     !dir.exists() || dir.read_dir().is_ok_and(|mut entries| entries.next().is_none())
 }
@@ -60,25 +67,23 @@ fn keep_for_good(dir: &Path, orders: &UpgradeOrders) -> Result<()> {
     rename(dir, &kept)
 }
 
-pub fn arrange(orders: &UpgradeOrders) -> Result<()> {
+pub fn arrange(workload: &str, orders: &UpgradeOrders) -> Result<()> {
     let create = |dir: &Path| {
         create_for(&User::find(USER).ok_or(Error::NoUser)?, dir, 0o700).map_err(Error::file(dir))
     };
     match orders.stage {
         UpgradeStage::Checking | UpgradeStage::Converting => Ok(()),
         UpgradeStage::Converted | UpgradeStage::Returning | UpgradeStage::Finished => {
-            go_forward(orders, create)
+            go_forward(workload, orders, create)
         }
-        UpgradeStage::Abandoned => go_back(orders),
+        UpgradeStage::Abandoned => go_back(workload, orders),
     }
 }
 
-fn go_forward(orders: &UpgradeOrders, create: impl Fn(&Path) -> Result<()>) -> Result<()> {
+fn go_forward(workload: &str, orders: &UpgradeOrders, create: impl Fn(&Path) -> Result<()>) -> Result<()> {
     let (old, new, way_back) =
         (Path::new(&orders.from.path), Path::new(&orders.to.path), PathBuf::from(orders.from.way_back()));
-    // After the end of the upgrade, another database may have the old path.
-    let may_be_own = orders.stage != UpgradeStage::Finished || old == new;
-    if may_be_own && has_its_version(&orders.from) {
+    if has_data_of(workload, &orders.from)? || (old == new && has_its_version(&orders.from)) {
         keep_for_good(&way_back, orders)?;
         rename(old, &way_back)?;
     }
@@ -92,15 +97,18 @@ fn go_forward(orders: &UpgradeOrders, create: impl Fn(&Path) -> Result<()>) -> R
     Ok(())
 }
 
-fn go_back(orders: &UpgradeOrders) -> Result<()> {
-    let way_back = PathBuf::from(orders.from.way_back());
-    if !way_back.exists() || has_its_version(&orders.from) {
+fn go_back(workload: &str, orders: &UpgradeOrders) -> Result<()> {
+    let (old, way_back) = (Path::new(&orders.from.path), PathBuf::from(orders.from.way_back()));
+    if !way_back.exists() || has_data_of(workload, &orders.from)? {
         return Ok(());
+    }
+    if orders.from.path != orders.to.path && !is_empty(old) {
+        return Err(Fault::OldPathInUse(old.to_owned()).into());
     }
     keep_for_good(Path::new(&orders.to.path), orders)?;
     let _absent = fs::remove_dir_all(aside(&orders.to).join("copy"));
     files::remove(&aside(&orders.to).join(UNFINISHED))?;
-    rename(&way_back, Path::new(&orders.from.path))
+    rename(&way_back, old)
 }
 
 #[cfg(test)]
@@ -108,8 +116,23 @@ mod tests {
     use super::*;
     use crate::postgresql::wal::names_in;
 
-    fn write_data(dir: &Path, version: u32) {
-        fs::create_dir_all(dir).unwrap();
+    fn create(dir: &Path) -> Result<()> {
+        fs::create_dir_all(dir).map_err(Error::file(dir))
+    }
+
+    fn converted(root: &Path, new_path: &str, is_converter: bool) -> UpgradeOrders {
+        let place =
+            |version, path: &str| VersionPlace { version, path: root.join(path).display().to_string() };
+        let (from, to) = (place(15, "15/db"), place(18, new_path));
+        let orders = UpgradeOrders { order: 9, from, to, stage: UpgradeStage::Converted, is_converter };
+        write_data(Path::new(&orders.from.path), 15, "db");
+        write_data(&staging(&orders), 18, "db");
+        orders
+    }
+
+    fn write_data(dir: &Path, version: u32, workload: &str) {
+        create(dir).unwrap();
+        CopyFile::new(workload).write(dir).unwrap();
         fs::write(dir.join("PG_VERSION"), format!("{version}\n")).unwrap();
         fs::write(dir.join(GENERATION), "7\n").unwrap();
     }
@@ -119,28 +142,33 @@ mod tests {
         for (new_path, is_converter) in [("15/db", true), ("18/db", true), ("15/db", false), ("18/db", false)]
         {
             let root = tempfile::tempdir().unwrap();
-            let place = |version, path: &str| VersionPlace {
-                version,
-                path: root.path().join(path).display().to_string(),
-            };
-            let (from, to) = (place(15, "15/db"), place(18, new_path));
-            let orders = UpgradeOrders { order: 9, from, to, stage: UpgradeStage::Converted, is_converter };
-            write_data(Path::new(&orders.from.path), 15);
-            write_data(&staging(&orders), 18);
+            let orders = converted(root.path(), new_path, is_converter);
             for _ in 0..2 {
-                go_forward(&orders, |dir| fs::create_dir_all(dir).map_err(Error::file(dir))).unwrap();
+                go_forward("db", &orders, create).unwrap();
                 assert_eq!(
                     (has_its_version(&orders.from), has_its_version(&orders.to)),
                     (false, is_converter)
                 );
             }
             for _ in 0..2 {
-                go_back(&orders).unwrap();
+                go_back("db", &orders).unwrap();
                 assert_eq!((has_its_version(&orders.from), has_its_version(&orders.to)), (true, false));
             }
             let kept =
                 names_in(&aside(&orders.from)).unwrap().into_iter().filter(|name| name.starts_with(KEPT));
             assert_eq!(kept.count(), usize::from(is_converter));
         }
+    }
+
+    #[test]
+    fn another_database_at_the_old_path_is_neither_moved_nor_replaced() {
+        let root = tempfile::tempdir().unwrap();
+        let orders = converted(root.path(), "18/db", true);
+        go_forward("db", &orders, create).unwrap();
+        write_data(Path::new(&orders.from.path), 15, "other");
+        go_forward("db", &orders, create).unwrap();
+        assert!(go_back("db", &orders).unwrap_err().to_string().contains("has other data"));
+        assert!(has_data_of("other", &orders.from).unwrap() && has_data_of("db", &orders.to).unwrap());
+        assert!(Path::new(&orders.from.way_back()).join("PG_VERSION").exists());
     }
 }

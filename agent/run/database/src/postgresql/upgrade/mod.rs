@@ -34,6 +34,8 @@ pub enum Fault {
     SettingsOfRoles(u32, String),
     #[error("{0} isn't empty; move it away, or choose another `path`")]
     PathInUse(PathBuf),
+    #[error("{0} has other data now; move that away, so that the data from before the upgrade can return")]
+    OldPathInUse(PathBuf),
     #[error("{0} is a symbolic link, or isn't on the file system of the present data; choose another `path`")]
     OtherDisk(PathBuf),
     #[error("pg_upgrade says: {0}")]
