@@ -145,11 +145,12 @@ impl Source {
 }
 
 impl Database<'_> {
-    /// The specification with the version and the path that the servers have now.
+    /// The specification that the servers have now, which an upgrade changes.
     #[must_use]
     pub fn spec_in_force(&self) -> DatabaseSpec {
         let mut spec = self.spec.clone();
         spec.set_place(&self.place());
+        spec.strict |= self.roles.commits_held_since().is_some();
         spec
     }
 

@@ -15,6 +15,8 @@ use core::time::Duration;
 
 /// How long commits wait for a standby before the primary goes on alone.
 pub const ALONE_AFTER: Duration = Duration::from_secs(5);
+/// After a major upgrade, commits wait for the first standby until writes have paused for this long in all.
+const UPGRADE_PAUSES_FOR: Duration = Duration::from_secs(25);
 /// How long a promotion waits for the position of a server that would be better.
 const REPORTS_WITHIN: Duration = Duration::from_secs(1);
 /// How long a promotion that may lose commits waits for the last primary, while its host is there.
@@ -144,6 +146,13 @@ impl Database<'_> {
         if self.confirming_copy_is_replaced() {
             // The new copy may follow only after this change, and must prove that it has every commit.
             return Some(now(change));
+        }
+        if let Some(since) = self.roles.commits_held_since().filter(|_| node.is_none()) {
+            return (!self.spec.strict).then_some(Step {
+                change,
+                after: UPGRADE_PAUSES_FOR,
+                since: Some(since),
+            });
         }
         if node == present || present.is_some_and(|present| self.misses_primary(present)) {
             return None;

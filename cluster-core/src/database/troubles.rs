@@ -66,7 +66,7 @@ impl Database<'_> {
         };
         let mut troubles: Vec<Trouble> = self.failing().chain(self.archive_troubles()).collect();
         if !has_standby && self.workload.desired() > 1 {
-            let waits = self.spec.strict || self.roles.confirming != Confirming::Nobody;
+            let waits = self.spec_in_force().strict || self.roles.confirming != Confirming::Nobody;
             let text = if waits { &alerts::COMMITS_WAIT } else { &alerts::PRIMARY_ALONE }.with(&[&name, &on]);
             troubles.push(Trouble { kind: Kind::NoStandby, node: None, text });
         }

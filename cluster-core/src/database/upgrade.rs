@@ -16,7 +16,7 @@ pub enum Advance {
         system: u64,
         copy: CopyId,
     },
-    /// The new version has never accepted a write, so nothing is lost.
+    /// The new version has never confirmed a commit, so nothing is lost.
     GiveUp(Text),
     /// An operator has accepted the loss of the new version's writes.
     Return,
@@ -79,10 +79,7 @@ impl<'l> Database<'l> {
         match upgrade.stage {
             UpgradeStage::Checking => self.after_checks(upgrade),
             UpgradeStage::Converting => self.after_conversion(upgrade),
-            // Once a server of the new version is promoted, it may have confirmed a write.
-            UpgradeStage::Converted => (self.generation() == upgrade.generation
-                && !self.ledger.is_back(upgrade.node))
-            .then(|| self.interrupted_on(upgrade.node)),
+            UpgradeStage::Converted => self.after_loss_of_only_copy(upgrade),
             UpgradeStage::Returning => self.has_no_writer().then_some(Advance::Return),
             UpgradeStage::Finished | UpgradeStage::Abandoned => None,
         }
@@ -149,6 +146,13 @@ impl<'l> Database<'l> {
                 self.has_no_writer().then_some(Advance::UseConverted { system, copy })
             }
         }
+    }
+
+    fn after_loss_of_only_copy(&self, upgrade: &Upgrade) -> Option<Advance> {
+        let was_promoted = self.generation() != upgrade.generation;
+        let may_have_commits = was_promoted && self.roles.commits_held_since().is_none();
+        let is_lost = !self.ledger.is_back(upgrade.node) && self.has_no_writer();
+        (is_lost && !may_have_commits).then(|| self.interrupted_on(upgrade.node))
     }
 
     pub(super) fn upgrade_orders(&self, me: NodeId) -> Option<UpgradeOrders> {

@@ -70,6 +70,15 @@ impl Story {
         });
     }
 
+    /// The new version has a primary, and no standby yet.
+    fn promoted() -> Self {
+        let (mut story, old) = Self::converted();
+        story.holds_converted(old);
+        story.decide();
+        story.leads(&[], 0);
+        story
+    }
+
     fn assert_back_on_15(&self) {
         let database = self.database();
         assert_eq!(
@@ -116,12 +125,25 @@ fn only_the_converted_data_begins_the_new_version() {
 }
 
 #[test]
-fn the_old_version_returns_by_itself_only_before_the_first_promotion() {
+fn commits_of_the_new_version_wait_for_its_first_standby_but_not_for_ever() {
+    let waits = |story: &Story| story.database().orders(id("n1"), story.instance("n1")).spec.strict;
+    let (mut copied, mut slow) = (Story::promoted(), Story::promoted());
+    assert!(waits(&copied));
+    copied.leads(&["n2"], 0);
+    copied.decide();
+    assert!(!waits(&copied) && copied.database().roles.confirming.node() == Some(id("n2")));
+    slow.decide_within(Duration::from_secs(24));
+    assert!(waits(&slow));
+    slow.decide_within(Duration::from_secs(25));
+    assert!(!waits(&slow));
+}
+
+#[test]
+fn the_old_version_returns_by_itself_only_before_the_first_confirmed_commit() {
     let (mut early, old) = Story::converted();
-    let (mut late, _) = Story::converted();
-    late.holds_converted(old);
-    late.decide();
-    for story in [&mut early, &mut late] {
+    let (mut waiting, mut late) = (Story::promoted(), Story::promoted());
+    late.decide_within(Duration::MAX);
+    for story in [&mut early, &mut waiting, &mut late] {
         story.loses("n1");
         story.decide_within(Duration::MAX);
     }
@@ -130,7 +152,7 @@ fn the_old_version_returns_by_itself_only_before_the_first_promotion() {
     assert_eq!(late.0.refused(change(RoleChange::UpgradeFinished)), "NOT_WANTED");
     late.0.ok(change(RoleChange::UpgradeUndoOrdered));
     late.decide();
-    for mut story in [early, late] {
+    for mut story in [early, waiting, late] {
         story.assert_back_on_15();
         story.restart(&["n2", "n3"]);
         story.holds("n3", Some(old), 100);

@@ -71,6 +71,9 @@ impl Ledger {
                 roles.confirming = node.map_or(Confirming::Nobody, Confirming::Next);
                 roles.confirming_copy = node.and_then(|node| database.reported_copy(node));
                 roles.round += 1;
+                if roles.commits_held_since().is_some() {
+                    roles.release_commits();
+                }
                 let on = self.node_name(primary.node);
                 node.is_none().then(|| events::NO_CONFIRMING_STANDBY.with(&[&name, &on]))
             }

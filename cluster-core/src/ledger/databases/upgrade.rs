@@ -4,7 +4,7 @@
 use super::{
     archive::BackupOrder,
     roles::stale,
-    state::{ArchiveState, Confirming, DatabaseSpec, Fork, Primary, Roles},
+    state::{ArchiveState, Confirming, DatabaseSpec, Fork, Lose, Primary, Roles},
 };
 use crate::{
     database::{Database, upgrade::Advance},
@@ -15,6 +15,7 @@ use crate::{
         validate::{Checked, ensure},
     },
     text::{Text, catalogue::databases},
+    time::WallTime,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -60,6 +61,10 @@ pub struct Upgrade {
     pub generation: Generation,
     /// The roles of the other version, from the conversion on: of the old one, or after a rollback of the new one.
     pub other: Option<DataRoles>,
+    /// When the old version stopped accepting writes. Set as long as the new version may confirm no commit, because it waits
+    /// for a standby. Until then, a return to the old version loses nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_at: Option<WallTime>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,6 +137,16 @@ impl Roles {
             forks: replace(&mut self.forks, new.forks),
             archive: replace(&mut self.archive, new.archive),
         }
+    }
+
+    /// Since when the commits of a new version have waited for its first standby.
+    #[must_use]
+    pub fn commits_held_since(&self) -> Option<WallTime> {
+        self.upgrade.as_ref().filter(|upgrade| upgrade.stage == UpgradeStage::Converted)?.paused_at
+    }
+
+    pub(super) fn release_commits(&mut self) {
+        self.upgrade.iter_mut().for_each(|upgrade| upgrade.paused_at = None);
     }
 
     fn set_stage(&mut self, stage: UpgradeStage) {
@@ -260,6 +275,7 @@ impl Ledger {
             instance,
             generation,
             other: None,
+            paused_at: None,
         }));
         self.event(entry, EventType::RoleChanged, name, summary, &[]);
     }
@@ -267,14 +283,19 @@ impl Ledger {
     pub(super) fn upgrade_advanced(&mut self, entry: &Entry<'_>, name: &str, stage: UpgradeStage) -> Outcome {
         let found = Database::named(self, name).and_then(|database| {
             let upgrade = database.roles.upgrade.as_deref().filter(|upgrade| upgrade.stage == stage)?;
-            Some((upgrade.clone(), database.upgrade_advance()?))
+            let has_standbys = database.spec.lose == Lose::Nothing && database.workload.desired() > 1;
+            Some((upgrade.clone(), database.upgrade_advance()?, has_standbys))
         });
-        let (upgrade, advance) = found.ok_or_else(|| stale("the stage of the upgrade"))?;
+        let (upgrade, advance, has_standbys) = found.ok_or_else(|| stale("the stage of the upgrade"))?;
         let on = self.node_name(upgrade.node);
         let roles = self.roles_mut(name).ok_or_else(|| stale("the upgrade"))?;
         let summary = match advance {
             Advance::Convert => {
                 roles.set_stage(UpgradeStage::Converting);
+                roles
+                    .upgrade
+                    .iter_mut()
+                    .for_each(|upgrade| upgrade.paused_at = has_standbys.then_some(entry.now));
                 roles.primary.iter_mut().for_each(|primary| primary.steps_down = true);
                 databases::UPGRADE_CONVERTS.with(&[&name, &on])
             }
