@@ -29,9 +29,18 @@ pub struct ArchiveOrders {
     pub restore: Option<RestoreOrder>,
     /// The primary of the archived database hasn't archived the time to restore yet.
     pub awaits_primary: bool,
+    /// Of the archived database, if it has a primary.
+    pub present: Option<Branch>,
     pub test: Option<TestOrder>,
     /// The round of the last test, if it has failed. It may have found a gap that the primary can repair.
     pub failed_test: Option<u64>,
+}
+
+/// The history that a primary continues. A repository may have others, which an earlier restore or another cluster has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Branch {
+    pub system: u64,
+    pub timeline: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,6 +127,17 @@ impl<'l> Database<'l> {
             && self.archive_report().is_none_or(|report| report.reaches < time)
     }
 
+    /// The branch of the database whose archive this one reads.
+    fn present_branch(&self) -> Option<Branch> {
+        let branch = |database: &Database<'_>| {
+            Some(Branch { system: database.roles.system?, timeline: database.leading()?.1.archive.timeline })
+        };
+        match self.spec.origin.as_ref().filter(|_| self.roles.system.is_none()) {
+            Some(origin) => branch(&Database::named(self.ledger, &origin.workload)?),
+            None => branch(self),
+        }
+    }
+
     pub(super) fn archive_orders(&self, me: NodeId) -> ArchiveOrders {
         if self.spec.archive.is_none() && self.spec.origin.is_none() {
             return ArchiveOrders::default();
@@ -143,6 +163,7 @@ impl<'l> Database<'l> {
             awaits_primary: self.wanted_time().is_some_and(|(of, time)| {
                 Database::named(self.ledger, of).is_some_and(|source| source.is_still_to_archive(time))
             }),
+            present: self.present_branch(),
             test: self.test_order().filter(|_| self.testing_servers().first() == Some(&me)),
         }
     }

@@ -85,6 +85,15 @@ fn a_restore_waits_until_the_primary_has_archived_its_time() {
 }
 
 #[test]
+fn the_timeline_of_another_cluster_is_neither_restored_nor_used_again() {
+    let mut story = Story::archived();
+    story.primary_amends(|leading| leading.archive.timeline = 2);
+    story.archives("n1", |report| report.highest_timeline = 3);
+    assert_eq!(story.archive_orders("n3").present, Some(archive::Branch { system: SYSTEM, timeline: 2 }));
+    assert!(matches!(story.duty("n1"), Duty::Lead(lead) if lead.archive.timeline == 3));
+}
+
+#[test]
 fn a_repository_that_can_not_be_read_is_not_taken_for_empty() {
     let mut story = Story::archived();
     story.archives("n1", |report| {

@@ -148,6 +148,9 @@ pub struct ArchiveReport {
     /// The archive has a commit after this time, so a recovery can stop there.
     pub reaches: WallTime,
     pub test: Option<RestoreTest>,
+    /// The highest timeline in the repository. It is above the primary's if another cluster has written there.
+    #[serde(skip_serializing_if = "is_default")]
+    pub highest_timeline: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -285,6 +288,9 @@ impl Ledger {
         let is_primary = database.primary().is_some_and(|primary| primary.node == node);
         let others_have_room = database.testing_servers().iter().any(|other| *other != node);
         let Some(roles) = self.roles_mut(name) else { return };
+        if is_primary {
+            roles.archive.timeline = roles.archive.timeline.max(report.highest_timeline);
+        }
         let status = &mut roles.archiving;
         if is_primary && report.content.is_some() {
             let repository =

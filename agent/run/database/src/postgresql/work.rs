@@ -99,6 +99,14 @@ impl Runner {
         }
     }
 
+    pub fn sleep(&self, time: Duration) -> Result<()> {
+        let began = Instant::now();
+        while began.elapsed() < time {
+            self.pause()?;
+        }
+        Ok(())
+    }
+
     /// Returns how the program has exited, and its output.
     pub fn finish(&self, command: &mut Command) -> Result<(Exit, String)> {
         let (mut process, mut pipe) = Process::start_with_output(command, Messages::WithoutHints)?;

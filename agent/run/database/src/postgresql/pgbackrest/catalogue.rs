@@ -208,6 +208,10 @@ impl Catalogue {
         Ok(Self { archives })
     }
 
+    pub fn last_write(&self) -> Option<WallTime> {
+        self.archives.iter().flat_map(|archive| archive.segments.values().copied()).max()
+    }
+
     pub fn newest_backup(&self) -> Option<&Backup> {
         self.archives.iter().flat_map(|archive| &archive.backups).max_by_key(|backup| backup.finished_at)
     }

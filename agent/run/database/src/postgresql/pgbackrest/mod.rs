@@ -66,6 +66,14 @@ pub enum Fault {
         "the repository has backups of an earlier database: run `holdfast backup restore {0} --at latest` to continue with them, or choose another `to`"
     )]
     OtherDatabase(String),
+    #[error(
+        "another cluster still writes to the repository. Stop its database first, or restore a copy with `--as NAME`, which writes nothing there"
+    )]
+    StillWritten,
+    #[error(
+        "another cluster has restored this repository, and has written to it at {0} UTC. Stop its database, or give it another `to`"
+    )]
+    OtherWriter(String),
     #[error("`archive` is refused beside the administrator's {0}: take out one of the two")]
     OwnArchive(&'static str),
     #[error(

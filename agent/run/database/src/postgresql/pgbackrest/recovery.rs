@@ -14,9 +14,11 @@ use crate::postgresql::{
     work::Runner,
 };
 use cluster_core::{
+    database::archive::Branch,
     ledger::RestorePoint,
     time::{WallTime, date_and_time},
 };
+use holdfast_common::clock;
 use std::{
     collections::BTreeMap,
     fs,
@@ -28,6 +30,8 @@ use std::{
 const WAL_BYTES: u64 = 512 << 20;
 const ROUTES_TRIED: usize = 2;
 const GAP_CLOSES_WITHIN: Duration = Duration::from_secs(15);
+/// A primary with changes archives more often than this.
+const SILENT_FOR: Duration = Duration::from_secs(45);
 const STOPS_WITHIN: Duration = Duration::from_secs(3_600);
 const ALTERED_ASIDE: &str = "postgresql.auto.conf.holdfast";
 
@@ -54,6 +58,7 @@ pub struct Recovery {
     /// Its `path` gets the data, and its `run` the socket and the settings.
     pub target: Host,
     pub point: RestorePoint,
+    pub present: Option<Branch>,
 }
 
 impl Recovery {
@@ -64,22 +69,31 @@ impl Recovery {
         outcome.inspect_err(|_| drop(fs::remove_dir_all(&self.target.path)))
     }
 
+    /// Fails if a primary elsewhere still archives. A second one would mix its history into the same repository.
+    pub fn check_no_other_writer(&self, runner: &Runner) -> Result<()> {
+        let last_write =
+            || Catalogue::read(&self.repository, self.segment_bytes, runner).map(|found| found.last_write());
+        let Some(before) = last_write()? else { return Ok(()) };
+        let age = Duration::from_millis(clock::host_wall().since_ms(before));
+        if age >= SILENT_FOR {
+            return Ok(());
+        }
+        runner.sleep(SILENT_FOR.saturating_sub(age))?;
+        if last_write()? == Some(before) { Ok(()) } else { Err(Fault::StillWritten.into()) }
+    }
+
     /// A new primary archives its own WAL before that of its predecessor, so a gap may close soon.
     fn read_catalogue(&self, runner: &Runner) -> Result<Catalogue> {
         let began = Instant::now();
         loop {
             let catalogue = Catalogue::read(&self.repository, self.segment_bytes, runner)?;
-            let best = catalogue.routes_to(None, self.target.version).first().copied();
-            match best.filter(|route| self.point == RestorePoint::Latest && route.ends_at_gap()) {
+            let best = catalogue.routes_to(None, self.target.version, self.present).first().copied();
+            match best.filter(|route| self.point == RestorePoint::Latest && route.ends_at_gap(self.present)) {
                 None => return Ok(catalogue),
                 Some(route) if began.elapsed() >= GAP_CLOSES_WITHIN => {
                     return Err(Fault::Gap(date_and_time(route.to)).into());
                 }
-                Some(_) => {}
-            }
-            let read_at = Instant::now();
-            while read_at.elapsed() < GAP_CLOSES_WITHIN / 3 {
-                runner.pause()?;
+                Some(_) => runner.sleep(GAP_CLOSES_WITHIN / 3)?,
             }
         }
     }
@@ -89,7 +103,9 @@ impl Recovery {
         // An earlier state isn't the end of the archive.
         let tried = if self.point.time().is_some() { ROUTES_TRIED } else { 1 };
         let mut first_failure = None;
-        for route in catalogue.routes_to(self.point.time(), self.target.version).iter().take(tried) {
+        for route in
+            catalogue.routes_to(self.point.time(), self.target.version, self.present).iter().take(tried)
+        {
             match self.follow(route, &runner.filling(&self.target.aside)) {
                 Err(Error::Archive(failure @ Fault::NotReached(_))) => {
                     first_failure = first_failure.or(Some(failure));

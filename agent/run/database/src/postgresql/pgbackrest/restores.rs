@@ -92,7 +92,8 @@ impl Postgresql {
         target.path = self.host.aside.join(directory);
         target.run = self.host.run.join(directory);
         let segment_bytes = self.dir.layout().ok().map(|layout| layout.segment_bytes);
-        Ok(Recovery { repository: repository?, segment_bytes, target, point })
+        let present = self.message.orders.archive.present;
+        Ok(Recovery { repository: repository?, segment_bytes, target, point, present })
     }
 
     pub(in crate::postgresql) fn advance_restores(&mut self) {
@@ -129,9 +130,15 @@ impl Postgresql {
         say("this server restores the database from its archive");
         let recovery = self.recovery(repository, DOWNLOAD, wanted.point);
         self.restores.restoring = Some(wanted.order);
-        self.restores
-            .restore
-            .start(move |runner| (wanted.order, recovery.and_then(|recovery| recovery.run(&runner))));
+        let is_new_cluster = orders.present.is_none() && self.dir.mark().is_none();
+        let restore = move |runner: &Runner| {
+            let recovery = recovery?;
+            if is_new_cluster {
+                recovery.check_no_other_writer(runner)?;
+            }
+            recovery.run(runner)
+        };
+        self.restores.restore.start(move |runner| (wanted.order, restore(&runner)));
     }
 
     fn advance_test(&mut self) {

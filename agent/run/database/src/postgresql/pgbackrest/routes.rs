@@ -1,11 +1,13 @@
 //! Finds the times that a repository can restore, and the backup and the timeline for each.
 //!
 //! A failover continues a timeline. A restore leaves it in the middle, and the part that was left is still what the
-//! database had at those times. So the newest timeline isn't always the right one.
+//! database had at those times. So the newest timeline isn't always the right one. It may also be that of another cluster,
+//! which has restored this repository.
 
 use super::catalogue::{Archive, Backup, Catalogue};
 use crate::postgresql::wal::Segment;
 use cluster_core::{
+    database::archive::Branch,
     ledger::{ArchiveContent, BaseBackup, RestorableSpan},
     time::WallTime,
 };
@@ -29,10 +31,14 @@ pub struct Route<'c> {
 }
 
 impl Route<'_> {
-    /// Whether the archive has WAL that was written after this route's, and that the route doesn't reach.
-    pub fn ends_at_gap(&self) -> bool {
+    fn is_on(&self, branch: Option<Branch>) -> bool {
+        branch == Some(Branch { system: self.archive.system, timeline: self.timeline })
+    }
+
+    /// Whether the archive has WAL that the database has written after this route's, and that the route doesn't reach.
+    pub fn ends_at_gap(&self, present: Option<Branch>) -> bool {
         let is_later = |segment: &Segment| {
-            segment.timeline > self.timeline
+            (segment.timeline > self.timeline && !self.is_on(present))
                 || (segment.timeline == self.timeline && segment.start > self.end)
         };
         self.archive.segments.keys().any(is_later)
@@ -44,6 +50,20 @@ impl Archive {
     fn goes_beyond(&self, timeline: u32, fork: u64) -> bool {
         let first = Segment { start: self.layout.segment_start(fork), timeline: 0 };
         self.segments.range(first..).any(|(segment, _)| segment.timeline == timeline)
+    }
+
+    /// When another cluster has last written to the archive, as the primary of this timeline can tell.
+    pub fn last_foreign_write(&self, own: u32) -> Option<WallTime> {
+        let of_own = self.segments.iter().filter(|(segment, _)| segment.timeline == own);
+        let began_at = of_own.map(|(_, archived_at)| *archived_at).min()?;
+        let is_foreign = |timeline: u32| match self.histories.get(&own) {
+            Some(history) => {
+                timeline != own && history.ancestors.iter().all(|(ancestor, _)| *ancestor != timeline)
+            }
+            None => timeline > own,
+        };
+        let foreign = self.segments.iter().filter(|(segment, _)| is_foreign(segment.timeline));
+        foreign.map(|(_, archived_at)| *archived_at).max().filter(|archived_at| *archived_at > began_at)
     }
 
     /// The timelines that no other one continues.
@@ -117,9 +137,13 @@ impl Catalogue {
     /// The routes to try for this time, the best first. `None`: for the end of the archive.
     ///
     /// A recovery succeeds only if it finds a later commit, so a route that seems to end too early does no harm.
-    pub fn routes_to(&self, time: Option<WallTime>, version: u32) -> Vec<Route<'_>> {
+    pub fn routes_to(&self, time: Option<WallTime>, version: u32, present: Option<Branch>) -> Vec<Route<'_>> {
         let mut routes = self.routes();
         routes.retain(|route| route.archive.version == version && time.is_none_or(|time| route.from <= time));
+        // Since the present branch began, the database has had no other data.
+        if routes.iter().any(|route| route.is_on(present)) {
+            routes.retain(|route| route.is_on(present));
+        }
         routes.sort_by_key(|route| {
             let reach = time.map_or(route.to, |time| route.to.min(time));
             // The timeline that was left is the older one.
@@ -229,7 +253,7 @@ mod tests {
 
     fn best(catalogue: &Catalogue, at: Option<u64>) -> Option<(&str, u32)> {
         catalogue
-            .routes_to(at.map(minute), 15)
+            .routes_to(at.map(minute), 15, None)
             .first()
             .map(|route| (route.backup.label.as_str(), route.timeline))
     }
@@ -241,7 +265,7 @@ mod tests {
         assert_eq!(minutes(&catalogue), [(1, 9)]);
         assert_eq!([3, 8].map(|at| best(&catalogue, Some(at))), [Some(("1", 3)); 2]);
         assert_eq!(best(&catalogue, Some(0)), None);
-        assert!(catalogue.routes_to(None, 16).is_empty());
+        assert!(catalogue.routes_to(None, 16, None).is_empty());
     }
 
     #[test]
@@ -260,7 +284,7 @@ mod tests {
         assert_eq!([5, 8].map(|at| best(&catalogue, Some(at))), [Some(("1", 1)), Some(("6", 1))]);
         assert_eq!([Some(12), None].map(|at| best(&catalogue, at)), [Some(("1", 3)); 2]);
         assert_eq!(
-            catalogue.routes_to(Some(minute(5)), 15).len(),
+            catalogue.routes_to(Some(minute(5)), 15, None).len(),
             1,
             "the new timeline lacks the rows of minute 5"
         );
@@ -268,12 +292,31 @@ mod tests {
 
     #[test]
     fn a_missing_segment_or_history_is_not_the_end_of_the_archive() {
-        let ends_at_gap = |story: Story| story.catalogue().routes_to(None, 15)[0].ends_at_gap();
+        let ends_at_gap = |story: Story| story.catalogue().routes_to(None, 15, None)[0].ends_at_gap(None);
         let begun = || Story::new().backup(1, 1, 1).wal(1, 1..=3, 0);
         assert!(ends_at_gap(begun().wal(1, 5..=6, 0)));
         assert!(ends_at_gap(begun().wal(2, 4..=6, 0)));
         assert!(!ends_at_gap(begun().wal(2, 4..=6, 0).fork(2, &[(1, 4)], 4)));
         assert!(!ends_at_gap(begun().wal(1, 5..=6, 0).backup(1, 5, 5)));
+    }
+
+    #[test]
+    fn a_primary_keeps_its_own_history_apart_from_that_of_another_cluster() {
+        // Another cluster restores the repository in minute 4, and then has the newer backup and the newer WAL.
+        let story = Story::new().backup(1, 1, 1).wal(1, 1..=8, 0);
+        let catalogue = story.fork(2, &[(1, 4)], 4).wal(2, 4..=9, 0).backup(2, 5, 5).catalogue();
+        let first = |at: Option<u64>, timeline| {
+            let present = Some(Branch { system: 1, timeline });
+            let route = catalogue.routes_to(at.map(minute), 15, present)[0];
+            (route.timeline, route.ends_at_gap(present) && at.is_none())
+        };
+        assert_eq!([Some(2), Some(7), None].map(|at| first(at, 1)), [(1, false); 3]);
+        assert_eq!([Some(2), Some(7), None].map(|at| first(at, 2)), [(1, false), (2, false), (2, false)]);
+        assert_eq!([1, 2].map(|own| catalogue.archives[0].last_foreign_write(own)), [Some(minute(9)), None]);
+
+        let story = Story::new().backup(1, 1, 1).wal(1, 1..=5, 0).fork(2, &[(1, 4)], 4).wal(2, 4..=9, 0);
+        let after_failover = story.fork(3, &[(1, 6)], 6).wal(3, 6..=7, 0).0;
+        assert_eq!(after_failover.last_foreign_write(3), Some(minute(9)));
     }
 
     #[test]

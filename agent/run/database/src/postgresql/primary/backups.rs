@@ -7,7 +7,7 @@ use crate::{
         host::Host,
         pgbackrest::{
             Fault, Repository,
-            catalogue::{Catalogue, History},
+            catalogue::{Archive, Catalogue, History},
             routes::Route,
         },
         session::{Session, SessionError},
@@ -20,7 +20,7 @@ use crate::{
 use cluster_core::{
     database::archive::ArchiveOrders,
     ledger::{ArchiveContent, ArchiveReport, ArchiveSpec, ArchiveState, BackupResult},
-    time::WallTime,
+    time::{WallTime, date_and_time},
 };
 use holdfast_common::clock;
 use std::{fs, time::Duration};
@@ -32,6 +32,8 @@ const BACKUP_AGAIN: Duration = Duration::from_secs(60);
 const PREPARED_WITHIN: Duration = Duration::from_secs(120);
 /// In between, a backup has only the files that have changed since the last full one.
 const FULL_EVERY_MS: u64 = 7 * 86_400_000;
+/// Another cluster is reported for this long after its last write.
+const OTHER_WRITER_FOR_MS: u64 = 3_600_000;
 
 /// What the server says of its own archiver.
 #[derive(Clone, Copy)]
@@ -53,6 +55,17 @@ struct Findings {
     full_at: Option<WallTime>,
     /// There are backups of this data, but WAL is missing after them.
     has_gap: bool,
+    highest_timeline: u32,
+    foreign_write_at: Option<WallTime>,
+}
+
+/// When one of these changes, the findings may be outdated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Occasions {
+    archiver_works: bool,
+    losses: u32,
+    failed_test: Option<u64>,
+    last_order: Option<u64>,
 }
 
 #[derive(Default)]
@@ -61,7 +74,7 @@ pub struct Backups {
     survey: Work<Result<Findings>>,
     /// The survey is to be repeated at once, and one that runs may be outdated.
     needs_survey: bool,
-    seen: Option<(bool, u32, Option<u64>)>,
+    seen: Option<Occasions>,
     findings: Option<Findings>,
     failure: Option<String>,
     backup: Work<Result<()>>,
@@ -96,7 +109,12 @@ impl Backups {
             };
         }
         let is_ordered = self.open_order(orders).is_some();
-        let seen = (archiver.works, archiver.losses, orders.failed_test);
+        let seen = Occasions {
+            archiver_works: archiver.works,
+            losses: archiver.losses,
+            failed_test: orders.failed_test,
+            last_order: orders.backup.map(|order| order.id).or_else(|| self.seen?.last_order),
+        };
         self.needs_survey |= self.seen.replace(seen).is_some_and(|last| last != seen);
         self.take_results(orders);
         self.mark_time(host, orders.reach, archiver.state);
@@ -219,16 +237,22 @@ impl Backups {
         let gap = self.findings.as_ref().filter(|findings| findings.has_gap).map(|_| {
             "the archive has a gap, so the time since then can't be restored until a new base backup is complete".to_owned()
         });
-        let problems: Vec<String> = [self.failure.clone(), of_archiver, self.backup_failure.clone(), gap]
-            .into_iter()
-            .flatten()
-            .collect();
+        let foreign_write_at = self.findings.as_ref().and_then(|findings| findings.foreign_write_at);
+        let other_writer = foreign_write_at
+            .filter(|at| clock::host_wall().since_ms(*at) < OTHER_WRITER_FOR_MS)
+            .map(|at| Fault::OtherWriter(date_and_time(at)).to_string());
+        let problems: Vec<String> =
+            [self.failure.clone(), other_writer, of_archiver, self.backup_failure.clone(), gap]
+                .into_iter()
+                .flatten()
+                .collect();
         ArchiveReport {
             content: self.findings.as_ref().map(|findings| findings.content.clone()),
             problem: problems.join("; "),
             backup: self.last_result.clone(),
             reaches: self.reaches,
             test: None,
+            highest_timeline: self.findings.as_ref().map_or(0, |findings| findings.highest_timeline),
         }
     }
 }
@@ -275,6 +299,8 @@ impl Survey {
                 .filter(|full| direct().any(|backup| backup.label == full.label))
                 .map(|full| full.finished_at),
             has_gap: live.is_empty() && !backups.is_empty(),
+            highest_timeline: archive.map_or(0, Archive::highest_timeline),
+            foreign_write_at: archive.and_then(|archive| archive.last_foreign_write(timeline)),
             content: catalogue.content(self.to.clone(), &live),
         })
     }

@@ -201,8 +201,8 @@ impl Postgresql {
         {
             say(&format!("the archive may be offered segments that it has: {error}"));
         }
-        // A server with every commit is on the newest timeline already.
-        if !lead.may_lack_commits && lead.restores.is_none() {
+        // A server with every commit is on the newest timeline already, unless another cluster has used the repository.
+        if !lead.may_lack_commits && lead.restores.is_none() && self.message.orders.spec.archive.is_none() {
             return Ok(());
         }
         timelines::reserve(&self.host.path, Control::read(&self.host)?.timeline, lead.archive.timeline)
