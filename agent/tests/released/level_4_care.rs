@@ -84,7 +84,7 @@ fn report(generation: Generation, order: u64) -> ServerReport {
         newest: Some(BaseBackup { label: "20231114-221320F".to_owned(), finished_at: TIME, bytes: 1 << 30 }),
     };
     let archiving = ArchiveReport {
-        highest_timeline: 0,
+        highest_timeline: 7,
         content: Some(content),
         problem: "it is slow".to_owned(),
         backup: Some(BackupResult { order, error: None }),
