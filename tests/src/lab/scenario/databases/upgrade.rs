@@ -11,6 +11,10 @@ use std::{fs, time::Instant};
 
 /// Part of PostgreSQL up to version 16.
 const REMOVED_EXTENSION: &str = "adminpack";
+/// PostgreSQL 15.20 gives each column an option that 18.6 doesn't know. The two installations have different sources, so
+/// the later version may be the earlier release.
+const REMOVE_COLUMN_OPTIONS: &str =
+    "update pg_attribute set attoptions = null where attrelid = 'numbers'::regclass";
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     (0..count)
@@ -46,6 +50,7 @@ fn life(lab: &mut Lab, report: &mut Report) -> Result<(), LabError> {
     let now = lab.until_whole()?;
     run.check(now.generation == before.generation, || format!("{before:?} has become {now:?}"));
     lab.sql(now.primary, &format!("drop extension {REMOVED_EXTENSION}"))?;
+    lab.sql(now.primary, REMOVE_COLUMN_OPTIONS)?;
     report.add(run);
 
     let (mut run, began) = (Run::new(format!("from {old} to {new}")), Instant::now());
