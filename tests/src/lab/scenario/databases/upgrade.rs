@@ -11,8 +11,8 @@ use std::{fs, time::Instant};
 
 /// Part of PostgreSQL up to version 16.
 const REMOVED_EXTENSION: &str = "adminpack";
-/// PostgreSQL 15.20 gives each column an option that 18.6 doesn't know. The two installations have different sources, so
-/// the later version may be the earlier release.
+/// PostgreSQL 15.20 gives each column an option that 18.6 refuses. The tests can meet this pair, because version 15 comes
+/// from Debian and version 18 from conda-forge, which may get a fix later.
 const REMOVE_COLUMN_OPTIONS: &str =
     "update pg_attribute set attoptions = null where attrelid = 'numbers'::regclass";
 
