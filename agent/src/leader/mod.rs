@@ -114,6 +114,12 @@ impl LeaderTasks {
             let confirmed = tokio::time::timeout(within, consensus.confirm_leader()).await;
             if matches!(confirmed, Ok(Ok(confirmed)) if confirmed == term) {
                 let _stopping = inputs.send(Input::Confirmed { term, request }).await;
+            } else {
+                tracing::info!(
+                    term,
+                    ?within,
+                    "no majority confirmed this leader in time, so a decision is postponed"
+                );
             }
         });
     }

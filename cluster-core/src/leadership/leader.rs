@@ -262,25 +262,33 @@ impl Leader {
         let heard = |id: &NodeId| matches!(inputs.view.live.heard.get(id), Some(Heard::Alive | Heard::Sick));
         let unheard: BTreeSet<NodeId> = ledger.nodes.keys().filter(|id| !heard(id)).copied().collect();
         for loss in self.lost.losses(now, &unheard) {
-            if self.lost_proposed.insert(loss.epoch, now).is_some() {
-                continue;
-            }
             let age = loss.last_acked.map(|at| now.since(at));
             let last_seen_at = before(inputs.wall, age.unwrap_or_default());
             let name = ledger.node_name(loss.node);
             let since = age.map_or_else(|| evidence::THIS_TERM.text(), |age| age.to_text());
             let evidence = vec![evidence::NO_LEASE.with(&[&name, &since])];
             let (node, epoch) = (loss.node, loss.epoch);
-            self.propose(Body::LeaseLost { node, epoch, last_seen_at, evidence }, effects);
+            self.propose_for_epoch(
+                now,
+                epoch,
+                Body::LeaseLost { node, epoch, last_seen_at, evidence },
+                effects,
+            );
         }
     }
 
     fn find_lost_hosts(&mut self, now: Instant, inputs: &Inputs<'_>, effects: &mut Vec<Effect>) {
         for (epoch, body) in self.long_leases.evaluate(now, inputs.wall, inputs.view.ledger) {
-            if let Entry::Vacant(proposed) = self.lost_proposed.entry(epoch) {
-                proposed.insert(now);
-                self.propose(body, effects);
-            }
+            self.propose_for_epoch(now, epoch, body, effects);
+        }
+    }
+
+    /// Proposes an entry about a lease, unless one was proposed within `PROPOSE_AGAIN`. The repetition is needed,
+    /// because an entry is dropped if the quorum confirms this leader too late.
+    fn propose_for_epoch(&mut self, now: Instant, epoch: LeaseEpoch, body: Body, effects: &mut Vec<Effect>) {
+        if let Entry::Vacant(proposed) = self.lost_proposed.entry(epoch) {
+            proposed.insert(now);
+            self.propose(body, effects);
         }
     }
 

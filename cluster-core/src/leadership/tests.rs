@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     ids::{ClusterId, Incarnation, RequestId},
-    ledger::{Command, FEATURE_LEVEL, LeaderlessSpan},
+    ledger::{Command, FEATURE_LEVEL, Kind, LeaderlessSpan, WorkloadSpec},
     membership::{self, DialOutcome, Finding, Trouble},
     recovery::{
         LiveView,
@@ -148,6 +148,64 @@ fn a_leader_that_nobody_confirms_asks_again_and_a_late_answer_is_ignored() {
     scene.now += 500;
     requests.into_iter().for_each(|request| scene.step(Event::Confirmed { term: TERM, request }));
     assert_eq!(deaths(&scene.proposed()), 0, "{:?}", scene.proposed());
+}
+
+impl Scene {
+    /// A singleton runs on a node that gossip still hears.
+    fn leading_with_singleton() -> Self {
+        let mut play = Play::new(&[""; 5]);
+        play.apply(vec![WorkloadSpec::new("counter", Kind::Singleton, &["/bin/count"])]);
+        play.run(1_000);
+        let mut scene = Self::with(play.ledger, play.live);
+        scene.step(Event::Elected { term: TERM });
+        scene
+    }
+
+    /// All voters report that they acknowledge no lease, until the leader asks for a confirmation. Returns its request.
+    #[track_caller]
+    fn deny_leases_until_asked(&mut self) -> u64 {
+        self.effects.clear();
+        let deadline = self.now + 10_000;
+        while self.requests().is_empty() && self.now < deadline {
+            self.now += 50;
+            for voter in [1, 2, 3].map(NodeId) {
+                let account = Account { upto: self.ledger.applied.index, ages: Vec::new() };
+                self.step(Event::Account { at: Instant::from_millis(self.now), voter, account });
+            }
+            self.step(Event::Tick);
+        }
+        *self.requests().last().expect("the leader asks for its confirmation")
+    }
+
+    fn lost_leases(&self) -> usize {
+        self.proposed().into_iter().filter(|body| matches!(body, Body::LeaseLost { .. })).count()
+    }
+}
+
+#[test]
+fn a_lost_lease_is_revoked_although_the_first_confirmation_was_late() {
+    let mut scene = Scene::leading_with_singleton();
+    let request = scene.deny_leases_until_asked();
+    scene.now += 450;
+    scene.step(Event::Confirmed { term: TERM, request });
+    assert_eq!(scene.lost_leases(), 0);
+
+    let request = scene.deny_leases_until_asked();
+    scene.step(Event::Confirmed { term: TERM, request });
+    assert_eq!(scene.lost_leases(), 1);
+}
+
+#[test]
+fn a_lost_lease_is_proposed_once_a_second_while_the_ledger_lacks_the_entry() {
+    let mut scene = Scene::leading_with_singleton();
+    scene.deny_leases_until_asked();
+    for _ in 0..3 {
+        let last_asked_at = scene.now;
+        let request = scene.deny_leases_until_asked();
+        assert_eq!(scene.now - last_asked_at, 1_000);
+        scene.step(Event::Confirmed { term: TERM, request });
+        assert_eq!(scene.lost_leases(), 1);
+    }
 }
 
 #[test]
