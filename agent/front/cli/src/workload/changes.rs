@@ -11,7 +11,7 @@ use holdfast_config::{
     workload::message::{from_wire, to_wire},
 };
 use holdfast_logs::secrets;
-use holdfast_proto::v1::{AddressSpec, Workload, WorkloadKind, WorkloadSpec};
+use holdfast_proto::v1::{AddressSpec, Ulimit, Workload, WorkloadKind, WorkloadSpec};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -188,6 +188,9 @@ fn merge_fields(spec: &WorkloadSpec, fields: &mut Settings) {
             *port = format!("{port}/{}", protocol.word()).into();
         }
     }
+    for (name, ulimit) in spec.docker.iter().flat_map(|docker| &docker.ulimits) {
+        merge_ulimit(&format!("docker.ulimits.{name}"), ulimit, fields);
+    }
     let Some(recovery) = &spec.recovery else { return };
     for name in ["backoff_min_ms", "backoff_max_ms", "migrate", "move_after_confirmed", "stop_timeout_is_set"]
     {
@@ -205,6 +208,20 @@ fn merge_fields(spec: &WorkloadSpec, fields: &mut Settings) {
     let is_process = spec.docker.is_none() && spec.systemd.is_none() && spec.compose.is_none();
     if !is_process && from_wire(spec).is_ok_and(|spec| spec.recovery.own_stop_timeout_ms().is_none()) {
         fields.remove("recovery.stop_timeout_ms");
+    }
+}
+
+/// Files have -1 for no limit, and one number if both limits are the same.
+fn merge_ulimit(key: &str, ulimit: &Ulimit, fields: &mut Settings) {
+    let number = |limit: Option<u64>| limit.map_or(Value::from(-1), Value::from);
+    let (soft, hard) = (format!("{key}.soft"), format!("{key}.hard"));
+    if ulimit.soft == ulimit.hard {
+        fields.remove(&soft);
+        fields.remove(&hard);
+        fields.insert(key.to_owned(), number(ulimit.soft));
+    } else {
+        fields.insert(soft, number(ulimit.soft));
+        fields.insert(hard, number(ulimit.hard));
     }
 }
 
@@ -227,13 +244,13 @@ fn as_in_files(name: &str, value: Value) -> (String, Value) {
         ("resources.cpu", Some(millis)) => {
             (f64::from(u32::try_from(millis).unwrap_or(u32::MAX)) / 1_000.0).into()
         }
-        ("resources.memory", Some(bytes)) => {
+        ("resources.memory" | "docker.shm_size" | "data.size", Some(bytes)) => {
             let units =
                 [(1 << 30, "GiB"), (1 << 20, "MiB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1, "B")];
             in_largest_unit(bytes, &units).into()
         }
-        // An empty list of steps differs from the default.
-        ("recovery.then", _) => value,
+        // Here, an empty list differs from the default.
+        ("recovery.then" | "docker.entrypoint", _) => value,
         _ if value == "" || value.as_array().is_some_and(Vec::is_empty) => Value::Null,
         _ => value,
     };
@@ -299,6 +316,26 @@ mod tests {
             assert_eq!(differences(&plain, &changed), [format!("{key}: {before} becomes {value}")]);
             assert_eq!(differences(&changed, &plain), [format!("{key}: {value} becomes {before}")]);
         }
+    }
+
+    #[test]
+    fn options_of_a_container_are_shown_as_files_have_them() {
+        let container = |line: &str| {
+            let text = format!("[workload.cart]\ndocker.image = \"cart\"\n{line}");
+            holdfast_config::workload::parse("cart.toml", &text).unwrap().remove(0)
+        };
+        let lines = |line: &str| differences(&container(""), &container(line));
+        for (key, value) in [
+            ("docker.entrypoint", "[]"),
+            ("docker.shm_size", r#""256MiB""#),
+            ("docker.ulimits.memlock", "-1"),
+            ("docker.ulimits.nofile", "4096"),
+        ] {
+            assert_eq!(lines(&format!("{key} = {value}")), [format!("{key}: nothing becomes {value}")]);
+        }
+        let both =
+            ["docker.ulimits.core.hard: nothing becomes -1", "docker.ulimits.core.soft: nothing becomes 0"];
+        assert_eq!(lines("docker.ulimits.core = { soft = 0, hard = -1 }"), both);
     }
 
     #[test]
