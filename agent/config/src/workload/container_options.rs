@@ -20,12 +20,9 @@ pub(super) fn container_options(docker: &Section<'_>, mistakes: &mut Mistakes) -
     }
 }
 
-/// The engine knows which names its kernel has.
 fn capabilities(docker: &Section<'_>, key: &str) -> Result<Vec<String>, FileError> {
     let names = docker.texts(key)?.unwrap_or_default();
-    let is_name =
-        |name: &&String| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphabetic() || c == '_');
-    match names.iter().find(|name| !is_name(name)) {
+    match names.iter().find(|name| !ContainerOptions::is_capability(name)) {
         Some(wrong) => Err(docker.bad(
             key,
             format!(

@@ -53,6 +53,7 @@ fn each_mistake_says_what_to_write() {
         ("compose.file = \"a.yaml\"\nkind = \"daemon\"", "one host at a time"),
         ("compose.file = \"a.yaml\"\nreload.signal = \"SIGHUP\"", "replaces its changed services"),
         ("docker = { image = \"db\", cap_add = [\"NET ADMIN\"] }", "like \"NET_ADMIN\""),
+        ("docker = { image = \"db\", cap_drop = [\"NET_ADMN\"] }", "like \"NET_ADMIN\""),
         ("docker = { image = \"db\", shm_size = \"0MiB\" }", "zero"),
         ("docker = { image = \"db\", ulimits.nofiles = 1 }", "nofile"),
         ("docker = { image = \"db\", ulimits.nofile = { soft = 2, hard = 1 } }", "soft is above hard"),

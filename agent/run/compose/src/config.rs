@@ -2,6 +2,7 @@
 
 use crate::{
     Error,
+    mask::{self, Mask},
     program::{self, Program},
 };
 use serde_json::{Value, json};
@@ -75,7 +76,7 @@ impl Request {
     /// It is known even if a variable that a service requires is missing.
     pub async fn project_name(&self, program: &Program) -> Result<String, Error> {
         self.files.iter().try_for_each(|file| read_text(file).map(drop))?;
-        let read = match config(self.command(program), &[], b"").await {
+        let read = match self.interpret(program).await {
             Ok(read) => read,
             Err(error) => {
                 config(self.command(program), &["--no-interpolate"], b"").await.map_err(|_| error)?
@@ -86,17 +87,31 @@ impl Request {
 
     pub async fn read(&self, program: &Program) -> Result<Config, Error> {
         let text = self.files.iter().map(|file| read_text(file)).collect::<Result<String, _>>()?;
-        let (resolved, warnings) = config(self.command(program), &[], b"").await?;
+        let (resolved, warnings) = self.interpret(program).await?;
         // With this, a path that begins with `${PWD}` is relative, too.
         let mut relative = self.command(program);
         relative.env("PWD", ".");
         let (unresolved, _) = config(relative, &["--no-path-resolution"], b"").await?;
-        let default = Some(self.directory().join(".env")).filter(|file| file.is_file());
-        let env_files =
-            if self.env_files.is_empty() { Vec::from_iter(default) } else { self.env_files.clone() };
+        let env_files = self.effective_env_files();
         let variables = self.variables(program, &env_files).await?;
         let directory = self.directory().to_owned();
         Ok(Config { directory, resolved, unresolved, env_files, variables, text, warnings })
+    }
+
+    /// Returns the project and Compose's warnings. An error may quote an interpolated value, so passwords are masked.
+    async fn interpret(&self, program: &Program) -> Result<(Value, Vec<String>), Error> {
+        let result = config(self.command(program), &[], b"").await;
+        let Err(Error::Program { command, why }) = result else { return result };
+        // If Compose can't read the variables, it has interpolated none.
+        let variables = self.variables(program, &self.effective_env_files()).await.unwrap_or_default();
+        let passwords = variables.iter().flat_map(|(name, value)| mask::passwords_in(name, value));
+        let mask = Mask::new(&passwords.map(str::to_owned).collect());
+        Err(Error::Program { command, why: mask.text(&why) })
+    }
+
+    fn effective_env_files(&self) -> Vec<PathBuf> {
+        let default = Some(self.directory().join(".env")).filter(|file| file.is_file());
+        if self.env_files.is_empty() { Vec::from_iter(default) } else { self.env_files.clone() }
     }
 
     /// Compose reads the files as the environment of a service, so that their syntax has no second implementation.

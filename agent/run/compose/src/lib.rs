@@ -6,6 +6,7 @@
 
 pub mod config;
 pub mod differences;
+mod env_errors;
 mod error;
 pub mod mask;
 pub mod plan;

@@ -1,6 +1,6 @@
 //! Finds Docker Compose, and runs it with a clean environment.
 
-use crate::Error;
+use crate::{Error, env_errors};
 use holdfast_common::user::DEFAULT_PATH;
 use holdfast_process::Kill;
 use std::{
@@ -103,7 +103,11 @@ pub async fn run(mut command: Command, name: &str, input: &[u8], limit: Duration
     let (warnings, others): (Vec<&str>, Vec<&str>) = lines.partition(|line| line.contains(" level=warning "));
     if !status.success() {
         let last = others[others.len().saturating_sub(QUOTED_LINES)..].join("; ");
-        return Err(failed(if last.is_empty() { status.to_string() } else { last }));
+        return Err(failed(if last.is_empty() {
+            status.to_string()
+        } else {
+            env_errors::without_quotation(&last)
+        }));
     }
     Ok(Answer { output, warnings: warnings.into_iter().map(message_of).collect() })
 }

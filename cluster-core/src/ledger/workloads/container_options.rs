@@ -5,6 +5,51 @@ use crate::limits::{COMMAND_BYTES, VOLUMES_MAX};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The capabilities of Linux, without the prefix `CAP_`.
+const CAPABILITIES: [&str; 41] = [
+    "AUDIT_CONTROL",
+    "AUDIT_READ",
+    "AUDIT_WRITE",
+    "BLOCK_SUSPEND",
+    "BPF",
+    "CHECKPOINT_RESTORE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "DAC_READ_SEARCH",
+    "FOWNER",
+    "FSETID",
+    "IPC_LOCK",
+    "IPC_OWNER",
+    "KILL",
+    "LEASE",
+    "LINUX_IMMUTABLE",
+    "MAC_ADMIN",
+    "MAC_OVERRIDE",
+    "MKNOD",
+    "NET_ADMIN",
+    "NET_BIND_SERVICE",
+    "NET_BROADCAST",
+    "NET_RAW",
+    "PERFMON",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYSLOG",
+    "SYS_ADMIN",
+    "SYS_BOOT",
+    "SYS_CHROOT",
+    "SYS_MODULE",
+    "SYS_NICE",
+    "SYS_PACCT",
+    "SYS_PTRACE",
+    "SYS_RAWIO",
+    "SYS_RESOURCE",
+    "SYS_TIME",
+    "SYS_TTY_CONFIG",
+    "WAKE_ALARM",
+];
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ContainerOptions {
@@ -50,6 +95,13 @@ impl Ulimit {
 }
 
 impl ContainerOptions {
+    /// Whether engines accept this in `cap_add` and `cap_drop`. It is no rule of the ledger, so the list may grow.
+    #[must_use]
+    pub fn is_capability(name: &str) -> bool {
+        let name = name.to_ascii_uppercase();
+        name == "ALL" || CAPABILITIES.contains(&name.strip_prefix("CAP_").unwrap_or(&name))
+    }
+
     pub(super) fn are_valid(&self) -> bool {
         let words = || self.entrypoint.iter().flatten();
         let is_ulimit =

@@ -30,6 +30,8 @@ pub struct Options {
     /// Those of the workload.
     pub addresses: Vec<IpAddr>,
     pub data_path: String,
+    /// The profiles that the user has named this time. One that is kept from the present version may be gone.
+    pub named_profiles: Vec<String>,
     /// `Project::sources` of the present version. A source keeps its data, however the file spells it.
     pub sources: BTreeMap<String, Source>,
 }
@@ -83,6 +85,7 @@ impl Translator<'_> {
         for warning in BTreeSet::from_iter(warnings) {
             self.warn(format!("Compose: {warning} (variables come from .env, not from the shell)"));
         }
+        self.check_profiles();
         self.networks();
         let binds = self.relative_binds();
         for (name, definition) in fields(&config.resolved["services"]) {
@@ -94,6 +97,19 @@ impl Translator<'_> {
         self.check_sizes();
         self.result.project.sources = self.result.sources.clone();
         self.result.project.sources.extend(self.options.sources.clone());
+    }
+
+    /// Compose ignores a misspelt profile, so an update would remove the services of the intended one.
+    fn check_profiles(&mut self) {
+        let services = fields(&self.config.resolved["services"]);
+        let mut known: BTreeSet<&str> =
+            services.flat_map(|(_, service)| items(&service["profiles"])).map(text).collect();
+        // These select all profiles, and none.
+        known.extend(["*", ""]);
+        for profile in self.options.named_profiles.iter().filter(|profile| !known.contains(profile.as_str()))
+        {
+            self.refuse(format!("no service has the profile \"{profile}\"; `docker compose config --profiles` lists the profiles"));
+        }
     }
 
     fn networks(&mut self) {

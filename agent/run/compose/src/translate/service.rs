@@ -7,7 +7,7 @@ use super::{
     text,
 };
 use crate::project::{Condition, Coupling, Dependency, Service};
-use cluster_core::ledger::{PinnedImage, Pull};
+use cluster_core::ledger::{ContainerOptions, PinnedImage, Pull};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -39,6 +39,7 @@ impl Translator<'_> {
         self.mounts(name, written, binds, &mut service);
         self.secrets_and_configs(name, written, &mut service);
         self.ports(name, written, &mut service);
+        self.check_capabilities(name, written);
         self.check_privileges(name, written);
         service
     }
@@ -140,6 +141,16 @@ impl Translator<'_> {
         for network in networks.into_iter().flat_map(|networks| networks.values_mut()) {
             let aliases = items(&network["aliases"]).cloned().chain([alias.as_str().into()]).collect();
             network["aliases"] = aliases;
+        }
+    }
+
+    /// The engine would find the mistake only when it creates the container.
+    fn check_capabilities(&mut self, name: &str, written: &Value) {
+        for key in ["cap_add", "cap_drop"] {
+            let capabilities = items(&written[key]).map(text);
+            for unknown in capabilities.filter(|capability| !ContainerOptions::is_capability(capability)) {
+                self.refuse(format!("service {name}: \"{unknown}\" in `{key}` isn't a capability; write one like NET_ADMIN, or ALL"));
+            }
         }
     }
 

@@ -30,6 +30,8 @@ fn each_refusal_has_a_way_out() {
         (json!({ "security_opt": ["seccomp=./profile.json"] }), "absolute path"),
         (json!({ "scale": 2, "ports": [{ "published": "80", "target": 80 }] }), "use one replica"),
         (json!({ "volumes": [volume("", "v:/v")] }), "one letter"),
+        (json!({ "cap_add": ["cap_chown", "NET_ADMN"], "cap_drop": ["all"] }), "like NET_ADMIN"),
+        (json!({ "cap_drop": ["EVERYTHING"] }), "or ALL"),
         (json!({ "scale": 101 }), "profiles and replicas"),
     ] {
         let refusals = of_service(service.clone()).refusals;
@@ -39,6 +41,15 @@ fn each_refusal_has_a_way_out() {
     let external =
         of(json!({ "services": services, "volumes": { "old": { "external": true, "name": "v" } } }));
     assert!(external.refusals[0].contains("`name: v`"), "{:?}", external.refusals);
+}
+
+#[test]
+fn a_profile_that_no_service_has_is_refused() {
+    let services = json!({ "web": {}, "queue": { "profiles": ["worker"] } });
+    let config = config(Path::new("/srv/shop"), json!({ "services": services }));
+    let named_profiles = ["worker", "*", "wroker"].map(str::to_owned).into();
+    let refusals = translate(&config, &Options { named_profiles, ..Options::default() }).refusals;
+    assert!(refusals.len() == 1 && refusals[0].contains("\"wroker\""), "{refusals:?}");
 }
 
 #[test]

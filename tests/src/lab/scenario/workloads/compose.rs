@@ -28,6 +28,7 @@ struct Site<'l> {
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     in_empty_lab(of(HOSTS), |lab| {
         let mut site = Site::new(lab)?;
+        report.add(site.malformed()?);
         report.add(site.adopted()?);
         for round in 0..count {
             report.add(site.updated(round)?);
@@ -106,6 +107,21 @@ impl<'l> Site<'l> {
         self.await_writes()?;
         run.problems.extend(fs::read_to_string(self.path("lost")));
         check_at_most_once(self.lab, &mut run, &[NAME.to_owned()])?;
+        Ok(run)
+    }
+
+    /// Compose quotes the password in both errors.
+    fn malformed(&self) -> Result<Run, LabError> {
+        let mut run = Run::new("errors of Compose show no password");
+        self.lab
+            .write("malformed.yaml", "services: { web: { image: web, ports: [\"${PASSWORD}:80\"] } }\n")?;
+        for (quote, expected) in [("\"", "line 1: unterminated"), ("", "***")] {
+            self.lab.write(".env", &format!("PASSWORD={quote}{PASSWORD}\n"))?;
+            let error = self.lab.cli(0, &["workload", "apply", &self.path("malformed.yaml")])?.stderr;
+            run.check(error.contains(expected) && !error.contains(PASSWORD), || {
+                format!("the error is {error:?}")
+            });
+        }
         Ok(run)
     }
 

@@ -35,6 +35,8 @@ const INSTALLED_MODE: u32 = 0o600;
 pub struct Draft {
     spec: WorkloadSpec,
     request: Request,
+    /// See `Options::named_profiles`.
+    named_profiles: Vec<String>,
     allow_engine_socket: bool,
     stored: Option<Stored>,
     /// False if the project's own name was taken.
@@ -86,9 +88,16 @@ impl Draft {
     pub async fn of_workload(client: &CliClient, spec: WorkloadSpec) -> Result<Self, CliError> {
         let source = spec.compose().map(|project| project.source.clone()).unwrap_or_default();
         let (files, env_files) = (all_absolute(&source.files)?, all_absolute(&source.env_files)?);
-        let request = Request { files, env_files, profiles: source.profiles, name: None };
+        let request = Request { files, env_files, profiles: source.profiles.clone(), name: None };
         let stored = Stored::read(client, &spec.name).await?;
-        Ok(Self { spec, request, allow_engine_socket: source.allow_engine_socket, stored, is_named: true })
+        Ok(Self {
+            spec,
+            request,
+            named_profiles: source.profiles,
+            allow_engine_socket: source.allow_engine_socket,
+            stored,
+            is_named: true,
+        })
     }
 
     pub async fn of_arguments(
@@ -124,7 +133,14 @@ impl Draft {
             volume.from = Some(from);
         }
         let allow_engine_socket = args.allow_engine_socket || source.allow_engine_socket;
-        Ok(Self { spec, request, allow_engine_socket, stored, is_named: args.name.is_some() })
+        Ok(Self {
+            spec,
+            request,
+            named_profiles: args.profile.clone(),
+            allow_engine_socket,
+            stored,
+            is_named: args.name.is_some(),
+        })
     }
 
     pub async fn complete(
@@ -152,6 +168,7 @@ impl Draft {
             allow_engine_socket: self.allow_engine_socket,
             addresses: self.spec.addresses.iter().map(|address| address.ip).collect(),
             data_path: self.spec.data_directory().unwrap_or_default().to_owned(),
+            named_profiles: self.named_profiles.clone(),
             sources: earlier.as_ref().map(|earlier| earlier.sources.clone()).unwrap_or_default(),
         };
         let mut translation = translate(&config, &options);
