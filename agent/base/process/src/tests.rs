@@ -57,7 +57,15 @@ async fn a_caller_that_is_dropped_in_mid_run_leaves_no_zombie() {
 async fn only_the_process_is_killed_if_its_children_end_in_their_own_way() {
     let (shell, child) = drop_caller(Kill::Process).await;
     is_gone(shell).await;
-    assert!(fs::read_to_string(format!("/proc/{child}/stat")).unwrap().contains(") S "));
+    // The child may still be starting. A killed one would never sleep again.
+    let state = || fs::read_to_string(format!("/proc/{child}/stat")).expect("the child is alive");
+    timeout(Duration::from_secs(20), async {
+        while !state().contains("(sleep) S ") {
+            sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await
+    .expect("the child sleeps");
     let child = rustix::process::Pid::from_raw(child.cast_signed()).unwrap();
     rustix::process::kill_process(child, rustix::process::Signal::KILL).unwrap();
 }
