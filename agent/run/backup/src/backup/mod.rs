@@ -1,5 +1,6 @@
 //! Backs up the data directory: while the instance runs, after it ended, and after a move left the data behind.
 
+mod file_errors;
 pub(super) mod hook;
 mod retention;
 pub(super) mod stream;

@@ -1,5 +1,6 @@
 //! Writes a snapshot of a directory and checks it.
 
+use super::file_errors::FileErrors;
 use crate::{
     DataError, Snapshot,
     directory::{Directory, access::Access},
@@ -19,11 +20,6 @@ use std::{path::Path, time::Duration};
 
 /// How much of the stored data is read back after each snapshot. The packs are chosen at random.
 const READ_BACK: &str = "64M";
-/// How often a snapshot with an unexplained error is tried. A file that vanishes while its attributes are read causes
-/// one, so another attempt helps.
-const ATTEMPTS: u32 = 8;
-/// In an error of restic about the snapshot before, whose files it compares.
-const DAMAGED: &str = "the repository could be damaged";
 /// restic's exit status if it couldn't read some files.
 const INCOMPLETE: i32 = 3;
 /// How long the tags of a verified snapshot may wait for other backups of the repository.
@@ -44,41 +40,13 @@ struct Status {
     total_bytes: u64,
 }
 
-/// A file that restic couldn't read.
-#[derive(Deserialize)]
-struct FileError {
-    error: serde_json::Value,
-    #[serde(default)]
-    item: String,
-}
-
-impl FileError {
-    fn errno(&self) -> Option<i32> {
-        self.error.get("Err")?.as_i64()?.try_into().ok()
-    }
-
-    /// Files come and go in a live directory.
-    fn is_vanished(&self) -> bool {
-        match self.errno() {
-            Some(errno) => [libc::ENOENT, libc::ENOTDIR, libc::ESTALE].contains(&errno),
-            None => self.error.to_string().contains("no such file or directory"),
-        }
-    }
-
-    /// restic writes some errors as `{}`, also those of its repository.
-    fn is_explained(&self) -> bool {
-        self.error.as_object().is_none_or(|error| !error.is_empty())
-    }
-
-    /// `None` if the error isn't explained.
-    fn cause(&self) -> Option<String> {
-        if !self.is_explained() {
-            return None;
-        }
-        let message = self.error.get("message").and_then(|text| text.as_str()).map(str::to_owned);
-        let errno = || self.errno().map(|errno| std::io::Error::from_raw_os_error(errno).to_string());
-        Some(message.or_else(errno).unwrap_or_else(|| self.error.to_string()))
-    }
+/// The form of restic's output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Format {
+    /// Has the exact size and the progress.
+    Json,
+    /// Has the cause of every error, in every version of restic.
+    Text,
 }
 
 /// What a snapshot is written of.
@@ -93,7 +61,8 @@ pub(crate) enum Source {
     Ended(Timestamp),
 }
 
-/// Repeats a snapshot with unexplained errors. What it has stored needn't be stored again.
+/// A snapshot with an unexplained error is repeated with output as text, which shows whether files have only vanished.
+/// In a busy directory some vanish in every attempt. What the first one has stored needn't be stored again.
 pub(crate) fn write(
     restic: &Restic<'_>,
     directory: &Directory,
@@ -101,15 +70,13 @@ pub(crate) fn write(
     source: Source,
 ) -> Result<Summary, DataError> {
     let tags = &format!("{tags},{}", owner_tags(restic, directory));
-    for _ in 1..ATTEMPTS {
-        match try_write(restic, directory, tags, source) {
-            Err(DataError::Unreadable { cause: None, path }) => {
-                output::print(&format!("{path} can't be read, perhaps because it is changing: trying again"));
-            }
-            other => return other,
+    match try_write(restic, directory, tags, source, Format::Json) {
+        Err(DataError::Unreadable { cause: None, path }) => {
+            output::print(&format!("{path} can't be read, perhaps because it is changing: trying again"));
+            try_write(restic, directory, tags, source, Format::Text)
         }
+        other => other,
     }
-    try_write(restic, directory, tags, source)
 }
 
 /// The tags that let a restore give the files to the right users.
@@ -130,10 +97,14 @@ fn try_write(
     directory: &Directory,
     tags: &str,
     source: Source,
+    format: Format,
 ) -> Result<Summary, DataError> {
     let action = "writing a snapshot to";
     let name = directory.path.file_name().unwrap_or_default();
-    let mut args = vec!["backup".into(), "--json".into()];
+    let mut args = vec!["backup".into()];
+    if format == Format::Json {
+        args.push("--json".into());
+    }
     args.push(format!("--host={}", restic.settings.node).into());
     args.push(format!("--tag={tags}").into());
     if let Source::Dump(time) | Source::Ended(time) = source {
@@ -146,11 +117,11 @@ fn try_write(
     // Relative to its parent, the snapshot has the directory with its owner and mode, and nothing above it.
     args.push(Path::new(".").join(name).into());
 
-    let (status, summary, unreadable, errors) = restic.wait_for_lock(LOCKED_FOR, || {
-        let (mut summary, mut unreadable) = (None, None::<FileError>);
+    let (status, summary, file_errors, errors) = restic.wait_for_lock(LOCKED_FOR, || {
+        let (mut summary, mut saved, mut file_errors) = (None, None, FileErrors::default());
         let mut progress = Progress::new("backed up", 0);
-        let mut watch = |event: Event<'_>| match event {
-            Event::Output(line) => {
+        let mut watch = |event: Event<'_>| match (event, format) {
+            (Event::Output(line), Format::Json) => {
                 if let Ok(found) = serde_json::from_slice::<Summary>(line) {
                     summary = Some(found);
                 } else if let Ok(status) = serde_json::from_slice::<Status>(line) {
@@ -158,15 +129,10 @@ fn try_write(
                     progress.update(status.bytes_done);
                 }
             }
-            Event::Error(line) => {
-                if let Ok(error) = serde_json::from_slice::<FileError>(line)
-                    && !error.is_vanished()
-                    && unreadable.is_none()
-                {
-                    unreadable = Some(error);
-                }
-            }
-            Event::Tick { .. } => {}
+            (Event::Output(line), Format::Text) => saved = saved_snapshot(line).or(saved.take()),
+            (Event::Error(line), Format::Json) => file_errors.read_json(line),
+            (Event::Error(line), Format::Text) => file_errors.read_text(line),
+            (Event::Tick { .. }, _) => {}
         };
         let (status, _, errors) = restic.execute(Job {
             action,
@@ -176,25 +142,35 @@ fn try_write(
             watch: Some(&mut watch),
             ..Job::default()
         })?;
+        if let Some(snapshot_id) = saved {
+            summary = Some(Summary { snapshot_id, total_bytes_processed: directory.size() });
+        }
         match restic.failure(action, status, &errors) {
             error @ DataError::Locked { .. } if !status.success() => Err(error),
-            _ => Ok((status, summary, unreadable, errors)),
+            _ => Ok((status, summary, file_errors, errors)),
         }
     })?;
 
     let Some(summary) = summary.filter(|_| status.success() || status.code() == Some(INCOMPLETE)) else {
         return Err(restic.failure(action, status, &errors));
     };
-    let Some(error) = unreadable else { return Ok(summary) };
-    if !error.is_explained() {
+    let Some(error) = file_errors.into_failure(!status.success()) else { return Ok(summary) };
+    if error.cause.is_none() {
         verify(restic)?;
     }
-    if let Some(cause) = error.cause().filter(|cause| cause.contains(DAMAGED)) {
-        return Err(DataError::Damaged { repository: restic.repository.to_text(), cause });
+    if let Some(cause) = error.damage() {
+        return Err(DataError::Damaged { repository: restic.repository.to_text(), cause: cause.to_owned() });
     }
     // A restore must not take it for complete.
     forget(restic, &[&summary.snapshot_id])?;
-    Err(DataError::Unreadable { cause: error.cause(), path: error.item })
+    let path = error.path.unwrap_or_else(|| directory.path.display().to_string());
+    Err(DataError::Unreadable { cause: error.cause, path })
+}
+
+/// The id in the last line of `restic backup` without `--json`.
+fn saved_snapshot(line: &[u8]) -> Option<String> {
+    let id = str::from_utf8(line).ok()?.trim_end().strip_prefix("snapshot ")?.strip_suffix(" saved")?;
+    Some(id.to_owned())
 }
 
 /// Writes a snapshot of a service that has ended, with one call of restic, since the service waits for it. Its files

@@ -136,6 +136,46 @@ pub fn an_unreadable_file_is_an_error() {
     assert!(list(&site.settings("a", 1)).unwrap().is_empty());
 }
 
+/// Runs the real restic, and adds an error to every backup as version 0.14 reports it: only the text has the cause.
+const RESTIC_WITH_AN_ERROR: &str = r#"#!/bin/sh
+PATH=${PATH#*:}
+[ "$1" = backup ] || exec restic "$@"
+restic "$@" || exit
+case " $* " in
+  *' --json '*) echo '{"message_type":"error","error":{},"during":"archival","item":"data/busy"}' ;;
+  *) echo "error: NodeFromFileInfo: xattr.list data/busy: $CAUSE" ;;
+esac >&2
+exit 3
+"#;
+
+pub fn the_cause_of_an_unexplained_error_is_found() {
+    let site = Site::new();
+    site.write("a", "file", "text");
+    // Another process writes the program; see `an_unreadable_file_is_an_error`.
+    let mut install = Command::new("sh");
+    install.args(["-c", r#"printf %s "$0" >restic && chmod 755 restic"#, RESTIC_WITH_AN_ERROR]);
+    assert!(install.current_dir(site.dir.path()).status().unwrap().success());
+    let path = format!("{}:{}", site.dir.path().display(), std::env::var("PATH").unwrap());
+    let settings = site.settings("a", 1);
+    let back_up =
+        |cause| command("backup", &settings).env("PATH", &path).env("CAUSE", cause).output().unwrap();
+
+    let failed = back_up("input/output error");
+    assert!(
+        !failed.status.success() && text(&failed).contains("busy: input/output error"),
+        "{}",
+        text(&failed)
+    );
+    assert!(list(&settings).unwrap().is_empty());
+
+    let written = back_up("no such file or directory");
+    assert!(written.status.success(), "{}", text(&written));
+    let snapshots = list(&settings).unwrap();
+    assert!(matches!(snapshots[..], [Snapshot { verified: true, size: Some(4), .. }]), "{snapshots:?}");
+    restore_if_needed(&site.settings("b", 2)).unwrap();
+    assert_eq!(site.read("b", "file"), "text");
+}
+
 /// As root only, in a mount namespace of its own.
 pub fn a_full_disk_is_noticed_first() {
     let site = Site::new();
