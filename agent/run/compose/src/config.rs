@@ -133,7 +133,7 @@ impl Request {
     }
 }
 
-fn read_text(file: &Path) -> Result<String, Error> {
+pub(crate) fn read_text(file: &Path) -> Result<String, Error> {
     let unreadable = |why: String| Error::Format { what: file.display().to_string(), why };
     let about = fs::metadata(file).map_err(|error| unreadable(error.to_string()))?;
     if !about.is_file() || about.len() > FILE_BYTES {

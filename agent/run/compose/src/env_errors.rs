@@ -1,7 +1,8 @@
 //! Keeps the contents of a malformed file of variables out of Compose's error. Such a file has no values that `Mask`
 //! could look for, and Compose reports its errors only as sentences.
 
-use std::{fs, path::Path};
+use crate::config::read_text;
+use std::path::Path;
 
 /// In Compose's errors, text from the file follows each of these.
 const BEFORE_QUOTATION: [&str; 4] =
@@ -25,11 +26,7 @@ fn with_line(cause: &str, quotation: &str) -> Option<String> {
 }
 
 fn only_line_with(file: &Path, text: &str) -> Option<usize> {
-    // A pipe can't be read a second time.
-    if !file.is_file() {
-        return None;
-    }
-    let content = fs::read_to_string(file).ok()?;
+    let content = read_text(file).ok()?;
     let mut matches = (1..).zip(content.lines()).filter(|(_, line)| line.contains(text));
     let (number, _) = matches.next()?;
     matches.next().is_none().then_some(number)
@@ -38,6 +35,7 @@ fn only_line_with(file: &Path, text: &str) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     #[test]
     fn an_error_names_the_line_instead_of_its_text() {
