@@ -65,6 +65,7 @@ struct Model<'a> {
     received: &'a [Received],
     now: u64,
     living: BTreeSet<NodeId>,
+    overlay: Overlay,
 }
 
 impl Model<'_> {
@@ -90,7 +91,7 @@ impl Model<'_> {
     }
 
     fn observers(&self, subject: NodeId) -> Vec<NodeId> {
-        Overlay::of(&self.living).watchers(subject).to_vec()
+        self.overlay.watchers(subject).to_vec()
     }
 
     fn accusers(&self, subject: NodeId) -> Vec<NodeId> {
@@ -169,7 +170,7 @@ proptest! {
         after.iter_mut().for_each(|received| receive(&mut reports, &roster, received));
         let all: Vec<Received> = before.into_iter().chain(after).collect();
         let living = (1..=MEMBERS).map(NodeId).filter(|n| roster.get(*n).is_some()).collect();
-        let model = Model { received: &all, now, living };
+        let model = Model { received: &all, now, overlay: Overlay::of(&living), living };
         let vote_counts = vote_count(ME, &reports, &roster);
         let gone = model.gone();
         for subject in (1..=MEMBERS).map(NodeId).filter(|n| model.living.contains(n)) {
