@@ -232,7 +232,8 @@ impl DeadlinePage {
             fs::create_dir_all(dir).map_err(io_error("make the directory of", dir))?;
         }
         let path = path(dir, epoch);
-        let kept = Self::open(&path, epoch, boot)?;
+        // A new or recovered cluster may issue the number of a revoked epoch again. Old guards keep the revoked page.
+        let kept = Self::open(&path, epoch, boot)?.filter(|page| !page.lock().revoked);
         let in_memory = fs::symlink_metadata(&path).is_ok_and(|meta| meta.file_type().is_symlink());
         match kept {
             Some(kept) if in_memory => Ok(kept),
@@ -334,7 +335,7 @@ impl DeadlinePage {
         }
     }
 
-    /// Revokes the epoch for good. Its guards kill their process trees when they next read the page.
+    /// Revokes this page for good. Its guards kill their process trees when they next read the page.
     pub fn revoke(&self) {
         let mut content = self.lock();
         *content = self.mapping.read().unwrap_or(*content);

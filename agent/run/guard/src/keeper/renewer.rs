@@ -63,6 +63,8 @@ pub struct LeaseRenewer {
     wanted: bool,
     routes: BTreeMap<NodeId, Route>,
     page: Option<(LeaseEpoch, DeadlinePage)>,
+    /// The pages of former epochs whose deadlines haven't passed yet.
+    replaced_pages: BTreeMap<LeaseEpoch, DeadlinePage>,
     delivery: BTreeMap<NodeId, Delivery>,
     /// Since when there has been no valid deadline.
     no_lease_since: Option<Instant>,
@@ -85,6 +87,7 @@ impl LeaseRenewer {
             wanted: false,
             routes: BTreeMap::new(),
             page: None,
+            replaced_pages: BTreeMap::new(),
             delivery: BTreeMap::new(),
             no_lease_since: None,
             revoked: false,
@@ -182,9 +185,9 @@ impl LeaseRenewer {
             return;
         }
         if self.page.as_ref().is_none_or(|(of, _)| *of != grant.epoch) {
-            // The page of the old epoch stays as it is. Its guards end at its deadline.
+            self.replaced_pages.remove(&grant.epoch);
             match DeadlinePage::create_or_open(&self.dir, grant.epoch, self.boot) {
-                Ok(page) => self.page = Some((grant.epoch, page)),
+                Ok(page) => self.replaced_pages.extend(self.page.replace((grant.epoch, page))),
                 Err(error) => {
                     report_error(&format!("without a deadline page no workload can run: {error}"));
                     return; // the agent repeats its information soon, and this is tried again
@@ -229,7 +232,20 @@ impl LeaseRenewer {
         self.routes.get(&voter).is_some_and(|route| route.key_id == key_id)
     }
 
+    /// Ends the pauses that wait for a former epoch, which is never renewed. Nothing else ends that of a database's
+    /// primary, because its instance stays on this node. What still runs keeps its deadline.
+    fn revoke_expired_pages(&mut self, now: Clocks) {
+        self.replaced_pages.retain(|_, page| {
+            let is_expired = page.deadline().is_over(now);
+            if is_expired {
+                page.revoke();
+            }
+            !is_expired
+        });
+    }
+
     fn step(&mut self, now: Clocks, event: Event, out: &mut Vec<Out>) {
+        self.revoke_expired_pages(now);
         let Some(kept) = &mut self.kept else { return };
         let mut effects = Vec::new();
         kept.holder.step(now, event, &mut effects);

@@ -246,6 +246,48 @@ fn a_new_epoch_gets_a_new_page_and_the_old_one_stays() {
     assert_eq!(rig.deadline(next), at(100).after(LAN.lease));
 }
 
+/// A keeper that has renewed `EPOCH` at 0 ms, and the page as a guard has it.
+fn with_a_guard() -> (Rig, PageReader) {
+    let mut rig = Rig::new();
+    let renewal = rig.apply_info(0, info(EPOCH)).asked_here.unwrap();
+    rig.answer(5, 2, &renewal, RenewalVerdict::Acked, true);
+    rig.answer(5, 3, &renewal, RenewalVerdict::Acked, true);
+    let page = PageReader::open(rig.dir.path(), EPOCH).unwrap();
+    (rig, page)
+}
+
+#[test]
+fn an_expired_page_is_revoked_only_for_another_epoch() {
+    let (mut rig, page) = with_a_guard();
+    rig.apply_info(10_000, knows_nothing());
+    rig.apply_info(11_000, info(EPOCH));
+    assert!(!page.read().unwrap().revoked);
+    rig.apply_info(12_000, info(LeaseEpoch(8)));
+    assert!(page.read().unwrap().revoked);
+}
+
+#[test]
+fn a_replaced_page_is_revoked_only_after_its_deadline() {
+    let (mut rig, page) = with_a_guard();
+    rig.apply_info(100, info(LeaseEpoch(8)));
+    rig.apply_info(200, info(LeaseEpoch(9)));
+    assert!(!page.read().unwrap().revoked);
+    rig.tick(10_000);
+    assert!(page.read().unwrap().revoked);
+}
+
+#[test]
+fn the_number_of_a_former_epoch_can_be_issued_again() {
+    for replaced_at in [100, 10_000] {
+        let (mut rig, _) = with_a_guard();
+        rig.apply_info(replaced_at, info(LeaseEpoch(8)));
+        let renewal = rig.apply_info(20_000, info(EPOCH)).asked_here.unwrap();
+        rig.answer(20_005, 2, &renewal, RenewalVerdict::Acked, true);
+        rig.answer(20_005, 3, &renewal, RenewalVerdict::Acked, true);
+        assert_eq!(rig.deadline(EPOCH), at(20_000).after(LAN.lease));
+    }
+}
+
 #[test]
 fn a_revoked_epoch_is_renewed_often_at_first_and_then_seldom() {
     let mut rig = Rig::new();

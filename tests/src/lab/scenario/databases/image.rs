@@ -3,13 +3,16 @@
 use super::{print_story, try_out};
 use crate::lab::{
     Lab, LabError, command,
-    database::{WHOLE_WITHIN, installation, server},
+    database::{Roles, WHOLE_WITHIN, client::Client, installation, server},
     engine::Engine,
-    report::Report,
+    report::{Report, Run},
     scenario::{in_empty_lab, of},
+    wait::wait_until,
 };
-use std::{fs, process::Command};
+use std::{fs, process::Command, time::Duration};
 
+/// Half the limit of a pause, which a replaced primary must not wait for.
+const PAUSE_ENDS_WITHIN: Duration = Duration::from_secs(30);
 /// Packs this machine's installation `$0`, with its libraries, into the archive `$1`.
 const PACK: &str = "libraries=$(ldd /bin/sh $0/bin/* $0/lib/libpqwalreceiver.so | grep -o '/[^ ]* (0x' | cut -d' ' -f1 | sort -u); \
                     mkdir -p $1.d/etc; tar -chf - --exclude=bitcode --exclude='llvmjit*' --exclude=man --exclude=localtime $0 /usr/share/postgresql \
@@ -31,19 +34,23 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         let mut story = || {
             let client = lab.open_database()?;
             lab.ask(0, &["backup", "now", "db"])?;
-            (0..count).try_for_each(|_| {
-                try_out(
-                    lab,
-                    &client,
-                    report,
-                    ("primary cut", |lab, client, roles, _| {
-                        lab.net().silence(roles.primary)?;
-                        client.until_it_writes(Some(server(roles.confirming)), WHOLE_WITHIN).map(drop)
-                    }),
-                )
-            })
+            (0..count).try_for_each(|_| try_out(lab, &client, report, ("primary cut", primary_cut)))
         };
         story().inspect_err(|_| print_story(lab))
+    })
+}
+
+fn primary_cut(lab: &mut Lab, client: &Client, roles: Roles, _: &mut Run) -> Result<(), LabError> {
+    let former = lab.postmaster(roles.primary);
+    lab.net().silence(roles.primary)?;
+    client.until_it_writes(Some(server(roles.confirming)), WHOLE_WITHIN)?;
+    lab.net().heal()?;
+    wait_until("the paused primary to end", PAUSE_ENDS_WITHIN, || {
+        if lab.postmaster(roles.primary) == former {
+            Err(format!("its process is {former:?}"))
+        } else {
+            Ok(())
+        }
     })
 }
 
