@@ -185,6 +185,7 @@ impl LeaseRenewer {
             return;
         }
         if self.page.as_ref().is_none_or(|(of, _)| *of != grant.epoch) {
+            // If a former epoch is issued again, its page is reused and must not be revoked.
             self.replaced_pages.remove(&grant.epoch);
             match DeadlinePage::create_or_open(&self.dir, grant.epoch, self.boot) {
                 Ok(page) => self.replaced_pages.extend(self.page.replace((grant.epoch, page))),
@@ -232,8 +233,9 @@ impl LeaseRenewer {
         self.routes.get(&voter).is_some_and(|route| route.key_id == key_id)
     }
 
-    /// Ends the pauses that wait for a former epoch, which is never renewed. Nothing else ends that of a database's
-    /// primary, because its instance stays on this node. What still runs keeps its deadline.
+    /// Makes guards kill the workloads that are paused under a former epoch, which is no longer renewed. The agent
+    /// doesn't stop a database's paused primary, because its instance stays placed here. A page is revoked only after
+    /// its deadline, so no running workload ends early.
     fn revoke_expired_pages(&mut self, now: Clocks) {
         self.replaced_pages.retain(|_, page| {
             let is_expired = page.deadline().is_over(now);
