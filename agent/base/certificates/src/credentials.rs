@@ -8,6 +8,7 @@ use cluster_core::time::WallTime;
 use holdfast_common::{StorageError, TlsFiles, files};
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use std::{
+    fs::DirEntry,
     net::IpAddr,
     path::{Path, PathBuf},
 };
@@ -19,6 +20,8 @@ pub const DIR: &str = "certificate";
 pub const AUTHORITY: &str = "authority.pem";
 /// In it: the name of the cluster that `holdfast ca init` prepared.
 pub const CLUSTER: &str = "cluster";
+/// In it: how the names of the certificates of database servers begin. Clusters without an authority have them, too.
+const DATABASE_PREFIX: &str = "database-";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
@@ -39,6 +42,26 @@ fn paths(data_dir: &Path) -> [PathBuf; 3] {
 pub fn tls_files(data_dir: &Path) -> TlsFiles {
     let [node, ca, _] = paths(data_dir);
     TlsFiles { ca, cert: node.clone(), key: node }
+}
+
+/// The file with the key and the certificate of this node's server of a database.
+#[must_use]
+pub fn database_file(data_dir: &Path, database: &str) -> PathBuf {
+    data_dir.join(DIR).join(format!("{DATABASE_PREFIX}{database}.pem"))
+}
+
+/// Whether this node belongs to a cluster with an authority of its own, even if it has lost its certificate.
+///
+/// Certificates of databases say nothing about that. If the directory is empty or unreadable, it may have held either
+/// kind, and the setting `insecure` decides.
+#[must_use]
+pub fn is_enrolled(data_dir: &Path, insecure: bool) -> bool {
+    let directory = data_dir.join(DIR);
+    let is_of_database = |entry: &DirEntry| entry.file_name().to_string_lossy().starts_with(DATABASE_PREFIX);
+    match std::fs::read_dir(&directory).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+        Ok(entries) if !entries.is_empty() => !entries.iter().all(is_of_database),
+        _ => directory.is_dir() && !insecure,
+    }
 }
 
 impl Credentials {
@@ -178,6 +201,28 @@ mod tests {
         let order = Order { holder, public_key, hosts, lasts: Duration::from_secs(30 * 86_400) };
         let node = key + &authority.sign(&order).unwrap();
         Credentials { node, authorities: authority.certificate.clone(), token: "0a".into() }
+    }
+
+    #[test]
+    fn only_the_files_of_a_node_or_an_authority_show_an_enrolment() {
+        // Without `insecure`, and with it.
+        let judge = |data_dir: &Path| [false, true].map(|insecure| is_enrolled(data_dir, insecure));
+        let cases: [(&[&str], _); 6] = [
+            (&[], [true, false]),
+            (&["database-db.pem", "database-other.pem"], [false, false]),
+            (&["database-db.pem.new"], [false, false]),
+            (&["database-db.pem", "ca.pem"], [true, true]),
+            (&["token"], [true, true]),
+            (&[AUTHORITY], [true, true]),
+        ];
+        for (names, expected) in cases {
+            let data_dir = tempfile::tempdir().unwrap();
+            assert_eq!(judge(data_dir.path()), [false, false]);
+            let directory = data_dir.path().join(DIR);
+            std::fs::create_dir(&directory).unwrap();
+            names.iter().for_each(|name| std::fs::write(directory.join(name), "").unwrap());
+            assert_eq!(judge(data_dir.path()), expected, "{names:?}");
+        }
     }
 
     #[test]

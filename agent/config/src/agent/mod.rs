@@ -15,7 +15,7 @@ use cluster_core::{
     ledger::{AccessRole, Role, Settings},
     timing::Timing,
 };
-use holdfast_certificates::{credentials::DIR as CERTIFICATES, token::Token};
+use holdfast_certificates::{credentials::is_enrolled, token::Token};
 use holdfast_common::{TlsFiles, private::secret_directory, text_file};
 use holdfast_export::Export;
 use std::{
@@ -250,8 +250,7 @@ fn build(read: &Reader<'_>, fencing: Fencing, context: &Context) -> Result<Agent
     }
     let cluster = cluster.or_else(|| join.token.as_ref().map(|token| token.cluster.clone()));
     // Without a file of its own, an agent gets or makes its certificate when it starts.
-    let is_managed =
-        tls.is_none() && !insecure && (join.token.is_some() || data_dir.join(CERTIFICATES).is_dir());
+    let is_managed = tls.is_none() && !insecure && (join.token.is_some() || is_enrolled(&data_dir, insecure));
     let config = AgentConfig {
         name: name(read, context)?,
         names_node: read.value("name").is_some(),

@@ -12,7 +12,7 @@ use cluster_core::{
 };
 use holdfast_certificates::{
     authority::{new_key, self_signed_server},
-    credentials::{DIR, covers, is_old, is_signed_by},
+    credentials::{covers, database_file, is_old, is_signed_by},
 };
 use holdfast_common::{clock, files};
 use holdfast_database::protocol::Certificate;
@@ -100,7 +100,7 @@ impl Keeper {
     }
 
     fn file(&self, database: &str) -> PathBuf {
-        self.enrolment.local.identity.data_dir.join(DIR).join(format!("database-{database}.pem"))
+        database_file(&self.enrolment.local.identity.data_dir, database)
     }
 
     fn publish(&self, database: &str, pem: String, wanted: &Wanted) {

@@ -7,7 +7,7 @@ use cluster_core::{
 };
 use holdfast_certificates::{
     authority::{self, Authority, AuthorityError, Order},
-    credentials::{Credentials, DIR, tls_files},
+    credentials::{Credentials, DIR, is_enrolled, tls_files},
     holder::{Holder, Subject},
     token::Token,
 };
@@ -104,7 +104,7 @@ pub async fn load(
         (Some(known), None, None) => {
             return Err(CertificateError::Unavailable(unusable(&known, &identity.name)));
         }
-        (None, None, None) if data_dir.join(DIR).is_dir() => return Err(missing(config)),
+        (None, None, None) if is_enrolled(data_dir, config.insecure) => return Err(missing(config)),
         (None, None, None) => {
             if !config.insecure && config.join.seeds.iter().any(|seed| !is_loopback(seed)) {
                 tracing::warn!(
@@ -133,7 +133,7 @@ pub fn check(config: &AgentConfig, has_authority: bool) -> Result<(), Certificat
         _ if has_authority => {}
         (_, Some(token)) => return pinned_authority(config, token).map(drop),
         (Some(known), None) => return Err(CertificateError::Unavailable(unusable(&known, &config.name))),
-        (None, None) if config.data_dir.join(DIR).is_dir() => return Err(missing(config)),
+        (None, None) if is_enrolled(&config.data_dir, config.insecure) => return Err(missing(config)),
         (None, None) => {}
     }
     Ok(())
