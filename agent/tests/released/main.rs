@@ -1,5 +1,5 @@
-//! Tests that this build reads what the first release wrote: its log gives the same ledger, and an agent starts on its
-//! data directory.
+//! Tests that this build reads what the releases wrote: their logs give the same ledger, and an agent starts on
+//! their data directories.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
@@ -85,12 +85,10 @@ fn a_log_of_level_4_gives_the_same_ledger_after_each_entry() {
     assert_eq!(replay("log-4.bin"), level_4::commands().len());
 }
 
-/// `log-4.bin` may get further entries until its level is released.
-#[test]
-#[ignore = "writes target/tmp/log-4.bin"]
-fn write_log_4() {
+/// The content of a file for `replay`.
+fn encode_log(commands: Vec<cluster_core::ledger::Command>) -> Vec<u8> {
     let (mut file, mut ledger) = (vec![0; 4], Ledger::new());
-    for (index, command) in (1..).zip(level_4::commands()) {
+    for (index, command) in (1..).zip(commands) {
         let reply = ledger.apply(LogId { term: 1, index }, &command).unwrap();
         assert!(!matches!(reply, Reply::Rejected(_)), "entry {index}: {reply:?}");
         let bytes = codec::encode_command(&command);
@@ -98,7 +96,15 @@ fn write_log_4() {
         file.extend(bytes);
         file.extend(hash(&codec::encode_ledger(&ledger)).to_le_bytes());
     }
-    fs::write(Path::new(env!("CARGO_TARGET_TMPDIR")).join("log-4.bin"), file).unwrap();
+    file
+}
+
+/// Agents of 0.3.0 read these entries during an upgrade.
+#[test]
+fn entries_of_level_4_are_written_as_they_were_released() {
+    let released = fs::read(released_file("log-4.bin")).unwrap();
+    assert_eq!(hash(&released), 0x08f1_ce46_28b9_3786, "a released file never changes");
+    assert!(encode_log(level_4::commands()) == released, "new fields and rules need a higher level");
 }
 
 #[test]
@@ -118,6 +124,19 @@ fn a_saved_ledger_of_format_2_is_read_whole() {
     );
 }
 
+#[test]
+fn a_saved_ledger_of_format_4_is_read_whole() {
+    let file = fs::read(released_file("ledger-4.saved")).unwrap();
+    let saved = holdfast_ledger_file::decode(&file).unwrap();
+    let ledger = saved.ledger;
+    assert_eq!((saved.version.as_str(), ledger.format, ledger.level), ("0.3.0", 4, 4));
+    let workloads: Vec<&String> = ledger.workloads.keys().collect();
+    assert_eq!(workloads, ["db", "store", "store.data", "web"]);
+    let encoded = codec::encode_ledger(&ledger);
+    let (_format, fields) = encoded.split_first().unwrap();
+    assert!(file.ends_with(fields), "a field was dropped or changed");
+}
+
 struct Agent {
     process: Child,
     address: String,
@@ -125,16 +144,16 @@ struct Agent {
 }
 
 impl Agent {
-    /// Starts an agent on a copy of the released data directory, with free ports.
-    fn start() -> Self {
+    /// Starts an agent on a copy of a released data directory, with free ports.
+    fn start(fixture: &str, settings: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let data = directory.path().join("data");
-        copy(&released_file("data"), &data);
+        copy(&released_file(fixture), &data);
         let port = free_ports(2).unwrap().start;
         let [address, http_address] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
         let config = directory.path().join("agent.toml");
         let text = format!(
-            "name = \"n1\"\ncluster = \"shop\"\ndata_dir = {data:?}\n[listen]\ngrpc = \"{address}\"\nhttp = \
+            "name = \"n1\"\ncluster = \"shop\"\ndata_dir = {data:?}\n{settings}\n[listen]\ngrpc = \"{address}\"\nhttp = \
              \"{http_address}\"\n[join]\nexpect = 1\n"
         );
         fs::write(&config, text).unwrap();
@@ -214,7 +233,7 @@ fn fields(answer: &Value, list: &str, key: &str, field: &str) -> Vec<String> {
 
 #[test]
 fn an_agent_starts_on_the_released_data_directory() {
-    let agent = Agent::start();
+    let agent = Agent::start("data", "");
     let runs = |answer: &Value| {
         let workloads = answer["workloads"].as_array().unwrap();
         workloads.iter().any(|w| w["name"] == "web" && w["running"] == 2)
@@ -233,4 +252,19 @@ fn an_agent_starts_on_the_released_data_directory() {
     // The log was continued, and not created again.
     let raft = agent.ask(&["raft", "status"]).unwrap();
     assert!(raft["last_log_index"].as_u64() > Some(45), "{raft}");
+}
+
+/// Its directory `certificate` has only the certificate of a database. A cluster on loopback needs no `insecure`.
+#[test]
+fn an_agent_without_tls_starts_on_the_data_directory_of_level_4() {
+    for settings in ["insecure = true", ""] {
+        let agent = Agent::start("data-4", settings);
+        let status = agent.until(&["status"], |status| status["consistent"] == true);
+        assert_eq!(fields(&status, "workloads", "name", "stopped"), ["db=true", "web=true"]);
+        // "an example value", in Base64.
+        agent.until(&["secret", "get", "key"], |secret| secret["value"] == "YW4gZXhhbXBsZSB2YWx1ZQ==");
+        // It needs the secret.
+        agent.ask(&["workload", "start", "web"]).unwrap();
+        agent.until(&["workload", "show", "web"], |web| web["healthy"] == 1);
+    }
 }
