@@ -1,7 +1,7 @@
 //! What happens to files.
 
 use crate::site::{Site, command, noise, text};
-use holdfast_backup::{Restored, backup, list, restore_if_needed};
+use holdfast_backup::{Restored, Settings, VARIABLE, backup, list, restore_if_needed};
 use std::{
     fs::{self, File},
     os::unix::{
@@ -11,7 +11,7 @@ use std::{
     process::Command,
     sync::atomic::{AtomicBool, Ordering},
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 const SPARSE_BYTES: u64 = 20 << 20;
@@ -117,29 +117,42 @@ pub fn a_live_directory_can_change() {
     assert_eq!(site.read("b", "stays"), "here");
 }
 
-pub fn a_large_tree_stays_quick() {
+/// Runs `holdfast data COMMAND`. Returns how many system calls it and restic have made to read and to write.
+fn count_calls(command: &str, settings: &Settings) -> usize {
+    // The kernel adds the counters of a process to those of the parent that has waited for it.
+    let output = Command::new("sh")
+        .args(["-c", r#""$0" data "$1" >&2 && cat /proc/$$/io; exit"#])
+        .arg(std::env::current_exe().unwrap())
+        .arg(command)
+        .env(VARIABLE, serde_json::to_string(settings).unwrap())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    let counters = String::from_utf8(output.stdout).unwrap();
+    let counter = |name| counters.lines().find_map(|line| line.strip_prefix(name)?.parse::<usize>().ok());
+    counter("syscr: ").unwrap() + counter("syscw: ").unwrap()
+}
+
+pub fn a_large_tree_costs_few_calls_for_each_file() {
     const FILES: usize = 20_000;
-    /// Far more than a slow machine needs.
-    const LIMIT: Duration = Duration::from_secs(120);
     let site = Site::new();
     for number in 0..FILES {
         let dir = site.data("a").join(format!("{}", number % 200));
         fs::create_dir_all(&dir).unwrap();
         fs::write(dir.join(number.to_string()), number.to_string()).unwrap();
     }
-    let timed = |what: &str, run: &dyn Fn()| {
-        let started = Instant::now();
-        run();
-        let took = started.elapsed();
-        println!("{what} of {FILES} files took {took:.1?}");
-        assert!(took < LIMIT, "{what} took {took:?}");
-    };
-    timed("the first backup", &|| drop(backup(&site.settings("a", 1)).unwrap()));
-    timed("the second backup", &|| drop(backup(&site.settings("a", 1)).unwrap()));
-    timed("the restore", &|| drop(restore_if_needed(&site.settings("b", 2)).unwrap()));
-    timed("another start", &|| {
-        assert_eq!(restore_if_needed(&site.settings("b", 2)).unwrap(), Restored::Current)
-    });
+    let (source, target) = (site.settings("a", 1), site.settings("b", 2));
+    for (what, command, settings, expected) in [
+        ("the first backup", "backup", &source, FILES..10 * FILES),
+        ("the second backup", "backup", &source, 0..FILES),
+        ("the restore", "restore-if-needed", &target, FILES..10 * FILES),
+        ("another start", "restore-if-needed", &target, 0..FILES / 10),
+    ] {
+        let calls = count_calls(command, settings);
+        println!("{what} of {FILES} files made {calls} calls");
+        assert!(expected.contains(&calls), "{what} made {calls} calls instead of {expected:?}");
+    }
+    assert_eq!(restore_if_needed(&target).unwrap(), Restored::Current);
     assert_eq!(site.read("b", "199/19999"), "19999");
 }
 

@@ -44,7 +44,7 @@ const GROUPS: &[Group] = &[
             ("a_hanging_store_delays_a_stop_for_seconds", last::a_hanging_store),
             ("everything_about_files_survives", files::everything_about_files_survives),
             ("a_live_directory_can_change", files::a_live_directory_can_change),
-            ("a_large_tree_stays_quick", files::a_large_tree_stays_quick),
+            ("a_large_tree_costs_few_calls_for_each_file", files::a_large_tree_costs_few_calls_for_each_file),
             ("the_newest_generation_is_restored", generations::the_newest_generation_is_restored),
             ("data_without_a_record_is_kept_unless_others_went_on", generations::data_without_a_record),
             ("snapshots_of_another_cluster_are_left_alone", generations::another_clusters_snapshots),
