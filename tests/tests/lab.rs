@@ -18,11 +18,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// These measure speed or costs, and check no safety promise. Their tests are named `slow::NAME`, which `.ci/run` skips.
-const ALONE: [&str; 5] = ["causes", "detect", "idle", "many", "versus-serf"];
-/// Scenarios whose names begin like this run database servers or a container engine, which take a core by themselves.
-const HEAVY: [&str; 2] = ["database", "compose"];
-
 static MACHINE: Machine = Machine::new();
 static STALLS: LazyLock<Stalls> = LazyLock::new(Stalls::default);
 static FINISHED: Mutex<Vec<Finished>> = Mutex::new(Vec::new());
@@ -66,16 +61,6 @@ fn main() -> ExitCode {
     conclusion.exit_code()
 }
 
-fn load_of(scenario: &Scenario) -> Load {
-    if ALONE.contains(&scenario.name) {
-        Load::Whole
-    } else if HEAVY.iter().any(|start| scenario.name.starts_with(start)) {
-        Load::Heavy
-    } else {
-        Load::Light
-    }
-}
-
 fn trial(arguments: &Arguments, scenario: &'static Scenario, options: ScenarioOptions) -> Trial {
     let test = move || play(scenario, &options);
     let needs: Vec<&str> = scenario.namespaces.then_some("root").into_iter().chain(scenario.peer).collect();
@@ -83,7 +68,8 @@ fn trial(arguments: &Arguments, scenario: &'static Scenario, options: ScenarioOp
         return Trial::test(scenario.name, test);
     }
     let missing = || scenario.missing().map(|missing| missing.to_string());
-    let group = if ALONE.contains(&scenario.name) { "slow::" } else { "" };
+    // Measurements check no safety promise, so `.ci/run` skips them.
+    let group = if scenario.load == Load::Whole { "slow::" } else { "" };
     holdfast_tiers::on_request(
         arguments,
         format!("{group}{}", scenario.name),
@@ -94,7 +80,7 @@ fn trial(arguments: &Arguments, scenario: &'static Scenario, options: ScenarioOp
 }
 
 fn play(scenario: &Scenario, options: &ScenarioOptions) -> Result<(), Failed> {
-    let _turn = MACHINE.wait_for_turn(load_of(scenario));
+    let _turn = MACHINE.wait_for_turn(scenario.load);
     let began = Instant::now();
     let outcome = attempts::run(&STALLS, || scenario.run(scenario.short, options.clone()));
     let finished = Finished { name: scenario.name, took: began.elapsed(), retries: outcome.retries };

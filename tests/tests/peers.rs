@@ -1,6 +1,8 @@
 //! Tests the real agent with third-party programs: `cargo test --workspace --test peers -- --ignored`.
 //!
 //! The tests run side by side, as far as their lanes allow. `--test-threads 1` runs them one after the other.
+//!
+//! `.ci/run` skips a test named `SUBJECT::…` while the files of that subject are unchanged: see `.ci/subjects`.
 
 #[path = "peers/alertmanager.rs"]
 mod alertmanager;
@@ -71,63 +73,63 @@ static CASES: &[Case] = &[
         run: reflection::reads_the_status,
     },
     Case {
-        name: "postfix_accepts_mails_over_starttls_and_implicit_tls",
+        name: "mail::postfix_accepts_mails_over_starttls_and_implicit_tls",
         needs: "root, Postfix and Dovecot",
         missing: peers::mail::missing,
         lane: &LIGHT,
         run: mail::both_kinds_of_tls,
     },
     Case {
-        name: "refused_mails_and_wrong_certificates_are_reported",
+        name: "mail::refused_mails_and_wrong_certificates_are_reported",
         needs: "root, Postfix and Dovecot",
         missing: peers::mail::missing,
         lane: &LIGHT,
         run: mail::refusals,
     },
     Case {
-        name: "a_resolved_mail_is_threaded_under_the_firing_one",
+        name: "mail::a_resolved_mail_is_threaded_under_the_firing_one",
         needs: "root, Postfix and Dovecot",
         missing: peers::mail::missing,
         lane: &LIGHT,
         run: mail::threads,
     },
     Case {
-        name: "alertmanager_shows_firing_alerts_and_drops_resolved_ones",
+        name: "monitoring::alertmanager_shows_firing_alerts_and_drops_resolved_ones",
         needs: "Alertmanager",
         missing: peers::alertmanager::missing,
         lane: &LIGHT,
         run: alertmanager::shows_firing_alerts,
     },
     Case {
-        name: "alertmanager_checks_the_password_and_its_certificate_is_checked",
+        name: "monitoring::alertmanager_checks_the_password_and_its_certificate_is_checked",
         needs: "Alertmanager",
         missing: peers::alertmanager::missing,
         lane: &LIGHT,
         run: alertmanager::checks_credentials,
     },
     Case {
-        name: "an_imported_configuration_notifies_the_same_receivers",
+        name: "monitoring::an_imported_configuration_notifies_the_same_receivers",
         needs: "Alertmanager",
         missing: peers::alertmanager::missing,
         lane: &LIGHT,
         run: import::notifies_the_same_receivers,
     },
     Case {
-        name: "amtool_routes_as_the_imported_file_does",
+        name: "monitoring::amtool_routes_as_the_imported_file_does",
         needs: "amtool",
         missing: || installed::missing(&[("amtool", "prometheus-alertmanager")]),
         lane: &LIGHT,
         run: import::routes_as_amtool,
     },
     Case {
-        name: "paging_requests_match_those_of_alertmanager",
+        name: "monitoring::paging_requests_match_those_of_alertmanager",
         needs: "Alertmanager",
         missing: peers::alertmanager::missing,
         lane: &LIGHT,
         run: paging::requests_match,
     },
     Case {
-        name: "alerts_that_prometheus_sends_to_three_agents_are_notified_once",
+        name: "monitoring::alerts_that_prometheus_sends_to_three_agents_are_notified_once",
         needs: "Prometheus",
         missing: peers::prometheus::missing,
         lane: &LIGHT,
@@ -148,14 +150,14 @@ static CASES: &[Case] = &[
         run: dashboard::follows_a_failure,
     },
     Case {
-        name: "promtool_accepts_the_rules_and_the_configuration",
+        name: "monitoring::promtool_accepts_the_rules_and_the_configuration",
         needs: "promtool",
         missing: || installed::missing(&[("promtool", "prometheus")]),
         lane: &LIGHT,
         run: monitoring::promtool,
     },
     Case {
-        name: "prometheus_nagios_and_icinga_show_a_lost_host_and_its_return",
+        name: "monitoring::prometheus_nagios_and_icinga_show_a_lost_host_and_its_return",
         needs: "root, Prometheus, Nagios, Icinga and restic",
         missing: monitoring::missing,
         lane: &HEAVY,
@@ -176,14 +178,14 @@ static CASES: &[Case] = &[
         run: fencing::asks_a_fence_agent,
     },
     Case {
-        name: "zabbix_stores_the_value",
+        name: "monitoring::zabbix_stores_the_value",
         needs: "a Zabbix proxy",
         missing: peers::zabbix::missing,
         lane: &LIGHT,
         run: zabbix::stores_the_value,
     },
     Case {
-        name: "zabbix_discovers_a_cluster_and_shows_a_lost_host",
+        name: "monitoring::zabbix_discovers_a_cluster_and_shows_a_lost_host",
         needs: "root, a Zabbix server and PostgreSQL",
         missing: zabbix_server::missing,
         lane: &HEAVY,
@@ -197,14 +199,14 @@ static CASES: &[Case] = &[
         run: link::acknowledges,
     },
     Case {
-        name: "log_systems_take_events_and_output",
+        name: "logs::log_systems_take_events_and_output",
         needs: "root, syslog-ng, journald, rotel and Node.js",
         missing: peers::export::missing,
         lane: &LIGHT,
         run: export::real_receivers,
     },
     Case {
-        name: "opensearch_gets_each_line_once",
+        name: "logs::opensearch_gets_each_line_once",
         needs: "OpenSearch",
         missing: peers::opensearch::missing,
         lane: &HEAVY,
@@ -261,7 +263,7 @@ fn missing_for_namespaces() -> Option<String> {
 
 /// Founds a cluster of one agent with this alerting configuration.
 fn cluster(alerts: &str) -> Result<Lab, LabError> {
-    let mut lab = Lab::new(Plan { hosts: 1, expect: 1, namespaces: false })?;
+    let mut lab = Lab::new(Plan::on_loopback(1))?;
     lab.found()?;
     lab.apply_alerts(0, alerts)?;
     Ok(lab)
@@ -269,7 +271,7 @@ fn cluster(alerts: &str) -> Result<Lab, LabError> {
 
 /// Founds a cluster of one agent with this text at the end of its file.
 fn cluster_with(text: &str) -> Result<Lab, LabError> {
-    let mut lab = Lab::new(Plan { hosts: 1, expect: 1, namespaces: false })?;
+    let mut lab = Lab::new(Plan::on_loopback(1))?;
     export::add_exports(&lab, 0, text)?;
     lab.found()?;
     Ok(lab)

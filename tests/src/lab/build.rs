@@ -25,7 +25,8 @@ pub fn older(from: &str) -> Result<PathBuf, String> {
         .map_err(|_| format!("\"{from}\" is neither a commit nor a file"))?;
     let lab = root.join("target/lab");
     let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
-    let binary = lab.join(format!("holdfast-{commit}-{profile}"));
+    let programs = lab.join(format!("{commit}-{profile}"));
+    let binary = programs.join("holdfast");
     if binary.is_file() {
         return Ok(binary);
     }
@@ -38,8 +39,14 @@ pub fn older(from: &str) -> Result<PathBuf, String> {
     let built = cargo(&tree, Some(&target));
     git(&root, &["worktree", "remove", "--force", &path])?;
     built?;
-    let from = target.join(profile).join("holdfast");
-    fs::copy(&from, &binary).map_err(|e| format!("can't copy {}: {e}", from.display()))?;
+    // Early releases have no `holdfast-guard`. The agent comes last, because it marks the directory as complete.
+    for name in ["holdfast-guard", "holdfast"] {
+        let built = target.join(profile).join(name);
+        if built.exists() {
+            let moved = fs::create_dir_all(&programs).and_then(|()| fs::rename(&built, programs.join(name)));
+            moved.map_err(|error| format!("can't move {}: {error}", built.display()))?;
+        }
+    }
     Ok(binary)
 }
 

@@ -1,6 +1,8 @@
 //! A certificate authority, created for each lab, and the certificates that it signs.
 
 use super::error::LabError;
+use holdfast_common::TlsFiles;
+use holdfast_transport::tls::Tls;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::{
     path::{Path, PathBuf},
@@ -21,6 +23,12 @@ pub struct Files {
 }
 
 impl Files {
+    /// For a client in this process.
+    pub fn load(&self) -> Result<Tls, LabError> {
+        let Self { ca, cert, key } = self.clone();
+        Tls::load(&TlsFiles { ca, cert, key }).map_err(|error| LabError::Failed(error.to_string()))
+    }
+
     /// The options of `holdfast` that name them.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {

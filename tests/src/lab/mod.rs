@@ -1,13 +1,14 @@
 //! The lab runs the real binary as agents on several simulated hosts of one machine, with real processes as workloads,
 //! and injects faults.
 //!
-//! Hosts are network namespaces or, without root, ports on loopback. The state of the agents is read through the
-//! `holdfast` command line. When workloads really ran is read from their stamps.
+//! Hosts are network namespaces or, without root, ports on loopback. The state of the agents is read through their
+//! API, and changed with the `holdfast` command line. When workloads really ran is read from their stamps.
 
 pub mod attempts;
 pub mod background;
 pub mod build;
 pub mod certificates;
+mod client;
 pub mod command;
 pub mod cost;
 pub mod database;
@@ -38,36 +39,23 @@ pub mod wait;
 pub mod writer;
 
 pub use error::LabError;
-pub use host::{Host, free_ports};
+pub use host::{Host, Plan, free_ports};
 
 use certificates::{Authority, Files};
-use command::Output;
+use client::Connections;
 use cost::Meter;
 use network::{HUB_ADDRESS, Network, RECEIVER_PORT};
 use receiver::Receiver;
-use state::{Failure, Failures, Status};
+use state::Status;
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 use wait::wait_until;
 
-/// Ends a client command that hangs. Some wait for long by design, `leave` for up to two minutes.
-const CLIENT_LIMIT: Duration = Duration::from_secs(150);
 /// The time limit for founding a cluster, on a busy machine, too.
 pub const FOUNDED_WITHIN: Duration = Duration::from_secs(30);
-
-/// The layout of a lab.
-#[derive(Clone, Copy, Debug)]
-pub struct Plan {
-    pub hosts: usize,
-    /// How many agents found the cluster.
-    pub expect: usize,
-    /// Whether each host has a network namespace. Otherwise all share loopback, and only processes can be made to fail.
-    pub namespaces: bool,
-}
 
 pub struct Lab {
     pub hosts: Vec<Host>,
@@ -75,9 +63,12 @@ pub struct Lab {
     pub receiver: Receiver,
     pub authority: Authority,
     client_files: Files,
+    connections: Connections,
     binary: PathBuf,
     directory: tempfile::TempDir,
     keep: bool,
+    /// The hosts have disks, and their agents have yet to show that they can restart: see `scenario/ending.rs`.
+    is_restart_due: bool,
     plan: Plan,
 }
 
@@ -86,7 +77,7 @@ impl Lab {
     pub fn new(plan: Plan) -> Result<Self, LabError> {
         let directory = tempfile::Builder::new()
             .prefix("holdfast-lab-")
-            .tempdir()
+            .tempdir_in(plan.parent_directory())
             .map_err(LabError::io("make a directory"))?;
         let network = plan.namespaces.then(|| Network::new(plan.hosts)).transpose()?;
         let receiver = match &network {
@@ -96,8 +87,21 @@ impl Lab {
         let authority = Authority::new(&directory.path().join("authority"))?;
         let client_files = authority.issue(&["client"])?;
         let hosts = host::make(plan, directory.path(), &authority, network.as_ref())?;
+        let connections = Connections::new(network.as_ref().map(Network::hub))?;
         let binary = binary()?;
-        Ok(Self { hosts, network, receiver, authority, client_files, binary, directory, keep: false, plan })
+        Ok(Self {
+            hosts,
+            network,
+            receiver,
+            authority,
+            client_files,
+            connections,
+            binary,
+            directory,
+            keep: false,
+            is_restart_due: false,
+            plan,
+        })
     }
 
     /// Starts all agents, and waits until they know each other and have a leader.
@@ -131,6 +135,11 @@ impl Lab {
         &self.binary
     }
 
+    /// Runs further agents and commands from another build. Returns the former one.
+    pub fn replace_binary(&mut self, binary: PathBuf) -> PathBuf {
+        std::mem::replace(&mut self.binary, binary)
+    }
+
     /// Keeps logs and data after the lab has ended.
     pub fn keep_files(&mut self) {
         self.keep = true;
@@ -138,6 +147,7 @@ impl Lab {
 
     /// Gives each host a disk of its own at `disk()`. Must be called before the agents start.
     pub fn give_disks(&mut self) -> Result<(), LabError> {
+        self.is_restart_due = true;
         let mount = self.disk();
         std::fs::create_dir_all(&mount).map_err(LabError::io("make a mount point"))?;
         for host in &mut self.hosts {
@@ -171,12 +181,13 @@ impl Lab {
     /// Changes the certificates of this host. Its next agent uses them.
     pub fn reconfigure_tls(&self, host: usize, files: &Files) -> Result<(), LabError> {
         let seeds: Vec<String> = self.hosts.iter().map(|h| h.address.clone()).collect();
-        self.hosts[host].configure(files, &seeds, Some(self.plan.expect))
+        self.hosts[host].configure(Some(files), &seeds, Some(self.plan.expect))
     }
 
     /// Sends further requests with another certificate.
     pub fn use_certificate(&mut self, files: Files) {
         self.client_files = files;
+        self.connections.close_all();
     }
 
     /// The process id of this host's agent.
@@ -197,6 +208,7 @@ impl Lab {
 
     /// What each host's agent and keeper have cost so far.
     pub fn meters(&self) -> Result<Vec<Meter>, LabError> {
+        self.connections.close_all();
         let network = self.network.as_ref().expect("the scenario uses namespaces");
         let traffic = network.traffic()?;
         let meter = |at: usize| {
@@ -228,89 +240,6 @@ impl Lab {
     pub fn power_on(&mut self, host: usize) -> Result<(), LabError> {
         self.network.as_ref().expect("only hosts in namespaces have power").plug(host, true)?;
         self.start(host)
-    }
-
-    /// Runs a `holdfast` command against this host's agent, from a place that reaches every host.
-    pub fn cli(&self, host: usize, arguments: &[&str]) -> Result<Output, LabError> {
-        self.cli_as(&self.client_files, host, arguments)
-    }
-
-    /// Like `cli`, with these certificates.
-    pub fn cli_as(&self, files: &Files, host: usize, arguments: &[&str]) -> Result<Output, LabError> {
-        self.run(self.client_as(files, host, arguments))
-    }
-
-    /// The command that follows this host's events. The caller starts it.
-    pub fn follow_events(&self, host: usize) -> Result<Command, LabError> {
-        self.client_command(host, &["events", "-f", "--json"])
-    }
-
-    fn client_as(&self, files: &Files, host: usize, arguments: &[&str]) -> Command {
-        // What follows `--` is the command of `workload exec`.
-        let (own, passed) = arguments.split_at(arguments.iter().take_while(|word| **word != "--").count());
-        let mut command = self.client(host, own);
-        command.args(files.arguments()).args(passed);
-        command
-    }
-
-    /// The arguments that name a client's certificate and key.
-    #[must_use]
-    pub fn client_arguments(&self) -> Vec<String> {
-        self.client_files.arguments()
-    }
-
-    /// The client's certificate and key.
-    #[must_use]
-    pub fn client_files(&self) -> Files {
-        self.client_files.clone()
-    }
-
-    /// Like `cli`, without TLS.
-    pub fn cli_without_tls(&self, host: usize, arguments: &[&str]) -> Result<Output, LabError> {
-        self.run(self.client(host, arguments))
-    }
-
-    fn client(&self, host: usize, arguments: &[&str]) -> Command {
-        let mut command = Command::new(&self.binary);
-        command.env_clear().args(arguments).arg("--addr").arg(&self.hosts[host].address);
-        command
-    }
-
-    fn run(&self, mut command: Command) -> Result<Output, LabError> {
-        if let Some(network) = &self.network {
-            command::enter(&mut command, &network.hub())?;
-        }
-        command::output(command, None, CLIENT_LIMIT)
-    }
-
-    /// Like `cli`, for commands that must succeed.
-    pub fn ask(&self, host: usize, arguments: &[&str]) -> Result<String, LabError> {
-        self.ask_within(host, arguments, CLIENT_LIMIT)
-    }
-
-    /// Like `ask`, for a command that waits for long work.
-    pub fn ask_within(&self, host: usize, arguments: &[&str], limit: Duration) -> Result<String, LabError> {
-        let done = command::output(self.client_command(host, arguments)?, None, limit)?;
-        if done.code == Some(0) {
-            return Ok(done.stdout);
-        }
-        let command = format!("holdfast {} (on {})", arguments.join(" "), self.hosts[host].name);
-        Err(LabError::Command { command, why: format!("exit {:?}: {}", done.code, done.stderr.trim()) })
-    }
-
-    /// The status as this host's agent reports it. An exit code that reports bad health is no error.
-    pub fn status(&self, host: usize) -> Result<Status, String> {
-        let done = self.cli(host, &["status", "--json"]).map_err(|e| e.to_string())?;
-        serde_json::from_str(&done.stdout).map_err(|e| {
-            format!("status of {}: {e}: {:?} {}", self.hosts[host].name, done.code, done.stderr.trim())
-        })
-    }
-
-    pub fn failures(&self, host: usize) -> Result<Vec<Failure>, String> {
-        let text = self.ask(host, &["failure", "list", "--json"]).map_err(|e| e.to_string())?;
-        let list: Failures =
-            serde_json::from_str(&text).map_err(|e| format!("failure list: {e} in {text}"))?;
-        Ok(list.failures)
     }
 
     /// Waits until every agent reports that all members are alive, that there is a leader, and that the cluster is
@@ -392,8 +321,11 @@ impl Lab {
         self.ask(host, &["workload", "apply", &path.to_string_lossy()]).map(drop)
     }
 
-    /// The lab's certificates are those of another authority, so secrets need this first.
+    /// The lab's certificates are those of another authority, so secrets need this first. Without TLS there are no roles.
     pub fn enforce_roles(&self, host: usize) -> Result<(), LabError> {
+        if !self.plan.tls {
+            return Ok(());
+        }
         self.ask(host, &["access", "grant", "client", "admin"])?;
         self.ask(host, &["access", "enforce"]).map(drop)
     }
@@ -415,13 +347,6 @@ impl Lab {
         const FIRST: &str = "[[route]]\nmatch = \"alert == 'NodeTrouble'\"\nchannels = []\n[[route]]";
         let path = self.write("alerts.toml", &text.replacen("[[route]]", FIRST, 1))?;
         self.ask(host, &["alert", "apply", &path.to_string_lossy()]).map(drop)
-    }
-
-    /// The command that runs `holdfast` against this host's agent. The caller starts it, and it runs in the lab's network.
-    pub fn client_command(&self, host: usize, arguments: &[&str]) -> Result<Command, LabError> {
-        let mut command = self.client_as(&self.client_files, host, arguments);
-        self.network.as_ref().map_or(Ok(()), |network| command::enter(&mut command, &network.hub()))?;
-        Ok(command)
     }
 
     pub fn write(&self, file: &str, text: &str) -> Result<PathBuf, LabError> {

@@ -1,18 +1,37 @@
 //! Decides which scenarios share the machine.
 //!
-//! Five agents without optimisation and the client that watches them take almost half a core. Agents that are starved
-//! of CPU time or wait for the disk elect leaders instead of recovering, so two heavy scenarios never run together.
+//! Agents that are starved of CPU time elect leaders instead of recovering. So each scenario declares its load, and those
+//! that run together leave room for their peaks.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::{
+    cmp::Reverse,
+    sync::{Condvar, Mutex, MutexGuard, PoisonError},
+};
 
-const SIDE_BY_SIDE: usize = 3;
+/// The sum of the weights that two cores carry.
+const CAPACITY: usize = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
+    /// Up to three agents with simple workloads.
     Light,
+    /// More agents, or clients or backups that keep them busy.
+    Medium,
+    /// Database servers, volumes or container engines, which take a core at times.
     Heavy,
-    /// It needs an idle machine, and runs after all others.
+    /// It measures speed or costs, so it needs an idle machine, and runs after all others.
     Whole,
+}
+
+impl Load {
+    const fn weight(self) -> usize {
+        match self {
+            Self::Light => 2,
+            Self::Medium => 3,
+            Self::Heavy => 5,
+            Self::Whole => CAPACITY,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -26,14 +45,19 @@ struct Queue {
 impl Queue {
     /// The ticket that may begin now. Heavy scenarios come first, because together they take longest.
     fn next(&self) -> Option<usize> {
-        if self.running.len() >= SIDE_BY_SIDE || self.running.contains(&Load::Whole) {
-            return None;
+        let free = CAPACITY - self.running.iter().map(|load| load.weight()).sum::<usize>();
+        let mut waiting = self.waiting.clone();
+        waiting.sort_by_key(|(_, load)| (*load == Load::Whole, Reverse(load.weight())));
+        for (ticket, load) in waiting {
+            if load.weight() <= free {
+                return Some(ticket);
+            }
+            // Lighter ones may pass only if the end of one running scenario makes room for this one.
+            if self.running.iter().all(|running| running.weight() < load.weight()) {
+                break;
+            }
         }
-        let first =
-            |wanted: Load| self.waiting.iter().find(|(_, load)| *load == wanted).map(|(ticket, _)| *ticket);
-        let heavy = first(Load::Heavy).filter(|_| !self.running.contains(&Load::Heavy));
-        let whole = first(Load::Whole).filter(|_| self.running.is_empty());
-        heavy.or_else(|| first(Load::Light)).or(whole)
+        None
     }
 }
 
@@ -105,11 +129,21 @@ mod tests {
     }
 
     #[test]
-    fn one_heavy_scenario_runs_beside_two_light_ones() {
-        assert_eq!(next(&[Light], &[Whole, Light, Heavy]), Some(2));
-        assert_eq!(next(&[Heavy, Light], &[Heavy, Light]), Some(1));
-        assert_eq!(next(&[Heavy], &[Heavy, Whole]), None);
-        assert_eq!(next(&[Heavy, Light, Light], &[Light]), None);
+    fn the_heaviest_scenario_that_fits_begins() {
+        assert_eq!(next(&[Light], &[Whole, Light, Heavy, Heavy]), Some(2));
+        assert_eq!(next(&[Heavy, Heavy], &[Heavy, Medium, Light]), Some(2));
+        assert_eq!(next(&[Heavy, Heavy, Light], &[Light]), None);
+    }
+
+    #[test]
+    fn light_scenarios_dont_keep_a_heavy_one_waiting() {
+        assert_eq!(next(&[Medium, Medium, Medium], &[Light, Heavy]), None);
+    }
+
+    #[test]
+    fn a_measurement_runs_alone_and_last() {
+        assert_eq!(next(&[], &[Whole, Light]), Some(1));
+        assert_eq!(next(&[Light], &[Whole]), None);
         assert_eq!(next(&[], &[Whole]), Some(0));
         assert_eq!(next(&[Whole], &[Light]), None);
     }

@@ -9,20 +9,22 @@ use std::{
 /// The shortest and the longest pause between two checks of a condition.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(15);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The shortest pause if the CPU is spared. An answer costs the agents more than it costs the lab.
+const SPARING_PAUSE: Duration = Duration::from_millis(100);
 /// How many times longer than a check the pause after it is, if the CPU is spared.
 const PAUSE_PER_CHECK: u32 = 5;
 
 static SPARES_THE_CPU: AtomicBool = AtomicBool::new(false);
 
-/// Makes all waits of this process pause longer after checks that are expensive. Most checks start a client, and a few
-/// waits that do so without a pause starve the agents that they wait for. Measured times get less exact.
+/// Makes all waits of this process pause longer after checks that are expensive. A few waits that poll
+/// without a pause starve the agents that they wait for. Measured times get less exact.
 pub fn spare_the_cpu() {
     SPARES_THE_CPU.store(true, Ordering::Relaxed);
 }
 
 fn pause_after_check(began: Instant) {
     let spares = SPARES_THE_CPU.load(Ordering::Relaxed);
-    let wanted = if spares { began.elapsed() * PAUSE_PER_CHECK } else { Duration::ZERO };
+    let wanted = if spares { (began.elapsed() * PAUSE_PER_CHECK).max(SPARING_PAUSE) } else { Duration::ZERO };
     std::thread::sleep(wanted.clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
 }
 

@@ -61,7 +61,7 @@ pub fn missing() -> Option<String> {
 pub fn lose_no_request() -> Result<(), Failed> {
     let python = python::with("http.server").ok_or("no python3 here")?;
     let clients = balancers::ALL.map(|balancer| Client { balancer, requests: Mutex::default() });
-    let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: true })?;
+    let mut lab = Lab::new(Plan::in_namespaces(3))?;
     lab.found()?;
     let hub = lab.net().hub();
     // The thread, its clients and the balancers are in the lab's network.

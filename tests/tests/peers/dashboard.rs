@@ -22,7 +22,7 @@ pub fn missing() -> Option<String> {
 
 pub fn follows_a_failure() -> Result<(), Failed> {
     let (browser, python) = browser::find()?;
-    let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: true })?;
+    let mut lab = Lab::new(Plan::in_namespaces(3))?;
     lab.found()?;
     // A long name must not make pages wider than a telephone.
     let name = "w".repeat(60);

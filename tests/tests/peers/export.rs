@@ -114,7 +114,7 @@ pub fn real_receivers() -> Result<(), Failed> {
 
 /// Each event once, whichever agent leads. The receivers are stand-ins.
 pub fn next_leader_continues() -> Result<(), Failed> {
-    let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: false })?;
+    let mut lab = Lab::new(Plan::on_loopback(3))?;
     let files = lab.authority.issue(&["127.0.0.1"])?;
     let beats = Receiver::stand_in_with_tls("beats", &files)?;
     let (bulk, lines) = (Receiver::stand_in("bulk")?, Receiver::stand_in("lines")?);

@@ -8,7 +8,7 @@ use std::{fs, process::Command, time::Duration};
 const LIMIT: Duration = Duration::from_secs(30);
 
 pub fn asks_a_fence_agent() -> Result<(), Failed> {
-    let lab = Lab::new(Plan { hosts: 1, expect: 1, namespaces: false })?;
+    let lab = Lab::new(Plan::on_loopback(1))?;
     let power = lab.directory().join("power");
     let config = format!(
         "[fencing]\nagent = \"fence_dummy\"\noptions = {{ status_file = {power:?} }}\nnodes = {{ a = {{}} }}"

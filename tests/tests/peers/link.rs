@@ -18,7 +18,7 @@ const ESCALATES_AFTER: Duration = Duration::from_secs(8);
 const QUIET_FOR: Duration = Duration::from_secs(10);
 
 pub fn acknowledges() -> Result<(), Failed> {
-    let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: false })?;
+    let mut lab = Lab::new(Plan::on_loopback(3))?;
     lab.found()?;
     let follower = &lab.hosts[(lab.leader(0)? + 1) % 3];
     let (first, second) = (lab.directory().join("first.jsonl"), lab.directory().join("second.jsonl"));

@@ -42,7 +42,7 @@ pub fn missing() -> Option<String> {
 }
 
 pub fn show_a_lost_host() -> Result<(), Failed> {
-    let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: true })?;
+    let mut lab = Lab::new(Plan::in_namespaces(3))?;
     let exports = format!(
         "[export.logs]\ntype = \"syslog\"\nprotocol = \"udp\"\naddress = \"{HUB_ADDRESS}:{SYSLOG_PORT}\"\n"
     );

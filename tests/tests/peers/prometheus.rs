@@ -21,7 +21,7 @@ const REPEATED_REQUESTS: f64 = 2.0;
 const QUIET: Duration = Duration::from_secs(2);
 
 pub fn notifies_once() -> Result<(), Failed> {
-    let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: false })?;
+    let mut lab = Lab::new(Plan::on_loopback(3))?;
     lab.found()?;
     lab.route_alerts(0)?;
     let agents: Vec<&str> = lab.hosts.iter().map(|host| host.http.as_str()).collect();

@@ -17,7 +17,7 @@ pub fn missing() -> Option<String> {
 
 pub fn reads_the_status() -> Result<(), Failed> {
     let python = python::with_grpc().ok_or(NO_PYTHON)?;
-    let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: false })?;
+    let mut lab = Lab::new(Plan::on_loopback(3))?;
     lab.found()?;
     let files = lab.authority.issue(&["python"])?;
     let mut client = Command::new(python);

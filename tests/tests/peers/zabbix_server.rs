@@ -57,7 +57,7 @@ pub fn shows_a_lost_host() -> Result<(), Failed> {
 
 /// Founds a cluster that runs one workload. The sockets of the first host are in its own disk.
 fn cluster() -> Result<Lab, LabError> {
-    let mut lab = Lab::new(Plan { hosts: 3, expect: 3, namespaces: true })?;
+    let mut lab = Lab::new(Plan::in_namespaces(3))?;
     fs::create_dir_all(SOCKETS).map_err(LabError::io("make a directory"))?;
     // Zabbix's user must reach the socket.
     fs::set_permissions(lab.directory(), fs::Permissions::from_mode(0o755))

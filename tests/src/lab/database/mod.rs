@@ -205,11 +205,7 @@ impl Lab {
         struct Shown {
             database: State,
         }
-        let text =
-            self.ask(asked, &["workload", "show", "db", "--json"]).map_err(|error| error.to_string())?;
-        serde_json::from_str::<Shown>(&text)
-            .map(|shown| shown.database)
-            .map_err(|error| format!("{error} in {text}"))
+        self.workload(asked, "db").map(|shown: Shown| shown.database)
     }
 
     pub fn until_database(

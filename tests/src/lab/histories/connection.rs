@@ -7,7 +7,6 @@ use crate::lab::{
     command::{self, Output},
 };
 use holdfast_cli::client::{CliClient, ClientError};
-use holdfast_common::TlsFiles;
 use holdfast_json as json;
 use holdfast_proto::v1;
 use holdfast_transport::tls::Tls;
@@ -62,8 +61,7 @@ impl Connection {
     /// Must be called, and used, by a thread of its own, which this moves into the network of the lab.
     pub fn grpc(target: Target) -> Result<Self, LabError> {
         target.hub.as_deref().map_or(Ok(()), command::move_thread)?;
-        let Files { ca, cert, key } = target.tls.clone();
-        let tls = Tls::load(&TlsFiles { ca, cert, key }).map_err(|e| LabError::Failed(e.to_string()))?;
+        let tls = target.tls.load()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(LabError::io("create a runtime"))?;
         Ok(Self::Grpc { target, tls, runtime, clients: BTreeMap::new() })

@@ -68,7 +68,7 @@ const FAULTS: [Fault; 13] = [
 pub fn run(report: &mut Report, _: usize) -> Result<(), LabError> {
     let seed = report.ask.seed();
     let time = report.ask.watch(SHORT, USUAL);
-    in_empty_lab(FIVE, |lab| {
+    in_empty_lab(FIVE.on_disk(), |lab| {
         let disks: Vec<Disk> =
             lab.hosts.iter().map(|host| Disk::new(&host.directory)).collect::<Result<_, _>>()?;
         lab.found()?;

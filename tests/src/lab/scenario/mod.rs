@@ -8,6 +8,7 @@ mod databases;
 mod detect;
 mod doctor;
 mod drill;
+mod ending;
 mod footprint;
 mod hosts;
 mod idle;
@@ -29,6 +30,7 @@ use super::{
     random,
     report::{self, Report, Run},
     stamp::Stamps,
+    turns::Load,
 };
 use std::time::Duration;
 
@@ -44,6 +46,8 @@ pub struct Scenario {
     pub short: usize,
     /// The default number of runs.
     pub usual: usize,
+    /// Decides which scenarios `cargo test` runs beside it.
+    pub load: Load,
     pub namespaces: bool,
     /// Another program that must be installed.
     pub peer: Option<&'static str>,
@@ -71,21 +75,21 @@ impl Scenario {
 }
 
 /// Five hosts, all founders: the usual cluster.
-const FIVE: Plan = Plan { hosts: 5, expect: 5, namespaces: true };
+const FIVE: Plan = Plan::in_namespaces(5);
 /// Five hosts, three of them voters.
-const THREE_OF_FIVE: Plan = Plan { hosts: 5, expect: 3, namespaces: true };
+const THREE_OF_FIVE: Plan = Plan::in_namespaces(5).with_founders(3);
 
 /// Three founders on loopback, without namespaces.
-const THREE_HERE: Plan = Plan { hosts: 3, expect: 3, namespaces: false };
+const THREE_HERE: Plan = Plan::on_loopback(3);
 
 /// This number of hosts, all founders.
 const fn of(hosts: usize) -> Plan {
-    Plan { hosts, expect: hosts, namespaces: true }
+    Plan::in_namespaces(hosts)
 }
 
 /// This number of hosts, of which `expect` found the cluster.
 const fn of_founders(hosts: usize, expect: usize) -> Plan {
-    Plan { hosts, expect, namespaces: true }
+    of(hosts).with_founders(expect)
 }
 
 /// Founds a cluster and runs `body` in it. If that fails, the lab's files are kept.
@@ -97,7 +101,7 @@ fn in_lab(plan: Plan, body: impl FnOnce(&mut Lab) -> Result<(), LabError>) -> Re
 fn in_empty_lab(plan: Plan, body: impl FnOnce(&mut Lab) -> Result<(), LabError>) -> Result<(), LabError> {
     let mut lab = Lab::new(plan)?;
     let failed_runs = report::failed_runs();
-    let mut done = body(&mut lab);
+    let mut done = body(&mut lab).and_then(|()| ending::restart_if_due(&mut lab));
     // After an error, too: it may have come before the scenario's own check.
     if let Some(overlap) = find_overlap(&lab) {
         let error = done.err().map_or_else(String::new, |error| format!("; {error}"));

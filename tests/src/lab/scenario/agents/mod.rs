@@ -7,3 +7,4 @@ pub(super) mod restart;
 pub(super) mod stopped;
 pub(super) mod unproven;
 pub(super) mod upgrade;
+pub mod upgrade_data;

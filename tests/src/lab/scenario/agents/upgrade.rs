@@ -11,7 +11,7 @@ use crate::lab::{
 };
 use std::{
     collections::BTreeSet,
-    path::Path,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
@@ -22,9 +22,7 @@ const SAME_EVERYWHERE: &[&[&str]] =
 const WRITES: usize = 5;
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
-    let Some(older) = report.ask.from.clone() else {
-        return Err(LabError::Failed("name the build to upgrade from: --from COMMIT".to_owned()));
-    };
+    let older = older_build(report)?;
     for round in 0..count {
         in_empty_lab(THREE_OF_FIVE, |lab| {
             let run = upgrade(lab, &older, round)?;
@@ -33,6 +31,19 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         })?;
     }
     Ok(())
+}
+
+pub(super) fn older_build(report: &Report) -> Result<PathBuf, LabError> {
+    let missing = || LabError::Failed("name the build to upgrade from: --from COMMIT".to_owned());
+    report.ask.from.clone().ok_or_else(missing)
+}
+
+/// The hosts in the order of their upgrades. From round to round, the leader goes last, first, or in the middle.
+pub(super) fn order(lab: &Lab, round: usize) -> Result<Vec<usize>, LabError> {
+    let leader = lab.leader(0)?;
+    let mut order: Vec<usize> = (0..lab.hosts.len()).filter(|host| *host != leader).collect();
+    order.insert([order.len(), 0, order.len() / 2][round % 3], leader);
+    Ok(order)
 }
 
 fn upgrade(lab: &mut Lab, older: &Path, round: usize) -> Result<Run, LabError> {
@@ -50,11 +61,7 @@ fn upgrade(lab: &mut Lab, older: &Path, round: usize) -> Result<Run, LabError> {
     let mut run = Run::new(format!("order {round}"));
     let mut acknowledged = BTreeSet::new();
     let began = Instant::now();
-    let leader = lab.leader(0)?;
-    // The leader goes first, in the middle, or last.
-    let mut order: Vec<usize> = (0..lab.hosts.len()).filter(|host| *host != leader).collect();
-    order.insert([order.len(), 0, order.len() / 2][round % 3], leader);
-    for host in order {
+    for host in order(lab, round)? {
         lab.hosts[host].terminate()?;
         lab.start(host)?;
         write(lab, host, &mut acknowledged)?;
@@ -95,7 +102,7 @@ fn fail_over_and_back(lab: &mut Lab, run: &mut Run) -> Result<(), LabError> {
 }
 
 /// Waits until all nodes live, all agents are up, and all workloads run.
-fn alive(lab: &Lab) -> Result<Status, LabError> {
+pub(super) fn alive(lab: &Lab) -> Result<Status, LabError> {
     let mut found = None;
     for host in 0..lab.hosts.len() {
         found = Some(lab.until(host, "all nodes to be alive and all workloads to run", SETTLES, |s| {

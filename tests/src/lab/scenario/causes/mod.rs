@@ -102,7 +102,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             if kinds.is_empty() {
                 continue;
             }
-            in_empty_lab(FIVE, |lab| {
+            in_empty_lab(FIVE.on_disk(), |lab| {
                 let mut field = Field::new(lab, seed << 8 | number as u64)?;
                 (group.prepare)(&mut field)?;
                 for kind in kinds {

@@ -105,9 +105,11 @@ struct Accepted {
 fn write_until_accepted(lab: &Lab, asked: usize, round: usize, lost: Instant) -> Result<Accepted, LabError> {
     let answers = Mutex::new(Vec::new());
     let ask = |attempt: usize| {
-        let name = format!("write-{round}-{attempt}");
-        let text = format!("[workload.{name}]\nexec.command = [\"/bin/sleep\", \"1000000\"]\n");
-        let done = lab.apply(asked, &format!("{name}.toml"), &text).map(|()| lost.elapsed());
+        // A job that isn't due: starting a process for each client would delay the election that is measured.
+        let text = format!(
+            "[workload.write]\nkind = 'cron'\nschedule = '0 0 29 2 *'\nexec.command = ['/bin/true', '{attempt}']\n"
+        );
+        let done = lab.apply(asked, &format!("write-{round}-{attempt}.toml"), &text).map(|()| lost.elapsed());
         answers.lock().expect("no holder panics").push((attempt, done));
     };
     let accepted = || {
@@ -139,8 +141,6 @@ fn write_until_accepted(lab: &Lab, asked: usize, round: usize, lost: Instant) ->
             answers.lock().map(|a| a.len())
         )));
     };
-    for (attempt, _) in &all {
-        lab.ask(asked, &["workload", "delete", &format!("write-{round}-{attempt}")])?;
-    }
+    lab.ask(asked, &["workload", "delete", "write"])?;
     Ok(Accepted { newest, first: all.iter().find(|(attempt, _)| *attempt == 0).map(|(_, time)| *time) })
 }

@@ -4,7 +4,7 @@ use crate::lab::{
     Lab, LabError,
     receiver::Received,
     report::{Report, Run},
-    scenario::{SETTLES, check_at_most_once, in_lab, of, start_stampers},
+    scenario::{SETTLES, check_at_most_once, ending::restart_agents, in_lab, of, start_stampers},
     state::Failure,
     wait::{stays_true, wait_until},
 };
@@ -24,7 +24,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         in_lab(of(HOSTS), |lab| {
             let done = found_again(lab, round.is_multiple_of(2))?;
             report.add(done);
-            Ok(())
+            restart_agents(lab)
         })?;
     }
     Ok(())

@@ -5,7 +5,7 @@ use crate::lab::{
     Lab, LabError, command,
     database::{ADDRESS, PASSWORD, Roles, State, WHOLE_WITHIN, as_postgres, client::Client, installation},
     report::{Report, Run},
-    scenario::{FIVE, in_empty_lab},
+    scenario::{FIVE, ending::restart_agents, in_empty_lab},
     wait::wait_until,
 };
 use std::{fs, os::unix::fs::MetadataExt as _, process::Command, time::Instant};
@@ -17,7 +17,9 @@ const TRIALS: [(&str, Trial); 4] =
     [("log in", log_in), ("settings", settings), ("rebuild", rebuild), ("drain", drain)];
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
-    (0..count).try_for_each(|_| in_empty_lab(FIVE, |lab| life(lab, report).inspect_err(|_| print_story(lab))))
+    (0..count).try_for_each(|_| {
+        in_empty_lab(FIVE.without_tls(), |lab| life(lab, report).inspect_err(|_| print_story(lab)))
+    })
 }
 
 fn life(lab: &mut Lab, report: &mut Report) -> Result<(), LabError> {
@@ -31,6 +33,7 @@ fn life(lab: &mut Lab, report: &mut Report) -> Result<(), LabError> {
     report.add(promote_by_hand(lab)?);
     report.add(restore(lab)?);
     report.add(apply_again(lab)?);
+    restart_agents(lab)?;
     report.add(give_back(lab)?);
     Ok(())
 }

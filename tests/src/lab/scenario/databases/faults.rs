@@ -3,7 +3,7 @@
 use super::{
     Trial,
     disks::{self, SmallDisks},
-    print_story, try_out,
+    print_story, restart_under, try_out,
 };
 use crate::lab::{
     Lab, LabError,
@@ -75,6 +75,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         faults
             .into_iter()
             .try_for_each(|fault| try_out(lab, &client, report, fault))
+            .and_then(|()| restart_under(lab, &client))
             .inspect_err(|_| print_story(lab))?;
         report.note(format!("{} rows were confirmed, and none is missing", client.confirmed().len()));
         Ok(())

@@ -1,6 +1,6 @@
 //! A database from a container image, on hosts that have no PostgreSQL.
 
-use super::{print_story, try_out};
+use super::{print_story, restart_under, try_out};
 use crate::lab::{
     Lab, LabError, command,
     database::{Roles, WHOLE_WITHIN, client::Client, installation, server},
@@ -34,7 +34,8 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         let mut story = || {
             let client = lab.open_database()?;
             lab.ask(0, &["backup", "now", "db"])?;
-            (0..count).try_for_each(|_| try_out(lab, &client, report, ("primary cut", primary_cut)))
+            (0..count).try_for_each(|_| try_out(lab, &client, report, ("primary cut", primary_cut)))?;
+            restart_under(lab, &client)
         };
         story().inspect_err(|_| print_story(lab))
     })

@@ -24,8 +24,9 @@ const LESSONS: [(&str, Trial); 6] = [
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     let keys = "settings = { max_slot_wal_keep_size = \"64MB\", wal_keep_size = \"32MB\", max_wal_size = \"64MB\", \
          log_error_verbosity = \"verbose\" }";
-    with_database(of(3), keys, |lab, client| {
-        (0..count).flat_map(|_| LESSONS).try_for_each(|lesson| try_out(lab, client, report, lesson))
+    with_database(of(3).without_tls(), keys, |lab, client| {
+        (0..count).flat_map(|_| LESSONS).try_for_each(|lesson| try_out(lab, client, report, lesson))?;
+        super::restart_under(lab, client)
     })
 }
 

@@ -11,7 +11,7 @@ pub mod tuned;
 pub mod upgrade;
 pub mod versus;
 
-use super::{Plan, in_empty_lab};
+use super::{Plan, ending::restart_agents, in_empty_lab};
 use crate::lab::{
     Lab, LabError,
     database::{Roles, WHOLE_WITHIN, client::Client, service},
@@ -35,6 +35,13 @@ fn with_database(
         let client = lab.open_database()?;
         body(lab, &client).inspect_err(|_| print_story(lab))
     })
+}
+
+/// Restarts all agents. The client must then write again, and miss no row.
+fn restart_under(lab: &mut Lab, client: &Client) -> Result<(), LabError> {
+    restart_agents(lab)?;
+    let primary = mend(lab, client)?.primary;
+    lab.check_rows(client, primary)
 }
 
 /// What the cluster says after an error.

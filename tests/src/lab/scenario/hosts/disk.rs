@@ -28,7 +28,7 @@ const SHORT: Duration = Duration::from_secs(8);
 const STAMPS_WITHIN: Duration = Duration::from_secs(5);
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
-    in_empty_lab(of(HOSTS), |lab| {
+    in_empty_lab(of(HOSTS).on_disk(), |lab| {
         let disks: Vec<Disk> =
             lab.hosts.iter().map(|host| Disk::new(&host.directory)).collect::<Result<_, _>>()?;
         lab.found()?;

@@ -28,7 +28,7 @@ const DISK_MB: usize = 64;
 const FILLED_MB: usize = 50;
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
-    in_empty_lab(FIVE, |lab| {
+    in_empty_lab(FIVE.on_disk(), |lab| {
         lab.hosts.iter().try_for_each(|host| host.set("drain_when_sick = true"))?;
         let disks: Vec<Disk> =
             lab.hosts.iter().map(|h| Disk::small(&h.directory)).collect::<Result<_, _>>()?;

@@ -6,7 +6,7 @@ use crate::lab::{
     command::tool,
     process, random,
     report::{Report, Run},
-    scenario::{SETTLES, in_empty_lab, of},
+    scenario::{SETTLES, ending::restart_agents, in_empty_lab, of},
 };
 use std::{
     thread::sleep,
@@ -27,19 +27,19 @@ const FAULTS: [(&str, Fault); 17] = [
     ("all hosts lose the network", |trial| trial.outage()),
     ("the primary is partitioned", |trial| trial.partition(trial.roles.primary)),
     ("the I/O process is killed", |trial| trial.kill("volume-io")),
+    ("the confirming host is off", |trial| trial.power_off(trial.roles.confirming)),
+    ("the primary's disk fails", |trial| trial.fail_disk(trial.roles.primary)),
+    ("the confirming disk fails", |trial| trial.fail_disk(trial.roles.confirming)),
     ("the primary's host is frozen", |trial| trial.freeze()),
     ("the server is killed", |trial| trial.kill("volume-server")),
     ("the guards are killed", |trial| trial.kill("guard")),
     ("the agent is killed", |trial| trial.kill_agent()),
-    ("the confirming host is off", |trial| trial.power_off(trial.roles.confirming)),
     ("the confirming host is partitioned", |trial| trial.partition(trial.roles.confirming)),
     ("two hosts are off", |trial| trial.lose_two(Duration::ZERO)),
     ("a loss during the promotion", |trial| {
         trial.lose_two(Duration::from_millis(random::in_range(1_500..3_000)))
     }),
     ("a loss during a catch-up", |trial| trial.lose_during_catch_up()),
-    ("the primary's disk fails", |trial| trial.fail_disk(trial.roles.primary)),
-    ("the confirming disk fails", |trial| trial.fail_disk(trial.roles.confirming)),
     ("the volume is full", |trial| trial.fill_volume()),
     ("the primary's host is drained", |trial| trial.drain()),
 ];
@@ -48,7 +48,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     let is_short = report.ask.short;
     let service = Service {
         kinds: if is_short {
-            &["rows", "sqlite", "journal"]
+            &["rows", "sqlite", "journal", "mariadb"]
         } else {
             &["rows", "sqlite", "journal", "git", "mariadb"]
         },
@@ -59,7 +59,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         random::shuffle(&mut faults);
     }
     for faults in faults.chunks(FAULTS_PER_CLUSTER) {
-        in_empty_lab(of(HOSTS), |lab| {
+        in_empty_lab(of(HOSTS).on_disk(), |lab| {
             lab.give_disks()?;
             lab.found()?;
             if is_short {
@@ -74,6 +74,8 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
                 let ended = fault(&mut trial).and_then(|()| trial.finish());
                 report.add(ended.map_err(|error| LabError::Failed(format!("{label}: {error}")))?);
             }
+            restart_agents(lab)?;
+            report.add(service.check(lab, Run::new("all agents restart"))?);
             delete_and_check(lab, await_whole(lab, HOSTS)?.primary)
         })?;
     }

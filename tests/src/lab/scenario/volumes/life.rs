@@ -6,7 +6,7 @@ use super::{
 use crate::lab::{
     Lab, LabError,
     report::{Report, Run},
-    scenario::{SETTLES, gap, in_empty_lab, of},
+    scenario::{SETTLES, ending::restart_agents, gap, in_empty_lab, of},
 };
 use std::{fs, os::unix::fs::FileExt as _, path::Path};
 
@@ -17,13 +17,18 @@ const LARGE_BYTES: u64 = 192 << 20;
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     for _ in 0..count {
-        in_empty_lab(of(3), |lab| {
+        in_empty_lab(of(3).on_disk().without_tls(), |lab| {
             lab.give_disks()?;
             lab.found()?;
-            for step in [adopt, grow_and_move, find_damage, replace_images, delete_and_apply, give_back] {
+            for step in [adopt, grow_and_move, find_damage, replace_images, delete_and_apply] {
                 let run = step(lab)?;
                 report.add(SERVICE.check(lab, run)?);
             }
+            restart_agents(lab)?;
+            report.add(SERVICE.check(lab, Run::new("all agents restart"))?);
+            report.add(SERVICE.check(lab, give_back(lab)?)?);
+            restart_agents(lab)?;
+            report.add(SERVICE.check(lab, Run::new("all agents restart without the volume"))?);
             Ok(())
         })?;
     }

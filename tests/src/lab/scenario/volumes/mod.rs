@@ -9,7 +9,7 @@ use crate::lab::{Lab, LabError, command::tool, report::Run, wait::wait_until};
 use serde::Deserialize;
 use std::{fs, path::PathBuf, time::Duration};
 
-const NAME: &str = "store";
+pub(super) const NAME: &str = "store";
 /// Includes the pause of a copy that has failed, and its catching up.
 const HEALS: Duration = Duration::from_secs(90);
 /// Where the file system begins in an image.
@@ -44,8 +44,8 @@ struct Server {
 
 /// The numbers of the hosts.
 #[derive(Clone, Copy)]
-struct Roles {
-    primary: usize,
+pub(super) struct Roles {
+    pub(super) primary: usize,
     confirming: usize,
 }
 
@@ -56,14 +56,14 @@ impl Roles {
     }
 }
 
-struct Service {
+pub(super) struct Service {
     /// The kinds of storage in `writers.py`.
-    kinds: &'static [&'static str],
+    pub(super) kinds: &'static [&'static str],
 }
 
 impl Service {
     /// `data` has the keys of that section, except for `path`. Without any, the directory is a plain one.
-    fn apply(&self, lab: &Lab, data: &str) -> Result<(), LabError> {
+    pub(super) fn apply(&self, lab: &Lab, data: &str) -> Result<(), LabError> {
         let script = lab.directory().join("writers.py");
         if !script.exists() {
             lab.write("writers.py", include_str!("writers.py"))?;
@@ -82,7 +82,7 @@ impl Service {
     }
 
     /// Waits until each writer has confirmed further rows.
-    fn await_writes(&self, lab: &Lab) -> Result<(), LabError> {
+    pub(super) fn await_writes(&self, lab: &Lab) -> Result<(), LabError> {
         let confirmed = |kind: &&str| {
             fs::metadata(lab.directory().join(format!("{kind}.confirmed"))).map_or(0, |file| file.len())
         };
@@ -94,7 +94,7 @@ impl Service {
     }
 
     /// Checks that the service writes, has never missed a confirmed row, and has never run twice.
-    fn check(&self, lab: &Lab, mut run: Run) -> Result<Run, LabError> {
+    pub(super) fn check(&self, lab: &Lab, mut run: Run) -> Result<Run, LabError> {
         let writes = self.await_writes(lab);
         if let Ok(loss) = fs::read_to_string(lab.directory().join("lost")) {
             return Err(LabError::Failed(loss));
@@ -106,8 +106,7 @@ impl Service {
 }
 
 fn show(lab: &Lab, asked: usize) -> Result<Option<Volume>, String> {
-    let text = lab.ask(asked, &["--json", "workload", "show", NAME]).map_err(|error| error.to_string())?;
-    serde_json::from_str::<Shown>(&text).map(|shown| shown.volume).map_err(|error| error.to_string())
+    lab.workload(asked, NAME).map(|shown: Shown| shown.volume)
 }
 
 fn await_volume(
@@ -123,7 +122,7 @@ fn await_volume(
 }
 
 /// Waits until the volume is mounted, and has this many copies that are up to date.
-fn await_whole(lab: &Lab, count: usize) -> Result<Roles, LabError> {
+pub(super) fn await_whole(lab: &Lab, count: usize) -> Result<Roles, LabError> {
     let Volume { copies, .. } = await_volume(lab, 0, "all copies", |Volume { copies, .. }| {
         let current =
             copies.servers.iter().filter(|server| ["primary", "standby"].contains(&server.role.as_str()));

@@ -50,7 +50,7 @@ fn benchmarks() -> [(&'static str, String); 5] {
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     // The hosts share the machine's mounts, so that this program sees the volume.
-    in_empty_lab(of(3), |lab| {
+    in_empty_lab(of(3).on_disk(), |lab| {
         lab.found()?;
         let volume = lab.directory().join(NAME);
         let data = format!("data = {{ path = {volume:?}, copies = 2, size = \"8GiB\" }}");

@@ -2,10 +2,10 @@
 //! missing, and its database never runs twice.
 
 use crate::lab::{
-    Lab, LabError,
+    Lab, LabError, Plan,
     engine::Engine,
     report::{Report, Run},
-    scenario::{SETTLES, check_at_most_once, in_empty_lab, of},
+    scenario::{SETTLES, check_at_most_once, ending::restart_agents, in_empty_lab, of},
     wait::wait_until,
 };
 use serde_json::Value;
@@ -15,18 +15,25 @@ use std::{
 };
 
 const HOSTS: usize = 3;
-const NAME: &str = "shop";
+pub const NAME: &str = "shop";
 const PASSWORD: &str = "Zebra7Quartz";
 /// Includes the start of the project and the catching up of a copy, on a busy machine.
 const HEALS: Duration = Duration::from_secs(90);
 
-struct Site<'l> {
-    lab: &'l mut Lab,
+pub struct Site<'l> {
+    pub lab: &'l mut Lab,
     engines: Vec<Engine>,
 }
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
-    in_empty_lab(of(HOSTS), |lab| {
+    let plan = of(HOSTS).on_disk();
+    life(plan, report, count)?;
+    if report.ask.short { Ok(()) } else { life(plan.without_tls(), report, count) }
+}
+
+fn life(plan: Plan, report: &mut Report, count: usize) -> Result<(), LabError> {
+    in_empty_lab(plan, |lab| {
+        lab.give_disks()?;
         let mut site = Site::new(lab)?;
         report.add(site.malformed()?);
         report.add(site.adopted()?);
@@ -34,27 +41,22 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             report.add(site.updated(round)?);
             report.add(site.cut_off()?);
         }
+        restart_agents(site.lab)?;
+        report.add(site.finish(Run::new("all agents restart"))?);
         report.add(site.given_back()?);
         Ok(())
     })
 }
 
 impl<'l> Site<'l> {
-    /// Each agent shares the mounts of its engine, so that containers see the volume.
-    fn new(lab: &'l mut Lab) -> Result<Self, LabError> {
-        lab.give_disks()?;
+    /// Starts an engine on each host, and founds the cluster. The hosts must have their disks.
+    pub fn new(lab: &'l mut Lab) -> Result<Self, LabError> {
         let mut engines = Vec::new();
         for host in 0..HOSTS {
             let namespace = lab.net().namespace(host);
             let engine = Engine::start(&lab.hosts[host].directory, &namespace)?;
-            engine.run(&[
-                "mount",
-                "--bind",
-                &lab.disk_of(host).to_string_lossy(),
-                &lab.disk().to_string_lossy(),
-            ])?;
             lab.hosts[host].set_variable("DOCKER_HOST", &format!("unix://{}", engine.socket().display()));
-            lab.hosts[host].use_mount_namespace(engine.mount_namespace());
+            lab.hosts[host].share_mounts_with(&engine)?;
             engines.push(engine);
         }
         lab.found()?;
@@ -71,31 +73,33 @@ impl<'l> Site<'l> {
     }
 
     /// `web` is the command of that service.
-    fn write_variables(&self, web: &str) -> Result<(), LabError> {
+    pub fn write_variables(&self, web: &str) -> Result<(), LabError> {
         let results = self.lab.directory().display();
         self.lab.write(".env", &format!("PASSWORD={PASSWORD}\nRESULTS={results}\nWEB={web}\n")).map(drop)
     }
 
-    fn apply(&self) -> Result<String, LabError> {
+    pub fn apply(&self) -> Result<String, LabError> {
         self.lab.ask(0, &["workload", "apply", &self.path("shop.toml"), "--wait"])
     }
 
     /// Waits until the project is healthy and has all copies. Returns its host.
-    fn await_whole(&self, asked: usize) -> Result<usize, LabError> {
+    pub fn await_whole(&self, asked: usize) -> Result<usize, LabError> {
         let node = wait_until("a healthy project with all copies", HEALS, || {
-            let text =
-                self.lab.ask(asked, &["--json", "workload", "show", NAME]).map_err(|e| e.to_string())?;
-            let shown: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+            let shown: Value = self.lab.workload(asked, NAME)?;
             let copies = &shown["volume"]["copies"];
             let servers = copies["servers"].as_array().into_iter().flatten();
             let standbys = servers.filter(|server| server["role"] == "standby").count();
             let is_whole = shown["healthy"] == 1 && copies["confirming"].is_string() && standbys == HOSTS - 1;
-            copies["primary"].as_str().filter(|_| is_whole).map(str::to_owned).ok_or(text)
+            copies["primary"]
+                .as_str()
+                .filter(|_| is_whole)
+                .map(str::to_owned)
+                .ok_or_else(|| shown.to_string())
         })?;
         self.lab.number(&node)
     }
 
-    fn await_writes(&self) -> Result<(), LabError> {
+    pub fn await_writes(&self) -> Result<(), LabError> {
         let confirmed = || fs::metadata(self.path("confirmed")).map_or(0, |file| file.len());
         let before = confirmed();
         wait_until("further confirmed rows", HEALS, || {
@@ -103,7 +107,7 @@ impl<'l> Site<'l> {
         })
     }
 
-    fn finish(&self, mut run: Run) -> Result<Run, LabError> {
+    pub fn finish(&self, mut run: Run) -> Result<Run, LabError> {
         self.await_writes()?;
         run.problems.extend(fs::read_to_string(self.path("lost")));
         check_at_most_once(self.lab, &mut run, &[NAME.to_owned()])?;

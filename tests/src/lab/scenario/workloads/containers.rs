@@ -7,7 +7,7 @@ use crate::lab::{
     engine::{Engine, IMAGE},
     process, random,
     report::{Report, Run},
-    scenario::{SETTLES, check_at_most_once, gap, in_empty_lab, of},
+    scenario::{SETTLES, check_at_most_once, ending::restart_agents, gap, in_empty_lab, of},
     stamp::{Stamps, boot_time_ns},
     wait::{stays_true, wait_until},
 };
@@ -30,7 +30,7 @@ const SEVERAL_STAMPS: Duration = Duration::from_millis(200);
 const OUTAGE: Duration = Duration::from_secs(3);
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
-    in_empty_lab(of(HOSTS), |lab| {
+    in_empty_lab(of(HOSTS).without_tls(), |lab| {
         let mut engines = Vec::new();
         for host in 0..HOSTS {
             let namespace = lab.network.as_ref().expect("the scenario uses namespaces").namespace(host);
@@ -59,7 +59,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
                 report.add(cut_off(lab, &engines, fault)?);
             }
         }
-        Ok(())
+        restart_agents(lab)
     })
 }
 

@@ -24,7 +24,7 @@ const MOVES_WITHIN: Duration = Duration::from_secs(60);
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     for _ in 0..count {
-        in_empty_lab(of(HOSTS), |lab| {
+        in_empty_lab(of(HOSTS).without_tls(), |lab| {
             lab.give_disks()?;
             lab.found()?;
             apply(lab, "5m")?;

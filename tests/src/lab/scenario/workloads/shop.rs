@@ -4,7 +4,7 @@
 use crate::lab::{
     Lab, LabError, command, database, load,
     report::{Report, Run},
-    scenario::{in_empty_lab, of},
+    scenario::{ending::restart_agents, in_empty_lab, of},
     wait::wait_until,
 };
 use std::{
@@ -25,18 +25,18 @@ const ORDERS: usize = 20;
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     for _ in 0..count {
-        in_empty_lab(of(HOSTS), |lab| {
+        in_empty_lab(of(HOSTS).without_tls(), |lab| {
             lab.install_postgresql()?;
             // Agents decrypt secrets only into memory, and the lab has given PostgreSQL a directory on disk there.
             lab.hosts.iter_mut().for_each(|host| host.add_tmpfs("/dev/shm"));
             install(lab)?;
             lab.found()?;
-            lab.enforce_roles(0)?;
             lab.ask(0, &["secret", "set", "db", "--generate"])?;
             let file = lab.directory().join("shop/shop.toml");
             lab.ask(0, &["workload", "apply", &file.to_string_lossy()])?;
             report.add(lose_the_database(lab)?);
             report.add(jobs(lab)?);
+            report.add(restart(lab)?);
             Ok(())
         })?;
     }
@@ -131,5 +131,17 @@ fn jobs(lab: &Lab) -> Result<Run, LabError> {
     run.took("completed", Some(began.elapsed()));
     let text = lab.ask(asked, &["workload", "show", "report"])?;
     run.check(text.contains("Next run"), || format!("the report has no next run: {text}"));
+    Ok(run)
+}
+
+fn restart(lab: &mut Lab) -> Result<Run, LabError> {
+    let list = |lab: &Lab| wait_until("the shop to list its orders", SERVES_WITHIN, || orders(lab));
+    let before = list(lab)?;
+    restart_agents(lab)?;
+    let after = list(lab)?;
+    let mut run = Run::new("all agents restart");
+    run.check(before.iter().all(|order| after.contains(order)), || {
+        format!("the shop had {before:?}, and now has {after:?}")
+    });
     Ok(run)
 }

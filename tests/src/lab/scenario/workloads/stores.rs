@@ -4,7 +4,7 @@
 use crate::lab::{
     Lab, LabError, Plan, command,
     report::{Report, Run},
-    scenario::{SETTLES, in_empty_lab},
+    scenario::{SETTLES, ending::restart_agents, in_empty_lab},
     wait::wait_until,
 };
 use std::{
@@ -23,7 +23,7 @@ const RESTIC_WITHIN: Duration = Duration::from_secs(60);
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
     for _ in 0..count {
-        in_empty_lab(Plan { hosts: 1, expect: 1, namespaces: false }, |lab| {
+        in_empty_lab(Plan::on_loopback(1), |lab| {
             let (url, requests) = refusing_store()?;
             let variables = [
                 ("AWS_ENDPOINT_URL", url.as_str()),
@@ -36,7 +36,7 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
             report.add(credentials(lab, &requests)?);
             report.add(take_over(lab)?);
             report.add(start_over(lab)?);
-            Ok(())
+            restart_agents(lab)
         })?;
     }
     Ok(())

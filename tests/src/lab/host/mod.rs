@@ -1,9 +1,13 @@
 //! One host: its agent's configuration, process and log.
 
+mod plan;
+
+pub use plan::Plan;
+
 use super::{
-    Plan,
     certificates::{Authority, Files},
     command,
+    engine::Engine,
     error::LabError,
     network::{self, Network},
     process,
@@ -62,7 +66,7 @@ pub fn make(
     let known = if plan.hosts > ALL_ARE_SEEDS { &seeds[..plan.expect] } else { &seeds };
     let host = |(at, (ip, _, http)): (usize, &(String, u16, u16))| {
         let name = format!("n{}", at + 1);
-        let tls = authority.issue(&[&name, ip])?;
+        let tls = plan.tls.then(|| authority.issue(&[&name, ip])).transpose()?;
         let host = Host {
             directory: directory.join(&name),
             address: seeds[at].clone(),
@@ -74,7 +78,11 @@ pub fn make(
             name,
         };
         std::fs::create_dir_all(&host.directory).map_err(LabError::io("make a host's directory"))?;
-        host.configure(&tls, known, (known.len() == seeds.len() || at < plan.expect).then_some(plan.expect))?;
+        host.configure(
+            tls.as_ref(),
+            known,
+            (known.len() == seeds.len() || at < plan.expect).then_some(plan.expect),
+        )?;
         Ok(host)
     };
     addresses.iter().enumerate().map(host).collect()
@@ -82,21 +90,26 @@ pub fn make(
 
 impl Host {
     /// Writes the agent's configuration.
-    pub fn configure(&self, tls: &Files, seeds: &[String], expect: Option<usize>) -> Result<(), LabError> {
+    pub fn configure(
+        &self,
+        tls: Option<&Files>,
+        seeds: &[String],
+        expect: Option<usize>,
+    ) -> Result<(), LabError> {
         let expect = expect.map_or_else(String::new, |count| format!("expect = {count}\n"));
         let [file, rung] = self.cut_off_reports();
         let ring = ["/bin/sh", "-c", &format!("cat >> '{}'", rung.display())];
+        let security = match tls {
+            Some(Files { ca, cert, key }) => format!("[tls]\nca = {ca:?}\ncert = {cert:?}\nkey = {key:?}"),
+            None => "insecure = true".to_owned(),
+        };
         let text = format!(
-            "name = \"{}\"\ncluster = \"lab\"\ndata_dir = {:?}\n[listen]\ngrpc = \"{}\"\nhttp = \"{}\"\n[join]\nseeds = \
-             {seeds:?}\n{expect}[tls]\nca = {:?}\ncert = {:?}\nkey = {:?}\n[last_resort]\nfile = {file:?}\ncommand = \
-             {ring:?}\n",
+            "name = \"{}\"\ncluster = \"lab\"\ndata_dir = {:?}\n{security}\n[listen]\ngrpc = \"{}\"\nhttp = \"{}\"\n\
+             [join]\nseeds = {seeds:?}\n{expect}[last_resort]\nfile = {file:?}\ncommand = {ring:?}\n",
             self.name,
             self.directory.join("data"),
             self.address,
             self.http,
-            tls.ca,
-            tls.cert,
-            tls.key
         );
         let path = self.config();
         std::fs::write(&path, text).map_err(LabError::io(format!("write {path:?}")))
@@ -162,12 +175,23 @@ impl Host {
         Ok(source)
     }
 
-    /// Starts the agents in this mount namespace from now on, instead of one with the host's mounts.
-    pub fn use_mount_namespace(&mut self, namespace: PathBuf) {
-        self.mount_namespace = Some(namespace);
+    /// Gives the engine this host's mounts, and starts the agents in its mount namespace from now on. Containers then
+    /// see the volumes that the agent mounts.
+    pub fn share_mounts_with(&mut self, engine: &Engine) -> Result<(), LabError> {
+        for Mount { option, source, at } in &self.mounts {
+            engine.run(&[
+                "mount",
+                "-oX-mount.mkdir",
+                option,
+                &source.to_string_lossy(),
+                &at.to_string_lossy(),
+            ])?;
+        }
+        self.mount_namespace = Some(engine.mount_namespace());
+        Ok(())
     }
 
-    /// Mounts an empty tmpfs for each agent that starts from now on.
+    /// Mounts an empty tmpfs at each boot of the host.
     pub fn add_tmpfs(&mut self, at: &str) {
         self.mounts.push(Mount { option: "-ttmpfs", source: "tmpfs".into(), at: at.into() });
     }
@@ -215,11 +239,10 @@ impl Host {
         if self.mounts.is_empty() {
             return Command::new(binary);
         }
-        // A volume stays mounted while the agent restarts.
-        if let Some(server) =
-            namespace.and_then(|namespace| process::running(namespace, "volume-server").pop())
-        {
-            return within(format!("/proc/{server}/ns/mnt").as_ref());
+        // Volumes and the files in a tmpfs stay while the agent restarts.
+        let find = |command| process::running(namespace?, command).pop();
+        if let Some(survivor) = find("volume-server").or_else(|| find("keeper")) {
+            return within(format!("/proc/{survivor}/ns/mnt").as_ref());
         }
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh", "-c", WITH_MOUNTS, "sh"]);
