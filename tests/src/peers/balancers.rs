@@ -9,7 +9,7 @@ use std::{
 };
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/examples/balancers");
-/// Where `.ci/run` installs what Debian lacks, or has only in an older version.
+/// Where `.ci/install` installs what Debian lacks, or has only in an older version.
 const INSTALLED_IN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/peers-conda/bin");
 /// The first nginx that follows a name.
 const NGINX_FROM: [u32; 3] = [1, 27, 3];
@@ -37,7 +37,7 @@ impl Balancer {
     /// A sentence if its program isn't installed.
     #[must_use]
     pub fn missing(&self) -> Option<String> {
-        let why = || format!("no {} for {} here: `.ci/run` installs it", self.program, self.file);
+        let why = || format!("no {} for {} here: `.ci/install` installs it", self.program, self.file);
         self.path().is_none().then(why)
     }
 

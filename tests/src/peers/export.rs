@@ -34,7 +34,7 @@ pub struct Receiver {
 #[must_use]
 pub fn missing() -> Option<String> {
     let has = |found: bool, what: &str| {
-        (!found).then(|| format!("no {what} here: `.ci/run` installs it below target"))
+        (!found).then(|| format!("no {what} here: `.ci/install` installs it below target"))
     };
     installed::missing(&PROGRAMS)
         .or_else(|| (!installed::is_root()).then(|| "a journald needs root".to_owned()))

@@ -16,7 +16,7 @@ pub fn program(name: &str) -> Option<PathBuf> {
 #[must_use]
 pub fn missing(programs: &[(&str, &str)]) -> Option<String> {
     let (name, package) = programs.iter().find(|(name, _)| program(name).is_none())?;
-    Some(format!("no {name} here: `.ci/run` installs it, from Debian's package {package}"))
+    Some(format!("no {name} here: `.ci/install` installs it, from Debian's package {package}"))
 }
 
 /// Whether this process runs as root. Some servers can only be started as root, and drop its privileges later.

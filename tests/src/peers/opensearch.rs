@@ -39,8 +39,9 @@ fn home() -> PathBuf {
 pub fn missing() -> Option<String> {
     let mut probe = as_user(Path::new("test"));
     let can_run = probe.arg("-x").arg(home().join("bin/opensearch")).status().is_ok_and(|end| end.success());
-    (!can_run)
-        .then(|| format!("no OpenSearch that the user {USER} can run: `.ci/run` installs it below target"))
+    (!can_run).then(|| {
+        format!("no OpenSearch that the user {USER} can run: `.ci/install` installs it below target")
+    })
 }
 
 fn as_user(program: &Path) -> Command {

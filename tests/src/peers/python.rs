@@ -12,7 +12,7 @@ pub fn with_grpc() -> Option<PathBuf> {
     with(IMPORTS)
 }
 
-/// The interpreter that can import these modules: `HOLDFAST_PYTHON`, that of the environment that `.ci/run` creates, or
+/// The interpreter that can import these modules: `HOLDFAST_PYTHON`, that of the environment that `.ci/install` creates, or
 /// the machine's own.
 #[must_use]
 pub fn with(imports: &str) -> Option<PathBuf> {

@@ -26,7 +26,7 @@ pub fn missing() -> Option<String> {
         let mut perl = Command::new("perl");
         perl.args(["-MNet::SMPP", "-e1"]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let has_it = perl.status().is_ok_and(|status| status.success());
-        let why = "no Net::SMPP here: `.ci/run` installs it, from Debian's package libnet-smpp-perl";
+        let why = "no Net::SMPP here: `.ci/install` installs it, from Debian's package libnet-smpp-perl";
         (!has_it).then(|| why.to_owned())
     })
 }

@@ -13,7 +13,7 @@ use std::{
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
 const SECRET: &str = "not-so-secret-key";
 
-/// The interpreter of the environment that `.ci/run` creates, or the machine's own.
+/// The interpreter of the environment that `.ci/install` creates, or the machine's own.
 pub fn python() -> Result<PathBuf, String> {
     let made = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/peers-venv/bin/python");
     let has_moto = |python: &PathBuf| {
@@ -21,7 +21,7 @@ pub fn python() -> Result<PathBuf, String> {
         import.args(["-c", "import moto.server"]).stdout(Stdio::null()).stderr(Stdio::null());
         import.status().is_ok_and(|status| status.success())
     };
-    let missing = || "no S3 server here: `.ci/run` installs it, from the Python package moto".to_owned();
+    let missing = || "no S3 server here: `.ci/install` installs it, from the Python package moto".to_owned();
     [made.into(), "python3".into()].into_iter().find(has_moto).ok_or_else(missing)
 }
 

@@ -53,7 +53,7 @@ pub fn missing() -> Option<String> {
     let places: Vec<PathBuf> = env::split_paths(&path).chain(["/usr/sbin".into()]).collect();
     let (name, package) =
         PROGRAMS.iter().find(|(name, _)| !places.iter().any(|place| place.join(name).is_file()))?;
-    Some(format!("no {name} here: `.ci/run` installs it, from Debian's package {package}"))
+    Some(format!("no {name} here: `.ci/install` installs it, from Debian's package {package}"))
 }
 
 impl Dockerd {
