@@ -74,7 +74,8 @@ logged() {
 start() {
   local name=$1
   shift
-  "$@" >"$LOGS/$name.log" 2>&1 &
+  # A program that is itself started in the background ignores Ctrl-C. One in a subshell with the default action doesn't.
+  (trap - INT && "$@") >"$LOGS/$name.log" 2>&1 &
   jobs[$name]=$!
 }
 
