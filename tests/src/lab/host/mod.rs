@@ -116,7 +116,7 @@ impl Host {
     }
 
     /// Writes the configuration of an agent whose certificate Holdfast's own authority makes.
-    pub fn configure_without_tls(&self, seeds: &[String]) -> Result<(), LabError> {
+    pub fn configure_with_own_authority(&self, seeds: &[String]) -> Result<(), LabError> {
         let text = format!(
             "name = \"{}\"\ncluster = \"lab\"\ndata_dir = {:?}\n[listen]\ngrpc = \"{}\"\nhttp = \"127.0.0.1:7401\"\n[join]\n\
              seeds = {seeds:?}\n",

@@ -53,7 +53,7 @@ fn files_of(lab: &Lab, host: usize) -> Files {
 fn found(lab: &mut Lab) -> Result<String, LabError> {
     let seed = lab.hosts[0].address.clone();
     for (at, host) in lab.hosts.iter().enumerate() {
-        host.configure_without_tls(if at == 0 { &[] } else { std::slice::from_ref(&seed) })?;
+        host.configure_with_own_authority(if at == 0 { &[] } else { std::slice::from_ref(&seed) })?;
     }
     found_configured(lab, 2)
 }

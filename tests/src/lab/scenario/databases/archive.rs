@@ -1,7 +1,7 @@
 //! The continuous backup: each restore has exactly the rows that were committed by its time, whatever happened to the
 //! primaries and to the repository in between.
 
-use super::{mend, with_database};
+use super::{repair, with_database};
 use crate::lab::{
     Lab, LabError,
     database::{State, WHOLE_WITHIN, as_postgres, client::Client},
@@ -92,7 +92,7 @@ fn outage_and_failover(lab: &mut Lab, client: &Client) -> Result<Moments, LabErr
         state.primary.as_ref().is_some_and(|primary| *primary != name)
     })?;
     fs::rename(&away, &place).map_err(LabError::io("bring the repository back"))?;
-    let primary = mend(lab, client)?.primary;
+    let primary = repair(lab, client)?.primary;
     until_archive_works(lab, None)?;
     Ok(Moments { before, during_outage, after_failover: commit(lab, primary, "after")? })
 }

@@ -1,6 +1,6 @@
 //! What operators do with a database: take it over, change settings, rebuild, drain, accept a loss, and give it back.
 
-use super::{Trial, mend, postmasters, print_story, try_out};
+use super::{Trial, postmasters, print_story, repair, try_out};
 use crate::lab::{
     Lab, LabError, command,
     database::{ADDRESS, PASSWORD, Roles, State, WHOLE_WITHIN, as_postgres, client::Client, installation},
@@ -138,7 +138,7 @@ fn accept_loss(lab: &mut Lab) -> Result<Run, LabError> {
     })?;
     lab.ask(roles.other, &["workload", "promote", "db", "--accept-loss"])?;
     let client = lab.start_client()?;
-    mend(lab, &client)?;
+    repair(lab, &client)?;
     for host in [roles.primary, roles.confirming] {
         let found = lab.sql(host, "select text from old")?;
         let aside = fs::read_dir(lab.disk_of(host).join("db.holdfast")).into_iter().flatten().flatten();

@@ -1,7 +1,7 @@
 //! What has gone wrong with other systems, as far as it needs a real server. `cluster_core::database` has the tests of
 //! the decisions, and `faults` those of hosts that return or are cut off.
 
-use super::{Trial, mend, try_out, with_database};
+use super::{Trial, repair, try_out, with_database};
 use crate::lab::{
     Lab, LabError, command,
     database::{Roles, WHOLE_WITHIN, client::Client, connection::Connection, server, service},
@@ -75,7 +75,7 @@ fn return_to_busy_primary(
         state.problems.concat().contains("too many connections")
     })?;
     lab.sql(roles.confirming, "alter database postgres connection limit -1")?;
-    mend(lab, client)?;
+    repair(lab, client)?;
     run.check(inode() == before, || "the former primary has made a new copy".to_owned());
     let found = lab.sql(roles.primary, "show work_mem")?;
     run.check(found == ["7MB"], || format!("after the rewind, work_mem is {found:?}"));
@@ -134,7 +134,7 @@ fn slot_is_limited(lab: &mut Lab, client: &Client, roles: Roles, run: &mut Run) 
         let count = files.map_err(|error| error.to_string())?.iter().filter(|name| name.len() == 24).count();
         if count < 12 { Ok(()) } else { Err(format!("{count} files")) }
     })?;
-    mend(lab, client)?;
+    repair(lab, client)?;
     run.check(lab.disk_of(roles.other).join("db.holdfast/former").exists(), || {
         "no new copy was made".to_owned()
     });

@@ -40,7 +40,7 @@ fn with_database(
 /// Restarts all agents. The client must then write again, and miss no row.
 fn restart_under(lab: &mut Lab, client: &Client) -> Result<(), LabError> {
     restart_agents(lab)?;
-    let primary = mend(lab, client)?.primary;
+    let primary = repair(lab, client)?.primary;
     lab.check_rows(client, primary)
 }
 
@@ -51,7 +51,7 @@ fn print_story(lab: &Lab) {
     }
 }
 
-/// Runs a trial unless `--only` names another, mends what it has broken, and checks the rows.
+/// Runs a trial unless `--only` names another, repairs what it has broken, and checks the rows.
 fn try_out(
     lab: &mut Lab,
     client: &Client,
@@ -63,14 +63,14 @@ fn try_out(
     }
     let (mut run, roles) = (Run::new(name), lab.until_whole()?);
     trial(lab, client, roles, &mut run).inspect_err(|_| println!("{name}: {roles:?}"))?;
-    let now = mend(lab, client).inspect_err(|_| println!("after {name}: {roles:?}"))?;
+    let now = repair(lab, client).inspect_err(|_| println!("after {name}: {roles:?}"))?;
     lab.check_rows(client, now.primary)?;
     report.add(run);
     Ok(())
 }
 
 /// Ends all faults, and waits until the database is whole.
-fn mend(lab: &mut Lab, client: &Client) -> Result<Roles, LabError> {
+fn repair(lab: &mut Lab, client: &Client) -> Result<Roles, LabError> {
     lab.net().heal()?;
     for host in 0..lab.hosts.len() {
         if lab.hosts[host].pid().is_none() {

@@ -1,6 +1,6 @@
 //! For how long writes pause after each common fault, and what must not happen then.
 
-use super::{Trial, mend, postmasters, switch_off, try_out, with_database};
+use super::{Trial, postmasters, repair, switch_off, try_out, with_database};
 use crate::lab::{
     Lab, LabError,
     database::{Roles, WHOLE_WITHIN, client::Client, service},
@@ -168,7 +168,7 @@ fn short_absence(lab: &mut Lab, client: &Client, roles: Roles, run: &mut Run) ->
         lab.power_off(host)?;
         client.until_it_writes(Some(service()), WHOLE_WITHIN)?;
         sleep(Duration::from_secs(2));
-        mend(lab, client)?;
+        repair(lab, client)?;
         run.check(identity()? == before, || format!("{} has got the table again", lab.hosts[host].name));
     }
     Ok(())
@@ -178,7 +178,7 @@ fn outage(lab: &mut Lab, client: &Client, roles: Roles, run: &mut Run, seconds: 
     let (began, before) = (Instant::now(), postmasters(lab));
     switch_off(lab)?;
     sleep(Duration::from_secs(seconds));
-    let now = mend(lab, client)?;
+    let now = repair(lab, client)?;
     note_pause(client, began, run)?;
     run.check(now.generation == roles.generation, || {
         format!("a server was promoted: {roles:?}, then {now:?}")

@@ -1,6 +1,6 @@
 //! Patroni and Holdfast after the same faults, under the same client.
 
-use super::{mend, postmasters, switch_off, with_database};
+use super::{postmasters, repair, switch_off, with_database};
 use crate::lab::{
     Lab, LabError,
     database::{
@@ -23,7 +23,7 @@ const OUTAGE: Duration = Duration::from_secs(15);
 /// What the comparison needs of a system.
 trait System {
     /// Ends all faults. Returns the hosts of the primary and of the standby that confirms, once all servers follow.
-    fn mend(
+    fn repair(
         &mut self,
         lab: &mut Lab,
         client: &Client,
@@ -36,8 +36,13 @@ trait System {
 struct Holdfast;
 
 impl System for Holdfast {
-    fn mend(&mut self, lab: &mut Lab, client: &Client, _: Option<usize>) -> Result<(usize, usize), LabError> {
-        mend(lab, client).map(|roles| (roles.primary, roles.confirming))
+    fn repair(
+        &mut self,
+        lab: &mut Lab,
+        client: &Client,
+        _: Option<usize>,
+    ) -> Result<(usize, usize), LabError> {
+        repair(lab, client).map(|roles| (roles.primary, roles.confirming))
     }
 
     fn switch(&self, lab: &Lab, to: usize) -> Result<(), LabError> {
@@ -46,7 +51,7 @@ impl System for Holdfast {
 }
 
 impl System for Patroni {
-    fn mend(
+    fn repair(
         &mut self,
         lab: &mut Lab,
         client: &Client,
@@ -100,23 +105,23 @@ fn compare(
                 .until_it_writes(Some(server(at)), WHOLE_WITHIN)
                 .map(|_| run.took(what, client.longest_pause(began, None)))
         };
-        let ((_, standby), began) = (system.mend(lab, client, None)?, Instant::now());
+        let ((_, standby), began) = (system.repair(lab, client, None)?, Instant::now());
         system.switch(lab, standby)?;
         note("switch", began, standby)?;
 
-        let ((primary, standby), began) = (system.mend(lab, client, None)?, Instant::now());
+        let ((primary, standby), began) = (system.repair(lab, client, None)?, Instant::now());
         lab.power_off(primary)?;
         note("primary off", began, standby)?;
 
-        let ((primary, standby), began) = (system.mend(lab, client, Some(primary))?, Instant::now());
+        let ((primary, standby), began) = (system.repair(lab, client, Some(primary))?, Instant::now());
         lab.power_off(standby)?;
         note("standby off", began, primary)?;
 
-        system.mend(lab, client, Some(standby))?;
+        system.repair(lab, client, Some(standby))?;
         let (before, began) = (postmasters(lab), Instant::now());
         switch_off(lab)?;
         sleep(OUTAGE);
-        let (primary, _) = system.mend(lab, client, None)?;
+        let (primary, _) = system.repair(lab, client, None)?;
         note("15 s without network", began, primary)?;
         let restarted = postmasters(lab).iter().zip(before).filter(|(now, before)| *now != before).count();
         lab.check_rows(client, primary)?;
