@@ -4,8 +4,9 @@
 use super::SnapshotError;
 use std::path::{Path, PathBuf};
 
-/// On a primary, the start and the end of a snapshot each begin a new segment.
-const SEGMENTS_MIN: u64 = 4;
+/// On a primary, the start and the end of a snapshot each begin a new segment. A cancellation doesn't return that space.
+const OWN_SEGMENTS: u64 = 2;
+const RESERVE_SEGMENTS_MIN: u64 = 4;
 const RESERVE_MAX: u64 = 1 << 30;
 
 pub struct Reserve {
@@ -14,22 +15,26 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// Fails unless the reserve is still free after a copy of `copy_bytes`.
+    /// Fails unless the reserve is still free after the snapshot's own WAL and a copy of `copy_bytes`.
     pub fn on_disk_of(path: &Path, segment_bytes: u64, copy_bytes: u64) -> Result<Self, SnapshotError> {
-        let spare = free_bytes(path)?.saturating_sub(copy_bytes);
-        let bytes = (spare / 2).min(RESERVE_MAX).max(SEGMENTS_MIN * segment_bytes);
-        require(path, bytes.saturating_add(copy_bytes))?;
+        Self::out_of(free_bytes(path)?, path, segment_bytes, copy_bytes)
+    }
+
+    fn out_of(free: u64, path: &Path, segment_bytes: u64, copy_bytes: u64) -> Result<Self, SnapshotError> {
+        let used = copy_bytes.saturating_add(OWN_SEGMENTS * segment_bytes);
+        let spare = free.saturating_sub(used);
+        let bytes = (spare / 2).min(RESERVE_MAX).max(RESERVE_SEGMENTS_MIN * segment_bytes);
+        require(path, free, bytes.saturating_add(used))?;
         Ok(Self { path: path.to_owned(), bytes })
     }
 
     /// Fails if the snapshot must be cancelled.
     pub fn check(&self) -> Result<(), SnapshotError> {
-        require(&self.path, self.bytes)
+        require(&self.path, free_bytes(&self.path)?, self.bytes)
     }
 }
 
-fn require(path: &Path, needed: u64) -> Result<(), SnapshotError> {
-    let free = free_bytes(path)?;
+fn require(path: &Path, free: u64, needed: u64) -> Result<(), SnapshotError> {
     if free < needed { Err(SnapshotError::NoSpace { path: path.to_owned(), free, needed }) } else { Ok(()) }
 }
 
@@ -50,5 +55,20 @@ mod tests {
         assert!(Reserve::on_disk_of(&dir, 1, 0).unwrap().check().is_ok());
         assert!(matches!(Reserve::on_disk_of(&dir, free / 2, 0), Err(SnapshotError::NoSpace { .. })));
         assert!(matches!(Reserve::on_disk_of(&dir, 1, free * 2), Err(SnapshotError::NoSpace { .. })));
+    }
+
+    #[test]
+    fn a_snapshot_that_its_own_wal_would_cancel_is_refused() {
+        const MIB: u64 = 1 << 20;
+        let reserve = |free, copy| Reserve::out_of(free * MIB, Path::new("pg_wal"), 16 * MIB, copy * MIB);
+        let needed = |free, copy| match reserve(free, copy) {
+            Err(SnapshotError::NoSpace { needed, .. }) => Some(needed / MIB),
+            _ => None,
+        };
+        assert_eq!(needed(81, 0), Some(96));
+        assert_eq!(needed(595, 500), Some(596));
+        assert_eq!(reserve(96, 0).unwrap().bytes, 64 * MIB);
+        assert_eq!(reserve(1032, 500).unwrap().bytes, 250 * MIB);
+        assert_eq!(reserve(100_000, 0).unwrap().bytes, RESERVE_MAX);
     }
 }
