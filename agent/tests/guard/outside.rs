@@ -267,10 +267,16 @@ async fn without_a_state_file_the_reaper_ends_an_engines_service_before_the_end_
     let _renewer = rig.renew();
     let (engine, spec, state) = run_in_engine(&mut rig).await;
     let mut rig = rig.next_agent();
-    fs::write(state::path(&rig.guards(), spec.instance), br#"{"version":999}"#).unwrap();
-    signal(state.reaper.unwrap().pid, Signal::STOP);
+    let reaper = state.reaper.unwrap().pid;
+    signal(reaper, Signal::STOP);
+    until("the stop", || process_state(reaper) == Some('T')).await;
     signal(state.guard.unwrap().pid, Signal::KILL);
-    assert!(matches!(&rig.supervisor.adopt().await.unwrap()[..], [Adopted::Damaged { .. }]));
+    // The recorder notes the kill by writing the whole state file again.
+    until("the recorder's end", || !state::Lock::is_held(&rig.guards(), spec.instance)).await;
+    fs::write(state::path(&rig.guards(), spec.instance), br#"{"version":999}"#).unwrap();
+    assert!(!engine.runs_nothing(), "only the reaper is left to kill the service");
+    let found = rig.supervisor.adopt().await.unwrap();
+    assert!(matches!(&found[..], [Adopted::Damaged { guarded: false, .. }]), "{found:?}");
     rig.proven_end().await;
     assert!(engine.runs_nothing());
     engine.refuses_a_start().await;
