@@ -96,6 +96,13 @@ fn sleeper(name: &str, seconds: u32) -> String {
     format!("[workload.{name}]\nexec.command = [\"/bin/sleep\", \"{seconds}\"]\n")
 }
 
+fn shell_script(name: &str, script: &str) -> String {
+    format!("[workload.{name}]\nexec.command = ['/bin/sh', '-c', '{script}']\n")
+}
+
+/// Runs long enough that a command which waits sees its process.
+const FAILS_AFTER_A_MOMENT: &str = "sleep 1; echo error: no licence >&2; exit 3";
+
 #[test]
 fn prune_deletes_only_with_consent_and_good_files() {
     let cluster = Cluster::start();
@@ -157,10 +164,20 @@ fn a_failed_start_in_maintenance_names_its_cause() {
     for line in ["maintenance on w", "workload stop w", "workload start w --wait", "workload stop w"] {
         cluster.succeeds(line, "");
     }
-    cluster
-        .apply("-", "[workload.w]\nexec.command = ['/bin/sh', '-c', 'echo error: no licence >&2; exit 3']");
+    cluster.apply("-", &shell_script("w", FAILS_AFTER_A_MOMENT));
     let started = cluster.run("workload start w --wait", "");
     assert!(started.code == 1 && started.stderr.contains("no licence"), "{started:?}");
+}
+
+#[test]
+fn a_process_that_exits_after_a_moment_isnt_called_healthy() {
+    let cluster = Cluster::start();
+    let broken = cluster.dir.path().join("broken");
+    let script = format!("test -e {} || exec sleep 100; {FAILS_AFTER_A_MOMENT}", broken.display());
+    cluster.apply("--wait -", &shell_script("w", &script));
+    fs::write(broken, "").unwrap();
+    let restarted = cluster.run("workload restart w --wait", "");
+    assert!(restarted.code == 1 && restarted.stderr.contains("no licence"), "{restarted:?}");
 }
 
 #[test]

@@ -19,6 +19,7 @@ pub(super) mod refresh;
 pub(super) mod show;
 mod spec_text;
 pub(super) mod state;
+mod steady;
 mod stop;
 mod volume;
 mod wait;

@@ -2,10 +2,11 @@
 
 use super::{
     progress::Progress,
-    state, stop,
+    state, steady, stop,
     wait::{POLL, limit, wait_for_start},
 };
 use crate::{client::CliClient, error::CliError, session::Session, text::or_dash};
+use holdfast_common::clock;
 use holdfast_proto::v1::{
     Instance, InstanceState, PlanAction, ReloadWorkloadRequest, RestartWorkloadRequest, Workload,
     WorkloadKind,
@@ -76,7 +77,7 @@ pub async fn wait(client: &CliClient, name: &str) -> Result<(), CliError> {
         }
         let is_due = |instance: &&Instance| instance.awaits_restart || instance.awaits_reload;
         let due = workload.instances.iter().filter(is_due).count();
-        if due == 0 && workload.healthy >= workload.desired {
+        if due == 0 && steady::is_healthy(&workload, clock::wall()) {
             eprintln!("{shown} is healthy");
             return Ok(());
         }

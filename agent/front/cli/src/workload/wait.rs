@@ -3,7 +3,7 @@
 
 use super::{
     progress::{Progress, obstacle},
-    state,
+    state, steady,
 };
 use crate::{
     client::{CliClient, ClientError},
@@ -11,6 +11,7 @@ use crate::{
     error_json,
     text::or_dash,
 };
+use holdfast_common::clock;
 use holdfast_proto::v1::{
     CheckState, Instance, InstanceState, PlanAction, PlannedChange, VersionState, Workload, WorkloadKind,
 };
@@ -287,7 +288,7 @@ fn in_force(workload: &Workload) -> Option<Result<&'static str, String>> {
             (gives_up && all(InstanceState::Failed))
                 .then(|| Err(obstacle(workload).map(|why| why.text).unwrap_or_default()))
         }
-        _ => (workload.healthy >= workload.desired).then_some(Ok(HEALTHY)),
+        _ => steady::is_healthy(workload, clock::wall()).then_some(Ok(HEALTHY)),
     }
 }
 

@@ -5,6 +5,7 @@ mod plan;
 use super::{
     progress::Progress,
     state,
+    steady::STEADY_FOR,
     wait::{POLL, limit},
 };
 use crate::{
@@ -25,8 +26,6 @@ use std::{
 };
 
 const SCANS_AT_ONCE: usize = 16;
-/// How long everything must stay healthy after a restart. Without a check, only time shows that an instance works.
-const STEADY_FOR: Duration = Duration::from_secs(5);
 
 pub async fn restart(session: &Session, client: &CliClient, dry_run: bool) -> Result<(), CliError> {
     let nodes = node::all(client).await?;
