@@ -1,6 +1,7 @@
 //! The text of a message: its language, layout and markup.
 
 pub(super) mod brevity;
+mod compile;
 mod layout;
 pub mod markdown;
 pub mod phrases;

@@ -6,6 +6,7 @@
 
 use super::{
     brevity::{self, Brevity, names},
+    compile::compile,
     layout::{self, Markup, color},
     phrases::{self, Phrases},
     sms_variable, subject, variables,
@@ -172,7 +173,7 @@ fn fill(
     brevity: Brevity,
 ) -> Result<String, String> {
     let context = context(message, phrases, title, brevity);
-    environment.render_named_str("template", template, context).map_err(|error| {
+    compile(environment, template).and_then(|compiled| compiled.render(context)).map_err(|error| {
         let line = error.line().unwrap_or(1);
         let at = template.lines().nth(line - 1).unwrap_or_default();
         let unknown = variables::unknown(template, at).filter(|_| error.kind() == ErrorKind::UndefinedError);

@@ -439,3 +439,17 @@ fn title_of_a_group_begins_with_the_outage() {
     assert_eq!(title(vec![resolved(1), outage]), "[FIRING:1] NodeDead: n2 is dead: db is down (shop)");
     assert_eq!(title(vec![resolved(1), resolved(2)]), "[RESOLVED:2] NodeDead: n1 is back; n2 is back (shop)");
 }
+
+#[test]
+fn the_longest_chains_dont_overflow_the_stack() {
+    let longest = |start: &str, link: &str, end: &str| {
+        let links = (TEMPLATE_BYTES - start.len() - end.len()) / link.len();
+        check(&format!("{start}{}{end}", link.repeat(links)))
+    };
+    assert_eq!(longest("{{ title", "|trim", " }}"), Ok(()));
+    assert_eq!(longest("{% if 0 %}", "{%elif 0%}", "{% endif %}"), Ok(()));
+    for link in [".a", "()", "|a"] {
+        let why = longest("{{ title", link, " }}").unwrap_err();
+        assert!(why.starts_with("line 1 of the channel's template can't be used"), "{why}");
+    }
+}
