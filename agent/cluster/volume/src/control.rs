@@ -17,6 +17,8 @@ pub struct Startup {
     pub image: RawFd,
     pub fuse: RawFd,
     pub listener: RawFd,
+    /// Where the guards of the service connect.
+    pub guards: RawFd,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -75,6 +75,11 @@ impl RunDirectory {
         self.0.join("users.sock")
     }
 
+    /// Where the service's guard connects to the I/O process.
+    pub(crate) fn io_socket(&self) -> PathBuf {
+        self.0.join(VolumeMount::IO_SOCKET)
+    }
+
     /// The mount point of FUSE.
     pub(crate) fn blocks(&self) -> PathBuf {
         self.0.join("blocks")

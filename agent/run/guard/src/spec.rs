@@ -92,6 +92,11 @@ pub struct VolumeMount {
     pub path: PathBuf,
 }
 
+impl VolumeMount {
+    /// The name of the socket of the volume's I/O process, beside that of the server.
+    pub const IO_SOCKET: &str = "io.sock";
+}
+
 /// How a workload is asked to end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopMethod {

@@ -54,7 +54,7 @@ struct Waiting {
 }
 
 pub struct Fuse {
-    /// Doesn't block. Closing it fails all requests, and releases those who wait for them.
+    /// Doesn't block. Once the guards have closed it, too, all requests fail, which releases those who wait for them.
     pub device: File,
     input: Vec<u8>,
     waiting: BTreeMap<IoId, Waiting>,

@@ -6,6 +6,7 @@ mod aio;
 mod connection;
 mod disk;
 pub mod fuse;
+mod guards;
 mod isolation;
 mod network;
 mod parent;
@@ -28,6 +29,7 @@ use cluster_core::{
 };
 use disk::{Client, Disk, Done};
 use fuse::{Fuse, Request};
+use guards::Guards;
 use network::{Network, News};
 use parent::Parent;
 use rustix::{
@@ -38,7 +40,7 @@ use std::{
     fs::File,
     io,
     net::TcpListener,
-    os::fd::FromRawFd as _,
+    os::{fd::FromRawFd as _, unix::net::UnixListener},
     time::{Duration, Instant},
 };
 use trust::Trust;
@@ -54,16 +56,18 @@ const BACKLOG_BLOCKS: u64 = (7 << 20) / BLOCK_BYTES;
 pub fn run() -> Result<(), Error> {
     let startup: Startup = settings::from_environment()?;
     // SAFETY: the server has passed these descriptors, and nothing else in this process owns them.
-    let (file, fuse, listener) = unsafe {
+    let (file, fuse, listener, guards) = unsafe {
         (
             File::from_raw_fd(startup.image),
             File::from_raw_fd(startup.fuse),
             TcpListener::from_raw_fd(startup.listener),
+            UnixListener::from_raw_fd(startup.guards),
         )
     };
     isolation::isolate();
     let image = Image::from_file(file, &startup.path)?;
-    let mut process = Process::new(startup.node, image, fuse, listener).to("start the I/O of the volume")?;
+    let mut process =
+        Process::new(startup.node, image, fuse, listener, guards).to("start the I/O of the volume")?;
     match process.serve() {
         // The server has aborted the connection of FUSE.
         Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
@@ -72,8 +76,9 @@ pub fn run() -> Result<(), Error> {
 }
 
 struct Process {
-    /// The first field, so that it is closed before anything waits for a disk that may hang.
+    /// This and `guards` are the first fields, so that they are closed before anything waits for a disk that may hang.
     fuse: Fuse,
+    guards: Guards,
     network: Network,
     parent: Parent,
     disk: Disk,
@@ -87,7 +92,13 @@ struct Process {
 }
 
 impl Process {
-    fn new(node: NodeId, image: Image, fuse: File, listener: TcpListener) -> io::Result<Self> {
+    fn new(
+        node: NodeId,
+        image: Image,
+        fuse: File,
+        listener: TcpListener,
+        guards: UnixListener,
+    ) -> io::Result<Self> {
         rustix::io::ioctl_fionbio(&fuse, true)?;
         let layout = image::layout(image.capacity_bytes);
         let settings = Settings { layout, quiet_after: QUIET_AFTER, backlog_max: BACKLOG_BLOCKS };
@@ -95,6 +106,7 @@ impl Process {
         Ok(Self {
             server: Server::open(settings, image.label.header, image.stamps()?, &mut effects),
             fuse: Fuse::new(fuse),
+            guards: Guards::new(guards)?,
             network: Network::new(listener)?,
             parent: Parent::new()?,
             disk: Disk::new(image)?,
@@ -110,7 +122,7 @@ impl Process {
     fn serve(&mut self) -> io::Result<()> {
         loop {
             let ready = self.wait()?;
-            let ([has_commands, has_requests, has_results], sockets) =
+            let ([has_commands, has_requests, has_results, has_guards], sockets) =
                 ready.split_first_chunk().expect("they are polled");
             self.network.receive(sockets);
             if *has_commands {
@@ -120,6 +132,9 @@ impl Process {
                     }
                     self.obey(command);
                 }
+            }
+            if *has_guards {
+                self.guards.accept(&self.fuse.device);
             }
             if *has_results {
                 self.disk.collect()?;
@@ -141,6 +156,7 @@ impl Process {
             PollFd::new(&self.parent.commands, PollFlags::IN),
             PollFd::new(&self.fuse.device, if has_room { PollFlags::IN } else { PollFlags::empty() }),
             PollFd::new(self.disk.signal(), PollFlags::IN),
+            PollFd::new(&self.guards.listener, PollFlags::IN),
         ];
         interests.extend(self.network.interests(has_room));
 

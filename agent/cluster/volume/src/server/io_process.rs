@@ -22,7 +22,7 @@ use std::{
     net::TcpListener,
     os::{
         fd::AsRawFd as _,
-        unix::{fs::MetadataExt as _, process::CommandExt as _},
+        unix::{fs::MetadataExt as _, net::UnixListener, process::CommandExt as _},
     },
     path::Path,
     process::{self, Child, ChildStdin, Stdio},
@@ -68,12 +68,14 @@ impl IoProcess {
         path: &Path,
     ) -> Result<Self, Error> {
         let fuse = FuseMount::new(run)?;
+        let guards = listen_for_guards(&run.io_socket())?;
         let mut child = spawn(&Startup {
             node: settings.node,
             path: path.to_owned(),
             image: image.file.as_raw_fd(),
             fuse: fuse.device.as_raw_fd(),
             listener: listener.as_raw_fd(),
+            guards: guards.as_raw_fd(),
         })?;
         let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
         let (commands, to_write) = mpsc::channel();
@@ -227,12 +229,17 @@ impl Drop for IoProcess {
     }
 }
 
+fn listen_for_guards(socket: &Path) -> Result<UnixListener, Error> {
+    if_exists(fs::remove_file(socket)).at("remove", socket)?;
+    UnixListener::bind(socket).at("listen at", socket)
+}
+
 fn spawn(startup: &Startup) -> Result<Child, Error> {
     // This build, even if the package has been upgraded meanwhile.
     let mut command = process::Command::new("/proc/self/exe");
     command.arg0("holdfast").arg(IO_COMMAND).stdin(Stdio::piped()).stdout(Stdio::piped());
     command.env(VARIABLE, serde_json::to_string(startup).to("start the I/O process")?);
-    let inherited = [startup.image, startup.fuse, startup.listener];
+    let inherited = [startup.image, startup.fuse, startup.listener, startup.guards];
     // SAFETY: both calls are safe between fork and exec, and get only numbers.
     unsafe {
         command.pre_exec(move || {

@@ -204,7 +204,10 @@ fn run_workload(
     let workload = match started {
         Ok(pid) => pid,
         Err(e) => {
-            drop(tree); // kills what was started
+            tree.kill();
+            // A process that waits for the volume can exit only once the volume is released.
+            watch.release_volume();
+            drop(tree);
             let lease_over = watch.is_over();
             watch.disarm();
             output.finish();
@@ -345,8 +348,8 @@ impl<'a> Run<'a> {
                 return (outcome, lines.into_iter().map(Text::from).chain(self.background.take()).collect());
             }
             self.tree.kill();
-            // A process that waits for the volume can exit only once the volume's server gives up.
-            self.watch.volume = None;
+            // A process that waits for the volume can exit only once the volume is released.
+            self.watch.release_volume();
         }
     }
 

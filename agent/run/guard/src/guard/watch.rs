@@ -87,6 +87,13 @@ impl Watch {
         self.has_lost_volume
     }
 
+    /// Only once the workload has got SIGKILL.
+    pub fn release_volume(&mut self) {
+        // Remembers whether the loss of the volume is the cause.
+        self.has_lost_volume();
+        self.volume = None;
+    }
+
     fn is_orphaned(&self) -> bool {
         self.ends_with.is_some_and(|agent| std::os::unix::process::parent_id() != agent)
     }

@@ -9,6 +9,7 @@ use crate::lab::{
     scenario::{SETTLES, ending::restart_agents, in_empty_lab, of},
 };
 use std::{
+    fs,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -26,12 +27,12 @@ const FAULTS: [(&str, Fault); 17] = [
     ("the primary's host is off", |trial| trial.power_off(trial.roles.primary)),
     ("all hosts lose the network", |trial| trial.outage()),
     ("the primary is partitioned", |trial| trial.partition(trial.roles.primary)),
-    ("the I/O process is killed", |trial| trial.kill("volume-io")),
+    ("the I/O process is killed", |trial| trial.kill_under_service("volume-io")),
     ("the confirming host is off", |trial| trial.power_off(trial.roles.confirming)),
     ("the primary's disk fails", |trial| trial.fail_disk(trial.roles.primary)),
     ("the confirming disk fails", |trial| trial.fail_disk(trial.roles.confirming)),
     ("the primary's host is frozen", |trial| trial.freeze()),
-    ("the server is killed", |trial| trial.kill("volume-server")),
+    ("the server is killed", |trial| trial.kill_under_service("volume-server")),
     ("the guards are killed", |trial| trial.kill("guard")),
     ("the agent is killed", |trial| trial.kill_agent()),
     ("the confirming host is partitioned", |trial| trial.partition(trial.roles.confirming)),
@@ -163,6 +164,16 @@ impl Trial<'_> {
         self.run.check(!victims.is_empty(), || format!("no {command} runs"));
         victims.iter().for_each(|pid| process::signal(*pid, libc::SIGKILL));
         self.await_writes()
+    }
+
+    /// The service must be killed before its I/O fails, because ext4 hides some errors from it.
+    fn kill_under_service(&mut self, command: &str) -> Result<(), LabError> {
+        let path = self.lab.directory().join("error");
+        let _of_an_earlier_fault = fs::remove_file(&path);
+        self.kill(command)?;
+        let error = fs::read_to_string(&path).ok();
+        self.run.check(error.is_none(), || format!("the service has seen an error: {error:?}"));
+        Ok(())
     }
 
     /// The service must keep its process.

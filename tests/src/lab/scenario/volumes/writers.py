@@ -1,7 +1,7 @@
 """writers.py DATA RESULTS KIND...: a service that stores numbered rows in DATA, with each kind of storage.
 
 RESULTS is outside of the volume. KIND.confirmed gets one byte for each confirmed row. At its start, each writer checks that
-all those rows are there, and otherwise describes the loss in `lost`.
+all those rows are there, and otherwise describes the loss in `lost`. The error that has stopped a writer is in `error`.
 """
 
 import hashlib
@@ -134,6 +134,7 @@ def write(kind: str) -> None:
 
 
 def exit_after_error(error: threading.ExceptHookArgs) -> None:
+    (RESULTS / "error").write_text(repr(error.exc_value))
     traceback.print_exception(error.exc_value)
     os._exit(1)
 

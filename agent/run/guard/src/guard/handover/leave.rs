@@ -110,6 +110,7 @@ impl Run<'_> {
     }
 
     fn save(&self, program: &Program, stand_in: &StandIn, fds: &mut Descriptors) -> Record {
+        let volume = self.watch.volume.as_ref();
         Record::Guard(Box::new(SavedGuard {
             program: program.clone(),
             state: self.state.clone(),
@@ -123,7 +124,8 @@ impl Run<'_> {
             stand_in: stand_in.save(fds),
             recorder: fds.pass(self.recorder.link()),
             reaper: self.tree.outside.as_ref().map(|outside| fds.pass(outside.link())),
-            volume: self.watch.volume.as_ref().map(|volume| fds.pass(volume)),
+            volume: volume.map(|volume| fds.pass(&volume.server)),
+            volume_io: volume.and_then(|volume| volume.io_process.as_ref()).map(|link| fds.pass(link)),
             requests: self.requests.as_ref().map(|requests| SavedRequests {
                 own: fds.pass(&requests.own_fd()),
                 workload: fds.pass(&requests.workload_fd()),

@@ -52,7 +52,10 @@ pub struct SavedGuard {
     pub stand_in: stand_in::Saved,
     pub recorder: Fd,
     pub reaper: Option<Fd>,
+    /// The connection to the volume's server.
     pub volume: Option<Fd>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume_io: Option<Fd>,
     pub requests: Option<SavedRequests>,
 }
 

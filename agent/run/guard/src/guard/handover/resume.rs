@@ -47,7 +47,10 @@ pub(super) fn check(dir: &Path, saved: &SavedGuard) -> Result<(), HandoverError>
 pub(super) fn run(dir: &Path, saved: SavedGuard) -> Result<(), GuardError> {
     let Prepared { signals, mut watch, groups } = prepare(dir, &saved)?;
     let (state, plan) = (saved.state, saved.plan);
-    watch.volume = saved.volume.map(|fd| VolumeLink::from(fd.take()));
+    watch.volume = saved.volume.map(|server| VolumeLink {
+        server: server.take().into(),
+        io_process: saved.volume_io.map(|link| link.take().into()),
+    });
     let mut tree = Tree::restore(saved.tree);
     if let (Some(groups), Some(reaper), Some(link)) = (groups, state.reaper, saved.reaper) {
         tree.outside = Some(Outside::new(groups, reaper, link.take()));
