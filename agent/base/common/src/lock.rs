@@ -10,7 +10,7 @@ const LOCK_FILE: &str = "lock";
 /// Keep it for the life of the agent.
 #[derive(Debug)]
 pub struct DirLock {
-    _file: File,
+    file: File,
 }
 
 impl DirLock {
@@ -26,10 +26,17 @@ impl DirLock {
             .open(&path)
             .map_err(|source| StorageError::io("open", &path, source))?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Self { _file: file }),
+            Ok(()) => Ok(Self { file }),
             Err(rustix::io::Errno::WOULDBLOCK) => Err(StorageError::InUse { path: data_dir.to_owned() }),
             Err(errno) => Err(StorageError::io("lock", &path, errno.into())),
         }
+    }
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Closing isn't enough: a child that hasn't executed its program yet has the descriptor, too.
+        let _released_when_closed = flock(&self.file, FlockOperation::Unlock);
     }
 }
 
@@ -43,6 +50,15 @@ mod tests {
         let held = DirLock::take(dir.path()).unwrap();
         let refused = DirLock::take(dir.path()).unwrap_err();
         assert!(refused.to_string().contains("in use by another process"), "{refused}");
+        drop(held);
+        DirLock::take(dir.path()).unwrap();
+    }
+
+    #[test]
+    fn a_child_with_the_descriptor_doesnt_keep_the_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let held = DirLock::take(dir.path()).unwrap();
+        let _of_a_child = held.file.try_clone().unwrap();
         drop(held);
         DirLock::take(dir.path()).unwrap();
     }
