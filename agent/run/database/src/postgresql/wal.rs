@@ -11,6 +11,8 @@ use std::{
 /// The header of the first page of a segment, and that of the other pages.
 const LONG_HEADER_BYTES: u64 = 40;
 const SHORT_HEADER_BYTES: u64 = 24;
+/// Where the header of a page has the position of that page.
+const PAGE_POSITION_OFFSET: u64 = 8;
 const RECORD_ALIGNMENT: u64 = 8;
 
 /// A position, which PostgreSQL writes like `16/B374D848`.
@@ -85,6 +87,15 @@ impl Layout {
         let mut segments: Vec<Segment> = names_in(dir)?.iter().filter_map(|name| self.parse(name)).collect();
         segments.sort_unstable();
         Ok(segments)
+    }
+
+    /// Whether the server has only prepared this segment for later records. It renames an old segment or fills a new one
+    /// with zeros, so the first page has an earlier position than the name says. A file that can't be read isn't spare.
+    pub fn is_spare(self, dir: &Path, segment: Segment) -> bool {
+        let mut position = [0; 8];
+        File::open(dir.join(self.name(segment)))
+            .and_then(|opened| opened.read_exact_at(&mut position, PAGE_POSITION_OFFSET))
+            .is_ok_and(|()| u64::from_ne_bytes(position) < segment.start)
     }
 
     /// Where the checkpoint record at this position ends. Each record begins with its length.
