@@ -70,8 +70,12 @@ pub(super) fn whole(value: &str) -> Result<Regex, BadExpression> {
     let bad = |why: String| BadExpression { value: value.to_owned(), why };
     let text = re2::translate(value).map_err(bad)?;
     let build = |text: &str| RegexBuilder::new(text).size_limit(REGEX_BYTES).build();
-    // Compiled alone first: within the brackets, "a)|(b" would be valid but mean something else.
-    build(&text).and_then(|_| build(&format!("^(?:{text})$"))).map_err(|why| bad(cause(&why)))
+    let anchored = build(&format!("^(?:{text})$"));
+    // Within the brackets, "a)|(b" is valid but means something else, and an error may be about the brackets.
+    if text.contains(')') || anchored.is_err() {
+        build(&text).map_err(|why| bad(cause(&why)))?;
+    }
+    anchored.map_err(|why| bad(cause(&why)))
 }
 
 /// Checks an expression in RE2's syntax, as conditions use them.
