@@ -26,7 +26,7 @@ pub enum Secrets {
 }
 
 /// A setting that is missing or different in the translation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Note {
     pub line: usize,
     pub what: String,

@@ -5,16 +5,14 @@ use super::{
     yaml::{Node, Value},
 };
 use cluster_core::limits::ALERTING_WAIT_MAX_MS;
+use std::collections::HashSet;
 
 #[derive(Debug, Default)]
 pub struct Notes(Vec<Note>);
 
 impl Notes {
     pub fn add(&mut self, line: usize, what: impl Into<String>, fix: impl Into<String>) {
-        let note = Note { line, what: what.into(), fix: fix.into() };
-        if !self.0.contains(&note) {
-            self.0.push(note);
-        }
+        self.0.push(Note { line, what: what.into(), fix: fix.into() });
     }
 
     /// Adds a note that keys have no counterpart.
@@ -28,9 +26,11 @@ impl Notes {
         self.add(line, format!("{place}: {} {verb} imported", keys.join(", ")), fix);
     }
 
-    /// In the order of the configuration.
+    /// In the order of the configuration, and without repetitions.
     #[must_use]
     pub fn sorted(mut self) -> Vec<Note> {
+        let mut seen = HashSet::new();
+        self.0.retain(|note| seen.insert(note.clone()));
         self.0.sort_by_key(|note| note.line);
         self.0
     }

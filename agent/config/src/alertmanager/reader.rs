@@ -270,11 +270,12 @@ impl Reader<'_> {
             if !equal.is_empty() {
                 lines.push(format!("equal = {}", list(&equal)));
             }
+            if inhibits.len() == ALERTING_PARTS_MAX {
+                let what =
+                    format!("an alerting file has at most {ALERTING_PARTS_MAX} inhibitions; join some");
+                return Err(self.wrong(node.line, what));
+            }
             inhibits.push((node.line, lines));
-        }
-        if inhibits.len() > ALERTING_PARTS_MAX {
-            let what = format!("an alerting file has at most {ALERTING_PARTS_MAX} inhibitions; join some");
-            return Err(self.wrong(inhibits[ALERTING_PARTS_MAX].0, what));
         }
         Ok(inhibits)
     }

@@ -374,6 +374,19 @@ fn invalid_configurations_are_refused_with_their_line() {
 }
 
 #[test]
+fn reading_ends_at_the_first_surplus_inhibition() {
+    let with = |count| {
+        let rules = "- {source_match: {a: b}, target_match: {c: d}}\n".repeat(count);
+        format!("receivers: [{{name: a}}]\nroute: {{receiver: a}}\ninhibit_rules:\n{rules}")
+    };
+    let most = translate("am.yml", Path::new("/"), &with(64), Secrets::Written).unwrap();
+    assert_eq!(most.text.matches("[[inhibit]]").count(), 64);
+    let yaml = format!("{}- source_match_re: {{a: '('}}\n", with(65));
+    let error = translate("am.yml", Path::new("/"), &yaml, Secrets::Written).unwrap_err().to_string();
+    assert!(error.contains("am.yml:68: an alerting file has at most 64 inhibitions"), "{error}");
+}
+
+#[test]
 fn many_routes_become_fewer() {
     let mut yaml = "receivers: [{name: a}, {name: b}]\nroute:\n  receiver: a\n  routes:\n".to_owned();
     for i in 0..100 {
