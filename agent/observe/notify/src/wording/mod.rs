@@ -1,5 +1,6 @@
 //! The text of a message: its language, layout and markup.
 
+mod bounded;
 pub(super) mod brevity;
 mod compile;
 mod layout;

@@ -5,6 +5,7 @@
 //! channel types build the bodies for programs.
 
 use super::{
+    bounded,
     brevity::{self, Brevity, names},
     compile::compile,
     layout::{self, Markup, color},
@@ -15,7 +16,7 @@ use super::{
 use crate::{
     SendError, body,
     message::{self, Language, Message, Style, Words},
-    text::{cut, one_line, plain},
+    text::{cut, cut_title, one_line, plain},
 };
 use cluster_core::{alerting::Notice, ledger::Phase, limits::TEMPLATE_BYTES};
 use minijinja::{
@@ -35,6 +36,10 @@ pub const VARIABLE_CHARS: usize = 35;
 /// The maximum number of steps of a user's template: enough for a page about hundreds of alerts, and not for an endless
 /// loop.
 const FUEL: u64 = 200_000;
+/// How much a user's template may write beyond the room of a text. White space at its ends is removed afterwards.
+const SURPLUS_BYTES: usize = 64 << 10;
+/// How many characters beyond the length of a variable are examined. Shortening removes parts of its words.
+const SURPLUS_CHARS: usize = 2_000;
 /// Characters that are invisible and aren't white space.
 const INVISIBLE: [char; 5] = ['\u{200b}', '\u{200c}', '\u{200d}', '\u{2060}', '\u{feff}'];
 
@@ -68,7 +73,9 @@ pub fn render(message: &Message, style: &Style, room_bytes: usize) -> Words {
             (Markup::Markdown(style.dialect), &mut words.markdown),
         ];
         for (markup, text) in texts {
-            match fill(&environment_for(markup), template, message, phrases, &title, Brevity::Whole) {
+            let limit = room_bytes.saturating_add(SURPLUS_BYTES);
+            let context = context(message, phrases, &title, Brevity::Whole);
+            match fill(&environment_for(markup, limit), template, context, limit) {
                 Ok(own) if is_blank(&own) => {}
                 Ok(own) => *text = cut(own.trim(), room_bytes),
                 Err(why) => {
@@ -109,11 +116,13 @@ pub fn variable(
     let mut shortest = String::new();
     for brevity in Brevity::ALL {
         let title = brevity.title(&whole, message, phrases);
-        let filled = match fill(&environment, template, message, phrases, &title, brevity) {
+        let context = context(message, phrases, &title, brevity);
+        let filled = match fill(&environment, template, context, SURPLUS_BYTES) {
             Err(why) if check(template).is_err() => return Err(SendError::permanent(why)),
             filled => filled.unwrap_or_default(),
         };
-        shortest = one_line(if is_blank(&filled) { &title } else { &filled });
+        let line = one_line(if is_blank(&filled) { &title } else { &filled });
+        shortest = cut_title(&line, chars.saturating_add(SURPLUS_CHARS));
         if let Some(text) = fitting(&shortest).filter(|text| !is_blank(text)) {
             return Ok(Variable { text, cut_from: None });
         }
@@ -141,7 +150,7 @@ pub fn check(template: &str) -> Result<(), String> {
     let environment = environment();
     for status in [Phase::Firing, Phase::Resolved] {
         let (sample, phrases) = (message::sample(status), phrases::of(Language::English));
-        fill(&environment, template, &sample, phrases, "", Brevity::Whole)
+        fill(&environment, template, context(&sample, phrases, "", Brevity::Whole), SURPLUS_BYTES)
             .map_err(|why| format!("{why}; {}", variables::known()))?;
     }
     Ok(())
@@ -164,16 +173,15 @@ fn title(message: &Message, phrases: &'static Phrases) -> String {
     cut(&one_line(&title), TITLE_BYTES)
 }
 
+/// The first `limit` bytes of the template's result.
 fn fill(
     environment: &Environment<'_>,
     template: &str,
-    message: &Message,
-    phrases: &'static Phrases,
-    title: &str,
-    brevity: Brevity,
+    context: Value,
+    limit: usize,
 ) -> Result<String, String> {
-    let context = context(message, phrases, title, brevity);
-    compile(environment, template).and_then(|compiled| compiled.render(context)).map_err(|error| {
+    let compiled = compile(environment, template);
+    compiled.and_then(|compiled| bounded::render(&compiled, context, limit)).map_err(|error| {
         let line = error.line().unwrap_or(1);
         let at = template.lines().nth(line - 1).unwrap_or_default();
         let unknown = variables::unknown(template, at).filter(|_| error.kind() == ErrorKind::UndefinedError);
@@ -197,13 +205,13 @@ fn environment() -> Environment<'static> {
     environment
 }
 
-/// Escapes every value that a template inserts, but not the template's own text.
-fn environment_for(markup: Markup) -> Environment<'static> {
+/// Escapes every value that a template inserts, but not the template's own text. A value is cut to `limit` bytes first.
+fn environment_for(markup: Markup, limit: usize) -> Environment<'static> {
     let mut environment = environment();
     // This marks the results of macros and of blocks of `set` as safe, so that they aren't escaped twice.
     environment.set_auto_escape_callback(|_| AutoEscape::Custom("message".into()));
     environment.set_formatter(move |out, _, value| {
-        let text = value.to_string();
+        let text = cut(&value.to_string(), limit);
         Ok(out.write_str(&if value.is_safe() { text } else { markup.escape_value(&text) })?)
     });
     environment

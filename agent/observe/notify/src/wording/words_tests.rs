@@ -150,6 +150,19 @@ fn endless_and_long_templates_are_refused() {
 }
 
 #[test]
+fn a_template_that_would_write_gigabytes_is_cut() {
+    let template = "{% for a in range(10000) %}{{ 'and ' * (a + 100000) }}{% endfor %}";
+    assert_eq!(check(template), Ok(()));
+    assert_eq!(words(vec![notice(1)], &of(template), 11).text, "and and …");
+    let short = variable(template, &message(vec![notice(1)]), Language::English, VARIABLE_CHARS).unwrap();
+    assert!(
+        short.text.starts_with("and and") && short.text.chars().count() <= VARIABLE_CHARS,
+        "{}",
+        short.text
+    );
+}
+
+#[test]
 fn default_text_replaces_a_failing_template() {
     let words = words(vec![notice(1)], &of("\n{{ alerts[7].summary }}"), 5_000);
     assert!(words.text.contains("n1 is dead") && words.text.contains("(line 2 of the channel's template"));
