@@ -48,7 +48,7 @@ pub fn accepts_texts() -> Result<(), Failed> {
         check(sm["destination_addr"] == "8613800000001", || format!("{sm}"))?;
     }
 
-    refused(&lab, "guess", &["0x0E", "mend `password`"])?;
+    refused(&lab, "guess", &["0x0E", "fix `password`"])?;
     let partly = lab.ask(0, &["alert", "test", "some"])?;
     let names_refusal = ["1 of 2 numbers accepted", "+8613800000099: refused with 0x0B"]
         .iter()

@@ -101,19 +101,19 @@ pub fn check_response(answer: &Command, expected: CommandId) -> Result<(), SendE
 fn classify(status: CommandStatus) -> Result<(), SendError> {
     use CommandStatus as S;
     let code = u32::from(status);
-    let mend = |key: &str| {
-        Err(SendError::permanent(format!("refused with 0x{code:02X}; mend {key}, or ask the provider")))
+    let wrong = |key: &str| {
+        Err(SendError::permanent(format!("refused with 0x{code:02X}; fix {key}, or ask the provider")))
     };
     match status {
         S::EsmeRok => Ok(()),
         S::EsmeRthrottled => Err(SendError::wait(format!("0x{code:02X}, too fast"), THROTTLED_FOR)),
         S::EsmeRmsgqful => Err(SendError::wait(format!("0x{code:02X}, its queue is full"), THROTTLED_FOR)),
-        S::EsmeRinvpaswd => mend("`password`"),
-        S::EsmeRinvsysid => mend("`system_id`"),
-        S::EsmeRinvsystyp => mend("`system_type`"),
-        S::EsmeRbindfail => mend("`system_id`, `password` or `system_type`"),
-        S::EsmeRinvsrcadr | S::EsmeRinvsrcton | S::EsmeRinvsrcnpi => mend("`from`"),
-        S::EsmeRinvdstadr | S::EsmeRinvdstton | S::EsmeRinvdstnpi => mend("the number in `to`"),
+        S::EsmeRinvpaswd => wrong("`password`"),
+        S::EsmeRinvsysid => wrong("`system_id`"),
+        S::EsmeRinvsystyp => wrong("`system_type`"),
+        S::EsmeRbindfail => wrong("`system_id`, `password` or `system_type`"),
+        S::EsmeRinvsrcadr | S::EsmeRinvsrcton | S::EsmeRinvsrcnpi => wrong("`from`"),
+        S::EsmeRinvdstadr | S::EsmeRinvdstton | S::EsmeRinvdstnpi => wrong("the number in `to`"),
         S::EsmeRinvmsglen | S::EsmeRinvesmclass | S::EsmeRinvdcs => {
             Err(SendError::permanent(format!("refused with 0x{code:02X}: the SMSC doesn't accept this text")))
         }

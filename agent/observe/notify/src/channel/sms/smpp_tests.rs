@@ -211,7 +211,7 @@ async fn each_number_has_its_own_outcome() {
     let some = send(&config(smsc.address, &["+8613800000000", "+8613800000009"]), "n1", WITHIN).await;
     let some = some.unwrap_err();
     assert!(!some.retry && some.heard, "{some}");
-    let expected = "1 of 2 numbers accepted; not +8613800000009: refused with 0x0B; mend the number";
+    let expected = "1 of 2 numbers accepted; not +8613800000009: refused with 0x0B; fix the number";
     assert!(some.reason.contains(expected), "{some}");
     let none = send(&config(smsc.address, &["+8613800000009"]), "n1", WITHIN).await.unwrap_err();
     assert!(!none.retry && !none.heard, "{none}");
@@ -249,7 +249,7 @@ async fn refused_login_names_the_wrong_setting() {
         (system_type, "`system_type`", "0x53"),
     ] {
         let refused = send(&config, "n1", WITHIN).await.unwrap_err();
-        assert!(!refused.retry && refused.reason.contains(&format!("{code}; mend {key}")), "{refused}");
+        assert!(!refused.retry && refused.reason.contains(&format!("{code}; fix {key}")), "{refused}");
         assert!(refused.reason.contains(&smsc.address.to_string()), "{refused}");
     }
     let unknown = send(&Config { system_id: "full".into(), ..right }, "n1", WITHIN).await.unwrap_err();
