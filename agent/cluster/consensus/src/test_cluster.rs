@@ -157,6 +157,9 @@ impl Cluster {
         founder.initialize(voters.clone()).await.unwrap();
         assert!(matches!(founder.initialize(voters).await, Err(ConsensusError::AlreadyFounded)));
         cluster.leader().await;
+        // Two voters elect a leader and commit, while the third may have no entry yet.
+        let knows_voters = |node: &Node| node.consensus.status().voter_config.is_some();
+        cluster.until("all know the voters", |cluster| cluster.nodes.values().all(knows_voters)).await;
         cluster
     }
 
