@@ -6,6 +6,7 @@ mod conditions;
 mod http;
 mod integrations;
 mod intervals;
+mod names;
 mod notes;
 mod reader;
 mod receivers;
@@ -14,7 +15,7 @@ mod toml;
 mod writer;
 mod yaml;
 
-use self::{notes::Notes, reader::Reader, writer::Writer};
+use self::{names::Names, notes::Notes, reader::Reader, writer::Writer};
 use super::FileError;
 use std::{collections::BTreeSet, path::Path};
 
@@ -85,7 +86,7 @@ pub fn translate(
     let receivers = receivers::read(&root, directory, secrets, &used, &mut reader.notes);
     let intervals = intervals::read(&root, &mut reader.notes);
     let inhibits = reader.inhibits(&root)?;
-    let mut writer = Writer { reader, receivers, intervals, schedules: Vec::new() };
+    let mut writer = Writer { reader, receivers, intervals, schedules: Vec::new(), names: Names::default() };
     let text = writer.write(&listed, &inhibits);
     Ok(Translation { text, notes: writer.reader.notes.sorted() })
 }

@@ -6,6 +6,7 @@ use super::{
     Secrets,
     http::{Connection, Http},
     integrations::{Config, ImportedSecret, KINDS, Kind, Setting, WITHOUT, is_template},
+    names::Names,
     notes::{Notes, is_true},
     toml::{list, quote},
     yaml::Node,
@@ -71,7 +72,7 @@ pub fn read(
 ) -> Receivers {
     let global = root.get("global");
     let mut receivers = Receivers::new();
-    let mut names = Vec::new();
+    let mut names = Names::default();
     let (mut always_resolved, mut webhooks) = (Alike::default(), Alike::default());
     for receiver in notes.items(root, "receivers") {
         let Some(name) = super::http::text(receiver, "name") else { continue };
@@ -87,28 +88,25 @@ pub fn read(
             continue;
         }
         let mut channels = Vec::new();
-        let mut seen: Vec<Vec<String>> = Vec::new();
+        let mut seen = BTreeSet::new();
         for (key, node) in &configs {
-            let suffix = if configs.len() > 1 { suffix(key) } else { "" };
-            let channel = unused_name(&name, suffix, &names);
             let config = Config { node, global, directory };
             // This includes all secrets, so that only channels with the same target are equal.
             let whole = translated(key, &config, "any", Secrets::Written, &mut Notes::default());
-            if let Ok((kind, whole)) = whole {
-                if seen.contains(&whole) {
-                    let what = format!(
-                        "{}: this one has the same target as one before it, and is left out",
-                        kind.key
-                    );
-                    notes.add(
-                        node.line,
-                        what,
-                        "their differences, such as the Slack channel, have no effect here",
-                    );
-                    continue;
-                }
-                seen.push(whole);
+            if let Ok((kind, whole)) = whole
+                && !seen.insert(whole)
+            {
+                let what =
+                    format!("{}: this one has the same target as one before it, and is left out", kind.key);
+                notes.add(
+                    node.line,
+                    what,
+                    "their differences, such as the Slack channel, have no effect here",
+                );
+                continue;
             }
+            let suffix = if configs.len() > 1 { suffix(key) } else { "" };
+            let channel = names.take(&channel_name(&name, suffix));
             let lines = match translated(key, &config, &channel, secrets, notes) {
                 Ok((kind, lines)) => {
                     let sends_resolved = notes.text(node, "send_resolved").map(|text| is_true(&text));
@@ -122,7 +120,6 @@ pub fn read(
                 }
                 Err(why) => vec![format!("# {why}"), format!("type = \"{STAND_IN}\"")],
             };
-            names.push(channel.clone());
             channels.push(Channel { name: channel, lines });
         }
         receivers.insert(name, channels);
@@ -142,12 +139,9 @@ fn suffix(key: &str) -> &str {
     known.unwrap_or(key.strip_suffix("_configs").unwrap_or(key))
 }
 
-/// A valid channel name that isn't used yet.
-fn unused_name(receiver: &str, suffix: &str, used: &[String]) -> String {
+fn channel_name(receiver: &str, suffix: &str) -> String {
     let name = super::name(receiver, NAME_BYTES);
-    let name = if suffix.is_empty() { name } else { format!("{name}-{suffix}") };
-    let numbered = (2..).map(|n| format!("{name}-{n}"));
-    std::iter::once(name.clone()).chain(numbered).find(|name| !used.contains(name)).unwrap_or(name)
+    if suffix.is_empty() { name } else { format!("{name}-{suffix}") }
 }
 
 /// The type and the lines of the channel, or the comment in the channel that replaces it.

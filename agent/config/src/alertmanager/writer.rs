@@ -4,6 +4,7 @@ use super::{
     conditions::Clause,
     intervals::Intervals,
     name,
+    names::Names,
     reader::{Reader, Route},
     receivers::Receivers,
     routes::Listed,
@@ -24,6 +25,8 @@ pub struct Writer<'f> {
     pub intervals: Intervals,
     /// The schedules that routes use: their names, and the lines of their tables.
     pub schedules: Vec<(String, Vec<String>)>,
+    /// The names of the schedules.
+    pub names: Names,
 }
 
 impl Writer<'_> {
@@ -141,7 +144,7 @@ impl Writer<'_> {
         if !mute.is_empty() {
             words.push_str(&format!("-not-{}", route.mute.join("-")));
         }
-        let name = self.unused_schedule(&name(&words, NAME_BYTES));
+        let name = self.names.take(&name(&words, NAME_BYTES));
         self.schedules.push((name.clone(), lines));
         Some(name)
     }
@@ -171,18 +174,12 @@ impl Writer<'_> {
                 }
                 let name = name(interval, NAME_BYTES);
                 let name = if count > 1 { format!("{name}-{}", i + 1) } else { name };
-                let name = self.unused_schedule(&name);
+                let name = self.names.take(&name);
                 self.schedules.push((name.clone(), lines));
                 names.push(name);
             }
         }
         names
-    }
-
-    fn unused_schedule(&self, name: &str) -> String {
-        let is_free = |name: &String| !self.schedules.iter().any(|(known, _)| known == name);
-        let numbered = (2..).map(|n| format!("{name}-{n}"));
-        std::iter::once(name.to_owned()).chain(numbered).find(is_free).unwrap_or_else(|| name.to_owned())
     }
 }
 
