@@ -219,7 +219,7 @@ async fn follow(
     };
     // Without an answering engine there is neither output nor a removal. The next start removes the container.
     if matches!(end, End::Exited { .. }) {
-        output.read(docker, id, false).await;
+        output.finish(docker, id).await;
         remove(docker, settings, id).await;
     }
     exit_code(end, settings)

@@ -15,6 +15,9 @@ use tokio::time::{sleep, timeout};
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long the engine may take for each part of the output after the container's end.
 const PART_WITHIN: Duration = Duration::from_secs(5);
+/// The same if output is known to be missing. The engine searches all its files before it answers, which takes long on a
+/// busy host.
+const MISSING_PART_WITHIN: Duration = Duration::from_secs(60);
 /// Parts of standard output and standard error may be out of order by less than this.
 const DISORDER_SECONDS: i64 = 1;
 
@@ -49,6 +52,13 @@ struct Position {
     repeated: u32,
 }
 
+/// Where a part belongs: the index of its stream's position, and its time.
+#[derive(Clone, Copy)]
+struct Place {
+    stream: usize,
+    time: Timestamp,
+}
+
 impl<W: Write> Output<W> {
     pub fn new(to: W) -> Self {
         Self { to, positions: [Position::default(); 3] }
@@ -58,42 +68,53 @@ impl<W: Write> Output<W> {
         &mut self.to
     }
 
-    /// Copies the output until this future is dropped. `read` can go on afterwards.
+    /// Copies the output until this future is dropped. `finish` can continue afterwards.
     pub async fn follow(&mut self, docker: &Docker, container: &str) {
         loop {
-            self.read(docker, container, true).await;
+            self.follow_once(docker, container).await;
             sleep(RETRY_AFTER).await;
         }
     }
 
-    /// Copies the output until its end, or until the connection breaks. With `follow`, it ends with the container.
-    pub async fn read(&mut self, docker: &Docker, container: &str, follow: bool) {
+    /// Copies the output until the container exits, or until the connection breaks. The last parts may be missing then.
+    pub async fn follow_once(&mut self, docker: &Docker, container: &str) {
+        self.read(docker, container, true, Duration::MAX).await;
+    }
+
+    /// Copies the rest of the output of a container that has exited.
+    pub async fn finish(&mut self, docker: &Docker, container: &str) {
+        let missing = last_place(docker, container).await.filter(|last| self.is_before(*last));
+        let limit = if missing.is_some() { MISSING_PART_WITHIN } else { PART_WITHIN };
+        self.read(docker, container, false, limit).await;
+        if missing.is_some_and(|last| self.is_before(last)) {
+            say("the engine hasn't sent the end of the container's output");
+        }
+    }
+
+    fn is_before(&self, place: Place) -> bool {
+        self.positions[place.stream].time < place.time
+    }
+
+    /// Copies the output until its end, until the connection breaks, or until no part arrives within `limit`.
+    async fn read(&mut self, docker: &Docker, container: &str, follow: bool, limit: Duration) {
         for position in &mut self.positions {
             position.repeated = position.parts;
         }
         let last = self.positions.iter().map(|position| position.time.as_second()).max().unwrap_or_default();
         let options = LogsOptions {
             follow,
-            stdout: true,
-            stderr: true,
-            timestamps: true,
             since: i32::try_from((last - DISORDER_SECONDS).max(0)).unwrap_or_default(),
-            ..LogsOptions::default()
+            ..all_parts()
         };
         let parts = docker.logs(container, Some(options));
         pin_mut!(parts);
-        let limit = if follow { Duration::MAX } else { PART_WITHIN };
         while let Ok(Some(Ok(part))) = timeout(limit, parts.next()).await {
             self.copy(&part);
         }
     }
 
     fn copy(&mut self, part: &LogOutput) {
-        let (stream, bytes) = match part {
-            LogOutput::Console { message } | LogOutput::StdIn { message } => (0, message),
-            LogOutput::StdOut { message } => (1, message),
-            LogOutput::StdErr { message } => (2, message),
-        };
+        let (stream, bytes) = split_stream(part);
         let content = match split_time(bytes) {
             Some((time, content)) if self.positions[stream].is_new(time) => content,
             Some(_) => return,
@@ -117,6 +138,28 @@ impl Position {
         self.parts = if time == self.time { self.parts + 1 } else { 1 };
         self.time = time;
         true
+    }
+}
+
+fn all_parts() -> LogsOptions {
+    LogsOptions { stdout: true, stderr: true, timestamps: true, ..LogsOptions::default() }
+}
+
+/// The place of the last part, which the engine finds without a search. `None` without output, or without an answer.
+async fn last_place(docker: &Docker, container: &str) -> Option<Place> {
+    let parts = docker.logs(container, Some(LogsOptions { tail: "1".into(), ..all_parts() }));
+    pin_mut!(parts);
+    let part = timeout(PART_WITHIN, parts.next()).await.ok()??.ok()?;
+    let (stream, bytes) = split_stream(&part);
+    split_time(bytes).map(|(time, _)| Place { stream, time })
+}
+
+/// The index of the position of the part's stream, and its bytes.
+fn split_stream(part: &LogOutput) -> (usize, &[u8]) {
+    match part {
+        LogOutput::Console { message } | LogOutput::StdIn { message } => (0, &message[..]),
+        LogOutput::StdOut { message } => (1, &message[..]),
+        LogOutput::StdErr { message } => (2, &message[..]),
     }
 }
 
@@ -149,6 +192,19 @@ mod tests {
         assert_eq!(copied(&mut output, &[(1, "a"), (2, "b"), (2, "c"), (2, "d"), (3, "e")]), "de");
         // The engine has deleted the last part.
         assert_eq!(copied(&mut output, &[(4, "f"), (5, "g")]), "fg");
+    }
+
+    #[test]
+    fn knows_whether_the_last_part_is_missing() {
+        let mut output = Output::new(Vec::new());
+        copied(&mut output, &[(1, "a"), (2, "b")]);
+        let place = |stream, second: u8| Place {
+            stream,
+            time: format!("2026-01-01T00:00:{second:02}Z").parse().unwrap(),
+        };
+        assert!(!output.is_before(place(1, 2)));
+        assert!(output.is_before(place(1, 3)));
+        assert!(output.is_before(place(2, 1)), "nothing of standard error was copied");
     }
 
     #[test]

@@ -74,7 +74,7 @@ pub async fn follow(docker: Docker, container: String, output: SharedOutput) {
     let mut output = output.lock().await;
     output.writer().last.clear();
     loop {
-        output.read(&docker, &container, true).await;
+        output.follow_once(&docker, &container).await;
         let has_exited = match ask(docker.inspect_container(&container, None)).await {
             Ok(found) => found.state.is_some_and(|state| state.running != Some(true)),
             Err(error) => crate::error::has_status(&error, 404),
@@ -84,7 +84,7 @@ pub async fn follow(docker: Docker, container: String, output: SharedOutput) {
         }
         sleep(RETRY_AFTER).await;
     }
-    output.read(&docker, &container, false).await;
+    output.finish(&docker, &container).await;
     let _guard_has_ended = output.writer().finish_line();
 }
 
