@@ -134,7 +134,13 @@ impl Receiver {
         fs::read_to_string(&self.file).unwrap_or_default()
     }
 
-    /// The same for those that write lines of JSON.
+    /// The length of that text.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        fs::metadata(&self.file).map_or(0, |about| about.len())
+    }
+
+    /// What it has received so far, if it writes lines of JSON.
     #[must_use]
     pub fn records(&self) -> Vec<Value> {
         self.text().lines().filter_map(|line| serde_json::from_str(line).ok()).collect()

@@ -181,15 +181,37 @@ fn until_quiet(receivers: &[&Receiver]) -> Result<(), LabError> {
     })
 }
 
+/// Waits until a receiver has a record with this text. How fast records arrive depends on the machine, so only a
+/// pause of `ARRIVES_WITHIN` fails.
+fn until_it_gets(receiver: &Receiver, text: &str) -> Result<(), LabError> {
+    let mut searched: usize = 0;
+    loop {
+        let received = wait_until(&format!("more records, until one has {text:?}"), ARRIVES_WITHIN, || {
+            if receiver.bytes() > searched as u64 {
+                Ok(receiver.text())
+            } else {
+                Err(format!("still {searched} bytes"))
+            }
+        })?;
+        // The last search may have ended within the text.
+        if received[received.floor_char_boundary(searched.saturating_sub(text.len()))..].contains(text) {
+            return Ok(());
+        }
+        searched = searched.max(received.len());
+    }
+}
+
 /// A receiver that hangs, one that is closed, and one that refuses records hold up neither each other nor the agent,
 /// and what is lost is counted.
 pub fn bad_receivers_hold_up_nothing() -> Result<(), Failed> {
     let hanging = TcpListener::bind("127.0.0.1:0")?;
     let (closed, good) = (free_ports(1)?[0], Receiver::stand_in("bulk")?);
+    // If `patient` held up the good receiver, the pause would be longer than `ARRIVES_WITHIN`.
     let exports = format!(
-        "[export.hanging]\ntype = \"fluentd\"\naddress = \"{}\"\ntimeout = \"2s\"\n[export.closed]\ntype = \
+        "[export.patient]\ntype = \"fluentd\"\naddress = \"{0}\"\ntimeout = \"60s\"\n\
+         [export.hanging]\ntype = \"fluentd\"\naddress = \"{0}\"\ntimeout = \"2s\"\n[export.closed]\ntype = \
          \"syslog\"\naddress = \"127.0.0.1:{closed}\"\n[export.good]\ntype = \"elasticsearch\"\nurl = \
-         \"http://127.0.0.1:{}\"\napi_key = \"c2VjcmV0\"\n",
+         \"http://127.0.0.1:{1}\"\napi_key = \"c2VjcmV0\"\n",
         hanging.local_addr()?,
         good.port
     );
@@ -198,7 +220,8 @@ pub fn bad_receivers_hold_up_nothing() -> Result<(), Failed> {
     let flood = "[workload.flood]\nkind = \"singleton\"\nexec.command = [\"/bin/sh\", \"-c\", \"echo unmappable; for i in 1 \
                  2 3; do yes $(printf %020000d 0) | head -c 4000000; echo; sleep 1; done; echo the end; exec sleep 1000\"]\n";
     lab.apply(0, "flood.toml", flood)?;
-    until_it_has("the good receiver", &["instance-started", "the end"], || Ok(good.text()))?;
+    until_it_gets(&good, "the end")?;
+    until_it_has("the good receiver", &["instance-started"], || Ok(good.text()))?;
     let number = |text: &str, export: &str, name: &str| -> f64 {
         let is_it = |line: &&str| line.starts_with(name) && line.contains(&format!("export=\"{export}\""));
         let value = |line: &str| line.rsplit(' ').next()?.parse::<f64>().ok();

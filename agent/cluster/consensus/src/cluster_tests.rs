@@ -231,7 +231,9 @@ async fn a_voter_that_lags_behind_the_log_gets_the_snapshot_in_chunks() {
     cluster.until("the log was compacted", |c| c.on(leader).status().log_len < 300).await;
     cluster.heal();
     cluster.until("it caught up", |c| c.seen(late).len() == 600).await;
-    assert!(!cluster.nodes[&late].witness.installed.lock().unwrap().is_empty());
+    // A snapshot is restored before it is saved, and reported after that.
+    let is_reported = |c: &Cluster| !c.nodes[&late].witness.installed.lock().unwrap().is_empty();
+    cluster.until("it has installed a snapshot", is_reported).await;
     cluster.kill(late).await;
     cluster.start(late).await;
     cluster.until("it has kept what it was sent", |c| c.seen(late).len() == 600).await;

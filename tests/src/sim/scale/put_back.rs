@@ -45,9 +45,9 @@ pub const MISTAKES: [Mistake; 5] = [
     },
     Mistake {
         put_back: Break::NoMemory,
-        scenario: "many lost at once",
+        scenario: "a new leader during an outage",
         promise: "one failure, one alert",
-        options: many_lost,
+        options: new_leader_during_outage,
     },
 ];
 
@@ -96,6 +96,15 @@ fn small(seed: u64, plan: fn(&mut Rng) -> Plan) -> Options {
 /// Three of twelve nodes are lost, and two leaders fail.
 fn many_lost(seed: u64) -> Options {
     alerts::options(12, 3, alerts::By::Power, Duration::from_secs(60), seed)
+}
+
+/// The same, with an election after the alert was sent and before the nodes return. One of two nodes leads by then.
+fn new_leader_during_outage(seed: u64) -> Options {
+    let mut options = many_lost(seed);
+    for (node, at) in [(1, Duration::from_secs(45)), (2, Duration::from_secs(55))] {
+        options.plan.push((at, Fault::Pause(node, 3_000)));
+    }
+    options
 }
 
 fn not_a_voter(rng: &mut Rng) -> u32 {
