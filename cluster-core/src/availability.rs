@@ -343,6 +343,7 @@ mod tests {
             job_limit: None,
             examination: None,
             outdated: Vec::new(),
+            inventory: None,
             profile,
             state: NodeState::Alive,
             scheduling: crate::ledger::Scheduling::Eligible,

@@ -22,6 +22,7 @@ pub mod leadership;
 pub mod lease;
 pub mod ledger;
 pub mod limits;
+pub mod lineage;
 pub mod membership;
 pub mod metrics;
 pub mod nearest;

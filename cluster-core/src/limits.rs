@@ -106,6 +106,8 @@ pub const SERVICES_MAX: usize = 100;
 pub const LEFT_MAX: usize = 16;
 /// Symbolic links out of one data directory that are reported.
 pub const DATA_LINKS_MAX: usize = 3;
+/// The images, the directories and the lineages that one host reports, each. A host with more reports that as a problem.
+pub const INVENTORY_MAX: usize = 1_024;
 /// Removed instances whose data is remembered. Beyond that the oldest is forgotten; its data stays where it is.
 pub const RETIRED_MAX: usize = 256;
 /// Times without a leader that are remembered. Beyond that the oldest is forgotten.

@@ -70,6 +70,7 @@ pub fn start(
         &base.requests,
     );
     tasks.spawn_on(holdfast_probes::outdated::watch(local.clone()), &base.requests);
+    tasks.spawn_on(holdfast_probes::inventory::watch(local.clone()), &base.requests);
     let parts = Parts {
         files: Files::new(store, base.vault.values()),
         findings,

@@ -98,8 +98,12 @@ fn volume(version: u64) -> Vec<Body> {
         usage: Some(VolumeUsage { size_bytes: 1 << 30, used_percent: 10 }),
         ..VolumeReport::default()
     };
-    let verification =
-        Verification { order: version + 7, percent: 100, differing_blocks: [(NodeId(2), 1)].into() };
+    let verification = Verification {
+        order: version + 7,
+        percent: 100,
+        differing_blocks: [(NodeId(2), 1)].into(),
+        findings: None,
+    };
     vec![
         Body::WorkloadsApplied { specs: vec![spec_with_volume()], if_version: None },
         Body::Placed {

@@ -257,6 +257,7 @@ pub(super) fn sample_node() -> Node {
         job_limit: None,
         examination: None,
         outdated: Vec::new(),
+        inventory: None,
         profile: crate::ledger::NodeProfile {
             name: "n1".to_owned(),
             zone: "a".to_owned(),

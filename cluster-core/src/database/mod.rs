@@ -165,6 +165,7 @@ impl<'l> Database<'l> {
     pub fn needs(&self, node: NodeId) -> bool {
         self.roles.primary.as_ref().is_some_and(|primary| primary.node == node)
             || self.roles.ready_restore().is_some_and(|restore| restore.node == node)
+            || self.roles.volume.source().is_some_and(|source| source.node() == Some(node))
             || (self.primary().is_none() && self.roles.confirming == Confirming::Standby(node))
     }
 }

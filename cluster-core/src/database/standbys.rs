@@ -94,7 +94,9 @@ impl Database<'_> {
 
     pub(super) fn is_impaired(&self, node: NodeId) -> bool {
         self.server(node).and_then(|server| server.report()).is_some_and(|report| report.is_impaired)
-            || self.volume().is_some_and(|volume| volume.is_unfit_for_service(node))
+            || self
+                .volume()
+                .is_some_and(|volume| volume.is_unfit_for_service(node) || volume.is_damaged(node))
     }
 
     /// Whether a planned change is to stop the server on this node.

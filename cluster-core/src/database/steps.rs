@@ -1,6 +1,6 @@
 //! What the leader writes next about a database, and when a planned change may end one of its servers.
 
-use super::{Database, succession::Held};
+use super::{Database, succession::Held, volume::Volume};
 use crate::{
     ids::NodeId,
     ledger::{AgentState, Confirming, Lose, Loss, MOVE_AFTER, NodeState, Primary, RoleChange, Slot, Switch},
@@ -41,7 +41,7 @@ pub struct Step {
     pub since: Option<WallTime>,
 }
 
-const fn now(change: RoleChange) -> Step {
+pub(super) const fn now(change: RoleChange) -> Step {
     after(Duration::ZERO, change)
 }
 
@@ -71,6 +71,7 @@ impl Database<'_> {
             }
             Some((primary, _)) => steps.extend(self.confirmation().into_iter().chain(self.switch(primary))),
         }
+        steps.extend(self.volume().iter().flat_map(Volume::steps));
         if self.is_in_maintenance() {
             // Commits would hang without the choice of another confirming standby.
             steps.retain(|step| {
@@ -78,6 +79,7 @@ impl Database<'_> {
                     step.change,
                     RoleChange::ConfirmerChosen { .. }
                         | RoleChange::Promoted { .. }
+                        | RoleChange::SourceFound { .. }
                         | RoleChange::SwitchGivenUp
                 )
             });
@@ -121,6 +123,7 @@ impl Database<'_> {
             |node: NodeId| self.ledger.is_back(node) && all.iter().all(|held| held.server.node != node);
         let old = self.roles.primary.as_ref().map(|old| old.node);
         let pause = match loss {
+            _ if self.roles.volume.source().is_some() => Duration::ZERO,
             _ if old.is_none() && self.spec.from.is_some() && self.nodes().any(is_awaited) => REPORTS_WITHIN,
             _ if old.is_none() && self.spec.from.is_some() && held.data.is_some() => Duration::ZERO,
             _ if old.is_none() && self.servers().count() < self.workload.indexes().count() => PLACED_WITHIN,
@@ -203,6 +206,9 @@ impl Database<'_> {
     pub fn may_end(&self, node: NodeId) -> bool {
         let host = self.ledger.nodes.get(&node);
         let has_other = || self.nodes().any(|other| other != node && self.is_fit(other));
+        if self.volume().is_some_and(|volume| volume.awaits_replacement_of(node)) {
+            return false;
+        }
         if !self.needs(node) {
             let is_switching = self.roles.switch.is_some_and(|switch| switch.to == node);
             return !(is_switching || (self.roles.confirming.node() == Some(node) && has_other()));
@@ -228,8 +234,9 @@ impl Database<'_> {
             .nodes
             .iter()
             .filter(|(id, node)| is_candidate(node) && self.nodes().all(|has| has != **id));
-        let has_spare = spare.any(|(_, node)| {
+        let has_spare = spare.any(|(id, node)| {
             fulfils(&spec.placement.require, node)
+                && self.volume().is_none_or(|volume| !volume.is_unfit_for_service(*id))
                 && needed.iter().all(|need| !node.profile.lacks.contains_key(need))
         });
         let since = Some(node.changed_at.max(slot.ordered_at));

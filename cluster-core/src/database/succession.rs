@@ -3,7 +3,7 @@
 use super::{Database, Server};
 use crate::{
     ids::{CopyId, Generation, NodeId},
-    ledger::{DataMark, Lose, Loss, Primary, Revocation, ServerState},
+    ledger::{DataMark, DataSource, Lose, Loss, Primary, Revocation, ServerState},
 };
 use core::cmp::Reverse;
 
@@ -26,7 +26,7 @@ impl Held<'_> {
         self.data.map(|data| data.generation).unwrap_or_default()
     }
 
-    fn progress(&self) -> (Generation, u64) {
+    pub(super) fn progress(&self) -> (Generation, u64) {
         (self.generation(), self.position)
     }
 }
@@ -92,7 +92,14 @@ impl<'l> Database<'l> {
         }
         let node = candidate.server.node;
         if let Some(origin) = self.volume().and_then(|volume| volume.origin()) {
-            return (origin.node() == Some(node)).then_some(Loss::Nothing);
+            let loss = match self.roles.volume.source() {
+                Some(DataSource::Image { loss, .. }) => loss,
+                _ => Loss::Nothing,
+            };
+            return (origin.node() == Some(node)).then_some(loss);
+        }
+        if self.volume().is_some_and(|volume| volume.needs_choice_about(node)) {
+            return None;
         }
         let Some(old) = &self.roles.primary else {
             return (self.first_primary(all) == Some(node)).then_some(Loss::Nothing);
@@ -108,7 +115,9 @@ impl<'l> Database<'l> {
     }
 
     fn accepted_loss(&self, candidate: &Held<'_>) -> Option<Loss> {
-        let is_accepted = self.roles.consent.is_some_and(|consent| consent.to == candidate.server.node);
+        let named = self.roles.consent.map(|consent| consent.to);
+        let is_accepted =
+            named.or_else(|| self.volume()?.best_accepted_copy()) == Some(candidate.server.node);
         (is_accepted && self.has_data(candidate)).then_some(Loss::Accepted)
     }
 

@@ -36,6 +36,8 @@ pub enum Kind {
     ArchiveFails,
     /// The newest backup couldn't be restored.
     TestFailed,
+    /// Files are written, or read, beside a volume. The volume itself works.
+    Beside,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,13 +130,22 @@ impl Database<'_> {
     }
 
     /// The nodes of the last primary and of its confirming standby. Empty if the roles aren't known.
-    pub(super) fn nodes_with_every_commit(&self) -> Vec<NodeId> {
+    #[must_use]
+    pub fn nodes_with_every_commit(&self) -> Vec<NodeId> {
         let are_known = self.roles.system.is_some() && !self.roles.is_in_doubt;
         let Some(old) = self.roles.primary.as_ref().filter(|_| are_known) else { return Vec::new() };
         match self.roles.confirming {
             Confirming::Standby(standby) => vec![old.node, standby],
             Confirming::Nobody | Confirming::Next(_) => vec![old.node],
         }
+    }
+
+    /// Whether confirmed writes would be lost with this node.
+    #[must_use]
+    pub fn has_every_commit_only_on(&self, node: NodeId) -> bool {
+        let mut complete = self.nodes_with_every_commit();
+        complete.retain(|other| self.ledger.nodes.contains_key(other));
+        self.spec.lose == Lose::Nothing && complete == [node]
     }
 
     /// Whether the server on this node still starts or replays its WAL, without a problem.

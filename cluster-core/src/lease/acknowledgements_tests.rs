@@ -34,6 +34,7 @@ fn ledger(applied: u64, current: &[(u64, u64)], ended: &[(u64, LogId)]) -> Ledge
         job_limit: None,
         examination: None,
         outdated: Vec::new(),
+        inventory: None,
         profile: NodeProfile::default(),
         state: NodeState::Alive,
         scheduling: Scheduling::Eligible,

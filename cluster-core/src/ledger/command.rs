@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 ///
 /// A level is a set of rules for [`Ledger::apply`](super::Ledger::apply). Level 1 is that of the first release. See
 /// `ledger/level.rs` for when a level comes into force, and docs/internals/adr/0012-feature-levels.md for how to add one.
-pub const FEATURE_LEVEL: u16 = 4;
+pub const FEATURE_LEVEL: u16 = 5;
 
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -439,6 +439,11 @@ pub enum Body {
     HostExamined {
         node: NodeId,
         found: Examination,
+    },
+    /// Replaces this host's list of images and data directories. Feature level 5.
+    DataFound {
+        node: NodeId,
+        inventory: Box<super::Inventory>,
     },
     /// Replaces this host's list of processes that still run replaced files.
     OutdatedFound {

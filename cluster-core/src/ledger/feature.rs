@@ -151,4 +151,14 @@ features! {
         /// All texts are stored with their ids, not only those of alerts and diagnoses.
         TextIdsEverywhere,
     }
+    level 5 {
+        /// The ledger records which copies of a volume are damaged.
+        DamagedCopies,
+        /// An order to restore a snapshot lasts until an instance has started with that snapshot.
+        LastingRestores,
+        /// Hosts report their images and directories, and the first start of a volume is decided from these reports.
+        Lineage,
+        /// A copy of a volume leaves its host only after its replacement is up to date.
+        ReplacedCopies,
+    }
 }

@@ -53,6 +53,7 @@ pub use checks::{alert_only::FailingCheck, state::*};
 pub use command::*;
 pub use compose::state::*;
 pub use data::{
+    directory::HomeDirectory,
     place::{DataPlace, Wait},
     state::*,
 };
@@ -88,7 +89,7 @@ pub use saved::state::*;
 pub use secrets::state::*;
 pub use shared::Shared;
 pub use state::*;
-pub use volumes::state::*;
+pub use volumes::{inventory::*, roles::*, state::*};
 #[cfg(test)]
 pub(crate) use workloads::index::reads_of_workloads;
 pub use workloads::index::{Mark, Sizes, Workloads};

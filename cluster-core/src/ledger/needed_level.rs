@@ -39,6 +39,7 @@ impl Body {
             Self::LedgerBackupSet { backup: Some(backup) } if backup.keep_longer != KeepLonger::default() => {
                 3
             }
+            Self::LedgerRestorePart { content, .. } if content.needs_level_5() => 5,
             Self::LedgerRestorePart { content, .. } if content.needs_level_4() => 4,
             Self::LedgerRestorePart { content, .. } if content.access.is_some() => 3,
             Self::Placed { restore: true, .. }
@@ -46,6 +47,7 @@ impl Body {
             | Self::AlertPosted { runbook: Some(_), .. } => 2,
 
             // The level that added each kind of entry.
+            Self::DataFound { .. } => 5,
             Self::SecretChanged(_)
             | Self::HostExamined { .. }
             | Self::MajorityRestored { .. }
@@ -168,6 +170,11 @@ impl Report {
 impl RoleChange {
     fn needed_level(&self) -> u16 {
         match self {
+            Self::SourceFound { .. }
+            | Self::SourceChosen(_)
+            | Self::CopyAdded
+            | Self::CopyRetired { .. }
+            | Self::VerificationDue { .. } => 5,
             Self::PrimaryStalled { .. }
             | Self::VerificationOrdered
             | Self::ArchiveOrdered(_)
@@ -213,6 +220,10 @@ impl SendOutcome {
 }
 
 impl SavedContent {
+    fn needs_level_5(&self) -> bool {
+        self.workloads.values().any(|workload| workload.directory.is_some())
+    }
+
     fn needs_level_4(&self) -> bool {
         let earlier = self.earlier.iter().filter_map(|(_, version)| version.spec.as_deref());
         let mut specs = self.workloads.values().map(|workload| &workload.spec).chain(earlier);

@@ -25,6 +25,7 @@ impl Body {
             | Self::NodeStops { node, .. }
             | Self::AgentStops { node, .. }
             | Self::HostExamined { node, .. }
+            | Self::DataFound { node, .. }
             | Self::OutdatedFound { node, .. }
             | Self::SecretChanged(SecretChange::KeysHeld { node, .. })
             | Self::Prepared { node, .. } => AllowedProposer::Node(*node),

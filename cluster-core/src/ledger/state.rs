@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The newest version of the ledger's own layout that this build reads. The version is the first field of a snapshot:
 /// that of the feature level in force, so that older builds can read it until then.
-pub const LEDGER_FORMAT: u16 = 4;
+pub const LEDGER_FORMAT: u16 = 5;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
@@ -127,6 +127,9 @@ pub struct Ledger {
     /// The last times without a leader. Newest last.
     #[serde(default, skip_serializing_if = "is_default")]
     pub leaderless: VecDeque<super::LeaderlessSpan>,
+    /// The volumes that were deleted, given back or replaced. Newest last. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ended_volumes: VecDeque<super::Lineage>,
 }
 
 /// One use of `raft recover`, for nodes that come back with the cluster id from before it.
@@ -357,6 +360,9 @@ pub struct Node {
     /// Its processes that still run replaced files. From feature level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub outdated: Vec<super::Outdated>,
+    /// The images and data directories on its host. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub inventory: Option<Box<super::Inventory>>,
 }
 
 /// The latest failed attempt to have the host of a node switched off, or to ask the device for its power state.

@@ -21,7 +21,7 @@ pub mod overlay;
 mod phi_accrual;
 mod receive;
 mod record;
-mod rng;
+pub(crate) mod rng;
 mod send;
 mod silence_log;
 mod table;

@@ -42,7 +42,12 @@ const fn identify(change: &RoleChange) -> (u8, u64) {
         | RoleChange::ArchiveOrdered(_)
         | RoleChange::RotationOrdered
         | RoleChange::UpgradeFinished
-        | RoleChange::UpgradeUndoOrdered => (6, 0),
+        | RoleChange::UpgradeUndoOrdered
+        | RoleChange::SourceChosen(_) => (6, 0),
+        RoleChange::SourceFound { search, .. } => (9, *search),
+        RoleChange::CopyAdded => (10, 0),
+        RoleChange::CopyRetired { index } => (11, *index as u64),
+        RoleChange::VerificationDue { last } => (12, *last),
         RoleChange::UpgradeAdvanced { stage } => (8, *stage as u64),
         RoleChange::PrimaryStalled { generation } => (7, generation.0),
     }

@@ -169,7 +169,7 @@ impl Round<'_, '_> {
     fn may_leave(&mut self, workload: &Workload, index: u32, generation: Generation) -> bool {
         let (tried_at, again, is_safe) = match planned_stops::before_move(self.view.ledger, workload, index) {
             BeforeMove::Nothing => return true,
-            BeforeMove::Wait | BeforeMove::Returned => return false,
+            BeforeMove::Wait | BeforeMove::Returned | BeforeMove::Unmovable => return false,
             BeforeMove::Recent(at) => (at, SNAPSHOT_IS_RECENT, true),
             BeforeMove::Failed(at) => (at, SNAPSHOT_AGAIN, false),
         };

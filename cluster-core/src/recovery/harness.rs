@@ -54,6 +54,8 @@ pub(crate) struct Play {
     /// What the observers of a node have recorded.
     pub recorded: BTreeMap<NodeId, Recording>,
     pub term: u64,
+    /// The feature level of all nodes.
+    level: u16,
     voters: BTreeSet<NodeId>,
     queue: Vec<(u64, Happens)>,
     last_ack: BTreeMap<NodeId, u64>,
@@ -125,6 +127,10 @@ enum Happens {
 impl Play {
     /// A cluster with nodes n1, n2, … in the given zones. The first five, at most, vote, and n1 leads.
     pub fn new(zones: &[&str]) -> Self {
+        Self::of_level(FEATURE_LEVEL, zones)
+    }
+
+    pub fn of_level(level: u16, zones: &[&str]) -> Self {
         let now = 1_000;
         let mut play = Self {
             now,
@@ -136,6 +142,7 @@ impl Play {
             diagnoses: false,
             recorded: BTreeMap::new(),
             term: 1,
+            level,
             voters: (1..=5.min(zones.len() as u64)).map(NodeId).collect(),
             queue: Vec::new(),
             last_ack: BTreeMap::new(),
@@ -175,7 +182,7 @@ impl Play {
 
     fn node_up(&mut self, n: u64, zone: &str, replaces: Option<LeaseEpoch>) {
         let profile = NodeProfile {
-            feature_level: FEATURE_LEVEL,
+            feature_level: self.level,
             name: format!("n{n}"),
             address: format!("10.0.0.{n}:7400"),
             zone: zone.to_owned(),
@@ -209,7 +216,7 @@ impl Play {
     fn commit_at(&mut self, body: Body, as_of: WallTime) -> Reply {
         let at = LogId { term: self.term, index: self.ledger.applied.index + 1 };
         let command = Command {
-            level: FEATURE_LEVEL,
+            level: self.level,
             actor: "node:n1".to_owned(),
             request: RequestId(0),
             proposed_at: as_of.max(WallTime(WALL + self.now + self.clock_ahead)),

@@ -171,6 +171,8 @@ pub enum BeforeMove {
     Failed(WallTime),
     /// It has left this node before, and didn't start on the next one. It stays until a person moves it.
     Returned,
+    /// Only this node has its directory, and there are no snapshots. It stays until a person accepts the loss.
+    Unmovable,
 }
 
 #[must_use]
@@ -179,11 +181,18 @@ pub fn before_move(ledger: &Ledger, workload: &Workload, index: u32) -> BeforeMo
     let Some((slot, placement)) = slot.and_then(|slot| Some((slot, slot.placement.as_ref()?))) else {
         return BeforeMove::Nothing;
     };
+    let is_drained = ledger.nodes.get(&placement.node).is_some_and(|node| node.scheduling.is_drained());
+    if workload.directory.is_some()
+        && is_drained
+        && slot.loss_accepted.is_none()
+        && !host_stops(ledger, placement)
+    {
+        return BeforeMove::Unmovable;
+    }
     let is_free = slot.loss_accepted.is_some() || placement.state != InstanceState::Running;
     if is_free || host_stops(ledger, placement) || !keeps_data(ledger, workload) {
         return BeforeMove::Nothing;
     }
-    let is_drained = ledger.nodes.get(&placement.node).is_some_and(|node| node.scheduling.is_drained());
     if placement.data_role == DataRole::Returned && is_drained && slot.moving.is_none() {
         return BeforeMove::Returned;
     }

@@ -221,7 +221,10 @@ fn placed(ledger: &Ledger, workload: &Workload, index: u32, slot: &Slot, placeme
     let evict = |reason| {
         // While its data keeps it here, its failure must still be able to end.
         let stays = slot.failure.is_some()
-            && matches!(before_move(ledger, workload, index), BeforeMove::Failed(_) | BeforeMove::Returned);
+            && matches!(
+                before_move(ledger, workload, index),
+                BeforeMove::Failed(_) | BeforeMove::Returned | BeforeMove::Unmovable
+            );
         let recovers =
             stays.then(|| runs_again(ledger, workload, slot)).filter(|need| *need != Need::Nothing);
         recovers.unwrap_or(Need::Evict { generation: placement.generation, reason })

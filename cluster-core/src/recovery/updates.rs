@@ -144,6 +144,10 @@ fn progress(choices: &Choices<'_, '_>, workload: &Workload, update: Update, is_l
     {
         return Progress::Failed(why);
     }
+    if Volume::of_service(ledger, &workload.spec.name).is_some_and(|volume| volume.is_moving()) {
+        // New copies take as long as they need.
+        return Progress::Waits;
+    }
     let mut healthy = Some(update.since);
     let mut serving = 0;
     let mut longest: Option<(WallTime, Text)> = None;

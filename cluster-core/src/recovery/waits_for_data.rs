@@ -25,6 +25,9 @@ pub fn why_it_waits(ledger: &Ledger, workload: &Workload, slot: &Slot) -> Option
             let node = ledger.node_name(node);
             Some(instances::SAVING_DATA.with(&[&node]))
         }
+        DataPlace::AfterLoss { .. } if let Some(home) = &workload.directory => {
+            Some(volumes::AWAITS_DIRECTORY.with(&[&workload.spec.name, &home.host, &home.path]))
+        }
         DataPlace::AfterLoss { node, last_sign, wait } => {
             Some(waits_for_host(ledger, workload, slot, node, last_sign, wait))
         }
@@ -81,6 +84,10 @@ pub fn why_it_cant_leave(ledger: &Ledger, workload: &Workload, index: u32) -> Op
             Some(instances::DATA_NOT_SAVED.with(&[&error]))
         }
         BeforeMove::Returned => Some(instances::MOVE_FAILED.with(&[&workload.spec.name])),
+        BeforeMove::Unmovable => {
+            let home = workload.directory.as_ref()?;
+            Some(volumes::DIRECTORY_STAYS.with(&[&workload.spec.name, &home.host, &home.path]))
+        }
         BeforeMove::Nothing | BeforeMove::Wait | BeforeMove::Recent(_) => None,
     }
 }

@@ -231,6 +231,9 @@ pub struct Instance {
     /// The containers of a Compose project, while it runs.
     #[prost(message, repeated, tag = "31")]
     pub services: ::prost::alloc::vec::Vec<ProjectService>,
+    /// A node has given up the last order to restore a snapshot, so the instance has the data from before that order.
+    #[prost(bool, tag = "32")]
+    pub restore_failed: bool,
 }
 /// One container of a Compose project.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -501,12 +504,21 @@ pub struct Volume {
     /// The size to which the file system grows as soon as it can.
     #[prost(uint64, optional, tag = "4")]
     pub grows_to_bytes: ::core::option::Option<u64>,
-    /// The directory is being copied into the volume, or out of it.
+    /// The directory is being copied into the volume or out of it, or a copy is moving to another host.
     #[prost(bool, tag = "5")]
     pub transferring: bool,
     /// The last comparison that the present primary was asked for.
     #[prost(message, optional, tag = "6")]
     pub verification: ::core::option::Option<Verification>,
+    /// The nodes whose copies are known to be damaged, by a comparison or by the kernel.
+    #[prost(string, repeated, tag = "7")]
+    pub damaged_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The blocks of 4 KiB in which the copies differ without a majority.
+    #[prost(uint64, tag = "8")]
+    pub undecided_blocks: u64,
+    /// Some of the files that are affected by either, relative to the workload's directory.
+    #[prost(string, repeated, tag = "9")]
+    pub affected_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Verification {
@@ -2648,6 +2660,10 @@ pub struct ApplyWorkloadsRequest {
     /// 16 hexadecimal digits that the client chooses. A repeated request with the same id isn't applied again.
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
+    /// A workload without `copies` may start although the images of a deleted volume have newer data. The request is
+    /// rejected if that applies to none of the workloads, unless one is a Compose project.
+    #[prost(bool, tag = "5")]
+    pub replace_data: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlannedChange {
@@ -2721,7 +2737,7 @@ pub struct StopWorkloadResponse {
 pub struct StartWorkloadRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Start from the newest snapshot now, although newer data is on another host or lost.
+    /// Start with the newest snapshot or the best available copy now, although newer data is on another host or lost.
     #[prost(bool, tag = "2")]
     pub accept_loss: bool,
 }
@@ -2885,6 +2901,64 @@ pub struct VerifyDataRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VerifyDataResponse {
+    #[prost(message, optional, tag = "1")]
+    pub workload: ::core::option::Option<Workload>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDataRequest {
+    /// Empty: all workloads.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub page_size: u32,
+    #[prost(string, tag = "3")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDataResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub data: ::prost::alloc::vec::Vec<StoredData>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// What is listed for these nodes may be old or incomplete, because they are absent or can't read their images.
+    #[prost(string, repeated, tag = "3")]
+    pub unknown_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// An image of a volume, or a directory at or beside its path.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredData {
+    #[prost(string, tag = "1")]
+    pub workload: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(enumeration = "StoredDataKind", tag = "4")]
+    pub kind: i32,
+    #[prost(uint64, optional, tag = "5")]
+    pub size_bytes: ::core::option::Option<u64>,
+    /// Unset for an image that is in use.
+    #[prost(message, optional, tag = "6")]
+    pub written_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(enumeration = "StoredDataState", tag = "7")]
+    pub state: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChooseDataRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Name or id.
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    /// That of an image, or `data.path`.
+    #[prost(string, tag = "3")]
+    pub path: ::prost::alloc::string::String,
+    /// Must be set.
+    #[prost(bool, tag = "4")]
+    pub accept_loss: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChooseDataResponse {
     #[prost(message, optional, tag = "1")]
     pub workload: ::core::option::Option<Workload>,
 }
@@ -3136,6 +3210,9 @@ pub struct ExaminedSource {
     /// The workload that has copied it in, and so has newer data.
     #[prost(string, optional, tag = "3")]
     pub copied_to: ::core::option::Option<::prost::alloc::string::String>,
+    /// A volume whose files the engine provides only while a container uses it, such as one on NFS.
+    #[prost(bool, tag = "4")]
+    pub remote: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExaminedImage {
@@ -3299,6 +3376,78 @@ impl DatabaseTask {
             "DATABASE_TASK_ROTATE_PASSWORD" => Some(Self::RotatePassword),
             "DATABASE_TASK_FINISH_UPGRADE" => Some(Self::FinishUpgrade),
             "DATABASE_TASK_UNDO_UPGRADE" => Some(Self::UndoUpgrade),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StoredDataKind {
+    Unspecified = 0,
+    Image = 1,
+    Directory = 2,
+}
+impl StoredDataKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STORED_DATA_KIND_UNSPECIFIED",
+            Self::Image => "STORED_DATA_KIND_IMAGE",
+            Self::Directory => "STORED_DATA_KIND_DIRECTORY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STORED_DATA_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "STORED_DATA_KIND_IMAGE" => Some(Self::Image),
+            "STORED_DATA_KIND_DIRECTORY" => Some(Self::Directory),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StoredDataState {
+    Unspecified = 0,
+    /// A copy of a volume.
+    InUse = 1,
+    /// An image of a deleted volume, or a directory that was given back. The next start continues with it.
+    Current = 2,
+    /// Other data has succeeded it, and it hasn't been written since. It may be deleted.
+    Outdated = 3,
+    /// It may have writes that no other data has.
+    Diverged = 4,
+    /// No record says how it relates to other data, or its successor can't be found.
+    Unknown = 5,
+}
+impl StoredDataState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STORED_DATA_STATE_UNSPECIFIED",
+            Self::InUse => "STORED_DATA_STATE_IN_USE",
+            Self::Current => "STORED_DATA_STATE_CURRENT",
+            Self::Outdated => "STORED_DATA_STATE_OUTDATED",
+            Self::Diverged => "STORED_DATA_STATE_DIVERGED",
+            Self::Unknown => "STORED_DATA_STATE_UNKNOWN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STORED_DATA_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "STORED_DATA_STATE_IN_USE" => Some(Self::InUse),
+            "STORED_DATA_STATE_CURRENT" => Some(Self::Current),
+            "STORED_DATA_STATE_OUTDATED" => Some(Self::Outdated),
+            "STORED_DATA_STATE_DIVERGED" => Some(Self::Diverged),
+            "STORED_DATA_STATE_UNKNOWN" => Some(Self::Unknown),
             _ => None,
         }
     }
@@ -3847,6 +3996,56 @@ pub mod workload_service_client {
                 .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "VerifyData"));
             self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
         }
+        /// The images and data directories that hosts have, also those of deleted workloads.
+        pub async fn list_data(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDataResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/ListData",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "ListData"));
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
+        /// Decides with which data a volume starts, while it waits for that choice. The other data is kept.
+        pub async fn choose_data(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChooseDataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChooseDataResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::BytesCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.WorkloadService/ChooseData",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.WorkloadService", "ChooseData"));
+            self.inner.unary(req.map(crate::unary::encode), path, codec).await.and_then(crate::unary::decode_answer)
+        }
         /// The snapshots of an instance's data, the newest first.
         pub async fn list_backups(
             &mut self,
@@ -4222,6 +4421,22 @@ pub mod workload_service_server {
             request: tonic::Request<super::VerifyDataRequest>,
         ) -> std::result::Result<
             tonic::Response<super::VerifyDataResponse>,
+            tonic::Status,
+        >;
+        /// The images and data directories that hosts have, also those of deleted workloads.
+        async fn list_data(
+            &self,
+            request: tonic::Request<super::ListDataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDataResponse>,
+            tonic::Status,
+        >;
+        /// Decides with which data a volume starts, while it waits for that choice. The other data is kept.
+        async fn choose_data(
+            &self,
+            request: tonic::Request<super::ChooseDataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChooseDataResponse>,
             tonic::Status,
         >;
         /// The snapshots of an instance's data, the newest first.
@@ -5117,6 +5332,96 @@ pub mod workload_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/holdfast.v1.WorkloadService/ListData" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListDataSvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::ListDataRequest>
+                    for ListDataSvc<T> {
+                        type Response = super::ListDataResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDataRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::list_data(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDataSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.WorkloadService/ChooseData" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChooseDataSvc<T: WorkloadService>(pub Arc<T>);
+                    impl<
+                        T: WorkloadService,
+                    > tonic::server::UnaryService<super::ChooseDataRequest>
+                    for ChooseDataSvc<T> {
+                        type Response = super::ChooseDataResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChooseDataRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as WorkloadService>::choose_data(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChooseDataSvc(inner);
+                        let codec = crate::unary::BytesCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::EncodedMethod::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/holdfast.v1.WorkloadService/ListBackups" => {
                     #[allow(non_camel_case_types)]
                     struct ListBackupsSvc<T: WorkloadService>(pub Arc<T>);
@@ -5679,6 +5984,9 @@ pub struct RemoveNodeRequest {
     /// Workloads whose newest data is on the node start from their newest snapshots.
     #[prost(bool, tag = "2")]
     pub accept_loss: bool,
+    /// Removes it although only this node has every write of a volume or a database, or a directory that was given back.
+    #[prost(bool, tag = "3")]
+    pub accept_lost_writes: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveNodeResponse {
@@ -10055,6 +10363,9 @@ pub struct LostData {
     /// Of its newest snapshot. Later writes are missing if it starts elsewhere. Unset: there is no snapshot.
     #[prost(message, optional, tag = "4")]
     pub saved_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// It has a volume, and the remaining copies may lack its last writes.
+    #[prost(bool, tag = "5")]
+    pub has_copies: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoveryMember {

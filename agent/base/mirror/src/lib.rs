@@ -4,7 +4,7 @@ mod copy;
 mod walk;
 
 pub use copy::mirror;
-pub use walk::{Entry, summarize};
+pub use walk::{Entry, add_to_summary, summarize};
 
 use rustix::fs::{Mode, OFlags};
 use std::{

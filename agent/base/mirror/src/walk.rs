@@ -78,12 +78,16 @@ pub fn summarize(path: &Path) -> Result<DirectorySummary, Error> {
     let mut summary = DirectorySummary::default();
     let Some(top) = Entry::open(path)? else { return Ok(summary) };
     top.visit::<Error>(&mut |Entry { metadata, .. }| {
-        summary.entries += 1;
-        if metadata.is_file() {
-            summary.bytes += metadata.len().min(metadata.blocks() * 512) / metadata.nlink().max(1);
-        }
-        summary.modified_s = summary.modified_s.max(metadata.mtime());
+        add_to_summary(&mut summary, metadata);
         Ok(())
     })?;
     Ok(summary)
+}
+
+pub fn add_to_summary(summary: &mut DirectorySummary, entry: &Metadata) {
+    summary.entries += 1;
+    if entry.is_file() {
+        summary.bytes += entry.len().min(entry.blocks() * 512) / entry.nlink().max(1);
+    }
+    summary.modified_s = summary.modified_s.max(entry.mtime());
 }

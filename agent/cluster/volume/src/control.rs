@@ -32,7 +32,10 @@ pub enum Command {
     Verify {
         order: u64,
         bytes: u64,
+        is_slow: bool,
     },
+    /// Finish a slow comparison at the full rate.
+    Hurry,
     Exit,
 }
 
@@ -72,6 +75,8 @@ pub struct IoReport {
     pub disk_waits_s: u64,
     pub disk_error: Option<String>,
     pub verification: Option<Verification>,
+    /// Some of the blocks in which that comparison has found differences.
+    pub differing_samples: Vec<u64>,
 }
 
 /// How far a standby is with its primary.

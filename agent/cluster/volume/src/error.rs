@@ -1,5 +1,6 @@
 //! What can go wrong with a copy. `workload show` prints these texts.
 
+use cluster_core::limits::INVENTORY_MAX;
 use holdfast_common::size::size;
 pub(crate) use holdfast_mirror::if_exists;
 use std::{
@@ -61,6 +62,16 @@ pub enum Error {
     MountLost(PathBuf),
     #[error("the kernel has found damage in the file system, which is checked before the next mount")]
     DamagedFilesystem,
+    #[error(
+        "the kernel has read corrupt structures from this copy; the file system is checked before the next mount"
+    )]
+    CorruptFilesystem,
+    #[error("{0} is damaged; restore it from a backup, or delete it")]
+    DamagedRecords(PathBuf),
+    #[error(
+        "this host has more than {INVENTORY_MAX} images or kept directories; delete those that you don't need"
+    )]
+    TooMuchData,
     #[error("the work was cancelled")]
     Cancelled,
 }

@@ -14,7 +14,7 @@ use crate::{
 use bytes::{Buf as _, BufMut as _};
 use cluster_core::{
     ids::{CopyId, Generation},
-    ledger::VolumeSpec,
+    ledger::{ImageRank, VolumeSpec},
     volume::{Content, Header, Layout, Stamp},
 };
 use rustix::{
@@ -48,6 +48,36 @@ pub struct Label {
     /// The last generation whose primary this copy was.
     pub led: Generation,
     sequence: u64,
+}
+
+impl Label {
+    /// Also works while a server has the image.
+    pub fn of(path: &Path) -> Result<Self, Error> {
+        Self::read(&open_for_reading(path)?, path)
+    }
+
+    fn read(file: &File, path: &Path) -> Result<Self, Error> {
+        let pages = read(file, 0, 2 * PAGE).at("read", path)?;
+        let mut labels = Vec::new();
+        for mut fields in pages.chunks(PAGE).filter_map(|page| unseal(page)?.strip_prefix(MAGIC)) {
+            if fields.get_u32() != VERSION {
+                return Err(Error::NewerImage(path.to_owned()));
+            }
+            labels.push(decode_label(fields));
+        }
+        labels
+            .into_iter()
+            .max_by_key(|label| label.sequence)
+            .ok_or_else(|| Error::DamagedImage(path.to_owned()))
+    }
+
+    pub fn rank(&self) -> ImageRank {
+        match self.header {
+            header if header.had_io_error => ImageRank::HadIoError,
+            header if header.content == Content::Consistent(self.led) => ImageRank::Led,
+            _ => ImageRank::Followed,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -84,6 +114,11 @@ impl Image {
         Self::from_file(open_file(path, &mut File::options())?, path)
     }
 
+    /// Opens it for reading, and without its lock.
+    pub fn inspect(path: &Path) -> Result<Self, Error> {
+        Self::from_file(open_for_reading(path)?, path)
+    }
+
     pub fn from_file(file: File, path: &Path) -> Result<Self, Error> {
         let damaged = || Error::DamagedImage(path.to_owned());
         let length = file.metadata().at("read", path)?.len();
@@ -91,15 +126,7 @@ impl Image {
         if !(1..=REGIONS_MAX).contains(&regions) {
             return Err(damaged());
         }
-        let pages = read(&file, 0, 2 * PAGE).at("read", path)?;
-        let mut labels = Vec::new();
-        for mut fields in pages.chunks(PAGE).filter_map(|page| unseal(page)?.strip_prefix(MAGIC)) {
-            if fields.get_u32() != VERSION {
-                return Err(Error::NewerImage(path.to_owned()));
-            }
-            labels.push(decode_label(fields));
-        }
-        let label = labels.into_iter().max_by_key(|label| label.sequence).ok_or_else(damaged)?;
+        let label = Label::read(&file, path)?;
         let image = Self { file, label, capacity_bytes: regions as u64 * REGION_BYTES };
         if image.is_truncated(regions).at("read", path)? { Err(damaged()) } else { Ok(image) }
     }
@@ -185,6 +212,10 @@ fn open_file(path: &Path, options: &mut OpenOptions) -> Result<File, Error> {
         Err(TryLockError::WouldBlock) => Err(Error::LockedImage(path.to_owned())),
         Err(TryLockError::Error(error)) => Err(error).at("lock", path),
     }
+}
+
+fn open_for_reading(path: &Path) -> Result<File, Error> {
+    File::options().read(true).custom_flags(libc::O_DIRECT | libc::O_NONBLOCK).open(path).at("open", path)
 }
 
 fn read(file: &File, offset: u64, length: usize) -> io::Result<Buffer> {

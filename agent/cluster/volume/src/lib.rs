@@ -9,6 +9,8 @@
 //!
 //! `server` is the first process, and `filesystem` its work as the primary. `blocks` is the second one. It never uses the
 //! file system that it serves, so it can always exit, which releases everybody who waits for that file system.
+//!
+//! `inventory` runs in the agent. It lists the images and data directories of a host, also those without a server.
 
 mod blocks;
 mod buffer;
@@ -17,12 +19,14 @@ mod error;
 mod filesystem;
 mod host;
 mod image;
+mod inventory;
 mod server;
 mod settings;
 
 pub use blocks::wire;
 pub use error::Error;
 pub use host::{available, check_directory};
+pub use inventory::Surveyor;
 pub use settings::{Certificate, RunDirectory, Settings, VARIABLE};
 
 use std::{io::Write as _, process::ExitCode};

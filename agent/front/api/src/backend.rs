@@ -76,6 +76,8 @@ pub struct LostData {
     pub node: String,
     /// The time of its newest snapshot.
     pub saved_at: Option<WallTime>,
+    /// It has a volume, whose remaining copies may lack the last writes.
+    pub has_copies: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -173,6 +173,7 @@ impl RaftService for RaftApi {
             index: data.index,
             node: data.node,
             saved_at: data.saved_at.map(timestamp),
+            has_copies: data.has_copies,
         });
         Ok(Response::new(v1::PreviewRecoveryResponse {
             observed_by: me.name.clone(),

@@ -169,7 +169,7 @@ async fn a_change_is_carried_out_once_though_the_leader_changes() {
 
     lead_changes();
     let mut cluster = ClusterServiceClient::new(channel);
-    cluster.remove_node(v1::RemoveNodeRequest { node: "n1".into(), accept_loss: false }).await.unwrap();
+    cluster.remove_node(v1::RemoveNodeRequest { node: "n1".into(), ..Default::default() }).await.unwrap();
 }
 
 #[tokio::test]

@@ -41,7 +41,7 @@ public! {
     ApplyWorkloadsResponse ApplyAlertingResponse TestChannelResponse PreviewChannelResponse Silence AddSilenceResponse GetRaftStatusResponse TakeSnapshotResponse
     TransferLeaderResponse SetVotersResponse
     RestoreLedgerResponse ListLedgerBackupsResponse
-    RecoverClusterResponse OutdatedInstance
+    RecoverClusterResponse OutdatedInstance ListDataResponse
     ClusterSecret SetSecretResponse GetSecretResponse SetMaintenanceResponse
     GetAccessResponse Token CreateTokenResponse ReplaceAuthorityResponse CreateWebLoginResponse
     ExamineNodeResponse SimulateResponse Drill StreamLogsResponse ExecCommandResponse GetNodeRecordingResponse

@@ -1,8 +1,8 @@
 //! Says what a new version changes. It names keys, and never values.
 
-use crate::project::{File, MountKind, Project, Service, Source, is_within, place_of};
+use crate::project::{File, Mount, MountKind, Project, Service, Source, is_within, place_of};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One line for each service that is added, removed or replaced.
 #[must_use]
@@ -60,6 +60,23 @@ pub fn of_data(old: &Project, new: &Project) -> Vec<String> {
         }
     }
     lines
+}
+
+/// For each path in the data that `new` no longer uses, the path that a service mounts in its place.
+#[must_use]
+pub fn exchanged_paths<'p>(old: &'p Project, new: &'p Project) -> BTreeMap<&'p str, &'p str> {
+    let new_paths = new.data_paths();
+    let is_unused = |mount: &Mount| {
+        mount.kind != MountKind::ReadOnlyFiles && !new_paths.iter().any(|path| is_within(&mount.path, path))
+    };
+    let services = old.services.iter().filter_map(|(name, before)| Some((before, new.services.get(name)?)));
+    let pairs = services.flat_map(|(before, after)| {
+        before.mounts.iter().filter_map(|(target, mount)| Some((mount, after.mounts.get(target)?)))
+    });
+    pairs
+        .filter(|(before, _)| is_unused(before))
+        .map(|(before, after)| (before.path.as_str(), after.path.as_str()))
+        .collect()
 }
 
 /// The paths of the host that services have written in the data, and that `new` would take from the host again.

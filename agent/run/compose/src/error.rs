@@ -25,6 +25,7 @@ pub enum Error {
         workload: String,
     },
     SourceMissing(String),
+    SourceRenamed(String),
     TargetFilled {
         source_name: String,
         target: PathBuf,
@@ -48,6 +49,7 @@ impl ToText for Error {
                 compose::DATA_ELSEWHERE.with(&[source_name, node, workload])
             }
             Self::SourceMissing(source) => compose::SOURCE_MISSING.with(&[source]),
+            Self::SourceRenamed(source) => compose::SOURCE_RENAMED.with(&[source]),
             Self::TargetFilled { source_name, target } => {
                 compose::TARGET_FILLED.with(&[source_name, &target.display()])
             }

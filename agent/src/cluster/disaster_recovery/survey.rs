@@ -3,6 +3,7 @@
 
 use super::{CALL_TIMEOUT, CALLS, QuorumRecovery};
 use cluster_core::{
+    database::volume::Volume,
     ids::NodeId,
     lease::{Groups, is_enough, is_majority},
     ledger::{Feature, Kind, Mark, NodeState, Workload},
@@ -93,11 +94,32 @@ impl Survey {
             let lost_data = slots.filter_map(|(name, index, slot)| {
                 let newest = slot.data.as_ref().filter(|newest| !newest.saved && is_lost(newest.node))?;
                 let saved_at = slot.backup.as_ref().and_then(|backup| Some(backup.newest.as_ref()?.taken_at));
-                Some(LostData { workload: name.to_owned(), index, node: newest.node_name.clone(), saved_at })
+                Some(LostData {
+                    workload: name.to_owned(),
+                    index,
+                    node: newest.node_name.clone(),
+                    saved_at,
+                    has_copies: false,
+                })
+            });
+            let without_snapshots = ledger.workloads.iter().filter_map(|(name, workload)| {
+                let complete =
+                    Volume::of_service(ledger, name).map(|volume| volume.copies.nodes_with_every_commit());
+                let has_copies = complete.is_some();
+                let hosts = complete.unwrap_or_else(|| Vec::from_iter(ledger.node_of_directory(workload)));
+                let node =
+                    hosts.first().filter(|_| workload.desired() > 0 && hosts.iter().copied().all(is_lost))?;
+                Some(LostData {
+                    workload: name.clone(),
+                    index: 0,
+                    node: ledger.node_name(*node),
+                    saved_at: None,
+                    has_copies,
+                })
             });
             RecoveryPreview {
                 lost_minority: self.lost_minority,
-                lost_data: lost_data.collect(),
+                lost_data: lost_data.chain(without_snapshots).collect(),
                 leaderless: Duration::from_millis(clock::wall().since_ms(self.leaderless_since)),
                 last_index: ledger.applied.index,
                 last_entry_at: ledger.clock,

@@ -142,6 +142,9 @@ const METHODS: &[(&str, &[(&str, Needs)])] = &[
             // May give up data, too.
             ("MaintainDatabase", Needs::Role(Admin)),
             ("VerifyData", Needs::Role(Operator)),
+            ("ListData", Needs::Role(Viewer)),
+            // Gives up the writes that only other data has.
+            ("ChooseData", Needs::Role(Admin)),
             ("ListBackups", Needs::Role(Viewer)),
             ("BackupWorkload", Needs::Role(Operator)),
             // Replaces the data that is there.

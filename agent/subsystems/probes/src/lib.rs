@@ -14,6 +14,7 @@ mod disk_write;
 mod firewall;
 mod heartbeats;
 pub mod host_name;
+pub mod inventory;
 mod keeper;
 pub mod last_resort;
 mod lease;

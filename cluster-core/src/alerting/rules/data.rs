@@ -39,6 +39,23 @@ impl Evaluation<'_> {
                 }
             }
         }
+        self.absent_directories();
+    }
+
+    fn absent_directories(&mut self) {
+        let ledger = self.view.ledger;
+        for (name, workload) in ledger.workloads.marked(Mark::Directory) {
+            let slot = workload.slots.get(&0).filter(|slot| workload.wants(0) && slot.placement.is_none());
+            let Some((slot, node)) = slot.zip(ledger.node_of_directory(workload)) else { continue };
+            let key = format!("DataWaits/{name}/0/directory");
+            if reported_after(ledger, workload, slot)
+                .is_some_and(|after| self.holds_for(&format!("{key}/late"), after, None))
+            {
+                self.holding.insert(key.clone());
+                let why = why_it_waits(ledger, workload, slot).unwrap_or_default();
+                self.drafts.push((key, text::data::waits(ledger, name, 0, node, &why)));
+            }
+        }
     }
 }
 

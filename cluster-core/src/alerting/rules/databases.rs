@@ -19,11 +19,11 @@ struct Rule {
     seconds: u64,
 }
 
-/// `None` for work that is in progress.
+/// `None` for work that is in progress, and for notes.
 fn rule(database: &Database<'_>, kind: Kind) -> Option<Rule> {
     let without_standby = if database.spec.strict { Severity::Critical } else { Severity::Warning };
     let (name, severity, seconds) = match (kind, database.volume()) {
-        (Kind::CatchesUp, _) => return None,
+        (Kind::CatchesUp | Kind::Beside, _) => return None,
         (Kind::Down, Some(volume)) if volume.is_adopting() && volume.why_transfer_fails().is_none() => {
             return None;
         }

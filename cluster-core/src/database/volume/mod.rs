@@ -1,19 +1,25 @@
 //! Ties the roles of a volume's servers to the service that uses the volume (`docs/internals/adr/0021-volumes.md`).
 //!
 //! `origin` says which data a new volume begins with, `service` where and when the service runs, `orders` what the servers
-//! need to know beside their duty, and `troubles` what people are told.
+//! need to know beside their duty, `replacement` how a copy leaves its host, `damage` what follows from a damaged copy, and
+//! `troubles` what people are told.
 
+mod damage;
 pub mod orders;
 pub mod origin;
+mod replacement;
 pub mod service;
 #[cfg(test)]
 mod tests;
 mod troubles;
 
-use super::Database;
+use super::{
+    Database,
+    steps::{Step, now},
+};
 use crate::{
     ids::NodeId,
-    ledger::{Ledger, Slot, VolumeReport, VolumeSpec, Workload, service_of_volume, volume_name},
+    ledger::{Ledger, Lineage, Slot, VolumeReport, VolumeSpec, Workload, service_of_volume, volume_name},
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +79,28 @@ impl<'l> Volume<'l> {
         self.report_of(self.copies.primary()?.node)
     }
 
+    /// What hosts record about it. `None` before its first primary.
+    #[must_use]
+    pub fn lineage(&self) -> Option<Lineage> {
+        let (roles, ledger) = (self.copies.roles, self.copies.ledger);
+        let primary = roles.primary.as_ref()?;
+        Some(Lineage {
+            system: roles.system?,
+            service: self.service_name.to_owned(),
+            path: self.spec.path.clone(),
+            generation: primary.generation,
+            primary: primary.leading.as_ref().map(|_| ledger.node_name(primary.node)),
+            hosts: self.copies.nodes().map(|node| ledger.node_name(node)).collect(),
+            end: None,
+        })
+    }
+
+    /// The changes that only a volume has.
+    pub(super) fn steps(&self) -> Vec<Step> {
+        let changes = self.end_of_search().into_iter().chain(self.replacement());
+        changes.map(now).chain(self.routine_comparison()).collect()
+    }
+
     /// Whether only the last pass of an adoption or a give-back is left.
     #[must_use]
     pub fn is_copied(&self) -> bool {
@@ -87,5 +115,5 @@ pub fn last_node_of(service: &Workload) -> Option<NodeId> {
     let newest = slot.data.as_ref().map(|newest| newest.node);
     let placed = slot.placement.as_ref().map(|placement| placement.node);
     // An instance that is placed may not have restored its data yet.
-    newest.or(placed).or(slot.home)
+    newest.or(placed).or(service.directory.as_ref().and_then(|home| home.node)).or(slot.home)
 }

@@ -3,7 +3,7 @@
 use super::Volume;
 use crate::{
     ids::NodeId,
-    ledger::{Driver, Revocation, VOLUME_PORT, VolumeReport, VolumeSpec},
+    ledger::{Driver, Revocation, VOLUME_PORT, VolumeSpec, VolumeUsage},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -32,6 +32,15 @@ pub struct VolumeOrders {
     pub usable_bytes: u64,
     /// The newest order to compare the copies. Zero: none.
     pub verification: u64,
+    /// The comparison runs at a low rate.
+    #[serde(default)]
+    pub verifies_slowly: bool,
+    /// A rebuild sets this host's image aside instead of deleting it, because its content is in doubt.
+    #[serde(default)]
+    pub keeps_image: bool,
+    /// The service's systemd unit.
+    #[serde(default)]
+    pub unit: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +63,7 @@ impl Volume<'_> {
     pub(in crate::database) fn orders(&self, me: NodeId) -> VolumeOrders {
         let service = self.service().map(|service| &service.spec);
         let others = self.copies.nodes().filter(|node| *node != me);
+        let integrity = &self.copies.roles.volume.integrity;
         VolumeOrders {
             task: match service {
                 Some(service) if service.volume.is_some() => Task::Serve,
@@ -71,6 +81,12 @@ impl Volume<'_> {
             allocate_bytes: self.wanted_bytes(),
             usable_bytes: self.usable_bytes(),
             verification: self.copies.roles.verification,
+            verifies_slowly: integrity.is_routine,
+            keeps_image: !integrity.damaged.is_empty() || integrity.undecided_blocks > 0,
+            unit: service.and_then(|service| match &service.driver {
+                Driver::Systemd { unit } => Some(unit.clone()),
+                Driver::Exec | Driver::Docker(_) | Driver::Compose(_) => None,
+            }),
         }
     }
 
@@ -105,10 +121,20 @@ impl Volume<'_> {
             && !ledger.revocations.values().any(may_hold_it)
     }
 
-    /// The capacity that each running server has.
+    /// The size to which the file system may grow: what is wanted now, as far as each running server has the capacity. An
+    /// image may be larger, from a `size` that was withdrawn.
     #[must_use]
     pub fn usable_bytes(&self) -> u64 {
-        self.capacities().min().unwrap_or(0)
+        let wanted = match (self.spec.size_bytes, self.usage()) {
+            (Some(size), None) => size,
+            _ => self.wanted_bytes(),
+        };
+        self.capacities().min().unwrap_or(0).min(wanted.next_multiple_of(VolumeSpec::SIZE_STEP))
+    }
+
+    /// A new primary reports none before its mount.
+    fn usage(&self) -> Option<VolumeUsage> {
+        self.report_of_primary().and_then(|report| report.usage).or(self.copies.roles.volume.usage)
     }
 
     fn capacities(&self) -> impl Iterator<Item = u64> {
@@ -117,15 +143,13 @@ impl Volume<'_> {
     }
 
     fn wanted_bytes(&self) -> u64 {
-        let grown = |report: &VolumeReport| {
-            let usage = report.usage.filter(|usage| usage.used_percent >= GROWS_AT_PERCENT)?;
-            Some(usage.size_bytes.saturating_add(usage.size_bytes / 2))
-        };
-        let asked = self.spec.size_bytes.or_else(|| self.report_of_primary().and_then(grown));
+        let usage = self.usage();
+        let filling = usage.filter(|usage| usage.used_percent >= GROWS_AT_PERCENT);
+        let grown = filling.map(|usage| usage.size_bytes.saturating_add(usage.size_bytes / 2));
+        let asked = self.spec.size_bytes.or(grown);
         // Space that the file system doesn't use yet obliges nobody, so a size that doesn't fit can be withdrawn.
-        let in_use = self
-            .report_of_primary()
-            .map(|report| report.usage.map_or(report.capacity_bytes, |usage| usage.size_bytes));
+        let capacity = || self.report_of_primary().map(|report| report.capacity_bytes);
+        let in_use = usage.map(|usage| usage.size_bytes).or_else(capacity);
         asked.max(in_use).unwrap_or(0).min(*VolumeSpec::SIZE_BYTES.end())
     }
 }

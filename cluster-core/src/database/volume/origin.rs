@@ -1,14 +1,15 @@
 //! Which data a volume begins with: a directory on one host, or the images of a service that was deleted.
+//!
+//! From feature level 5 on, `crate::lineage` decides that before any server is placed. At level 4, the reports of the
+//! servers decide.
 
 use super::{Volume, last_node_of};
 use crate::{
-    database::succession::Held,
+    database::{Database, succession::Held},
     ids::NodeId,
-    ledger::{DirectorySummary, Driver, ImageRank},
+    ledger::{DataSource, DirectorySummary, Driver, FirstStart, ImageRank, RoleChange},
+    lineage::{Decision, Question},
 };
-
-/// Fresh installations differ a little, for example by the name of their host.
-const ALIKE_WITHIN_BYTES: u64 = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -41,10 +42,71 @@ impl Volume<'_> {
         let held = self.copies.held();
         match (&roles.primary, self.is_adopted()) {
             (Some(_), true) => None,
+            (None, _) if let Some(first_start) = roles.volume.first_start => {
+                Some(self.origin_of(first_start, &held))
+            }
             (None, true) => Some(self.origin_after_restore(&held)),
             (Some(interrupted), false) if roles.adopts => Some(Origin::Directory(interrupted.node)),
             (_, false) => Some(self.first_origin(&held)),
         }
+    }
+
+    fn origin_of(&self, first_start: FirstStart, held: &[Held<'_>]) -> Origin {
+        match first_start {
+            FirstStart::Searching(_) => Origin::Unreported,
+            FirstStart::From(DataSource::Empty) => {
+                held.first().map_or(Origin::Unreported, |first| Origin::Directory(first.server.node))
+            }
+            FirstStart::From(DataSource::Directory { node, .. }) => Origin::Directory(node),
+            FirstStart::From(DataSource::Image { node, .. }) => {
+                let has_vanished =
+                    held.iter().any(|one| one.server.node == node && !self.copies.has_data(one));
+                if has_vanished { Origin::UnknownImages } else { Origin::Image(node) }
+            }
+        }
+    }
+
+    /// The id of the search that hosts should answer now. Servers of a deleted workload may still write to the same data,
+    /// so the search waits for them.
+    #[must_use]
+    pub fn open_search(&self) -> Option<u64> {
+        let search = self.copies.roles.volume.search()?;
+        let is_stopping = |other: Volume<'_>| {
+            other.spec.path == self.spec.path && other.service().is_none_or(|service| service.deleted)
+        };
+        let mut all = Database::all(self.copies.ledger).filter_map(|copies| copies.volume());
+        (!all.any(is_stopping)).then_some(search)
+    }
+
+    pub(super) fn end_of_search(&self) -> Option<RoleChange> {
+        let search = self.open_search()?;
+        match Question::of_volume(self).decide() {
+            Decision::Start(source) => Some(RoleChange::SourceFound { search, source }),
+            Decision::Wait(_) | Decision::Ask(..) => None,
+        }
+    }
+
+    /// The copy to promote if an operator has accepted a loss before any server had reported its image.
+    pub(in crate::database) fn best_accepted_copy(&self) -> Option<NodeId> {
+        let copies = &self.copies;
+        let is_due =
+            copies.roles.volume.accepts_loss && !copies.nodes().any(|node| copies.is_getting_ready(node));
+        self.best_copy().filter(|_| is_due)
+    }
+
+    /// Of those that could be promoted now, with or without a loss.
+    pub(crate) fn best_copy(&self) -> Option<NodeId> {
+        let copies = &self.copies;
+        let rank = |held: &Held<'_>| {
+            let node = held.server.node;
+            (!self.is_damaged(node), held.progress(), copies.roles.confirming.node() == Some(node))
+        };
+        copies
+            .held()
+            .into_iter()
+            .filter(|held| copies.has_data(held))
+            .max_by_key(rank)
+            .map(|held| held.server.node)
     }
 
     /// A restored ledger knows the volume, but not its roles.
@@ -107,9 +169,7 @@ fn has_led(held: &Held<'_>) -> bool {
 /// A package puts the same files on each host. Directories of different sizes need a person.
 fn choose_directory(filled: &[(NodeId, DirectorySummary)]) -> Option<Origin> {
     let (node, newest) = filled.iter().max_by_key(|(_, found)| found.modified_s)?;
-    let are_alike = filled.iter().all(|(_, other)| {
-        other.entries == newest.entries && other.bytes.abs_diff(newest.bytes) <= ALIKE_WITHIN_BYTES
-    });
+    let are_alike = filled.iter().all(|(_, other)| other.is_like(newest));
     Some(if are_alike {
         Origin::Directory(*node)
     } else {

@@ -74,7 +74,7 @@ impl Volume<'_> {
         }) && !server_stops
     }
 
-    /// The standby that should take over, because the service is moved or can't run with the present primary.
+    /// The standby that should take over, because the service is moved, or can't or shouldn't run with the present primary.
     #[must_use]
     pub fn wanted_switch(&self) -> Option<NodeId> {
         let (service, slot) =
@@ -86,7 +86,8 @@ impl Volume<'_> {
         let is_stuck =
             slot.placement.is_none() && service.desired() > 0 && (gave_up || self.copies.is_impaired(from));
         let is_given_back_elsewhere = service.spec.volume.is_none() && self.is_unfit_for_service(from);
-        if order.is_none() && !is_stuck && !is_given_back_elsewhere {
+        let must_leave = self.is_excluded(from) || self.is_damaged(from);
+        if order.is_none() && !is_stuck && !is_given_back_elsewhere && !must_leave {
             return None;
         }
         let chosen = order.and_then(|order| order.to);

@@ -5,6 +5,7 @@ use crate::{
     database::troubles::{Kind, Trouble},
     ids::NodeId,
     ledger::{Confirming, MountState, NodeState, ServerState, VOLUME_ABILITY},
+    lineage::Question,
     recovery::places::fulfils,
     text::{Text, catalogue::volumes},
 };
@@ -18,6 +19,9 @@ impl Volume<'_> {
         let mut add = |kind, node, text| troubles.push(Trouble { kind, node, text });
         if let Some(why) = self.why_unavailable() {
             add(Kind::Down, None, why);
+        }
+        if self.copies.roles.volume.search().is_some() {
+            return troubles;
         }
         if let Some(why) = self.why_unprotected() {
             add(Kind::NoStandby, None, why);
@@ -35,13 +39,59 @@ impl Volume<'_> {
             );
         }
         for node in self.copies.nodes() {
-            if let Some((kind, text)) = self.trouble_of_copy(node) {
+            if let Some(damage) = self.damage_of(Some(node)) {
+                add(Kind::Fails, Some(node), damage);
+            } else if let Some((kind, text)) = self.trouble_of_copy(node) {
                 add(kind, Some(node), text);
             } else if let Some(why) = self.why_standby_is_useless(node) {
                 add(Kind::Fails, Some(node), why);
+            } else if self.is_excluded(node) {
+                let host = self.copies.ledger.node_name(node);
+                match self.is_moving() {
+                    true => add(Kind::CatchesUp, Some(node), volumes::COPY_MOVES.with(&[&name, &host])),
+                    false => add(Kind::Behind, Some(node), volumes::COPY_STAYS.with(&[&name, &host])),
+                }
             }
         }
+        if let Some(difference) = self.damage_of(None) {
+            add(Kind::Fails, None, difference);
+        }
+        for (node, note) in self.uses_beside() {
+            add(Kind::Beside, Some(node), note);
+        }
         troubles
+    }
+
+    /// The files that were written to the plain directory or a kept original, and the processes that still use an original.
+    fn uses_beside(&self) -> Vec<(NodeId, Text)> {
+        let (ledger, name) = (self.copies.ledger, self.service_name);
+        let is_served = self.service().is_some_and(|service| service.spec.volume.is_some());
+        if !is_served || self.lineage().is_none() {
+            return Vec::new();
+        }
+        let mut notes = Vec::new();
+        for (id, node) in &ledger.nodes {
+            let host = &node.profile.name;
+            let Some(inventory) =
+                node.inventory.as_ref().filter(|found| found.knows(self.copies.roles.system))
+            else {
+                continue;
+            };
+            let directories = inventory.directories.iter().filter(|found| found.path == self.spec.path);
+            for found in directories.filter(|found| found.new_files > 0) {
+                let (count, place, example) = (found.new_files, found.location(), &found.newest_file);
+                notes.push((*id, volumes::WRITTEN_BESIDE.with(&[&name, host, &place, &count, example])));
+            }
+        }
+        for node in self.copies.nodes() {
+            let users =
+                self.report_of(node).map(|report| report.users_of_original.as_slice()).unwrap_or_default();
+            if !users.is_empty() {
+                let host = ledger.node_name(node);
+                notes.push((node, volumes::ORIGINAL_IN_USE.with(&[&name, &host, &Text::names(users)])));
+            }
+        }
+        notes
     }
 
     /// What the first host lacks that can't keep a copy. Empty if all can.
@@ -100,6 +150,11 @@ impl Volume<'_> {
         let names = |nodes: &[NodeId]| {
             Text::names(&nodes.iter().map(|node| self.copies.ledger.node_name(*node)).collect::<Vec<_>>())
         };
+        if self.copies.roles.volume.search().is_some() {
+            let decision = self.open_search().map(|_| Question::of_volume(self).decide());
+            let obstacle = decision.and_then(|decision| decision.obstacle(name, path));
+            return Some(obstacle.unwrap_or_else(|| volumes::EXAMINING.with(&[&name, path])));
+        }
         if let Some(primary) = self.copies.primary() {
             let mount = self.report_of_primary().map(|report| report.mount).unwrap_or_default();
             let template = if self.is_adopting() { volumes::ADOPTING } else { volumes::MOUNTING };
@@ -108,6 +163,9 @@ impl Volume<'_> {
         }
         if let Some((next, _)) = self.copies.successors().first() {
             return Some(volumes::MOUNTING.with(&[&name, &names(&[next.server.node])]));
+        }
+        if let Some(choice) = self.choice_between_damage_and_loss() {
+            return Some(choice);
         }
         let complete = self.copies.nodes_with_every_commit();
         Some(match self.origin() {

@@ -5,8 +5,8 @@ use super::state::Away;
 use crate::{
     ids::{Generation, LeaseEpoch, NodeId},
     ledger::{
-        DeathRecord, Driver, EventType, HeldInstance, InstanceState, Ledger, Placement, Report, Scheduling,
-        Workload, apply::Entry, instances::apply::ReportedInstance,
+        DeathRecord, Driver, EventType, Feature, HeldInstance, InstanceState, Ledger, Placement, Report,
+        Scheduling, Workload, apply::Entry, instances::apply::ReportedInstance,
     },
     text::{
         Text,
@@ -124,8 +124,10 @@ impl Ledger {
         }
         let Some(Away { mut placement, .. }) = self.take_away(name, generation) else { return };
         let (node, runs) = (placement.node, placement.state == InstanceState::Running);
+        let is_unstarted = self.has(Feature::LastingRestores) && placement.started_at.is_none();
         let Some(slot) = self.slot_mut(name, index) else { return };
-        if slot.restoring.is_some() {
+        let carries_out_order = is_unstarted && placement.restore == slot.restoring;
+        if slot.restoring.is_some() && !carries_out_order {
             placement.evict(&records::DATA_RESTORED.text());
         }
         (slot.lost, slot.loss_accepted, slot.idle) = (None, None, false);

@@ -95,6 +95,10 @@ impl Ledger {
         let Some(workload) = self.workloads.get_mut(reported.workload) else { return };
         let placement = workload.slots.get(&reported.index).and_then(|slot| slot.placement.as_ref());
         let path = placement.and_then(|placement| workload.data_path(placement));
+        if path.is_some() && workload.spec.data.is_some() {
+            // From now on, the slot follows the data.
+            workload.directory = None;
+        }
         let Some(slot) = workload.slots.get_mut(&reported.index) else { return };
         // Its present version has no data.
         let Some(path) = path else { return (slot.data, slot.loss_accepted) = (None, None) };
@@ -304,7 +308,9 @@ impl Ledger {
 
     /// Checks that no newest data would go away with this node.
     pub(in crate::ledger) fn check_saved(&self, id: NodeId, node: &str) -> Result<(), Rejection> {
-        let Some(name) = self.unsaved_on(id) else { return Ok(()) };
+        let Some(name) = self.unsaved_on(id).or_else(|| self.directories_on(id).next()) else {
+            return Ok(());
+        };
         let message = rejections::DATA_NOT_SAVED.with(&[&name, &node]);
         Err(reject(RejectionReason::NotSaved, message))
     }

@@ -1,6 +1,7 @@
 //! The data of workloads: snapshots, and where the newest data of each instance is.
 
 mod apply;
+pub(super) mod directory;
 #[cfg(test)]
 mod links_tests;
 mod orders;

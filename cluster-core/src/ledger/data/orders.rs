@@ -77,16 +77,18 @@ impl Ledger {
         let mut accepted = Vec::new();
         for name in names {
             let workload = &self.workloads[&name];
-            if workload.spec.data.is_none() && workload.spec.move_after().is_some_and(|after| after.is_zero())
-            {
+            let home = self.node_of_directory(workload);
+            let has_data = workload.spec.data.is_some() || home.is_some();
+            if !has_data && workload.spec.move_after().is_some_and(|after| after.is_zero()) {
                 continue;
             }
             let chosen = workload.slots.iter().filter(|(at, slot)| {
-                index.is_none_or(|index| index == **at) && on.is_none_or(|on| slot.host() == Some(on))
+                index.is_none_or(|index| index == **at)
+                    && on.is_none_or(|on| home.or(slot.host()) == Some(on))
             });
             let consent = |(at, slot): (&u32, &Slot)| {
                 let is_away = |host| !self.nodes.get(&host).is_some_and(Node::is_there);
-                let host_is_away = slot.host().is_some_and(is_away);
+                let host_is_away = home.or(slot.host()).is_some_and(is_away);
                 let any_data = !by_leader && on.is_none() && self.fails_to_start(workload, slot);
                 // The host may have returned since the leader decided to go on without it.
                 let is_stale = by_leader && !host_is_away;
@@ -140,7 +142,9 @@ impl Ledger {
                 .map(|(at, _)| (name.to_owned(), *at))
                 .collect()
         };
-        let found: Vec<_> = self.workloads.marked(Mark::Data).flat_map(slots_with_consent).collect();
+        let with_directory = self.workloads.marked(Mark::Directory);
+        let found: Vec<_> =
+            self.workloads.marked(Mark::Data).chain(with_directory).flat_map(slots_with_consent).collect();
         for (name, index) in found {
             self.slot_mut(&name, index).into_iter().for_each(Slot::end_consent);
         }

@@ -2,7 +2,7 @@
 //! when the host of the newest data was lost for long enough, and little is missing, or when a person accepts the loss.
 
 use crate::{
-    database::volume::Volume,
+    database::{Database, volume::Volume},
     ids::{LeaseEpoch, NodeId},
     lease::LeaseKind,
     ledger::{
@@ -106,11 +106,19 @@ impl Ledger {
         if let Some(volume) = Volume::of_service(self, &workload.spec.name) {
             return volume.place();
         }
+        if let Some(database) = Database::of(self, workload)
+            && database.roles.volume.search().is_some()
+        {
+            return DataPlace::AwaitVolume;
+        }
+        if let Some(place) = self.place_at_directory(workload, slot) {
+            return place;
+        }
         let is_accepted = slot.loss_accepted.is_some_and(|accepted| !accepted.host_is_away);
         if !self.has(Feature::NewestData) || slot.placement.is_some() || is_accepted {
             return DataPlace::Anywhere;
         }
-        if let Some(database) = crate::database::Database::of(self, workload) {
+        if let Some(database) = Database::of(self, workload) {
             return slot
                 .pinned
                 .filter(|node| database.needs(*node))

@@ -5,7 +5,7 @@ use super::state::{BackupStatus, DataLink, Restoring, Snapshot};
 use crate::{
     database::Database,
     ledger::{
-        Feature, Ledger, Node, Rejection, RejectionReason, Reply, Slot,
+        Feature, Ledger, Node, Rejection, RejectionReason, Reply, Report, Slot,
         apply::{Entry, Outcome, reject},
         instances::apply::ReportedInstance,
     },
@@ -66,12 +66,35 @@ impl Ledger {
         };
         let id = clip(&id, SENTENCE_BYTES);
         slot.restoring = Some(Restoring::Snapshot(id.clone()));
+        slot.restore_failed = false;
         slot.moving = None;
         slot.ordered_at = entry.now;
         slot.placement.iter_mut().for_each(|placement| placement.evict(&records::DATA_RESTORED.text()));
         self.retry_unrecoverable(name);
         self.operator_event(entry, name, events::RESTORE_ORDERED.with(&[&name, &id]));
         Ok(Reply::Done)
+    }
+
+    /// Ends an operator's order to restore if the reporting placement was to carry it out. A placement that is lost or
+    /// stopped before its start leaves the order to the next one.
+    pub(in crate::ledger) fn note_end_of_restore(&mut self, reported: ReportedInstance<'_>, report: &Report) {
+        let has_failed = match report {
+            Report::Running { .. } | Report::Completed | Report::Finished => false,
+            // Otherwise a damaged snapshot would keep the service down.
+            Report::GaveUp { .. } => true,
+            _ => return,
+        };
+        let is_ordered = |slot: &Slot| {
+            slot.restoring.is_some()
+                && slot.placement.as_ref().is_some_and(|placed| placed.restore == slot.restoring)
+        };
+        if self.has(Feature::LastingRestores)
+            && self.slot(reported.workload, reported.index).is_some_and(is_ordered)
+            && let Some(slot) = self.slot_mut(reported.workload, reported.index)
+        {
+            slot.restoring = None;
+            slot.restore_failed = has_failed;
+        }
     }
 
     /// What is known of the snapshots of an instance. The servers of a database share theirs.

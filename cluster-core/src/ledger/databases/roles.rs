@@ -10,7 +10,7 @@ use crate::{
     database::{Database, volume::origin::Origin},
     ids::{Generation, InstanceId, NodeId},
     ledger::{
-        EventType, Feature, Ledger, Rejection, RejectionReason, Reply, Workload,
+        DataSource, EventType, Feature, Ledger, Rejection, RejectionReason, Reply, Workload,
         apply::{Entry, Outcome, reject},
     },
     limits::NUMBER_MAX,
@@ -108,6 +108,7 @@ impl Ledger {
             RoleChange::RebuildOrdered { node } => {
                 check_rebuild(&database, node)?;
                 roles.rebuilds.insert(node, entry.id);
+                roles.volume.integrity.is_due |= roles.volume.integrity.undecided_blocks > 0;
                 Some(events::REBUILD_ORDERED.with(&[&name, &self.node_name(node)]))
             }
             RoleChange::VerificationOrdered => {
@@ -117,13 +118,42 @@ impl Ledger {
                     return Err(reject(RejectionReason::NotWanted, why));
                 }
                 roles.verification = entry.id;
+                roles.volume.integrity.is_routine = false;
                 Some(volumes::VERIFICATION_ORDERED.with(&[&volume.service_name]))
             }
+            RoleChange::VerificationDue { last } => {
+                if database.volume().is_none() || last != roles.verification {
+                    return Err(stale("the comparison"));
+                }
+                roles.verification = entry.id;
+                roles.volume.integrity.is_routine = true;
+                None
+            }
+            RoleChange::SourceFound { search, source } => {
+                return self.source_decided(entry, name, Some(search), source);
+            }
+            RoleChange::SourceChosen(source) => return self.source_decided(entry, name, None, source),
+            RoleChange::CopyAdded => return self.copy_added(entry, name),
+            RoleChange::CopyRetired { index } => return self.copy_retired(entry, name, index),
             RoleChange::ArchiveOrdered(order) => Some(archive::ordered(&database, entry, order, &mut roles)?),
             RoleChange::RotationOrdered => Some(rotation_ordered(&database, &mut roles)?),
             RoleChange::UpgradeAdvanced { stage } => return self.upgrade_advanced(entry, name, stage),
             RoleChange::UpgradeFinished => Some(upgrade::finished(&database, &mut roles)?),
             RoleChange::UpgradeUndoOrdered => Some(upgrade::undo_ordered(&database, &mut roles)?),
+            RoleChange::LossAccepted { to: None }
+                if let Some(volume) = database.volume().filter(|_| self.has(Feature::Lineage)) =>
+            {
+                // The servers may not have reported their images yet, as directly after a recovery.
+                let is_starting =
+                    |node| self.is_back(node) && database.held().iter().all(|held| held.server.node != node);
+                let may_get_data = roles.volume.search().is_some() || database.nodes().any(is_starting);
+                if database.primary().is_some() || !may_get_data {
+                    consent_target(&database, None)?;
+                }
+                roles.consent = volume.best_copy().map(|to| Consent { to });
+                roles.volume.accepts_loss = true;
+                Some(volumes::LOSS_ACCEPTED.with(&[&volume.service_name]))
+            }
             RoleChange::LossAccepted { to } => {
                 let to = consent_target(&database, to)?;
                 roles.consent = Some(Consent { to });
@@ -177,8 +207,13 @@ fn promoted(
         epoch.ok_or_else(|| reject(RejectionReason::EpochMismatch, format!("node {on} has no lease")))?;
     let origin = database.volume().and_then(|volume| volume.origin());
     if roles.primary.is_none() && origin == Some(Origin::Directory(node)) {
-        roles.is_unproven = database.spec.from.is_none()
-            && database.volume().is_some_and(|volume| volume.nodes_with_running_unit().is_empty());
+        roles.is_unproven = match roles.volume.source() {
+            Some(source) => !matches!(source, DataSource::Directory { is_proven: true, .. }),
+            None => {
+                database.spec.from.is_none()
+                    && database.volume().is_some_and(|volume| volume.nodes_with_running_unit().is_empty())
+            }
+        };
     }
     roles.adopts = origin == Some(Origin::Directory(node));
     roles.verification = 0;
@@ -217,6 +252,7 @@ fn promoted(
     roles.round += 1;
     roles.switch = None;
     roles.consent = None;
+    roles.volume.accepts_loss = false;
     roles.is_in_doubt = false;
     roles.rebuilds.remove(&node);
     Ok(Some(match loss {
@@ -291,6 +327,12 @@ fn check_rebuild(database: &Database<'_>, node: NodeId) -> Result<(), Rejection>
         _ if !database.workload.has_copy_on(node) => rejections::NO_COPY.with(&[&on, &name]),
         None => rejections::NO_PRIMARY_TO_COPY.with(&[&name]),
         Some((primary, _)) if primary.node == node => rejections::REBUILD_OF_PRIMARY.with(&[&on, &name]),
+        Some((primary, _))
+            if let Some(volume) = database.volume().filter(|volume| volume.is_damaged(primary.node)) =>
+        {
+            volumes::REBUILD_FROM_DAMAGED
+                .with(&[&volume.service_name, &database.ledger.node_name(primary.node)])
+        }
         Some(_)
             if waits_for_it
                 && database.is_fit(node)

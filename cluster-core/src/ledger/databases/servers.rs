@@ -21,18 +21,19 @@ use std::collections::BTreeSet;
 
 impl Ledger {
     /// Gives a new database its roles, and its slots to the nodes that have data for it.
-    pub(in crate::ledger) fn fit_database(&mut self, name: &str) {
+    pub(in crate::ledger) fn fit_database(&mut self, entry: &Entry<'_>, name: &str) {
         let Some(spec) = self.workloads.get(name).and_then(|workload| workload.spec.database.as_ref()) else {
             return;
         };
         let from = spec.from.as_ref().and_then(|from| self.node_by_name(from)).map(|(id, _)| id);
+        self.begin_search(entry, name);
         let at = self.retired_copies.iter().position(|(of, _)| of == name);
         let copies =
             at.and_then(|at| self.retired_copies.remove(at)).map(|(_, nodes)| nodes).unwrap_or_default();
         let Some(workload) = self.workloads.get_mut(name) else { return };
         let roles = workload.roles.get_or_insert_default();
         roles.former_primary = roles.former_primary.or(copies.first().copied());
-        let is_new = roles.primary.is_none();
+        let is_new = roles.primary.is_none() && roles.volume.first_start.is_none();
         // The former primary has most.
         let nodes = copies.first().into_iter().chain(&from).chain(&copies);
         for node in nodes.filter(|_| is_new) {
@@ -228,8 +229,12 @@ impl Ledger {
             let summary = events::REPLACED_DATA_KEPT.with(&[&node, &name, &report.kept]);
             self.event(entry, EventType::RoleChanged, name, summary, &[("node", node)]);
         }
+        self.note_report_of_copy(entry, reported, &report);
         for (node, is_primary) in events {
             self.note_data_in_volume(name);
+            if is_primary {
+                self.finish_first_start(name);
+            }
             let node = self.node_name(node);
             let summary = if is_primary {
                 events::PRIMARY_READY.with(&[&name, &node])

@@ -8,8 +8,8 @@ use super::{
 use crate::{
     ids::{CopyId, Generation, InstanceId, LeaseEpoch, NodeId},
     ledger::{
-        BackupSpec, BackupStatus, Feature, Ledger, Secret, VOLUME_ABILITY, VolumeReport, VolumeSpec,
-        is_default,
+        BackupSpec, BackupStatus, DataSource, Feature, Ledger, Secret, VOLUME_ABILITY, VolumeReport,
+        VolumeRoles, VolumeSpec, is_default,
     },
     limits::{NAME_BYTES, SENTENCE_BYTES, clip},
     time::WallTime,
@@ -192,6 +192,9 @@ pub struct Roles {
     /// From level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub upgrade: Option<Box<Upgrade>>,
+    /// Only for a volume. From level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volume: VolumeRoles,
 }
 
 /// What the next primary must know to continue an archive of the WAL.
@@ -406,6 +409,7 @@ impl ServerReport {
             software.collation = clip(&software.collation, NAME_BYTES);
             software.missing_extensions = clip(&software.missing_extensions, SENTENCE_BYTES);
         }
+        stored.volume.iter_mut().for_each(|volume| volume.limit(ledger.level));
         if !ledger.has(Feature::DatabaseCopies) {
             stored.remove_fields_of_level_4();
         }
@@ -564,6 +568,23 @@ pub enum RoleChange {
     UpgradeFinished,
     /// The database is to continue with the data from before its upgrade.
     UpgradeUndoOrdered,
+    /// This search has found the data with which a volume begins. This change and the following ones are from level 5 on.
+    SourceFound {
+        search: u64,
+        source: DataSource,
+    },
+    /// An operator has chosen that data.
+    SourceChosen(DataSource),
+    /// A volume gets a further slot, for the replacement of a copy that leaves its host.
+    CopyAdded,
+    /// The volume gives up this slot, and so has its usual number again.
+    CopyRetired {
+        index: u32,
+    },
+    /// The regular comparison of a volume's copies. `last` is the present value of `Roles::verification`.
+    VerificationDue {
+        last: u64,
+    },
 }
 
 impl RoleChange {
@@ -580,6 +601,7 @@ impl RoleChange {
                 | Self::RotationOrdered
                 | Self::UpgradeFinished
                 | Self::UpgradeUndoOrdered
+                | Self::SourceChosen(_)
         )
     }
 }

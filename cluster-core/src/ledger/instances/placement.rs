@@ -77,6 +77,7 @@ impl Ledger {
         let spec = &self.workloads[name].spec;
         let may_have_waited =
             spec.has_relations() || !spec.files.is_empty() || spec.secret_names().next().is_some();
+        let order_lasts = self.has(Feature::LastingRestores);
         self.count_attempt(entry, name, index);
         let slot = self.workloads.get_mut(name).and_then(|w| w.slots.get_mut(&index));
         let slot = slot.expect("check_slot found it");
@@ -89,7 +90,8 @@ impl Ledger {
         if is_database {
             slot.pinned = Some(node);
         }
-        let restore = slot.restoring.take().or_else(|| restore.then_some(Restoring::Newest));
+        let ordered = if order_lasts { slot.restoring.clone() } else { slot.restoring.take() };
+        let restore = ordered.or_else(|| restore.then_some(Restoring::Newest));
         let restore = restore.or_else(|| (runs_there && slot.home.is_none()).then_some(Restoring::Keep));
         slot.placement = Some(Placement {
             node,
@@ -128,6 +130,7 @@ impl Ledger {
             drained.scheduling = Scheduling::Draining;
         }
         self.begin_placement_step(entry, name, index);
+        self.note_start_without_directory(name, node);
         self.note_start_with_volume(entry, name, node);
         Ok(Reply::Generation(generation))
     }

@@ -36,7 +36,7 @@ impl Ledger {
         }
         self.remove_free_slots(entry, name);
         self.adopt_retired_data(name);
-        self.fit_database(name);
+        self.fit_database(entry, name);
         self.evict_unwanted_away(name, &records::SCALED_DOWN.text());
     }
 

@@ -70,6 +70,7 @@ impl Ledger {
                 job_limit: None,
                 examination: None,
                 outdated: Vec::new(),
+                inventory: None,
             };
             self.nodes.insert(*node, node_record);
             self.view_epoch = ViewEpoch(self.view_epoch.0 + 1);

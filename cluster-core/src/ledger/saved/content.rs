@@ -102,6 +102,10 @@ impl Workload {
         {
             database.set_place(upgrade.place());
         }
+        if self.roles.as_ref().is_some_and(|roles| roles.volume.extra_slot.is_some()) {
+            self.spec.replicas -= 1;
+        }
+        self.directory.iter_mut().for_each(|home| home.node = None);
         self.roles = self.roles.take().map(|roles| Box::new(roles.without_nodes()));
         // An alert about it would fire again.
         self.rolled_back = None;

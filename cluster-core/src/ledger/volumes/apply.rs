@@ -1,11 +1,14 @@
 //! Creates, changes and removes the workload of a volume's servers together with its service.
 
-use super::state::{VOLUME_PORT, VolumeSpec, service_of_volume, volume_name};
+use super::{
+    inventory::VolumeEnd,
+    state::{VOLUME_PORT, VolumeSpec, service_of_volume, volume_name},
+};
 use crate::{
     database::volume::{Volume, last_node_of},
     ids::NodeId,
     ledger::{
-        Confirming, DatabaseSpec, Kind, Ledger, NewestData, RejectionReason, Restoring, Workload,
+        Confirming, DatabaseSpec, Feature, Kind, Ledger, NewestData, RejectionReason, Restoring, Workload,
         WorkloadSpec,
         apply::{Entry, reject},
         validate::{Checked, ensure},
@@ -23,7 +26,13 @@ impl Ledger {
     pub(in crate::ledger) fn fit_volume(&mut self, entry: &Entry<'_>, name: &str) {
         let Some(service) = self.workloads.get(name) else { return };
         if let Some(volume) = &service.spec.volume {
-            let servers = self.spec_of_servers(service, volume);
+            let mut servers = self.spec_of_servers(service, volume);
+            let present = Volume::of_service(self, name).filter(|known| known.spec.copies == volume.copies);
+            if present.is_some_and(|known| known.copies.roles.volume.extra_slot.is_some()) {
+                servers.replicas += 1;
+            } else if let Some(roles) = self.roles_mut(&servers.name) {
+                roles.volume.extra_slot = None;
+            }
             self.apply_spec(entry, &servers);
         } else if Volume::of_service(self, name).is_some_and(|volume| !volume.is_adopted()) {
             self.remove_volume(entry, name);
@@ -39,7 +48,10 @@ impl Ledger {
         let mut spec = WorkloadSpec::new(&volume_name(name), Kind::Replicas, &[]);
         spec.replicas = volume.copies;
         spec.priority = service.spec.priority;
-        spec.placement.require.clone_from(&service.spec.placement.require);
+        // From level 5 on, a server stays on an excluded host until its copy is replaced. New servers follow the service.
+        if !self.has(Feature::ReplacedCopies) {
+            spec.placement.require.clone_from(&service.spec.placement.require);
+        }
         spec.placement.spread = service.spec.placement.spread;
         spec.ports.insert(VOLUME_PORT.to_owned(), volume.port);
         spec.recovery.stop_timeout_ms = SERVER_STOP_TIMEOUT_MS;
@@ -58,8 +70,9 @@ impl Ledger {
     pub(in crate::ledger) fn note_data_in_volume(&mut self, servers: &str) {
         let service =
             service_of_volume(servers).filter(|service| Volume::of_service(self, service).is_some());
-        if let Some(slot) = service.and_then(|service| self.slot_mut(service, 0)) {
-            slot.data = None;
+        if let Some(service) = service.and_then(|service| self.workloads.get_mut(service)) {
+            service.directory = None;
+            service.slots.get_mut(&0).into_iter().for_each(|slot| slot.data = None);
         }
     }
 
@@ -84,7 +97,7 @@ impl Ledger {
             placement.restore.get_or_insert(Restoring::Keep);
             slot.data = backed_up_path.map(|path| NewestData {
                 node,
-                node_name,
+                node_name: node_name.clone(),
                 path,
                 generation: placement.generation,
                 until: None,
@@ -92,6 +105,8 @@ impl Ledger {
                 before: None,
                 empty_since: None,
             });
+            self.end_volume(name, VolumeEnd::GivenBack { host: node_name });
+            self.keep_at_directory(name);
             self.remove_volume(entry, name);
         }
     }
@@ -99,6 +114,7 @@ impl Ledger {
     /// Called when a deleted service has stopped. If it is applied again, it continues with its images.
     pub(in crate::ledger) fn retire_volume(&mut self, entry: &Entry<'_>, service: &str) {
         if Volume::of_service(self, service).is_some() {
+            self.end_volume(service, VolumeEnd::Deleted);
             self.retire_copies(&volume_name(service));
             self.remove_volume(entry, service);
         }

@@ -2,5 +2,9 @@
 //! are the volume's servers, and have the roles of a database.
 
 mod apply;
+mod copies;
+mod history;
+pub(super) mod inventory;
+pub(super) mod roles;
 pub(super) mod state;
 pub(super) mod validate_spec;

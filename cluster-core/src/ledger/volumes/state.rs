@@ -3,7 +3,8 @@
 
 use crate::{
     ids::NodeId,
-    ledger::{Ledger, Workload, WorkloadSpec, is_default},
+    ledger::{Feature, Ledger, Workload, WorkloadSpec, is_default},
+    limits::{SENTENCE_BYTES, clip},
 };
 use core::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
@@ -114,6 +115,33 @@ pub struct VolumeReport {
     /// What its host has at the service's path. Reported only before the adoption.
     pub directory: Option<DirectorySummary>,
     pub verification: Option<Verification>,
+    /// The kernel has read corrupt structures from this copy. This field and the following ones are stored from level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_corrupt: bool,
+    /// Processes that still use the original of the adopted directory, such as `nginx (process 812)`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub users_of_original: Vec<String>,
+}
+
+impl VolumeReport {
+    /// The most files or processes that a report names.
+    pub const NAMES_MAX: usize = 8;
+
+    /// Reduces the report to what a ledger of this feature level stores.
+    pub(in crate::ledger) fn limit(&mut self, level: u16) {
+        if !Feature::DamagedCopies.is_in(level) {
+            self.is_corrupt = false;
+            self.users_of_original.clear();
+            self.verification.iter_mut().for_each(|verification| verification.findings = None);
+        }
+        let findings = self.verification.as_mut().and_then(|verification| verification.findings.as_mut());
+        for names in
+            findings.map(|findings| &mut findings.files).into_iter().chain([&mut self.users_of_original])
+        {
+            names.truncate(Self::NAMES_MAX);
+            names.iter_mut().for_each(|name| *name = clip(name, SENTENCE_BYTES));
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +171,15 @@ pub struct DirectorySummary {
     pub modified_s: i64,
 }
 
+impl DirectorySummary {
+    /// Whether both could be the files of one package. Those differ a little, for example by the name of their host.
+    #[must_use]
+    pub const fn is_like(&self, other: &Self) -> bool {
+        const WITHIN_BYTES: u64 = 8;
+        self.entries == other.entries && self.bytes.abs_diff(other.bytes) <= WITHIN_BYTES
+    }
+}
+
 /// A comparison of all blocks of the standbys with those of the primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verification {
@@ -151,10 +188,24 @@ pub struct Verification {
     pub percent: u32,
     /// Has each standby that has been connected throughout.
     pub differing_blocks: BTreeMap<NodeId, u64>,
+    /// Set once it is finished. Servers of release 0.3 report none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub findings: Option<Findings>,
+}
+
+/// The result of a comparison in which the majority of the copies decides about each block.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Findings {
+    /// For each compared copy, including the primary, the blocks in which it differs from the majority.
+    pub damaged_blocks: BTreeMap<NodeId, u64>,
+    /// The blocks in which the copies differ without a majority.
+    pub undecided_blocks: u64,
+    /// Some of the files that have such blocks, relative to the service's directory.
+    pub files: Vec<String>,
 }
 
 /// A volume has no log positions. The server reports this as the position of its image, so that the best one is promoted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ImageRank {
     HadIoError = 0,
     Followed = 1,

@@ -43,10 +43,12 @@ pub enum Mark {
     Related,
     /// A check with `on_failure = "alert"` fails.
     FailingCheck,
+    /// It stays with the directory that its volume has given back.
+    Directory,
 }
 
 impl Mark {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::Unsettled,
         Self::Scheduled,
         Self::Data,
@@ -57,6 +59,7 @@ impl Mark {
         Self::Database,
         Self::Related,
         Self::FailingCheck,
+        Self::Directory,
     ];
 
     fn is_of(self, workload: &Workload) -> bool {
@@ -71,6 +74,7 @@ impl Mark {
             Self::Database => workload.spec.database.is_some(),
             Self::Related => workload.spec.has_relations(),
             Self::FailingCheck => workload.failing_checks().next().is_some(),
+            Self::Directory => workload.directory.is_some(),
         }
     }
 }

@@ -4,9 +4,9 @@ use super::{spec::WorkloadSpec, start_waits::StartWaits};
 use crate::{
     ids::{FailureId, Generation, InstanceId, LeaseEpoch, NodeId},
     ledger::{
-        AddressStatus, BackupStatus, CheckResult, DataRole, DeathRecord, LastHolder, LastWords, LeftData,
-        LoadedSecrets, LossAccepted, NewestData, OverdueRun, Reload, Restoring, Roles, Run, ServerReport,
-        ServiceStatus, is_default,
+        AddressStatus, BackupStatus, CheckResult, DataRole, DeathRecord, HomeDirectory, LastHolder,
+        LastWords, LeftData, LoadedSecrets, LossAccepted, NewestData, OverdueRun, Reload, Restoring, Roles,
+        Run, ServerReport, ServiceStatus, is_default,
     },
     text::Text,
     time::WallTime,
@@ -63,6 +63,9 @@ pub struct Workload {
     /// From feature level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub start_waits: StartWaits,
+    /// Set if a volume has given its files back, and no snapshots can move them. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub directory: Option<Box<HomeDirectory>>,
 }
 
 impl Workload {
@@ -95,6 +98,7 @@ impl Workload {
             last_holders: Vec::new(),
             roles: None,
             start_waits: StartWaits::default(),
+            directory: None,
         }
     }
 }
@@ -183,9 +187,13 @@ pub struct Slot {
     pub restored: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub backup: Option<BackupStatus>,
-    /// An operator's order to restore its data, until it is placed again.
+    /// An operator's order to restore its data, until an instance has started with that data. Before feature level 5,
+    /// until it is placed again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restoring: Option<Restoring>,
+    /// A node has given up the last such order, so later instances have the data from before it. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restore_failed: bool,
     /// The end of its output, until the end of the instance is reported.
     #[serde(default, skip_serializing_if = "is_default")]
     pub words: LastWords,

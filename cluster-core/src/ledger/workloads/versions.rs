@@ -47,6 +47,9 @@ impl Ledger {
                     workload.scheduled_through = entry.now;
                 }
                 self.workloads.insert(name.clone(), workload);
+                if spec.data.is_some() {
+                    self.keep_at_directory(name);
+                }
             }
         }
         self.fit_upgrade(entry, name, place);
@@ -84,6 +87,9 @@ impl Ledger {
 
     /// Adapts the slots to a new specification.
     fn settle_change(&mut self, entry: &Entry<'_>, name: &str) {
+        if self.workloads.get(name).is_some_and(|workload| workload.spec.data.is_none()) {
+            self.keep_at_directory(name);
+        }
         self.fit_slots(entry, name);
         self.retry_unrecoverable(name);
         self.update_waits_for(name);

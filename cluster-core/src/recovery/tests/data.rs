@@ -101,6 +101,24 @@ fn an_operator_chooses_the_snapshot_before_the_stop_writes_another_one() {
 }
 
 #[test]
+fn an_order_to_restore_lasts_until_an_instance_has_started_or_given_up() {
+    let mut play = Play::new(&[""; 3]);
+    play.apply(vec![with_data()]);
+    play.run(300);
+    let good = snapshot(&play, "good");
+    report(&mut play, Report::BackedUp { newest: Box::new(good), order: None });
+    play.commit(Body::RestoreOrdered { name: "db".to_owned(), index: 0, snapshot: None });
+    let ordered = Some(Restoring::Snapshot("good".to_owned()));
+    while slot(&play).placement.as_ref().is_none_or(|placement| placement.restore != ordered) {
+        assert!(play.now < 5_000, "{:#?}", play.trace);
+        play.run(10);
+    }
+    assert_eq!(slot(&play).restoring, ordered, "no instance has started with it yet");
+    report(&mut play, Report::GaveUp { exit: Exit::Code(1), detail: "the snapshot is damaged".to_text() });
+    assert!(slot(&play).restore_failed && slot(&play).restoring.is_none());
+}
+
+#[test]
 fn an_order_for_a_snapshot_lasts_until_it_is_carried_out() {
     let mut play = Play::new(&[""]);
     play.apply(vec![with_data()]);

@@ -50,4 +50,6 @@ templates! {
     6332 NO_CONTAINERS "{0} runs no containers, so this works only for the drivers docker and compose"
     6333 NO_SERVICES "{0} is no Compose project, so it has no services"
     6334 PATH_IN_USE "the container {0} runs, and may write {1}; stop it first"
+    6335 SOURCE_RENAMED "{0} is outdated, because it was copied in before under another name. Give it that name again; \
+        or, to continue with its older files, delete the workload and apply it with --replace-data"
 }

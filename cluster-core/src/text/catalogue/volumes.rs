@@ -40,4 +40,56 @@ templates! {
         data.size first"
     4333 NO_COPY_FITS "{0} may not run on any host that has its data"
     4334 CANNOT_TAKE_OVER "{0} has a copy on {1}, but couldn't start there: {2}"
+    4335 AWAITS_REPORTS "the volume of {0} is waiting for {1} to report what is in {2}"
+    4336 AWAITS_HOSTS "the volume of {0} is waiting for {1}, which may have its newest data. To continue without \
+        that data, run `holdfast workload start {0} --accept-loss`"
+    4337 HOST_UNREADABLE "the volume of {0} is waiting, because it is unknown which data {1} has: {2}. To continue \
+        without that host, run `holdfast workload start {0} --accept-loss`"
+    4338 IMAGES_MISSING "no host has an image of the volume of {0}. Move the images back into the directory \
+        volumes of each host's data_dir. To continue with the newest snapshot, or without data, run `holdfast \
+        workload start {0} --accept-loss`"
+    4339 WRITTEN_TWICE "the data of {0} was written in more than one place, so you must choose, and the \
+        other data is kept: {1}"
+    4340 NEWEST_MISSING "the newest data of {0} wasn't found, so you must choose, and the \
+        other data is kept: {1}"
+    4341 CHOICE "for {0} on {1} ({2}, last written {3}), run `{4}`"
+    4342 EMPTY_CHOICE "to begin without data, run `{0}`"
+    4343 NOTHING_TO_CHOOSE "{0} isn't waiting for a choice of its data"
+    4344 BEGINS_EMPTY "no host has data of {0}, so its volume begins empty"
+    4345 BEGINS_WITH_DIRECTORY "the volume of {0} begins with the directory on {1}"
+    4346 CONTINUES_WITH_IMAGE "the volume of {0} continues with the image on {1}"
+    4347 LOSS_ACCEPTED "{0} may continue with the best data that is available, without later writes"
+    4348 COPY_ADDED "{0} gets a new copy, to replace one that leaves its host"
+    4349 COPY_RETIRED "the copy of {0} on {1} is retired; its image stays on that host"
+    4350 COPY_MOVES "the copy of {0} on {1} is being replaced, because placement.require excludes that host"
+    4351 COPY_STAYS "placement.require excludes {1}, but the copy of {0} stays there until another host has \
+        replaced it"
+    4352 DAMAGE_FOUND "the copy of {0} on {1} was found to be damaged"
+    4353 DAMAGED "the copy of {0} on {1} is damaged{2}. Check that host's disk, and run `holdfast data verify {0} \
+        --repair`"
+    4354 NO_MAJORITY "the copies of {0} differ{1}, and no majority shows which one is right. `holdfast data verify \
+        {0}` names the choices"
+    4355 AFFECTED_FILES " (affected: {0})"
+    4356 DAMAGE_OR_LOSS "only the copy of {0} on {1} has every write, and it is damaged. To continue with the \
+        damage, run `holdfast workload promote {0} --to {1} --accept-loss`. To continue with an intact copy, \
+        without the last writes, run `holdfast workload promote {0} --accept-loss`"
+    4357 REBUILD_FROM_DAMAGED "the primary copy of {0} on {1} is damaged, so no copy is rebuilt from it"
+    4358 WRITTEN_BESIDE "files in {2} on {1} were written beside the volume of {0}, so the service doesn't see \
+        them (count: {3}, newest: {4}). They are kept until you move or delete them"
+    4359 ORIGINAL_IN_USE "these programs on {1} still use the original directory of {0} instead of its volume, \
+        until you restart them: {2}"
+    4360 DIRECTORY_STAYS "only {1} has the files of {0}, in {2}; add data.copies or data.backup to move them, or \
+        accept their loss with --accept-loss"
+    4361 AWAITS_DIRECTORY "waiting for {1}, the only host with the files in {2}. To start without them, run \
+        `holdfast workload start {0} --accept-loss`"
+    4362 ONLY_COMPLETE_COPY "only {0} has every write of {1}. Wait until another copy confirms, or give these \
+        writes up with `holdfast node remove {0} --accept-loss`"
+    4363 DATA_IN_IMAGES "workload {0}: its newest data is in the images of a deleted volume, on {1}. Apply it with \
+        data.copies to continue with that data; afterwards you can remove data.copies. To start without that data, \
+        add --replace-data"
+    4364 NOTHING_TO_REPLACE "--replace-data would have no effect, so nothing was applied. If a volume waits for a \
+        choice of its data, `holdfast workload show` names the commands"
+    4365 NO_SUCH_DATA "{1} has no usable data of {0} at {2}; see `holdfast data list {0}`"
+    4366 DIRECTORIES_DIFFER "the data of {0} may be in {2} on any of {1}. Set data.from to the host with the right \
+        data, or choose now: {3}"
 }

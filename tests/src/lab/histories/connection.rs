@@ -133,8 +133,12 @@ async fn call(client: &CliClient, request: &Request, id: &str) -> Result<String,
     Ok(match request {
         Request::Apply { workload, value, if_version } => {
             let specs = vec![spec(workload, *value)];
-            let request =
-                v1::ApplyWorkloadsRequest { specs, if_version: *if_version, dry_run: false, request_id };
+            let request = v1::ApplyWorkloadsRequest {
+                specs,
+                if_version: *if_version,
+                request_id,
+                ..Default::default()
+            };
             json::object(&client.apply_workloads(request).await?)
         }
         Request::Stop(workload) => {

@@ -258,6 +258,16 @@ pub const ALL: &[Scenario] = &[
         run: volumes::faults::run,
     },
     Scenario {
+        name: "operator",
+        about: "random commands and lost hosts under a service with data: it has every confirmed row, or names a way out",
+        short: 6,
+        usual: 300,
+        load: Load::Heavy,
+        namespaces: true,
+        peer: Some("mke2fs"),
+        run: volumes::operator::run,
+    },
+    Scenario {
         name: "volume-speed",
         about: "MariaDB and fio on a volume and on a plain directory; memory; catching up. --only rates, or --only catch-up",
         short: 0,

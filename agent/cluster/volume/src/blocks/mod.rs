@@ -47,6 +47,7 @@ use trust::Trust;
 use verify::Verifier;
 use wire::Frame;
 
+/// A slow verification compares one chunk at each tick: 5 MiB a second.
 const TICK_EVERY: Duration = Duration::from_millis(100);
 /// Beside a busy service, each tick permits one chunk of a catch-up or a verification: about 100 MiB a second.
 const WORK_EVERY: Duration = Duration::from_millis(5);
@@ -236,13 +237,14 @@ impl Process {
                 image.capacity_bytes = capacity_bytes;
                 self.step(Event::Grown { blocks: capacity_bytes / BLOCK_BYTES });
             }
-            Command::Verify { order, bytes } => {
+            Command::Verify { order, bytes, is_slow } => {
                 let Status::Leading { caught_up, .. } = self.server.status() else { return };
                 let standbys =
                     caught_up.into_iter().filter_map(|node| Some((self.network.link_to(node)?, node)));
-                self.verifier =
-                    Some(Verifier::new(order, bytes.min(image.capacity_bytes) / BLOCK_BYTES, standbys));
+                let blocks = bytes.min(image.capacity_bytes) / BLOCK_BYTES;
+                self.verifier.insert(Verifier::new(order, self.node, blocks, standbys)).is_slow = is_slow;
             }
+            Command::Hurry => self.verifier.iter_mut().for_each(|verifier| verifier.is_slow = false),
             Command::Exit => unreachable!("it ends the loop"),
         }
     }
@@ -260,7 +262,7 @@ impl Process {
             self.disk.push(Operation::Hash(chunk), Client::OwnVerification);
         }
         let has_work = self.server.is_catching_up_a_standby()
-            || self.verifier.as_ref().is_some_and(|verifier| !verifier.is_finished());
+            || self.verifier.as_ref().is_some_and(|verifier| !verifier.is_finished() && !verifier.is_slow);
         self.next_tick = Instant::now() + if has_work { WORK_EVERY } else { TICK_EVERY };
     }
 
@@ -328,6 +330,7 @@ impl Process {
             disk_waits_s: self.disk.waits_s(),
             disk_error: self.disk_error.clone(),
             verification: self.verifier.as_ref().map(Verifier::report),
+            differing_samples: self.verifier.as_ref().map(Verifier::samples).unwrap_or_default(),
         }
     }
 }

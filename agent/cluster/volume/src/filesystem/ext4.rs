@@ -1,6 +1,9 @@
 //! Formats, checks, mounts and grows the file system of a volume.
 
-use super::mount::{self, LoopDevice};
+use super::{
+    DATA,
+    mount::{self, LoopDevice},
+};
 use crate::{
     error::{Context as _, Error, checked},
     host,
@@ -9,9 +12,10 @@ use crate::{
     settings::RunDirectory,
 };
 use bytes::Buf as _;
-use cluster_core::ledger::{SyncMode, VolumeUsage};
+use cluster_core::ledger::{SyncMode, VolumeReport, VolumeUsage};
 use rustix::thread::{CapabilitySet, capabilities};
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     os::{fd::AsRawFd as _, unix::fs::FileExt as _},
     path::Path,
@@ -92,14 +96,45 @@ pub fn usage(device: &LoopDevice, root: &File) -> Result<VolumeUsage, Error> {
     let found = Superblock::read(device)?;
     // Newer kernels refuse writes after an error, without showing the mount as read-only.
     if found.has_errors {
-        return Err(Error::DamagedFilesystem);
+        return Err(if found.is_corrupt { Error::CorruptFilesystem } else { Error::DamagedFilesystem });
     }
     Ok(VolumeUsage { size_bytes: found.bytes, used_percent })
+}
+
+/// Some of the files that have these blocks, relative to the service's directory. The file system may be mounted.
+pub fn files_with_blocks(device: &Path, blocks: &[u64]) -> Result<Vec<String>, Error> {
+    let program = host::program("debugfs")?;
+    // Both answers have a heading, and then a number and its result on each line.
+    let ask = |request: &str, numbers: &[u64]| -> Result<BTreeSet<String>, Error> {
+        let request =
+            numbers.iter().fold(request.to_owned(), |request, number| format!("{request} {number}"));
+        let mut command = Command::new(&program);
+        let ran = command
+            .args(["-c", "-R", &request])
+            .arg(device)
+            .stdin(Stdio::null())
+            .output()
+            .at("run", &program)?;
+        let answer = String::from_utf8_lossy(&ran.stdout);
+        Ok(answer.lines().skip(1).filter_map(|line| Some(line.split_once('\t')?.1.to_owned())).collect())
+    };
+    let inodes: Vec<u64> = ask("icheck", blocks)?.iter().filter_map(|inode| inode.parse().ok()).collect();
+    if inodes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let paths = ask("ncheck", &inodes)?;
+    let relative =
+        paths.iter().filter_map(|path| Path::new(path).strip_prefix(Path::new("/").join(DATA)).ok());
+    let names = relative
+        .map(|path| if path.as_os_str().is_empty() { ".".to_owned() } else { path.display().to_string() });
+    Ok(names.take(VolumeReport::NAMES_MAX).collect())
 }
 
 struct Superblock {
     bytes: u64,
     has_errors: bool,
+    /// The first error was wrong content, and no failed operation.
+    is_corrupt: bool,
     needs_recovery: bool,
 }
 
@@ -111,12 +146,16 @@ impl Superblock {
         const STATE_ERRORS: u32 = 2;
         const INCOMPATIBLE_FEATURES: usize = 0x60;
         const NEEDS_RECOVERY: u32 = 4;
-        let mut bytes = [0; 128];
+        const FIRST_ERROR_CODE: usize = 0x27a;
+        const BAD_CHECKSUM: u8 = 4;
+        const CORRUPTED: u8 = 5;
+        let mut bytes = [0; 1_024];
         device.device.read_exact_at(&mut bytes, OFFSET).at("read", &device.path)?;
         let field = |offset: usize| (&bytes[offset..]).get_u32_le();
         Ok(Self {
             bytes: u64::from(field(BLOCK_COUNT)) * BLOCK_BYTES,
             has_errors: field(STATE) & STATE_ERRORS != 0,
+            is_corrupt: matches!(bytes[FIRST_ERROR_CODE], BAD_CHECKSUM | CORRUPTED),
             needs_recovery: field(INCOMPATIBLE_FEATURES) & NEEDS_RECOVERY != 0,
         })
     }
@@ -151,5 +190,21 @@ mod tests {
         image.as_file().read_exact_at(fields.as_flattened_mut(), FEATURE_FIELDS).unwrap();
         // Compatible, incompatible, and compatible if read-only. Newer defaults, such as `orphan_file`, would add bits.
         assert_eq!(fields.map(u32::from_le_bytes), [0x2c, 0x2d2, 0x46b]);
+    }
+
+    #[test]
+    fn the_files_of_blocks_are_named() {
+        let place = tempfile::tempdir().unwrap();
+        let (image, data) = (place.path().join("image"), place.path().join("root").join(DATA));
+        fs::create_dir_all(data.join("old invoices")).unwrap();
+        fs::write(data.join("old invoices/1"), [b'x'; BLOCK_BYTES as usize]).unwrap();
+        let options =
+            format!("-q -t ext4 -b {BLOCK_BYTES} -d {}/root {} 4M", place.path().display(), image.display());
+        run("mke2fs", &options, 0).unwrap();
+        let content = fs::read(&image).unwrap();
+        let block =
+            content.chunks(BLOCK_BYTES as usize).position(|block| block.starts_with(b"xxxx")).unwrap() as u64;
+        assert_eq!(files_with_blocks(&image, &[block, 1_023]).unwrap(), ["old invoices/1"]);
+        assert_eq!(files_with_blocks(&image, &[1_023]).unwrap(), [""; 0], "it is free");
     }
 }

@@ -1,7 +1,7 @@
 //! Moves the service's files from a plain directory into the volume, and back. The first pass runs beside the service, and
 //! the last one while it is stopped. The source is never deleted.
 
-use super::{DATA, Worker, ext4::BYTES_PER_INODE, mount};
+use super::{DATA, Worker, ext4::BYTES_PER_INODE, mount, original};
 use crate::{
     error::{Context as _, Error, if_exists},
     host, say,
@@ -44,13 +44,13 @@ impl Worker {
         self.copy_into(&data, root)?;
         self.state().progress.is_copied = true;
         self.wait_until(|orders| orders.service_is_stopped)?;
-        self.retry(|| check_no_writer(&self.path))?;
+        self.retry(|| check_no_writer(self.path()))?;
         self.copy_into(&data, root)?;
         self.state().progress.is_filled = true;
         self.wait_until(|orders| orders.system == Some(system) && orders.task != Task::Retire)?;
         self.state().progress.is_copied = false;
         // Nothing should start with the outdated files by mistake. If they can't be renamed, the mount covers them.
-        match keep_if_filled(&self.path) {
+        match keep_if_filled(self.path()) {
             Ok(kept) => self.state().progress.kept = kept,
             Err(error) => say(error),
         }
@@ -58,9 +58,9 @@ impl Worker {
     }
 
     fn copy_into(&self, data: &Path, root: &File) -> Result<(), Error> {
-        host::check_directory(&self.path)?;
-        if self.path.try_exists().at("read", &self.path)? {
-            mirror(&self.path, data, &|| self.is_cancelled())?;
+        host::check_directory(self.path())?;
+        if self.path().try_exists().at("read", self.path())? {
+            mirror(self.path(), data, &|| self.is_cancelled())?;
         } else {
             let name = self.state().orders.user.clone();
             let user = name.and_then(|name| User::find(&name));
@@ -68,18 +68,18 @@ impl Worker {
             fs::create_dir_all(data)
                 .and_then(|()| fs::set_permissions(data, Permissions::from_mode(mode)))
                 .and_then(|()| user.map_or(Ok(()), |user| chown(data, Some(user.uid), Some(user.gid))))
-                .at("create", &self.path)?;
+                .at("create", self.path())?;
         }
         holdfast_common::kernel::sync_tree(root).to("sync the volume")
     }
 
     /// Returns once the path is a plain directory. Until the last step, a failure leaves the volume mounted.
     pub(super) fn give_back(&self, root: &File) -> Result<(), Error> {
-        if mounts::sources_at(&self.path).iter().any(|source| *source != self.run.disk()) {
-            return Err(Error::DiskBelow(self.path.clone()));
+        if mounts::sources_at(self.path()).iter().any(|source| *source != self.run.disk()) {
+            return Err(Error::DiskBelow(self.path().to_owned()));
         }
         let source = host::path_of(root).join(DATA);
-        let staging = Staging::create(&self.path)?;
+        let staging = Staging::create(self.path())?;
         host::check_space(&staging.path, space_for(summarize(&source)?))?;
         let target = host::path_of(&staging.directory).join(DATA);
         let is_cancelled = || self.is_cancelled() || self.state().orders.task != Task::GiveBack;
@@ -90,12 +90,12 @@ impl Worker {
         copy()?;
         self.state().progress.is_copied = true;
         self.wait_until(|orders| orders.service_is_stopped || orders.task != Task::GiveBack)?;
-        check_no_writer(&self.path)?;
+        check_no_writer(self.path())?;
         self.withdraw_from_service()?;
         copy()?;
-        mount::detach_own(&self.run, &self.path)?;
-        keep_if_filled(&self.path)?;
-        host::rename_durably(&target, &self.path)?;
+        mount::detach_own(&self.run, self.path())?;
+        keep_if_filled(self.path())?;
+        host::rename_durably(&target, self.path())?;
         self.state().progress.mount = MountState::GivenBack;
         Ok(())
     }
@@ -147,8 +147,7 @@ fn keep_if_filled(path: &Path) -> Result<Option<PathBuf>, Error> {
 
 /// A process that Holdfast doesn't run would continue to write to the old files.
 fn check_no_writer(directory: &Path) -> Result<(), Error> {
-    let processes = fs::read_dir("/proc").to("list the processes")?.flatten();
-    for pid in processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok()) {
+    for pid in original::processes().to("list the processes")? {
         for descriptor in fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten() {
             let Some(path) = fs::read_link(descriptor.path()).ok().filter(|path| path.starts_with(directory))
             else {

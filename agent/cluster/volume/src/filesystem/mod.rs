@@ -3,10 +3,12 @@
 //! Any use of it may wait for the network without a limit. So it has threads of its own, and the server's main thread only
 //! exchanges `State` with them.
 
-mod ext4;
+mod dynamic_user;
+pub mod ext4;
 pub mod handover;
 mod loop_setup;
 pub mod mount;
+mod original;
 mod owners;
 mod sqlite;
 mod users;
@@ -20,14 +22,15 @@ use cluster_core::{
     database::volume::orders::{Task, VolumeOrders},
     ledger::{MountState, SyncMode, VolumeUsage},
 };
+use holdfast_common::mounts;
 use mount::LoopDevice;
 use rustix::fs::{StatVfsMountFlags, fstatvfs, syncfs};
 use sqlite::JournalWatch;
 use std::{
     fs::{self, File},
     io,
-    path::PathBuf,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    path::{Path, PathBuf},
+    sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -39,6 +42,10 @@ const CARE_EVERY: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// A synchronous mount doesn't cover writes through `mmap`.
 const MAPPED_SYNC_MS: u64 = 1_000;
+/// The pause between two searches for the owners of all files, and the same as a multiple of a search's time.
+const OWNERS_EVERY: Duration = Duration::from_secs(600);
+const OWNERS_PAUSE_PER_TIME: u32 = 1_000;
+const ORIGINAL_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Default)]
 pub struct Progress {
@@ -52,6 +59,8 @@ pub struct Progress {
     pub usage: Option<VolumeUsage>,
     /// The new name of the adopted directory.
     pub kept: Option<PathBuf>,
+    /// As in `VolumeReport`.
+    pub users_of_original: Vec<String>,
     /// A failure that the service can run with.
     pub problem: Option<String>,
 }
@@ -64,6 +73,8 @@ pub struct State {
     pub users: Users,
     /// Why the volume isn't mounted yet, while that is retried.
     pub obstacle: Option<Error>,
+    /// The result of a search through all files, until it is recorded.
+    all_owners: Option<owners::Numbers>,
 }
 
 /// What the file system begins with.
@@ -82,7 +93,7 @@ pub struct Filesystem {
 }
 
 impl Filesystem {
-    /// `blocks` is the file that the I/O process serves.
+    /// `path` is as the workload names it. `blocks` is the file that the I/O process serves.
     pub fn start(
         run: RunDirectory,
         path: PathBuf,
@@ -92,9 +103,22 @@ impl Filesystem {
         sync: SyncMode,
     ) -> Self {
         let progress = Progress { is_filled: matches!(start, Start::Existing), ..Progress::default() };
-        let state =
-            State { orders, sync, is_cancelled: false, progress, users: Users::default(), obstacle: None };
-        let worker = Arc::new(Worker { run, path, state: Mutex::new(state), changed: Condvar::new() });
+        let state = State {
+            orders,
+            sync,
+            is_cancelled: false,
+            progress,
+            users: Users::default(),
+            obstacle: None,
+            all_owners: None,
+        };
+        let worker = Arc::new(Worker {
+            run,
+            named_path: path,
+            real_path: OnceLock::new(),
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+        });
         let own = worker.clone();
         Self { worker, thread: Some(thread::spawn(move || own.run(&blocks, start))) }
     }
@@ -133,15 +157,24 @@ impl Filesystem {
 
 struct Worker {
     run: RunDirectory,
-    /// Where the service finds its files, without symbolic links.
-    path: PathBuf,
+    named_path: PathBuf,
+    real_path: OnceLock<PathBuf>,
     /// Never held during a use of the file system.
     state: Mutex<State>,
     changed: Condvar,
 }
 
 impl Worker {
+    /// Where the service finds its files, without symbolic links.
+    fn path(&self) -> &Path {
+        self.real_path.get_or_init(|| mounts::resolve(&self.named_path))
+    }
+
     fn run(&self, blocks: &File, start: Start) -> Result<(), Error> {
+        let unit = self.state().orders.unit.clone();
+        if let Some(unit) = unit {
+            dynamic_user::provide_directory(&unit, &self.named_path)?;
+        }
         let device = LoopDevice::attach(&self.run, blocks)?;
         let usable_bytes = self.state().orders.usable_bytes;
         if matches!(start, Start::Adoption { .. }) {
@@ -150,24 +183,25 @@ impl Worker {
         // The device stays meanwhile, so that a person can repair the file system on it.
         let root = self
             .retry(|| ext4::prepare(&device, usable_bytes).and_then(|()| ext4::mount(&device, &self.run)))?;
-        let result =
-            watching_journals(&root, || self.offer(&root, start).and_then(|()| self.serve(&device, &root)));
+        let result = watching_journals(&root, || {
+            self.offer(&root, start).and_then(|()| self.serve(&device, &root, start))
+        });
         // Without the mount, the service would write to the directory below it.
         self.state().users.kill();
         self.state().progress.mount = MountState::Unmounted;
         let _aborted = syncfs(&root);
         if let Some(point) =
-            [&self.path, &self.run.root()].into_iter().find(|point| mount::is_own(&self.run, point))
+            [self.path(), &self.run.root()].into_iter().find(|point| mount::is_own(&self.run, point))
         {
             // This leaves the file system clean even if another mount namespace has a copy of the mount.
             let _busy = mount::change(point, libc::MS_REMOUNT | libc::MS_RDONLY);
         }
-        result.and(mount::detach_own(&self.run, &self.path))
+        result.and(mount::detach_own(&self.run, self.path()))
     }
 
     /// Mounts the data at the service's path.
     fn offer(&self, root: &File, start: Start) -> Result<(), Error> {
-        let (staging, path) = (self.run.root(), &self.path);
+        let (staging, path) = (self.run.root(), self.path());
         let has_numeric_owners = self.state().orders.has_numeric_owners;
         match start {
             Start::Adoption { system } => self.adopt(root, system)?,
@@ -189,9 +223,11 @@ impl Worker {
         Ok(())
     }
 
-    fn serve(&self, device: &LoopDevice, root: &File) -> Result<(), Error> {
+    fn serve(&self, device: &LoopDevice, root: &File, start: Start) -> Result<(), Error> {
         thread::scope(|scope| {
             scope.spawn(|| self.sync_regularly(root));
+            scope.spawn(|| self.search_owners_regularly(root, start));
+            scope.spawn(|| self.watch_original());
             let result = self.care(device, root);
             self.cancel();
             result
@@ -214,11 +250,38 @@ impl Worker {
         }
     }
 
+    /// After a failover, the search would compete with the start of the service, so it waits.
+    fn search_owners_regularly(&self, root: &File, start: Start) {
+        let mut pause = if matches!(start, Start::Adoption { .. }) { Duration::ZERO } else { OWNERS_EVERY };
+        while self.sleep(pause).is_ok() {
+            let began = Instant::now();
+            if !self.state().orders.has_numeric_owners {
+                let found = owners::Numbers::of_all_files(&host::path_of(root), &|| self.is_cancelled());
+                self.state().all_owners = found.ok();
+            }
+            pause = OWNERS_EVERY.max(began.elapsed() * OWNERS_PAUSE_PER_TIME);
+        }
+    }
+
+    /// Programs that had the adopted directory open continue to use it under its new name.
+    fn watch_original(&self) {
+        let Some(kept) = self.state().progress.kept.clone() else { return };
+        loop {
+            let users = original::users_of(&kept);
+            let are_gone = users.is_empty();
+            self.state().progress.users_of_original = users;
+            if are_gone || self.sleep(ORIGINAL_EVERY).is_err() {
+                return;
+            }
+        }
+    }
+
     fn care(&self, device: &LoopDevice, root: &File) -> Result<(), Error> {
         let mut retry_at = Instant::now();
         loop {
-            self.check_mount(root)?;
+            // Damage also makes the mount read-only, and is the more exact error.
             let usage = ext4::usage(device, root)?;
+            self.check_mount(root)?;
             self.note_usage(usage);
             if Instant::now() >= retry_at {
                 let result = self.carry_out_orders(device, root, usage);
@@ -243,13 +306,13 @@ impl Worker {
     /// Also applies a change of `data.sync`.
     fn check_mount(&self, root: &File) -> Result<(), Error> {
         let flags = fstatvfs(root).to("examine the volume")?.f_flag;
-        if flags.contains(StatVfsMountFlags::RDONLY) || !mount::is_at(root, &self.path) {
-            return Err(Error::MountLost(self.path.clone()));
+        if flags.contains(StatVfsMountFlags::RDONLY) || !mount::is_at(root, self.path()) {
+            return Err(Error::MountLost(self.path().to_owned()));
         }
         let sync = self.state().sync;
         if flags.contains(StatVfsMountFlags::SYNCHRONOUS) != (sync == SyncMode::Always) {
-            mount::change(&self.path, libc::MS_REMOUNT | ext4::mount_flags(sync))
-                .at("remount", &self.path)?;
+            mount::change(self.path(), libc::MS_REMOUNT | ext4::mount_flags(sync))
+                .at("remount", self.path())?;
         }
         Ok(())
     }
@@ -270,7 +333,8 @@ impl Worker {
         if orders.usable_bytes > usage.size_bytes && ext4::can_grow_online() {
             ext4::grow_online(device, root, orders.usable_bytes)?;
         }
-        if orders.has_numeric_owners { Ok(()) } else { owners::remember(&host::path_of(root)) }
+        let all_owners = self.state().all_owners.take();
+        if orders.has_numeric_owners { Ok(()) } else { owners::remember(&host::path_of(root), all_owners) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -13,7 +13,7 @@ use crate::{
     settings::{RunDirectory, Settings, VARIABLE},
 };
 use cluster_core::{
-    ledger::{DataMark, ImageRank},
+    ledger::DataMark,
     volume::{Content, Order, Status},
 };
 use std::{
@@ -56,6 +56,7 @@ pub struct IoProcess {
     sent_peers: Option<Peers>,
     sent_order: Option<Order>,
     sent_verification: u64,
+    verifies_slowly: bool,
     child: Option<Child>,
 }
 
@@ -99,6 +100,7 @@ impl IoProcess {
                 disk_waits_s: 0,
                 disk_error: None,
                 verification: None,
+                differing_samples: Vec::new(),
             },
             blocks: Arc::new(fuse.file),
             growth: Job::default(),
@@ -112,6 +114,7 @@ impl IoProcess {
             sent_peers: None,
             sent_order: None,
             sent_verification: 0,
+            verifies_slowly: false,
             child: Some(child),
         })
     }
@@ -158,14 +161,6 @@ impl IoProcess {
         }
     }
 
-    pub fn rank(&self) -> ImageRank {
-        match self.label.header {
-            header if header.had_io_error => ImageRank::HadIoError,
-            header if header.content == Content::Consistent(self.label.led) => ImageRank::Led,
-            _ => ImageRank::Followed,
-        }
-    }
-
     /// For how long the file system has been waiting for an answer.
     pub fn waits_for(&self) -> Duration {
         Duration::from_secs(self.report.waits_s.max(self.report.disk_waits_s)).max(self.heard_at.elapsed())
@@ -189,12 +184,16 @@ impl IoProcess {
     }
 
     /// A new verification begins when the previous one is finished.
-    pub fn verify(&mut self, order: u64, bytes: u64) {
+    pub fn verify(&mut self, order: u64, bytes: u64, is_slow: bool) {
         let finished =
             self.report.verification.as_ref().filter(|last| last.percent == 100).map_or(0, |last| last.order);
         if order > self.sent_verification && finished == self.sent_verification {
             self.sent_verification = order;
-            self.send(Command::Verify { order, bytes });
+            self.verifies_slowly = is_slow;
+            self.send(Command::Verify { order, bytes, is_slow });
+        } else if self.verifies_slowly && !is_slow {
+            self.verifies_slowly = false;
+            self.send(Command::Hurry);
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! `role` follows the duties, `primary` is the duty of a primary, `store` has the image with its I/O process.
 
+mod affected_files;
 mod contacts;
 mod io_process;
 mod job;

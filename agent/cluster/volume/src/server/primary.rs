@@ -89,13 +89,12 @@ impl Primary {
                 process.data().is_none() || process.label.header.oldest_accepted > self.generation;
             return if is_refused { Tenure::Over } else { Tenure::Continues };
         }
-        process.verify(orders.volume.verification, orders.volume.usable_bytes);
+        process.verify(orders.volume.verification, orders.volume.usable_bytes, orders.volume.verifies_slowly);
         let Some(filesystem) = &mut self.filesystem else {
             if setback.may_retry() {
-                let path = mounts::resolve(Path::new(&orders.spec.path));
                 self.filesystem = Some(Filesystem::start(
                     store.run.clone(),
-                    path,
+                    orders.spec.path.clone().into(),
                     process.blocks.clone(),
                     start,
                     orders.volume.clone(),

@@ -2,6 +2,7 @@
 
 use super::{
     Assignment,
+    affected_files::AffectedFiles,
     contacts::Peers,
     io_process::IoProcess,
     job::{Job, Setback},
@@ -54,6 +55,7 @@ pub struct Role {
     examination: Job<DirectorySummary>,
     directory: Option<(DirectorySummary, Instant)>,
     cleaned_up_at: Option<Instant>,
+    affected_files: AffectedFiles,
 }
 
 impl Role {
@@ -69,6 +71,7 @@ impl Role {
             examination: Job::default(),
             directory: None,
             cleaned_up_at: None,
+            affected_files: AffectedFiles::default(),
         }
     }
 
@@ -199,7 +202,7 @@ impl Role {
         process.order(Order::Hold(held));
         match process.report.status {
             Status::Holding { after: durable, .. } if durable >= after => {
-                ServerState::Holds { after, position: process.rank() as u64 }
+                ServerState::Holds { after, position: process.label.rank() as u64 }
             }
             _ => ServerState::Starting,
         }
@@ -207,7 +210,11 @@ impl Role {
 
     fn follow(&mut self, source: &Source, orders: &Assignment) -> Result<ServerState, Error> {
         if source.rebuild > self.rebuilt {
-            self.store.discard()?;
+            if orders.volume.keeps_image {
+                self.store.keep_aside()?;
+            } else {
+                self.store.discard()?;
+            }
             self.rebuilt = source.rebuild;
         }
         if self.store.is_deleted() {
@@ -267,7 +274,11 @@ impl Role {
                 capacity_bytes: own_image.map_or(0, |process| process.report.capacity_bytes),
                 usage: progress.usage,
                 directory: self.directory.map(|(found, _)| found).filter(|_| is_new),
-                verification: process.and_then(|process| process.report.verification.clone()),
+                verification: process
+                    .and_then(|process| self.affected_files.complete(&process.report, self.store.run.disk())),
+                is_corrupt: is_impaired
+                    && matches!(self.mount_setback.error(), Some(Error::CorruptFilesystem)),
+                users_of_original: progress.users_of_original,
             }),
             ..ServerReport::default()
         }

@@ -7,7 +7,7 @@ use super::{io_process::IoProcess, job::Setback};
 use crate::{
     error::{Context as _, Error, if_exists},
     host,
-    image::Image,
+    image::{Image, Label},
     settings::{RunDirectory, Settings},
 };
 use cluster_core::{
@@ -46,6 +46,8 @@ pub struct Store {
     /// A disk that has failed may not have stored that fact.
     has_unrecorded_error: bool,
     closed_at: Instant,
+    /// The volume whose image was searched for under other names.
+    searched: Option<u64>,
 }
 
 impl Store {
@@ -60,6 +62,7 @@ impl Store {
             is_provisional: false,
             has_unrecorded_error: false,
             closed_at: Instant::now(),
+            searched: None,
         }
     }
 
@@ -117,6 +120,10 @@ impl Store {
         let path = self.path();
         if let Some(system) = system {
             self.finish_interrupted_creation(system)?;
+            if self.searched != Some(system) {
+                self.take_image_of_former_name(system)?;
+                self.searched = Some(system);
+            }
         }
         if !exists(&path)? {
             return Ok(());
@@ -140,6 +147,23 @@ impl Store {
             Ok(_) | Err(Error::DamagedImage(_)) => remove(&provisional),
             Err(error) => Err(error),
         }
+    }
+
+    /// The service may have had another name when this host last had a copy.
+    fn take_image_of_former_name(&mut self, system: u64) -> Result<(), Error> {
+        let is_of_volume = |path: &Path| Label::of(path).is_ok_and(|label| label.system == system);
+        if is_of_volume(&self.path()) {
+            return Ok(());
+        }
+        let entries = fs::read_dir(&self.settings.images).at("list", &self.settings.images)?.flatten();
+        let mut images =
+            entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|end| end == "img"));
+        let Some(former) = images.find(|path| is_of_volume(path)) else { return Ok(()) };
+        let _locked = match Image::open(&former) {
+            Err(Error::DamagedImage(_)) => return Ok(()),
+            other => other?,
+        };
+        self.install_from(&former)
     }
 
     /// Opens a new image for an adoption, and returns its id.
@@ -179,12 +203,16 @@ impl Store {
     }
 
     fn install(&mut self) -> Result<(), Error> {
+        self.install_from(&self.provisional_path())?;
+        self.is_provisional = false;
+        Ok(())
+    }
+
+    fn install_from(&mut self, image: &Path) -> Result<(), Error> {
         if exists(&self.path())? {
             self.kept = Some(host::keep_aside(&self.path())?);
         }
-        host::rename_durably(&self.provisional_path(), &self.path())?;
-        self.is_provisional = false;
-        Ok(())
+        host::rename_durably(image, &self.path())
     }
 
     pub fn keep_aside(&mut self) -> Result<(), Error> {

@@ -13,6 +13,7 @@ use crate::{
         read::Reading,
     },
     view::timestamp,
+    workload::lineage,
 };
 use cluster_core::{
     ids::{LeaseEpoch, NodeId},
@@ -121,11 +122,22 @@ impl ClusterService for ClusterApi {
         request: Request<v1::RemoveNodeRequest>,
     ) -> Result<Response<v1::RemoveNodeResponse>, Status> {
         let handle = async |call: Call, message: v1::RemoveNodeRequest| {
+            let mut losing = Vec::new();
+            if let Ok(node) = self.find(&message.node) {
+                losing = self
+                    .0
+                    .backend
+                    .read(|ledger| lineage::check_removal(ledger, node, message.accept_lost_writes))?;
+            }
             self.accept_loss(&call, &message.node, message.accept_loss).await?;
             let epoch = |id| self.0.backend.read(|l| l.nodes.get(&id).map(|n| n.epoch).unwrap_or_default());
             let removed = |node| Body::NodeRemoved { node, epoch: epoch(node) };
             let units = self.find(&message.node).map(|node| self.0.backend.read(|l| units_of(l, node)));
             self.0.write(&call, || Ok(removed(self.find(&message.node)?))).await?;
+            for (part, name) in (1..).zip(&losing) {
+                // If no copy is ready, the volume's problem names the command for later.
+                let _refused = lineage::accept_loss(&self.0, &call, name, part).await;
+            }
             Ok(v1::RemoveNodeResponse { units: units.unwrap_or_default() })
         };
         let forward = |channel, request| async move { at(channel).remove_node(request).await };

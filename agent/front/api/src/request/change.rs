@@ -53,7 +53,7 @@ changes! {
         ReplaceAuthorityRequest RestartWorkloadRequest RestoreWorkloadRequest RollbackWorkloadRequest
         StartWorkloadRequest StopWorkloadRequest TakeOverSnapshotsRequest UnacknowledgeFailureRequest
         UndrainNodeRequest SwitchPrimaryRequest RebuildStandbyRequest PromoteStandbyRequest MaintainDatabaseRequest VerifyDataRequest
-        ReloadWorkloadRequest SetMaintenanceRequest DeleteSecretRequest;
+        ChooseDataRequest ReloadWorkloadRequest SetMaintenanceRequest DeleteSecretRequest;
 }
 
 impl ChangeRequest for v1::SetSecretRequest {

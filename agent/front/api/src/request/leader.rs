@@ -264,8 +264,18 @@ impl Api {
         call: &Call,
         prepare: impl Fn() -> Result<Body, Status> + Send + Sync,
     ) -> Result<(), Status> {
+        self.write_part(call, 0, prepare).await
+    }
+
+    /// The same for a change with further entries, each of which has another `part`.
+    pub async fn write_part(
+        &self,
+        call: &Call,
+        part: u64,
+        prepare: impl Fn() -> Result<Body, Status> + Send + Sync,
+    ) -> Result<(), Status> {
         let mut call = call.clone();
-        call.request = change::part_of(call.request, 0);
+        call.request = change::part_of(call.request, part);
         self.write(&call, prepare).await.map(drop)
     }
 

@@ -19,6 +19,7 @@ impl ApiView<'_> {
         slot: Option<&Slot>,
     ) -> v1::Instance {
         let Some(slot) = slot else { return shown };
+        let shown = v1::Instance { restore_failed: slot.restore_failed, ..shown };
         let (name, index) = (&workload.spec.name, shown.index);
         let newest_data = slot.data.as_ref().filter(|newest| !newest.saved).map(|newest| {
             let waits = why_it_waits(self.ledger, workload, slot);

@@ -47,6 +47,7 @@ impl ApiView<'_> {
             .and_then(|report| report.verification.clone())
             .filter(|progress| progress.order == order)
             .unwrap_or_default();
+        let integrity = &volume.copies.roles.volume.integrity;
         let named = |(node, blocks)| (self.ledger.node_name(node), blocks);
         Some(v1::Volume {
             copies: self.database(volume.copies.workload),
@@ -54,7 +55,12 @@ impl ApiView<'_> {
             used_percent: usage.map(|usage| usage.used_percent),
             grows_to_bytes: usage
                 .and_then(|usage| Some(volume.usable_bytes()).filter(|usable| *usable > usage.size_bytes)),
-            transferring: volume.is_adopting() || volume.service()?.spec.volume.is_none(),
+            transferring: volume.is_adopting()
+                || volume.is_moving()
+                || volume.service()?.spec.volume.is_none(),
+            damaged_nodes: integrity.damaged.keys().map(|node| self.ledger.node_name(*node)).collect(),
+            undecided_blocks: integrity.undecided_blocks,
+            affected_files: integrity.files.clone(),
             verification: (order != 0).then(|| v1::Verification {
                 percent: progress.percent,
                 differing_blocks: progress.differing_blocks.into_iter().map(named).collect(),
@@ -67,10 +73,10 @@ impl ApiView<'_> {
         for database in Database::all(self.ledger).filter(|database| !database.is_in_maintenance()) {
             for trouble in database.troubles() {
                 let is_new = database.roles.system.is_none();
-                let health = if trouble.kind == Kind::Down && !is_new {
-                    v1::Health::Critical
-                } else {
-                    v1::Health::Degraded
+                let health = match trouble.kind {
+                    Kind::Down if !is_new => v1::Health::Critical,
+                    Kind::Beside => v1::Health::Healthy,
+                    _ => v1::Health::Degraded,
                 };
                 reasons.push((health, status::DATABASE_PROBLEM.with(&[&trouble.text]).capitalized()));
             }

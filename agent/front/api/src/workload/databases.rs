@@ -1,5 +1,6 @@
 //! The orders of operators about the roles of a database or a volume. The ledger checks them.
 
+use super::lineage;
 use crate::{
     errors,
     request::{call::Call, leader::Api},
@@ -14,7 +15,7 @@ use holdfast_proto::v1;
 use tonic::Status;
 
 /// `None` for an empty text.
-fn find(api: &Api, node: &str) -> Result<Option<NodeId>, Status> {
+pub fn find(api: &Api, node: &str) -> Result<Option<NodeId>, Status> {
     let found = || api.with_view(|view| view.find_node(node)).ok_or_else(|| errors::node_not_found(node));
     (!node.is_empty()).then(found).transpose()
 }
@@ -62,13 +63,33 @@ pub async fn rebuild(api: &Api, call: &Call, message: &v1::RebuildStandbyRequest
 }
 
 pub async fn promote(api: &Api, call: &Call, message: &v1::PromoteStandbyRequest) -> Result<(), Status> {
-    if !message.accept_loss {
-        return Err(errors::invalid(
-            "LOSS_NOT_ACCEPTED",
-            "this may lose confirmed commits, so accept_loss must be set",
-        ));
-    }
-    write(api, call, &message.name, || Ok(RoleChange::LossAccepted { to: find(api, &message.to)? })).await
+    check_accepted(message.accept_loss)?;
+    let name = &message.name;
+    let change = || {
+        let to = find(api, &message.to)?;
+        api.backend.read(|ledger| match to {
+            Some(node) if lineage::searching(ledger, name).is_some() => {
+                lineage::choice(ledger, name, node, None)
+            }
+            _ => lineage::check_loss_suffices(ledger, name).map(|()| RoleChange::LossAccepted { to }),
+        })
+    };
+    write(api, call, name, change).await
+}
+
+pub async fn choose(api: &Api, call: &Call, message: &v1::ChooseDataRequest) -> Result<(), Status> {
+    check_accepted(message.accept_loss)?;
+    let change = || {
+        let node = find(api, &message.node)?
+            .ok_or_else(|| errors::invalid("NO_NODE", "name the node with the data"))?;
+        api.backend.read(|ledger| lineage::choice(ledger, &message.name, node, Some(&message.path)))
+    };
+    write(api, call, &message.name, change).await
+}
+
+fn check_accepted(accept_loss: bool) -> Result<(), Status> {
+    let why = "this may lose confirmed commits, so accept_loss must be set";
+    if accept_loss { Ok(()) } else { Err(errors::invalid("LOSS_NOT_ACCEPTED", why)) }
 }
 
 pub async fn maintain(api: &Api, call: &Call, message: &v1::MaintainDatabaseRequest) -> Result<(), Status> {

@@ -5,6 +5,7 @@ mod backups;
 mod data_paths;
 mod databases;
 pub(crate) mod exec;
+pub(crate) mod lineage;
 mod maintenance;
 pub mod moves;
 pub(super) mod plan;
@@ -119,6 +120,9 @@ impl WorkloadService for WorkloadApi {
             let action = self.0.action(&call, |ledger| {
                 update_unless(!accept_loss && ledger.workloads.get(&name).is_some_and(is_started))
             });
+            if accept_loss {
+                lineage::accept_loss(&self.0, &call, &name, 1).await?;
+            }
             self.accept_loss(&call, &name, None, accept_loss).await?;
             self.write_command(&call, &name, Body::WorkloadStarted { name: name.clone() }).await?;
             Ok(v1::StartWorkloadResponse { workload: Some(self.show(&name)?), action })
@@ -201,28 +205,36 @@ impl WorkloadService for WorkloadApi {
     ) -> Result<Response<v1::MigrateWorkloadResponse>, Status> {
         let handle = async |call: Call, message: v1::MigrateWorkloadRequest| {
             let v1::MigrateWorkloadRequest { name, index, to, accept_loss } = message;
+            let target = databases::find(&self.0, &to)?;
+            // Without the consent, the instance would return to its directory at once.
+            let leaves_directory =
+                self.0.backend.read(|ledger| lineage::check_move(ledger, &name, target, accept_loss))?;
             let moved = || {
-                let to = match to.as_str() {
-                    "" => None,
-                    to => Some(
-                        self.0
-                            .with_view(|view| view.find_node(to))
-                            .ok_or_else(|| errors::node_not_found(to))?,
-                    ),
-                };
                 let live = self.0.live();
                 // For a database the ledger names the right command.
                 let is_database = |ledger: &cluster_core::ledger::Ledger| {
                     ledger.workloads.get(&name).is_some_and(|found| found.spec.database.is_some())
                 };
                 self.0.backend.read(|ledger| {
-                    if is_database(ledger) { Ok(()) } else { moves::check(ledger, &live, &name, index, to) }
+                    if is_database(ledger) {
+                        Ok(())
+                    } else {
+                        moves::check(ledger, &live, &name, index, target)
+                    }
                 })?;
-                Ok(Body::WorkloadMoved { name: name.clone(), index, to })
+                Ok(Body::WorkloadMoved { name: name.clone(), index, to: target })
             };
+            if leaves_directory {
+                self.0.backend.read(|ledger| {
+                    let consent = Body::LossAccepted(LossScope::Workload(name.clone(), index));
+                    let (accepted, _) = plan::apply_to_copy(ledger, &call.sender.name, consent)?;
+                    moves::check(&accepted, &self.0.live(), &name, index, target)
+                })?;
+                self.accept_loss(&call, &name, index, true).await?;
+            }
             self.0.write(&call, moved).await?;
             // Only now, so that a move that is refused leaves no consent behind.
-            self.accept_loss(&call, &name, index, accept_loss).await?;
+            self.accept_loss(&call, &name, index, accept_loss && !leaves_directory).await?;
             Ok(v1::MigrateWorkloadResponse { workload: Some(self.show(&name)?) })
         };
         let forward = |channel, request| async move { at(channel).migrate_workload(request).await };
@@ -262,6 +274,29 @@ impl WorkloadService for WorkloadApi {
             Ok(v1::VerifyDataResponse { workload: Some(self.show(&message.name)?) })
         };
         let forward = |channel, request| async move { at(channel).verify_data(request).await };
+        self.0.change(request, forward, handle).await
+    }
+
+    async fn list_data(
+        &self,
+        request: Request<v1::ListDataRequest>,
+    ) -> Result<Response<v1::ListDataResponse>, Status> {
+        let answer = |reading: &Reading<'_>, _: &Call, message: v1::ListDataRequest| {
+            reading.view(|view| lineage::list(view.ledger, &message))
+        };
+        let forward = |channel, request| async move { at(channel).list_data(request).await };
+        self.0.read(request, forward, answer).await
+    }
+
+    async fn choose_data(
+        &self,
+        request: Request<v1::ChooseDataRequest>,
+    ) -> Result<Response<v1::ChooseDataResponse>, Status> {
+        let handle = async |call: Call, message: v1::ChooseDataRequest| {
+            databases::choose(&self.0, &call, &message).await?;
+            Ok(v1::ChooseDataResponse { workload: Some(self.show(&message.name)?) })
+        };
+        let forward = |channel, request| async move { at(channel).choose_data(request).await };
         self.0.change(request, forward, handle).await
     }
 
@@ -465,6 +500,7 @@ impl WorkloadApi {
             self.0.backend.read(|ledger| {
                 ledger.check_specs_bytes(&specs).map_err(|error| errors::rejection(&error))?;
                 data_paths::check(ledger, &specs)?;
+                lineage::check_apply(ledger, &specs, message.replace_data)?;
                 specs::check_units(ledger, &specs)
             })
         };

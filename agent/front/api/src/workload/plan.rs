@@ -6,8 +6,8 @@ use cluster_core::{
     database::volume::Volume,
     ids::{LogId, NodeId, RequestId},
     ledger::{
-        Body, Command, Driver, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot, VolumeSpec,
-        WorkloadSpec, service_of_volume,
+        Body, Command, Driver, Feature, Kind, Ledger, Node, NodeState, Placement, Reply, Role, Slot,
+        VolumeSpec, WorkloadSpec, service_of_volume,
     },
     recovery::{
         self, Heard, LiveView, RecoveryView,
@@ -109,10 +109,16 @@ pub fn add_warnings(ledger: &Ledger, planned: &mut [v1::PlannedChange]) {
 /// `hosts` is the number of nodes that could have a copy.
 fn note_on_volume(volume: &Volume<'_>, hosts: usize) -> Option<String> {
     let (path, copies) = (&volume.spec.path, volume.spec.copies as usize);
+    let has_lineage = volume.copies.ledger.has(Feature::Lineage);
     let present_bytes =
         volume.report_of_primary().and_then(|report| report.usage).map(|usage| usage.size_bytes);
     if volume.service()?.spec.data_directory().is_none() {
         let host = volume.copies.ledger.node_name(volume.copies.roles.primary.as_ref()?.node);
+        if has_lineage {
+            return Some(format!(
+                "its replication ends, so it stays on {host}, the only host with the files in {path}; with data.backup it could move"
+            ));
+        }
         let require = &volume.service()?.spec.placement.require;
         let mut nodes = volume.copies.ledger.nodes.values();
         let can_move =
@@ -128,7 +134,7 @@ fn note_on_volume(volume: &Volume<'_>, hosts: usize) -> Option<String> {
         Some("its volume is larger than data.size, and can't shrink".to_owned())
     } else if hosts < copies {
         Some(format!("only {hosts} of its {copies} copies will have a host"))
-    } else if hosts > copies && !volume.is_adopted() && volume.copies.spec.from.is_none() {
+    } else if hosts > copies && !has_lineage && !volume.is_adopted() && volume.copies.spec.from.is_none() {
         Some(format!(
             "only the hosts that get a copy are searched for files in {path}; data.from names another one"
         ))

@@ -96,8 +96,8 @@ async fn examine_here(
         variables: container.variables,
         published_ports: container.published_ports,
     });
-    let source = |(name, ExistingSource { bytes, writer, copied_to })| {
-        (name, v1::ExaminedSource { bytes, writer, copied_to })
+    let source = |(name, ExistingSource { bytes, writer, copied_to, remote })| {
+        (name, v1::ExaminedSource { bytes, writer, copied_to, remote })
     };
     Ok(v1::ExamineProjectResponse {
         node: api.backend.identity.name.clone(),

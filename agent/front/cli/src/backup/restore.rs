@@ -212,6 +212,9 @@ fn outcome(workload: &Workload, index: u32, before: u64, has_begun: bool) -> Opt
     let why = or_dash(instance.detail.as_deref().unwrap_or_default());
     let is_new = instance.generation.is_some_and(|new| new > before);
     match (instance.state(), &instance.node) {
+        (InstanceState::Running | InstanceState::Completed, _) if is_new && instance.restore_failed => {
+            failed("the restore has failed, so it runs with its earlier data")
+        }
         (InstanceState::Running | InstanceState::Completed, Some(node)) if is_new => Some(Ok(or_dash(node))),
         _ if !has_begun => None,
         (InstanceState::Failed, _) => failed(&why),
@@ -252,6 +255,9 @@ mod tests {
         assert_eq!(state(None, InstanceState::Failed, 0), Some(Err(why.into())));
         let before = outcome(&workload(None, InstanceState::Failed, 0), 0, 5, false);
         assert_eq!(before, None, "it had failed before the restore");
+        let mut elsewhere = workload(Some("n2"), InstanceState::Running, 7);
+        elsewhere.instances[0].restore_failed = true;
+        assert!(outcome(&elsewhere, 0, 5, true).is_some_and(|outcome| outcome.is_err()));
         let stopped = Workload { stopped: true, ..workload(None, InstanceState::Stopped, 0) };
         assert!(outcome(&stopped, 0, 5, true).is_some_and(|outcome| outcome.is_err()));
     }

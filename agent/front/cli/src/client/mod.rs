@@ -284,6 +284,8 @@ impl CliClient {
         promote_standby(PromoteStandbyRequest) -> PromoteStandbyResponse by WorkloadServiceClient within REQUEST_LIMIT;
         maintain_database(MaintainDatabaseRequest) -> MaintainDatabaseResponse by WorkloadServiceClient within REQUEST_LIMIT;
         verify_data(VerifyDataRequest) -> VerifyDataResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        list_data(ListDataRequest) -> ListDataResponse by WorkloadServiceClient within REQUEST_LIMIT;
+        choose_data(ChooseDataRequest) -> ChooseDataResponse by WorkloadServiceClient within REQUEST_LIMIT;
         migrate_workload(MigrateWorkloadRequest) -> MigrateWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         backup_workload(BackupWorkloadRequest) -> BackupWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;
         restore_workload(RestoreWorkloadRequest) -> RestoreWorkloadResponse by WorkloadServiceClient within REQUEST_LIMIT;

@@ -2,7 +2,7 @@
 //! they should go.
 
 use crate::text::or_dash;
-use cluster_core::text::catalogue::instances;
+use cluster_core::text::catalogue::{instances, volumes};
 use holdfast_language::facts;
 use holdfast_proto::v1::{Instance, InstanceState, Workload};
 use std::time::{Duration, Instant};
@@ -79,10 +79,10 @@ pub fn unsaved(instance: &Instance) -> Option<Obstacle> {
     instance.backup_error.as_ref().map(|why| Obstacle::Unsaved(or_dash(why)))
 }
 
-/// Why the next node can't run the instance.
+/// Why the next node can't run the instance, or can't get its files.
 fn refusal(instance: &Instance) -> Option<String> {
     let detail = facts::detail(instance);
-    detail.has(instances::CANNOT_MOVE).then(|| or_dash(&detail))
+    (detail.has(instances::CANNOT_MOVE) || detail.has(volumes::DIRECTORY_STAYS)).then(|| or_dash(&detail))
 }
 
 #[cfg(test)]

@@ -10,8 +10,8 @@ use crate::{
     workload,
 };
 use holdfast_proto::v1::{
-    DrainNodeRequest, GetNodeRequest, GetWorkloadRequest, Instance, InstanceState, Node, NodeState, Role,
-    Scheduling, Workload, WorkloadKind,
+    DatabaseServer, DrainNodeRequest, GetNodeRequest, GetWorkloadRequest, Instance, InstanceState, Node,
+    NodeState, Role, Scheduling, ServerRole, Workload, WorkloadKind,
 };
 use std::{
     collections::BTreeMap,
@@ -44,6 +44,33 @@ fn workloads_warning(nodes: &[Node], drained: &Node) -> Option<String> {
     })
 }
 
+/// A note if a volume can't do without the copy on the drained node.
+fn copies_warning(workload: &Workload, node: &str) -> Option<String> {
+    let servers = &workload.volume.as_ref()?.copies.as_ref()?.servers;
+    let stays = |server: &&DatabaseServer| server.node != node && server.role() != ServerRole::Absent;
+    let is_strict = workload.spec.as_ref()?.data.as_ref()?.strict();
+    let otherwise = if is_strict { "its writes wait, because it is strict" } else { "it has only one copy" };
+    (servers.iter().any(|server| server.node == node) && servers.iter().filter(stays).count() < 2).then(
+        || {
+            format!(
+                "{} first gets a new copy on another host; if none can take it, {otherwise}",
+                or_dash(&workload.name)
+            )
+        },
+    )
+}
+
+/// Whether a volume's server stays on the node until its replacement is complete.
+async fn waits_for_copy(client: &CliClient, node: &Node) -> bool {
+    let workloads = workload::all(client).await.unwrap_or_default();
+    let moving =
+        workloads.iter().filter_map(|workload| workload.volume.as_ref()).filter(|volume| volume.transferring);
+    moving
+        .filter_map(|volume| volume.copies.as_ref())
+        .flat_map(|copies| &copies.servers)
+        .any(|server| server.node == node.name)
+}
+
 pub async fn drain(
     session: &Session,
     client: &CliClient,
@@ -58,6 +85,9 @@ pub async fn drain(
         eprintln!("holdfast: {warning}");
     }
     let workloads = workload::all(client).await?;
+    for warning in workloads.iter().filter_map(|workload| copies_warning(workload, &drained.name)) {
+        eprintln!("holdfast: {warning}");
+    }
     let (with_data, jobs) =
         (running_with_data(&workloads, &drained.name), running_jobs(&workloads, &drained.name));
     let answer = client.drain_node(request).await?;
@@ -80,8 +110,10 @@ pub async fn drain(
             );
             return Err(CliError::Failed(what));
         }
-        if node.workloads.iter().any(|name| jobs.contains(name)) {
-            // A job takes as long as it needs.
+        if node.workloads.iter().any(|name| jobs.contains(name))
+            || (began.elapsed() > LIMIT && waits_for_copy(client, &node).await)
+        {
+            // A job or a copy takes as long as it needs.
             began = Instant::now();
         }
         if began.elapsed() > LIMIT {

@@ -62,6 +62,9 @@ pub enum NodeCommand {
         /// Don't ask for confirmation, even if the node is alive
         #[arg(long, short)]
         yes: bool,
+        /// Let workloads continue without the writes that only this node has
+        #[arg(long)]
+        accept_loss: bool,
         #[command(flatten)]
         if_exists: IfExists,
     },
@@ -99,13 +102,15 @@ pub async fn run(session: &Session, command: NodeCommand) -> Result<u8, CliError
             })?;
         }
         NodeCommand::ConfirmOff { node, yes } => confirm_off(session, &client, &node, yes).await?,
-        NodeCommand::Remove { node, yes, if_exists } => match remove(&client, &node, yes).await {
-            Ok(sentence) => session.acted(PlanAction::Delete, &sentence)?,
-            Err(error) if if_exists.excuses(&error) && is_current(&client).await? => {
-                session.absent("node", &node)?
+        NodeCommand::Remove { node, yes, accept_loss, if_exists } => {
+            match remove(&client, &node, yes, accept_loss).await {
+                Ok(sentence) => session.acted(PlanAction::Delete, &sentence)?,
+                Err(error) if if_exists.excuses(&error) && is_current(&client).await? => {
+                    session.absent("node", &node)?
+                }
+                Err(error) => return Err(error),
             }
-            Err(error) => return Err(error),
-        },
+        }
     }
     Ok(0)
 }
@@ -116,9 +121,14 @@ async fn is_current(client: &CliClient) -> Result<bool, CliError> {
 }
 
 /// Removes a node, and returns the sentence that says so.
-async fn remove(client: &CliClient, node: &str, yes: bool) -> Result<String, CliError> {
+async fn remove(
+    client: &CliClient,
+    node: &str,
+    yes: bool,
+    accept_lost_writes: bool,
+) -> Result<String, CliError> {
     let found = get(client, node).await?;
-    let accept_loss = accepts_loss(client, &found, yes).await?;
+    let accept_loss = accept_lost_writes || accepts_loss(client, &found, yes).await?;
     if let Some(warning) = removal_warning(&found) {
         eprintln!("Warning: {warning}");
         // A script that gives no answer needs no `--yes`.
@@ -128,7 +138,8 @@ async fn remove(client: &CliClient, node: &str, yes: bool) -> Result<String, Cli
     }
     let secrets = crate::secret::known_to_host(client).await;
     // By id, so that exactly the node that was checked is removed.
-    let removed = client.remove_node(RemoveNodeRequest { node: found.id, accept_loss }).await?;
+    let removed =
+        client.remove_node(RemoveNodeRequest { node: found.id, accept_loss, accept_lost_writes }).await?;
     let units = match removed.units.as_slice() {
         [] => String::new(),
         units => format!(" If the host boots again, these units won't start there: {}.", units.join(", ")),

@@ -28,7 +28,7 @@ pub struct RecoverArgs {
     /// Lost nodes that are switched off or destroyed
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     pub off: Vec<String>,
-    /// Workloads that start without the writes since their newest snapshot
+    /// Workloads that start without the writes that only the lost nodes have
     #[arg(long, value_name = "WORKLOAD,…", value_delimiter = ',')]
     pub accept_loss: Vec<String>,
     /// Ask nothing; only the nodes in --off count as switched off, and only the losses in --accept-loss as accepted
@@ -130,6 +130,7 @@ fn preview(found: &PreviewRecoveryResponse, session: &Session) -> String {
 fn describe_loss(data: &LostData, session: &Session) -> String {
     let (name, node) = (or_dash(&data.workload), or_dash(&data.node));
     let missing = match &data.saved_at {
+        _ if data.has_copies => "the last writes that no remaining copy has received".to_owned(),
         Some(at) => format!("all writes since its snapshot of {}", ago(Some(at), session.view)),
         None => "everything, as it has no snapshot".to_owned(),
     };

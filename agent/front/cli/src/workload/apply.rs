@@ -80,8 +80,13 @@ pub async fn apply(session: &Session, args: ApplyArgs) -> Result<u8, CliError> {
             prune.confirm().await?;
         }
     }
-    let request =
-        ApplyWorkloadsRequest { specs: specs.clone(), if_version, dry_run, request_id: request_ids::next() };
+    let request = ApplyWorkloadsRequest {
+        specs: specs.clone(),
+        if_version,
+        dry_run,
+        request_id: request_ids::next(),
+        replace_data: compose.replace_data,
+    };
     projects.store(&client).await?;
     let mut answer = client.apply_workloads(request).await?;
     projects.add_notes(&mut answer.changes);

@@ -74,18 +74,22 @@ pub async fn rebuild(session: &Session, client: &CliClient, args: RebuildArgs) -
     let ordered =
         client.rebuild_standby(RebuildStandbyRequest { name: name.clone(), node: node.clone() }).await?;
     let node = client.get_node(GetNodeRequest { node }).await?.node.unwrap_or_default().name;
+    let (workload, state) = match no_wait {
+        true => (ordered.workload.unwrap_or_default(), "makes a new copy"),
+        false => (await_rebuild(client, &name, &node).await?, "has a new copy, and follows"),
+    };
+    session.changed(&workload, PlanAction::Update, |_| {
+        format!("The standby of {} on {} {state}.\n", or_dash(&name), or_dash(&node))
+    })
+}
+
+pub async fn await_rebuild(client: &CliClient, name: &str, node: &str) -> Result<Workload, CliError> {
     let follows = |now: &Database| {
         now.servers
             .iter()
             .any(|server| server.node == node && !server.rebuilding && server.role() == ServerRole::Standby)
     };
-    let (workload, state) = match no_wait {
-        true => (ordered.workload.unwrap_or_default(), "makes a new copy"),
-        false => (wait(client, &name, follows).await?, "has a new copy, and follows"),
-    };
-    session.changed(&workload, PlanAction::Update, |_| {
-        format!("The standby of {} on {} {state}.\n", or_dash(&name), or_dash(&node))
-    })
+    wait(client, name, follows).await
 }
 
 pub async fn promote(session: &Session, client: &CliClient, args: PromoteArgs) -> Result<(), CliError> {
@@ -171,7 +175,7 @@ fn has_primary(workload: &Workload) -> String {
     format!("{} accepts writes on {}.\n", or_dash(&workload.name), or_dash(primary))
 }
 
-pub(super) async fn wait(
+pub async fn wait(
     client: &CliClient,
     name: &str,
     is_done: impl Fn(&Database) -> bool,

@@ -61,7 +61,7 @@ pub enum WorkloadCommand {
     /// Start a stopped workload, and retry at once what failed or was given up
     Start {
         workload: String,
-        /// Start from the newest snapshot now, without what was written after it, although its host may return
+        /// Start with the newest snapshot or the best copy now, without later writes, although their host may return
         #[arg(long)]
         accept_loss: bool,
         /// Wait until it is healthy, or until a `once` job has ended; then the exit code is the job's
@@ -143,8 +143,11 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
         WorkloadCommand::Stop(args) => return stop::stop(session, &client, args).await,
         WorkloadCommand::Start { workload, accept_loss, wait } => {
             let answer = client.start_workload(StartWorkloadRequest { name: workload, accept_loss }).await?;
+            let (action, mut workload) = (answer.action(), answer.workload.unwrap_or_default());
+            if accept_loss && workload.volume.is_some() {
+                workload = database::wait(&client, &workload.name, |copies| copies.primary.is_some()).await?;
+            }
             let nodes = state::nodes(&client).await;
-            let (action, workload) = (answer.action(), answer.workload.unwrap_or_default());
             session.changed(&workload, action, |w| state::started(w, &nodes))?;
             if wait {
                 wait::wait_for_start(&client, &workload).await?;
@@ -186,6 +189,7 @@ pub async fn run(session: &Session, command: WorkloadCommand) -> Result<u8, CliE
             answer.workload.iter().for_each(stop::warn_of_lost_nodes);
             let workload = answer.workload.unwrap_or_default();
             session.changed(&workload, PlanAction::Update, text)?;
+            volume::warn_of_give_back(&workload);
             if workload.spec.as_ref().is_some_and(|spec| spec.compose.is_some()) {
                 eprintln!("holdfast: {}", compose::ROLLBACK_KEEPS_DATA);
             }

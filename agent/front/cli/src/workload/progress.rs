@@ -1,11 +1,13 @@
 //! What commands print while they wait for a workload: each reason once, and the output of an instance that has failed.
 
+use super::steady::Steadiness;
 use crate::{
     client::CliClient,
     error::CliError,
     text::{clean, or_dash, span},
 };
 use cluster_core::text::repeats::{fold_output, likeness};
+use holdfast_common::clock;
 use holdfast_proto::v1::{Failure, Instance, InstanceState, ListFailuresRequest, Workload};
 use std::{
     collections::BTreeSet,
@@ -24,7 +26,6 @@ const NODES_NAMED: usize = 5;
 const FAILURES_SEARCHED: u32 = 5;
 
 /// Why a workload isn't healthy yet.
-#[derive(Clone)]
 pub struct Obstacle {
     pub text: String,
     /// The index of the instance that the text is about.
@@ -50,6 +51,7 @@ pub struct Progress {
     failed: BTreeSet<u32>,
     /// An instance in a crash loop shows its reason only at times.
     last_obstacle: Option<Obstacle>,
+    steadiness: Steadiness,
 }
 
 impl Progress {
@@ -61,7 +63,15 @@ impl Progress {
             printed: BTreeSet::new(),
             failed: BTreeSet::new(),
             last_obstacle: None,
+            steadiness: Steadiness::default(),
         }
+    }
+
+    /// Must get each answer of the wait before the other methods do. Says which instance is too young to be called healthy.
+    pub fn observe(&mut self, workload: &Workload) -> Option<String> {
+        self.failed.extend(workload.instances.iter().filter(|i| has_failed(i)).map(|i| i.index));
+        self.last_obstacle = obstacle(workload).or(self.last_obstacle.take());
+        self.steadiness.observe(workload, self.began.elapsed(), clock::wall())
     }
 
     /// Prints what is new. `status` says how far the change is, in case that nothing is wrong.
@@ -78,9 +88,7 @@ impl Progress {
     }
 
     fn next_line(&mut self, workload: &Workload, status: &str, elapsed: Duration) -> Option<String> {
-        self.failed.extend(workload.instances.iter().filter(|i| has_failed(i)).map(|i| i.index));
         let obstacle = obstacle(workload);
-        self.last_obstacle = obstacle.clone().or(self.last_obstacle.take());
         let quiet_for = if obstacle.is_some() { OBSTACLE_AFTER } else { PROGRESS_AFTER };
         if elapsed < quiet_for {
             return None;
@@ -99,8 +107,8 @@ impl Progress {
     }
 
     /// The error for a workload that hasn't become healthy. `status`: as for [`Progress::report`].
-    pub async fn give_up(mut self, client: &CliClient, workload: &Workload, status: String) -> CliError {
-        let why = obstacle(workload).or(self.last_obstacle.take()).map_or(status, |obstacle| obstacle.text);
+    pub async fn give_up(self, client: &CliClient, workload: &Workload, status: String) -> CliError {
+        let why = self.cause(workload).unwrap_or(status);
         let elapsed = span(self.began.elapsed().as_secs() * 1_000);
         let name = or_dash(&self.workload);
         let mut message = format!("{name} isn't healthy after {elapsed}: {why}");
@@ -109,6 +117,14 @@ impl Progress {
             message += &format!("\n`holdfast workload logs {name}` shows its output.");
         }
         self.explain(client, CliError::Failed(message)).await
+    }
+
+    /// Why the wait has failed, if more is known than its status.
+    fn cause(&self, workload: &Workload) -> Option<String> {
+        // A normal exit is no failure, so the instance only shows the phases of its next start.
+        let has_other_cause = !self.failed.is_empty() || !workload.placement.is_empty();
+        let early_end = self.steadiness.early_end(&self.workload).filter(|_| !has_other_cause);
+        early_end.or_else(|| self.last_obstacle.as_ref().map(|obstacle| obstacle.text.clone()))
     }
 
     /// Appends the output of the failed instance to the error, unless it was printed before.
@@ -229,6 +245,28 @@ mod tests {
     }
 
     #[test]
+    fn a_failure_in_the_last_answer_is_the_cause() {
+        let cause_after = |state: InstanceState, detail: &str| {
+            let started_at = Some(holdfast_proto::timestamp(1_000));
+            let running =
+                Instance { state: InstanceState::Running.into(), started_at, ..Instance::default() };
+            let ended = Instance { state: state.into(), detail: Some(detail.into()), ..Instance::default() };
+            let mut progress = Progress::new("web");
+            let mut workload = Workload { name: "web".into(), ..Workload::default() };
+            for instance in [Instance::default(), running, ended] {
+                workload.instances = vec![instance];
+                progress.observe(&workload);
+            }
+            progress.cause(&workload).unwrap()
+        };
+        assert_eq!(cause_after(InstanceState::Failed, "no licence"), "instance 0 of web: no licence");
+        assert_eq!(
+            cause_after(InstanceState::Starting, "restarts"),
+            "instance 0 of web has exited within 5 s of its start"
+        );
+    }
+
+    #[test]
     fn a_crash_loop_is_reported_once() {
         let mut progress = Progress::new("web");
         let poll = |second: u64| {
@@ -240,6 +278,7 @@ mod tests {
             let instances =
                 vec![Instance { state: state.into(), detail: Some(detail), ..Instance::default() }];
             let workload = Workload { name: "web".into(), instances, ..Workload::default() };
+            progress.observe(&workload);
             progress.next_line(&workload, "", Duration::from_secs(second))
         };
         let lines: Vec<String> = (0..60).filter_map(poll).collect();

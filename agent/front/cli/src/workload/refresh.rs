@@ -2,11 +2,10 @@
 
 use super::{
     progress::Progress,
-    state, steady, stop,
+    state, stop,
     wait::{POLL, limit, wait_for_start},
 };
 use crate::{client::CliClient, error::CliError, session::Session, text::or_dash};
-use holdfast_common::clock;
 use holdfast_proto::v1::{
     Instance, InstanceState, PlanAction, ReloadWorkloadRequest, RestartWorkloadRequest, Workload,
     WorkloadKind,
@@ -77,17 +76,20 @@ pub async fn wait(client: &CliClient, name: &str) -> Result<(), CliError> {
         }
         let is_due = |instance: &&Instance| instance.awaits_restart || instance.awaits_reload;
         let due = workload.instances.iter().filter(is_due).count();
-        if due == 0 && steady::is_healthy(&workload, clock::wall()) {
+        let just_started = progress.observe(&workload);
+        if due == 0 && workload.healthy >= workload.desired && just_started.is_none() {
             eprintln!("{shown} is healthy");
             return Ok(());
         }
         if due > 0 && workload.maintenance_until.is_some() {
             return Err(CliError::Failed(format!("{shown} is in maintenance, and continues when that ends")));
         }
-        let status = format!(
-            "{} of {} instances of {shown} are healthy, and {due} wait for their turn",
-            workload.healthy, workload.desired
-        );
+        let status = just_started.filter(|_| due == 0).unwrap_or_else(|| {
+            format!(
+                "{} of {} instances of {shown} are healthy, and {due} wait for their turn",
+                workload.healthy, workload.desired
+            )
+        });
         let keeps_failing = workload.instances.iter().any(|instance| {
             instance.keeps_failing && instance.restarts >= RESTARTS_AWAITED && !instance.awaits_restart
         });

@@ -1,8 +1,8 @@
-//! What `workload show` says of a replicated data directory.
+//! What commands say of a replicated data directory.
 
-use crate::text::span;
+use crate::text::{or_dash, span};
 use holdfast_common::size::size;
-use holdfast_proto::v1::{DataSpec, Volume};
+use holdfast_proto::v1::{DataSpec, Volume, Workload};
 
 pub fn describe_spec(data: &DataSpec) -> String {
     let sync = match data.sync_ms() {
@@ -19,4 +19,16 @@ pub fn describe_usage(volume: &Volume) -> String {
         .grows_to_bytes
         .map(|bytes| format!("; grows to {} at the next migration at the latest", size(bytes)));
     format!("{}% of {} used{}", volume.used_percent(), size(bytes), growth.unwrap_or_default())
+}
+
+/// For a change that the user hasn't written, such as a rollback.
+pub fn warn_of_give_back(workload: &Workload) {
+    let data = workload.spec.as_ref().and_then(|spec| spec.data.as_ref());
+    if workload.volume.is_some() && data.is_none_or(|data| data.copies.is_none()) {
+        eprintln!(
+            "holdfast: this version of {} has no data.copies, so its replication ends, and only its present host has its \
+             directory; to keep the replication, apply its file with data.copies",
+            or_dash(&workload.name)
+        );
+    }
 }

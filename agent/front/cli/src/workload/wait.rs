@@ -3,7 +3,7 @@
 
 use super::{
     progress::{Progress, obstacle},
-    state, steady,
+    state,
 };
 use crate::{
     client::{CliClient, ClientError},
@@ -11,7 +11,6 @@ use crate::{
     error_json,
     text::or_dash,
 };
-use holdfast_common::clock;
 use holdfast_proto::v1::{
     CheckState, Instance, InstanceState, PlanAction, PlannedChange, VersionState, Workload, WorkloadKind,
 };
@@ -65,7 +64,9 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             return Ok(End::Stopped(what));
         }
         was_started = true;
+        let just_started = progress.observe(&workload);
         match outcome(&workload, change.version) {
+            Some(Ok(HEALTHY)) if just_started.is_some() => {}
             Some(Ok(state)) => {
                 if workload.database.is_some() && !workload.stopped {
                     super::database::await_settings(client, &workload.name, change.version).await?;
@@ -97,7 +98,9 @@ async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: boo
             )));
         }
         waited = true;
-        let status = status(&workload, change.version);
+        let status = just_started
+            .filter(|_| !is_updating(&workload))
+            .unwrap_or_else(|| status(&workload, change.version));
         if is_transferring(&workload) {
             limit_from = Instant::now();
         }
@@ -288,7 +291,7 @@ fn in_force(workload: &Workload) -> Option<Result<&'static str, String>> {
             (gives_up && all(InstanceState::Failed))
                 .then(|| Err(obstacle(workload).map(|why| why.text).unwrap_or_default()))
         }
-        _ => steady::is_healthy(workload, clock::wall()).then_some(Ok(HEALTHY)),
+        _ => (workload.healthy >= workload.desired).then_some(Ok(HEALTHY)),
     }
 }
 

@@ -241,6 +241,12 @@ impl Storage {
         self.save()
     }
 
+    /// Whether any service has run with this data.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        !self.record.used.is_empty()
+    }
+
     fn was_used(&self, path: &str) -> bool {
         self.record.used.iter().any(|used| is_within(path, used))
     }

@@ -3,6 +3,7 @@
 use super::{
     images,
     original::{self, Original},
+    volumes,
     writers::Writers,
 };
 use crate::{
@@ -54,6 +55,7 @@ pub struct ExistingSource {
     pub bytes: u64,
     pub writer: Option<String>,
     pub copied_to: Option<String>,
+    pub remote: bool,
 }
 
 /// The fields are those of `ExaminedContainer`.
@@ -86,17 +88,23 @@ pub async fn examine(question: Question) -> Result<Findings, Error> {
             .await?;
     let source = async |path: PathBuf| {
         let (writer, copied_to) = (writers.of(&path), marks::read(&path));
-        Ok::<_, Error>(ExistingSource { bytes: measure(path).await?, writer, copied_to })
+        Ok::<_, Error>(ExistingSource { bytes: measure(path).await?, writer, copied_to, remote: false })
     };
     for path in question.paths.into_iter().filter(|path| Path::new(path).exists()) {
         findings.paths.insert(path.clone(), source(path.into()).await?);
     }
     let of_containers = findings.containers.iter().flat_map(|container| container.volumes.values().cloned());
     for name in question.volumes.into_iter().chain(of_containers).collect::<BTreeSet<_>>() {
-        match docker.inspect_volume(&name).await {
-            Err(error) if has_status(&error, 404) => {}
-            found => drop(findings.volumes.insert(name, source(found?.mountpoint.into()).await?)),
-        }
+        let volume = match docker.inspect_volume(&name).await {
+            Err(error) if has_status(&error, 404) => continue,
+            found => found?,
+        };
+        let mut found = match volumes::directory_of(&volume).filter(|directory| directory.exists()) {
+            Some(directory) => source(directory).await?,
+            None => ExistingSource { bytes: 0, writer: None, copied_to: None, remote: true },
+        };
+        found.writer = found.writer.or_else(|| writers.of(Path::new(&volume.mountpoint)));
+        findings.volumes.insert(name, found);
     }
     Ok(findings)
 }

@@ -1,6 +1,6 @@
 //! Returns a project to Docker Compose on this host: copies its data into Compose's own volumes and directories.
 
-use super::{images, original, writers::Writers};
+use super::{images, original, volumes, writers::Writers};
 use crate::{
     engine::{connect, find_socket},
     error::Error,
@@ -32,6 +32,8 @@ pub struct GiveBack {
     data: PathBuf,
     /// The directories in the data, by where Compose's containers mount them from.
     sources: BTreeMap<PathBuf, PathBuf>,
+    /// The files that Compose reads.
+    definitions: Vec<PathBuf>,
 }
 
 impl GiveBack {
@@ -63,7 +65,15 @@ impl GiveBack {
                     Some(known) => known.path.clone(),
                     None => anonymous_path(container.service(), target),
                 };
-                let destination = fs::canonicalize(destination).unwrap_or_else(|_| destination.into());
+                let destination = match &mount.name {
+                    Some(name) if data.join(&path).exists() => {
+                        volumes::directory_of(&docker.inspect_volume(name).await?).ok_or_else(|| {
+                            io::Error::other(format!("Docker's volume {name} isn't on this host's disks"))
+                        })?
+                    }
+                    _ => destination.into(),
+                };
+                let destination = fs::canonicalize(&destination).unwrap_or(destination);
                 found.extend(
                     Some(data.join(path))
                         .filter(|source| source.exists())
@@ -83,7 +93,9 @@ impl GiveBack {
                 sources.insert(destination, source);
             }
         }
-        Ok(Self { program, project, data: data.to_owned(), sources })
+        let mut definitions = [request.files.as_slice(), &request.env_files].concat();
+        definitions.push(request.directory().join(".env"));
+        Ok(Self { program, project, data: data.to_owned(), sources, definitions })
     }
 
     /// One pass of the copies, each beside its destination. Blocks.
@@ -100,6 +112,9 @@ impl GiveBack {
     pub fn finish(&self, node: &str) -> Result<Vec<PathBuf>, ProjectError> {
         self.copy()?;
         let mut kept = Vec::new();
+        for destination in self.sources.keys() {
+            keep_definitions(&self.definitions, destination)?;
+        }
         for destination in self.sources.keys() {
             // Only an empty directory can be removed like this.
             if fs::remove_dir(destination).is_err() && destination.exists() {
@@ -150,6 +165,24 @@ async fn run(mut command: Command, words: &[&str]) -> Result<(), Error> {
     Ok(program::run(command, words[0], b"", COMPOSE_WITHIN).await.map(drop)?)
 }
 
+/// A project that mounts its own directory has its Compose files in the data, as they were at the adoption.
+fn keep_definitions(definitions: &[PathBuf], destination: &Path) -> Result<(), ProjectError> {
+    let staging = staging(destination);
+    for file in definitions.iter().filter(|file| file.is_file() && *file != destination) {
+        let Ok(copy) = file.strip_prefix(destination).map(|rest| staging.join(rest)) else { continue };
+        let directory = copy.parent().unwrap_or(&staging);
+        // A service may have replaced a directory by a link.
+        let is_inside =
+            directory.ancestors().take_while(|above| *above != staging).all(|above| !above.is_symlink());
+        if is_inside {
+            fs::create_dir_all(directory).at("create", directory)?;
+            mirror(file, &copy, &|| false)?;
+            sync(&copy)?;
+        }
+    }
+    Ok(())
+}
+
 fn check_renamable(destination: &Path) -> Result<(), ProjectError> {
     let device = |path: &Path| fs::metadata(path).ok().map(|about| about.dev());
     match device(destination) {
@@ -162,4 +195,22 @@ fn check_renamable(destination: &Path) -> Result<(), ProjectError> {
 
 fn staging(destination: &Path) -> PathBuf {
     destination.with_added_extension("holdfast-copy")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_present_compose_file_replaces_that_of_the_adoption() {
+        let place = tempfile::tempdir().unwrap();
+        let project = place.path().join("bot");
+        for (directory, text) in [(&project, "present"), (&staging(&project), "of the adoption")] {
+            fs::create_dir(directory).unwrap();
+            ["compose.yaml", "notes"].iter().for_each(|name| fs::write(directory.join(name), text).unwrap());
+        }
+        keep_definitions(&[project.join("compose.yaml"), project.join(".env")], &project).unwrap();
+        let read = |name| fs::read_to_string(staging(&project).join(name)).unwrap();
+        assert_eq!([read("compose.yaml"), read("notes")], ["present", "of the adoption"]);
+    }
 }

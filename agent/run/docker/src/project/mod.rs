@@ -13,6 +13,7 @@ mod output;
 mod provision;
 mod supervision;
 mod update;
+mod volumes;
 mod writers;
 
 pub use examine::{

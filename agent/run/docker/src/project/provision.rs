@@ -1,6 +1,6 @@
 //! Provides everything that the containers of a plan need, and has Compose create them. It starts none.
 
-use super::{ProjectSettings, containers::Containers, images, original};
+use super::{ProjectSettings, containers::Containers, images, original, volumes};
 use crate::{
     client::{delete, socket},
     container::{LABEL, LOG_FILE_SIZE, LOG_FILES, WORKLOAD_LABEL},
@@ -238,7 +238,15 @@ impl Provider {
     async fn copy_in(&self, project: &Project) -> Result<(), Error> {
         for (path, source) in self.pending_imports(project).await? {
             let directory = self.directory_of(&source).await?;
-            self.with_storage(move |storage| storage.copy_in(&path, &directory)).await?;
+            let is_outdated = project.imports[&path].replaces.is_none()
+                && marks::read(&directory).is_some_and(|copied_to| copied_to == self.settings.workload);
+            let copy = move |storage: &mut Storage| {
+                if is_outdated && storage.has_data() {
+                    return Err(ProjectError::SourceRenamed(source.to_string()));
+                }
+                storage.copy_in(&path, &directory)
+            };
+            self.with_storage(copy).await?;
         }
         Ok(())
     }
@@ -250,7 +258,10 @@ impl Provider {
                 Err(error) if has_status(&error, 404) => {
                     Err(ProjectError::SourceMissing(source.to_string()).into())
                 }
-                found => Ok(found?.mountpoint.into()),
+                found => {
+                    let missing = || ProjectError::SourceMissing(source.to_string()).into();
+                    volumes::directory_of(&found?).ok_or_else(missing)
+                }
             },
         }
     }

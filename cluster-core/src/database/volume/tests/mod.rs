@@ -1,5 +1,9 @@
 //! Tests how a service and its volume follow each other. The leader and the ledger are real, and the servers are played.
 
+mod damage;
+mod first_start;
+mod level_4;
+mod replacement;
 mod story;
 
 use super::{
@@ -11,10 +15,11 @@ use crate::{
     database::duty::{Duty, Lead},
     ids::{CopyId, Generation},
     ledger::{
-        Body, Confirming, DataMark, DirectorySummary, Driver, Exit, ImageRank, Kind, Leading, MountState,
-        MoveAfter, Reply, Report, RoleChange, Scheduling, ServerReport, ServerState, Standby, SyncMode,
-        VolumeUsage, WorkloadSpec,
+        Body, Confirming, DataMark, DirectorySummary, Driver, Exit, Feature, FoundDirectory, FoundImage,
+        ImageContent, ImageRank, Inventory, Kind, Leading, MountState, MoveAfter, Reply, Report, RoleChange,
+        Scheduling, ServerReport, ServerState, Standby, SyncMode, Verification, VolumeUsage, WorkloadSpec,
     },
+    lineage::{Brief, Novelty},
     recovery::{
         Heard,
         harness::{Play, singleton},
@@ -28,6 +33,7 @@ use story::{Story, Stuck};
 
 const SERVICE: &str = "db";
 const SERVERS: &str = "db.data";
+const PATH: &str = "/srv/db";
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
 const N3: NodeId = NodeId(3);
@@ -35,7 +41,7 @@ const GIB: u64 = 1 << 30;
 const FILES: DirectorySummary = DirectorySummary { entries: 3, bytes: 8_192, modified_s: 100 };
 
 fn spec(change: impl FnOnce(&mut VolumeSpec)) -> WorkloadSpec {
-    let mut volume = VolumeSpec::new("/srv/db", 3);
+    let mut volume = VolumeSpec::new(PATH, 3);
     change(&mut volume);
     WorkloadSpec { volume: Some(Box::new(volume)), ..singleton(SERVICE) }
 }
@@ -229,130 +235,6 @@ fn removing_copies_after_the_adoption_gives_the_directory_back_first() {
 }
 
 #[test]
-fn a_new_volume_waits_until_each_host_has_reported_its_directory() {
-    let mut story = Story::new();
-    story.host(N3).directory = FILES;
-    story.host(N3).stuck = Some(Stuck::Starting);
-    story.order(with_copies());
-    story.assert_waits_with(Origin::Unreported);
-    story.finish_work(N3);
-    story.assert_serves_on(N3);
-}
-
-#[test]
-fn a_volume_begins_empty_if_no_host_has_files() {
-    let mut story = Story::new();
-    story.order(with_copies());
-    story.assert_serves_on(story.service_node().unwrap());
-}
-
-#[test]
-fn the_newest_of_similar_directories_is_adopted() {
-    let mut story = Story::new();
-    for (node, modified_s) in [(N1, 100), (N2, 300), (N3, 200)] {
-        story.host(node).directory = DirectorySummary { modified_s, ..FILES };
-    }
-    story.order(with_copies());
-    story.assert_serves_on(N2);
-}
-
-#[test]
-fn the_operator_chooses_between_different_directories() {
-    let mut story = Story::new();
-    story.host(N1).directory = DirectorySummary { bytes: GIB, ..FILES };
-    story.host(N3).directory = FILES;
-    story.order(with_copies());
-    story.assert_waits_with(Origin::Ambiguous(
-        story.volume().copies.nodes().filter(|node| *node != N2).collect(),
-    ));
-    story.order(with_copies_from("n3"));
-    story.assert_serves_on(N3);
-}
-
-#[test]
-fn the_directory_of_a_running_unit_is_adopted() {
-    const UNIT: &str = "mariadb.service";
-    for (found, running, origin) in [
-        (FILES, vec![N3], Origin::Directory(N3)),
-        (FILES, vec![N2, N3], Origin::Ambiguous(vec![N2, N3])),
-        (DirectorySummary::default(), vec![N2, N3], Origin::Directory(N2)),
-    ] {
-        let mut story = Story::new();
-        story.host(N1).directory = found;
-        for node in [N1, N2, N3] {
-            let profile = &mut story.play.ledger.nodes.get_mut(&node).unwrap().profile;
-            profile.units.insert(UNIT.to_owned(), running.contains(&node));
-        }
-        let mut unit = WorkloadSpec { driver: Driver::Systemd { unit: UNIT.to_owned() }, ..spec(|_| ()) };
-        unit.exec.command.clear();
-        story.order(applied(unit));
-        assert_eq!(story.volume().origin(), Some(origin), "{:#?}", story.play.trace);
-        assert!(!story.volume().orders(N3).service_is_stopped);
-    }
-}
-
-#[test]
-fn a_restored_ledger_needs_every_image() {
-    let lost = Story::replicated();
-    let roles = lost.volume().copies.roles.clone().without_nodes();
-    let mut story = Story { hosts: lost.hosts, ..Story::new() };
-    story.play.commit(with_copies());
-    story.play.ledger.workloads.get_mut(SERVERS).unwrap().roles = Some(Box::new(roles));
-    let image = story.host(N1).image.take();
-    story.settle();
-    story.assert_waits_with(Origin::UnknownImages);
-
-    story.host(N1).image = image;
-    story.step_servers();
-    assert_eq!(story.volume().origin(), Some(Origin::Image(N2)));
-    story.settle();
-    story.assert_serves_on(N2);
-}
-
-#[test]
-fn a_deleted_service_resumes_with_the_image_of_its_last_primary() {
-    let mut story = Story::replicated();
-    let system = story.system();
-    story.order(moved(Some(N3)));
-    story.order(deleted());
-    assert!(!story.has_servers());
-
-    story.host(N1).directory = FILES;
-    story.host(N3).stuck = Some(Stuck::Starting);
-    story.order(with_copies());
-    story.assert_waits_with(Origin::Unreported);
-    story.finish_work(N3);
-    story.assert_serves_on(N3);
-    assert_eq!(story.system(), system);
-}
-
-#[test]
-fn adding_copies_after_a_give_back_adopts_the_directory_again() {
-    let mut story = Story::replicated();
-    let outdated = story.system();
-    story.order(without_copies());
-    story.order(with_copies());
-    story.assert_serves_on(N2);
-    assert_ne!(story.system(), outdated);
-}
-
-#[test]
-fn images_are_not_resumed_after_a_give_back_and_a_deletion() {
-    let mut story = Story::replicated();
-    let outdated = story.system();
-    // The record of the first deletion must not apply to the second one.
-    for body in [deleted(), with_copies(), without_copies(), deleted(), with_copies()] {
-        story.order(body);
-    }
-    story.assert_waits_with(Origin::UnknownImages);
-    story.order(with_copies_from("n1"));
-    story.assert_waits_with(Origin::UnknownImages);
-    story.order(with_copies_from("n2"));
-    story.assert_serves_on(N2);
-    assert_ne!(story.system(), outdated);
-}
-
-#[test]
 fn invalid_settings_are_refused() {
     let mut story = Story::new();
     let mut waits_for_host = spec(|_| ());
@@ -432,7 +314,7 @@ fn a_volume_with_a_size_grows_only_on_order_and_without_a_restart() {
     let mut story = Story::replicated();
     let running = story.service_generation();
     story.host(N2).usage = Some(VolumeUsage { size_bytes: GIB, used_percent: 99 });
-    for (size, usable) in [(GIB, GIB), (4 * GIB, 4 * GIB), (2 * GIB, 4 * GIB)] {
+    for (size, usable) in [(GIB, GIB), (4 * GIB, 4 * GIB), (2 * GIB, 2 * GIB)] {
         story.order(applied(spec(|volume| volume.size_bytes = Some(size))));
         assert_eq!(story.volume().usable_bytes(), usable);
         assert_eq!(story.service_generation(), running);

@@ -22,21 +22,81 @@ pub struct Host {
     pub capacity_bytes: u64,
     pub usage: Option<VolumeUsage>,
     pub stuck: Option<Stuck>,
+    /// How often its image was replaced.
+    pub rebuilds: u64,
+    pub is_corrupt: bool,
+    pub verification: Option<Verification>,
+    /// The volumes that it has seen.
+    records: BTreeMap<u64, Lineage>,
+    /// Its directory when it saw the newest one first.
+    baseline: DirectorySummary,
 }
 
 impl Host {
+    fn inventory(&mut self, brief: &Brief) -> Inventory {
+        for (system, lineage) in &brief.lineages {
+            if self.records.insert(*system, lineage.clone()).is_none() {
+                self.baseline = self.directory;
+            }
+        }
+        let image = self.image.map(|image| {
+            let content = ImageContent {
+                generation: Some(image.generation),
+                rank: self.rank(),
+                bytes: GIB,
+                modified_s: 0,
+            };
+            let content = brief.served.is_empty().then_some(content);
+            FoundImage {
+                file: "db.img".to_owned(),
+                service: SERVICE.to_owned(),
+                is_kept: false,
+                system: image.system,
+                content,
+            }
+        });
+        let directory = FoundDirectory {
+            path: PATH.to_owned(),
+            summary: self.directory,
+            new_files: u64::from(self.directory != self.baseline),
+            ..FoundDirectory::default()
+        };
+        Inventory {
+            searches: brief.searches.iter().map(|(service, search)| (service.clone(), search.id)).collect(),
+            baselines: self.records.keys().copied().collect(),
+            lineages: self
+                .records
+                .values()
+                .filter(|own| !brief.lineages.contains_key(&own.system))
+                .cloned()
+                .collect(),
+            images: Vec::from_iter(image),
+            directories: Vec::from_iter((self.directory.entries > 0).then_some(directory)),
+            problem: None,
+        }
+    }
+
+    fn rank(&self) -> ImageRank {
+        if self.image.is_some_and(|image| image.generation == self.led) {
+            ImageRank::Led
+        } else {
+            ImageRank::Followed
+        }
+    }
+
     /// Carries out the duty of its server. `None`: there is nothing new to report.
     fn step(&mut self, volume: &Volume<'_>, node: NodeId, duty: Duty) -> Option<ServerReport> {
         let orders = volume.orders(node);
-        let mut report = VolumeReport { usage: self.usage, ..VolumeReport::default() };
+        let mut report = VolumeReport {
+            usage: self.usage,
+            is_corrupt: self.is_corrupt,
+            verification: self.verification.clone(),
+            ..VolumeReport::default()
+        };
         let state = match duty {
             _ if self.stuck == Some(Stuck::Starting) => ServerState::Starting,
             Duty::Wait => ServerState::Waits,
-            Duty::Hold { after } => {
-                let has_led = self.image.is_some_and(|image| image.generation == self.led);
-                let rank = if has_led { ImageRank::Led } else { ImageRank::Followed };
-                ServerState::Holds { after, position: rank as u64 }
-            }
+            Duty::Hold { after } => ServerState::Holds { after, position: self.rank() as u64 },
             Duty::Follow(_) if self.stuck == Some(Stuck::CatchingUp) => ServerState::Copies { percent: 50 },
             Duty::Follow(source) => {
                 self.image = Some(DataMark { system: source.system, generation: source.generation });
@@ -55,7 +115,7 @@ impl Host {
         Some(ServerReport {
             state,
             data: self.image,
-            copy: self.image.map(|_| CopyId(node.0)),
+            copy: self.image.map(|_| CopyId(node.0 + 10 * self.rebuilds)),
             version: volume.copies.workload.version,
             volume: Some(report),
             ..ServerReport::default()
@@ -114,6 +174,11 @@ impl Story {
         Self { play: Play::new(&[""; 3]), hosts: BTreeMap::new() }
     }
 
+    /// The servers decide about the first start, as long as a host of release 0.3 is in the cluster.
+    pub fn of_level_4() -> Self {
+        Self { play: Play::of_level(4, &[""; 3]), hosts: BTreeMap::new() }
+    }
+
     /// The service runs on n2 with a plain directory.
     pub fn plain() -> Self {
         let mut story = Self::new();
@@ -127,7 +192,11 @@ impl Story {
 
     /// The service runs on n2 with its volume, and n3 confirms.
     pub fn replicated() -> Self {
-        let mut story = Self::new();
+        Self::new().with_volume()
+    }
+
+    pub fn with_volume(self) -> Self {
+        let mut story = self;
         story.host(N2).directory = FILES;
         story.host(N1).stuck = Some(Stuck::CatchingUp);
         story.order(with_copies());
@@ -178,9 +247,37 @@ impl Story {
         }
     }
 
+    fn step_inventories(&mut self) {
+        for node in [N1, N2, N3] {
+            let (ledger, host) = (&self.play.ledger, self.hosts.entry(node).or_default());
+            let answers =
+                self.play.live.heard.get(&node) == Some(&Heard::Alive) && host.stuck != Some(Stuck::Starting);
+            if !answers || !ledger.has(Feature::Lineage) {
+                continue;
+            }
+            let brief = Brief::of(ledger, node);
+            let inventory = Box::new(host.inventory(&brief));
+            if brief.novelty(&inventory, ledger.nodes[&node].inventory.as_deref()) != Novelty::None {
+                self.play.commit(Body::DataFound { node, inventory });
+            }
+        }
+    }
+
+    /// The problems of the volume, as one text.
+    pub fn problems(&self) -> String {
+        self.volume()
+            .copies
+            .troubles()
+            .iter()
+            .map(|trouble| trouble.text.to_string())
+            .collect::<Vec<_>>()
+            .join("; ")
+    }
+
     /// Lets three simulated seconds pass.
     pub fn settle(&mut self) {
         for _ in 0..150 {
+            self.step_inventories();
             self.step_servers();
             self.play.run(20);
         }

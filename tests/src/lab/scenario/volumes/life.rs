@@ -67,17 +67,18 @@ fn grow_and_move(lab: &Lab) -> Result<Run, LabError> {
 }
 
 fn find_damage(lab: &Lab) -> Result<Run, LabError> {
-    let host = await_whole(lab, 3)?.third();
+    let host = await_whole(lab, 3)?.primary;
     let name = &lab.hosts[host].name;
     let file = fs::File::options().write(true).open(image(lab, host));
     file.and_then(|file| file.write_all_at(b"damage", DATA_OFFSET + LARGE_BYTES - 6))
         .map_err(LabError::io("damage an image"))?;
     let found = lab.cli(0, &["data", "verify", NAME])?;
-    let mut run = Run::new("damage is found and repaired");
-    let is_found = found.stdout.contains(&format!("{name} differs from the primary's in 4 KiB"));
+    let mut run = Run::new("damage of the primary is found and repaired");
+    let is_found = found.stdout.contains(&format!("The copy on {name} is damaged"));
     run.check(found.code == Some(1) && is_found, || found.stdout.clone() + &found.stderr);
-    lab.ask(0, &["workload", "rebuild", NAME, name])?;
-    lab.ask(0, &["data", "verify", NAME])?;
+    lab.ask(0, &["data", "verify", NAME, "--repair"])?;
+    let kept = image(lab, host).with_added_extension("kept-1");
+    run.check(kept.exists(), || "the damaged image wasn't kept".to_owned());
     Ok(run)
 }
 

@@ -2,6 +2,7 @@
 
 pub mod faults;
 pub mod life;
+pub mod operator;
 pub mod speed;
 
 use super::{SETTLES, check_at_most_once};
@@ -26,6 +27,7 @@ struct Volume {
     copies: Copies,
     size_bytes: Option<u64>,
     grows_to_bytes: Option<u64>,
+    transferring: bool,
 }
 
 #[derive(Debug, Deserialize)]

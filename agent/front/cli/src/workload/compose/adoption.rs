@@ -20,6 +20,8 @@ pub struct Site {
     pub project: String,
     /// Empty once the project is a workload.
     file: String,
+    /// Whether Compose itself has created containers of the project there.
+    has_containers: bool,
 }
 
 impl Site {
@@ -32,10 +34,10 @@ impl Site {
         is_new: bool,
     ) -> Result<Self, CliError> {
         let from = from.filter(|_| is_new);
-        let file = if is_new { request.files[0].display().to_string() } else { String::new() };
+        let file = request.files[0].display().to_string();
         let question = ExamineProjectRequest {
             node: from.clone().unwrap_or_default(),
-            project: if is_new { project.clone() } else { String::new() },
+            project: project.clone(),
             file: file.clone(),
             ..Default::default()
         };
@@ -50,7 +52,14 @@ impl Site {
         })?;
         let is_source = from.is_some() || found.host == holdfast_docker::project::host_identity();
         let project = if is_new && is_source { found.project } else { project };
-        Ok(Self { node: found.node, is_source, project, file })
+        let file = if is_new { file } else { String::new() };
+        Ok(Self { node: found.node, is_source, project, file, has_containers: !found.containers.is_empty() })
+    }
+
+    /// This node, if it has containers of the project that aren't the workload's original.
+    pub fn node_of_other_installation(&self, earlier: &Project) -> Option<&str> {
+        let is_original = earlier.original.as_ref().is_some_and(|original| original.node == self.node);
+        (self.is_source && self.has_containers && !is_original).then_some(&self.node)
     }
 
     pub async fn examine(

@@ -49,6 +49,8 @@ pub struct Completed {
     pub new_secret: Option<NewSecret>,
     pub notes: Vec<String>,
     pub is_dry_run: bool,
+    /// As in `imports::Planned`.
+    pub replaces_data: bool,
 }
 
 /// Absolute, and without links in the directory, as Compose records it.
@@ -164,7 +166,7 @@ impl Draft {
         let site = adoption::Site::find(client, from, &self.request, name, earlier.is_none()).await?;
         self.request.name = Some(site.project.clone());
         let config = self.request.read(&program).await.map_err(invalid)?;
-        let options = Options {
+        let mut options = Options {
             allow_engine_socket: self.allow_engine_socket,
             addresses: self.spec.addresses.iter().map(|address| address.ip).collect(),
             data_path: self.spec.data_directory().unwrap_or_default().to_owned(),
@@ -172,18 +174,27 @@ impl Draft {
             sources: earlier.as_ref().map(|earlier| earlier.sources.clone()).unwrap_or_default(),
         };
         let mut translation = translate(&config, &options);
-        self.check_identity(&mut translation, earlier.as_ref());
+        self.check_identity(&mut translation, earlier.as_ref(), &site);
         self.check_refusals(&translation, dry_run)?;
         let found = site.examine(client, &self.spec.name, &translation, earlier.as_ref(), args.pull).await?;
-        images::pin(&mut translation, earlier.as_ref(), args.pull, &found);
         let target = imports::Target {
             workload: &self.spec.name,
             earlier: earlier.as_ref(),
             node: stored.as_ref().and_then(|stored| stored.data_node()),
             replaces_data: args.replace_data,
         };
+        let renamed = imports::renamed_sources(&translation, &target, &found);
+        if !renamed.is_empty() {
+            options.sources.extend(renamed.clone());
+            translation = translate(&config, &options);
+            translation
+                .notes
+                .extend(renamed.values().map(|source| format!("{source} was renamed, and keeps its data")));
+        }
+        images::pin(&mut translation, earlier.as_ref(), args.pull, &found);
         site.adopt(&mut translation, earlier.as_ref(), &found);
-        let imported_bytes = imports::plan(&mut translation, &target, &found);
+        let imports::Planned { bytes: imported_bytes, replaces_data } =
+            imports::plan(&mut translation, &target, &found);
         translation.project.id =
             earlier.as_ref().map_or_else(request_ids::first, |earlier| earlier.id.clone());
         translation.project.limits = Limits::of(&self.spec);
@@ -208,21 +219,34 @@ impl Draft {
             }
         };
         let notes = self.notes(&translation, earlier.as_ref(), dry_run);
-        Ok(Completed { spec: self.into_spec(translation, source), new_secret, notes, is_dry_run: dry_run })
+        Ok(Completed {
+            spec: self.into_spec(translation, source),
+            new_secret,
+            notes,
+            is_dry_run: dry_run,
+            replaces_data,
+        })
     }
 
-    /// Many projects are in a directory with a name like `docker`.
-    fn check_identity(&self, translation: &mut Translation, earlier: Option<&Project>) {
-        let services = &translation.project.services;
-        if !self.is_named
-            && earlier.is_some_and(|earlier| earlier.services.keys().all(|name| !services.contains_key(name)))
-        {
-            translation.refusals.push(format!(
-                "the workload {0} has none of these services, so it is probably another project; choose a name with --name, \
-                 or replace it with --name {0}",
-                self.spec.name
-            ));
-        }
+    /// Many projects are in a directory with a name like `docker`, and a test installation is named like the real one.
+    fn check_identity(
+        &self,
+        translation: &mut Translation,
+        earlier: Option<&Project>,
+        site: &adoption::Site,
+    ) {
+        let Some(earlier) = earlier.filter(|_| !self.is_named) else { return };
+        let (name, services) = (&self.spec.name, &translation.project.services);
+        let sign = if earlier.services.keys().all(|name| !services.contains_key(name)) {
+            format!("the workload {name} has none of these services")
+        } else if let Some(node) = site.node_of_other_installation(earlier) {
+            format!("{node} has containers of its own, which the workload {name} hasn't adopted")
+        } else {
+            return;
+        };
+        translation.refusals.push(format!(
+            "{sign}, so this is probably another project; choose a name with --name, or replace the workload with --name {name}"
+        ));
     }
 
     fn check_refusals(&self, translation: &Translation, dry_run: bool) -> Result<(), CliError> {

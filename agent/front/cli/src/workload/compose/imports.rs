@@ -8,7 +8,11 @@ use holdfast_compose::{
     translate::Translation,
 };
 use holdfast_proto::v1::{ExamineProjectResponse, ExaminedContainer, ExaminedSource};
-use std::{collections::BTreeMap, fs, io};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    path::Path,
+};
 
 /// The workload that gets the data.
 pub struct Target<'t> {
@@ -30,12 +34,53 @@ enum Age {
     Older,
 }
 
-/// Sets the project's imports. Returns the space that they need.
-pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineProjectResponse) -> u64 {
+#[derive(Default)]
+pub struct Planned {
+    /// The space that the imports need.
+    pub bytes: u64,
+    /// Whether files of the host take the place of any that the workload may have.
+    pub replaces_data: bool,
+}
+
+/// The sources that were renamed after this workload had copied them in, by their former paths in the data.
+pub fn renamed_sources(
+    translation: &Translation,
+    target: &Target<'_>,
+    found: &ExamineProjectResponse,
+) -> BTreeMap<String, Source> {
+    let Some(earlier) = target.earlier.filter(|_| !target.replaces_data) else { return BTreeMap::new() };
+    let sources = new_sources(translation, Some(earlier));
+    let renamed = differences::exchanged_paths(earlier, &translation.project).into_iter().filter_map(
+        |(former, new)| {
+            let source = sources.get(new)?;
+            let was_copied = examined(source, found)?.copied_to.as_deref() == Some(target.workload);
+            let has_vanished =
+                matches!(earlier.sources.get(former)?, Source::Path(path) if !Path::new(path).exists());
+            (was_copied && has_vanished).then(|| (former.to_owned(), source.clone()))
+        },
+    );
+    renamed.collect()
+}
+
+fn examined<'f>(source: &Source, found: &'f ExamineProjectResponse) -> Option<&'f ExaminedSource> {
+    match source {
+        Source::Path(path) => found.paths.get(path),
+        Source::Volume(name) => found.volumes.get(name),
+    }
+}
+
+/// Sets the project's imports.
+pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineProjectResponse) -> Planned {
     let (node, is_adopted) = (&found.node, !found.containers.is_empty());
+    let mut planned = Planned::default();
+    let mut exchanged = BTreeSet::new();
     if let Some(earlier) = target.earlier {
         translation.project.imports.clone_from(&earlier.imports);
         let outdated = differences::outdated_sources(earlier, &translation.project);
+        planned.replaces_data = !outdated.is_empty();
+        exchanged.extend(
+            differences::exchanged_paths(earlier, &translation.project).into_values().map(str::to_owned),
+        );
         translation.refusals.extend(outdated.iter().filter(|_| !target.replaces_data).map(|source| {
             format!(
                 "{source} would be taken from the host again, without what the services have written there; keep it \
@@ -45,17 +90,13 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
     }
     let mut sources = new_sources(translation, target.earlier);
     sources.extend(anonymous_volumes(translation, &found.containers));
-    let mut total = 0;
     for (path, source) in sources {
         // The version has the content of a small file, unless a container may still write it.
         if translation.project.files.contains_key(&path) && !is_adopted {
             continue;
         }
-        let existing = match &source {
-            Source::Path(path) => found.paths.get(path),
-            Source::Volume(name) => found.volumes.get(name),
-        };
-        let Some(existing) = existing.filter(|existing| existing.bytes > 0 || is_adopted) else {
+        let has_files = |existing: &&ExaminedSource| existing.bytes > 0 || existing.remote || is_adopted;
+        let Some(existing) = examined(&source, found).filter(has_files) else {
             translation.refusals.extend(has_files_here(&source).then(|| {
                 format!(
                     "{source} has files that only a host of the cluster can copy in; run this command on one, or mount a \
@@ -67,6 +108,10 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
         let what = described(&path, &source);
         match age(&source, existing, target, found) {
             Err(why) => translation.refusals.push(format!("{what} {why}")),
+            Ok(Age::Older | Age::Unknown) if exchanged.contains(&path) => translation.refusals.push(format!(
+                "{what} would take the place of what a service has written, which may be newer; mount the former source \
+                 again, or accept that with --replace-data"
+            )),
             Ok(age) => {
                 translation.notes.push(match age {
                     Age::Older => format!(
@@ -74,7 +119,8 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
                     ),
                     _ => format!("{what} ({}) is copied in on {node}, and is kept", size(existing.bytes)),
                 });
-                total += existing.bytes;
+                planned.bytes += existing.bytes;
+                planned.replaces_data |= age == Age::Newer;
                 let replaces = (age == Age::Newer).then(request_ids::next);
                 translation.project.imports.insert(path, Import { node: node.clone(), source, replaces });
             }
@@ -86,7 +132,7 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
              command there"
         ));
     }
-    total
+    planned
 }
 
 /// Fails with the reason why the source can't be copied in.
@@ -97,6 +143,9 @@ fn age(
     found: &ExamineProjectResponse,
 ) -> Result<Age, String> {
     let (name, node) = (target.workload, &found.node);
+    if existing.remote {
+        return Err("is mounted from elsewhere, so it can't be copied in; copy its files into an ordinary volume first".to_owned());
+    }
     if let Some(container) = &existing.writer {
         return Err(format!(
             "may be written by the container {container}, which isn't of this project; stop it first"

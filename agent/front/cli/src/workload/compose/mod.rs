@@ -55,7 +55,7 @@ pub struct ComposeArgs {
     /// Record the newest image for each tag, instead of keeping the recorded one
     #[arg(long)]
     pub pull: bool,
-    /// Use the host's volumes and directories, although a workload has newer data of them; that data is kept aside
+    /// Use the host's volumes and directories, although Holdfast has newer data of them, which is kept; also for workload files
     #[arg(long)]
     pub replace_data: bool,
 }
@@ -110,6 +110,17 @@ pub async fn complete(
             Draft::of_arguments(client, files, args).await?.complete(client, args, dry_run).await?;
         specs.push(to_wire(&completed.spec));
         projects.push(completed);
+    }
+    // The agent decides about other workloads.
+    if args.replace_data
+        && projects.len() == specs.len()
+        && projects.iter().all(|project| !project.replaces_data)
+    {
+        return Err(CliError::Failed(
+            "--replace-data would have no effect, so nothing was applied. To use this host's files instead of the data that a \
+             workload has, delete the workload first"
+                .to_owned(),
+        ));
     }
     Ok(Projects(projects))
 }

@@ -111,6 +111,7 @@ async fn await_successor(client: &CliClient, old: &OutdatedInstance) -> Result<(
         if let Some(what) = state::interruption(&workload) {
             return Err(CliError::Failed(format!("{} {what}", clean(&old.workload))));
         }
+        progress.observe(&workload);
         let instance = workload.instances.iter().find(|instance| instance.index == old.index);
         let run = instance.and_then(|instance| instance.id.clone());
         let obstacle = if instance.is_some_and(|instance| instance.generation == Some(old.generation)) {

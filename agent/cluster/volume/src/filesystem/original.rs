@@ -1,0 +1,76 @@
+//! Finds the processes and containers that still use the original of an adopted directory.
+
+use cluster_core::ledger::VolumeReport;
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+pub fn processes() -> io::Result<impl Iterator<Item = u32>> {
+    Ok(fs::read_dir("/proc")?.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()))
+}
+
+/// Those with an open file, their working directory or a mount in `kept`. A container is named by its first process.
+pub fn users_of(kept: &Path) -> Vec<String> {
+    let own_program = fs::read_link("/proc/self/exe").ok();
+    let mut namespaces = BTreeSet::new();
+    let uses = |pid: &u32| {
+        let process = PathBuf::from(format!("/proc/{pid}"));
+        let descriptors =
+            fs::read_dir(process.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path());
+        let mut links = descriptors.chain([process.join("cwd")]).filter_map(|link| fs::read_link(link).ok());
+        let is_first =
+            fs::read_link(process.join("ns/mnt")).is_ok_and(|namespace| namespaces.insert(namespace));
+        // The agent reads the directory for its inventory.
+        let is_holdfast =
+            || fs::read_link(process.join("exe")).is_ok_and(|program| Some(program) == own_program);
+        (links.any(|path| path.starts_with(kept)) && !is_holdfast())
+            || (is_first && has_mount_of(&process, kept))
+    };
+    let describe = |pid| {
+        let program = fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
+        Some(format!("{} (process {pid})", program.trim_end()))
+    };
+    processes()
+        .into_iter()
+        .flatten()
+        .filter(uses)
+        .filter_map(describe)
+        .take(VolumeReport::NAMES_MAX)
+        .collect()
+}
+
+/// The table has the device of each mount, and the path of its source within that device.
+fn has_mount_of(process: &Path, kept: &Path) -> bool {
+    let Some((about, name)) = fs::metadata(kept).ok().zip(kept.file_name()) else { return false };
+    let device = format!("{}:{}", rustix::fs::major(about.dev()), rustix::fs::minor(about.dev()));
+    let name = name.to_string_lossy().replace(' ', "\\040");
+    let table = fs::read(process.join("mountinfo")).unwrap_or_default();
+    String::from_utf8_lossy(&table).lines().any(|line| {
+        let mut fields = line.split(' ').skip(2);
+        fields.next() == Some(&device)
+            && fields.next().is_some_and(|source| source.split('/').any(|part| part == name))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reader_is_named_until_it_exits() {
+        let place = tempfile::tempdir().unwrap();
+        let (path, kept) = (place.path().join("app"), place.path().join("app.kept-1"));
+        fs::create_dir(&path).unwrap();
+        fs::write(path.join("index.html"), "").unwrap();
+        let file = fs::File::open(path.join("index.html")).unwrap();
+        let mut reader = std::process::Command::new("sleep").arg("600").stdin(file).spawn().unwrap();
+        fs::rename(&path, &kept).unwrap();
+        let users = users_of(&kept);
+        reader.kill().and_then(|()| reader.wait()).unwrap();
+        assert!(users.iter().any(|user| user.ends_with(&format!("(process {})", reader.id()))), "{users:?}");
+        assert_eq!(users_of(&kept), [""; 0]);
+    }
+}

@@ -1,0 +1,158 @@
+//! Lists the data that hosts have, takes an operator's choice, and refuses commands that would leave the newest data behind.
+
+use crate::{
+    errors,
+    request::{call::Call, leader::Api, page},
+    view::timestamp,
+};
+use cluster_core::{
+    database::{Database, volume::Volume},
+    ids::NodeId,
+    ledger::{Body, Feature, Ledger, Node, NodeState, Role, RoleChange, WorkloadSpec},
+    lineage::{
+        Decision, Question,
+        listing::{self, Item, ItemKind, ItemState},
+    },
+    text::{Text, catalogue::volumes},
+    time::WallTime,
+};
+use holdfast_proto::v1;
+use tonic::{Code, Status};
+
+fn refusal(reason: &str, why: Text) -> Status {
+    errors::status(Code::FailedPrecondition, reason, why)
+}
+
+pub fn list(ledger: &Ledger, request: &v1::ListDataRequest) -> Result<v1::ListDataResponse, Status> {
+    let mut items = listing::items(ledger);
+    items.retain(|item| request.name.is_empty() || item.service == request.name);
+    let key = |item: &Item| format!("{}\0{}\0{}", item.service, ledger.node_name(item.node), item.path);
+    let page = page::paginate(items, key, request.page_size, &request.page_token, |item| show(ledger, item))?;
+    let is_unknown = |node: &&Node| {
+        let has_problem = node.inventory.as_ref().is_some_and(|inventory| inventory.problem.is_some());
+        let may_have_data = node.profile.role == Role::Member && node.state != NodeState::Left;
+        may_have_data && (has_problem || !node.is_there() || !ledger.may_use(Feature::Lineage))
+    };
+    let unknown_nodes =
+        ledger.nodes.values().filter(is_unknown).map(|node| node.profile.name.clone()).collect();
+    Ok(v1::ListDataResponse { data: page.items, next_page_token: page.next, unknown_nodes })
+}
+
+fn show(ledger: &Ledger, item: &Item) -> v1::StoredData {
+    let kind = match item.kind {
+        ItemKind::Image => v1::StoredDataKind::Image,
+        ItemKind::Directory => v1::StoredDataKind::Directory,
+    };
+    let state = match item.state {
+        ItemState::InUse => v1::StoredDataState::InUse,
+        ItemState::Current => v1::StoredDataState::Current,
+        ItemState::Outdated => v1::StoredDataState::Outdated,
+        ItemState::Diverged => v1::StoredDataState::Diverged,
+        ItemState::Unknown => v1::StoredDataState::Unknown,
+    };
+    let seconds = item.modified_s.and_then(|seconds| u64::try_from(seconds).ok());
+    v1::StoredData {
+        workload: item.service.clone(),
+        node: ledger.node_name(item.node),
+        path: item.path.clone(),
+        kind: kind.into(),
+        size_bytes: item.bytes,
+        written_at: seconds.map(|seconds| timestamp(WallTime(seconds.saturating_mul(1_000)))),
+        state: state.into(),
+    }
+}
+
+/// `None` unless the service's volume searches for its data.
+pub fn searching<'l>(ledger: &'l Ledger, name: &'l str) -> Option<Volume<'l>> {
+    Volume::of_service(ledger, name).filter(|volume| volume.copies.roles.volume.search().is_some())
+}
+
+/// Without a path, the node's best image is meant.
+pub fn choice(ledger: &Ledger, name: &str, node: NodeId, path: Option<&str>) -> Result<RoleChange, Status> {
+    super::known(ledger, name)?;
+    let volume = searching(ledger, name);
+    let volume =
+        volume.ok_or_else(|| refusal("NOTHING_TO_CHOOSE", volumes::NOTHING_TO_CHOOSE.with(&[&name])))?;
+    let path = path.map(|path| path.trim_end_matches('/'));
+    let source = Question::of_volume(&volume).find(node, path).ok_or_else(|| {
+        let (host, path) = (ledger.node_name(node), path.unwrap_or("*.img"));
+        refusal("NO_SUCH_DATA", volumes::NO_SUCH_DATA.with(&[&name, &host, &path]))
+    })?;
+    Ok(RoleChange::SourceChosen(source))
+}
+
+/// Fails if a volume wouldn't start even with an accepted loss, because several candidates remain.
+pub fn check_loss_suffices(ledger: &Ledger, name: &str) -> Result<(), Status> {
+    let Some(volume) = searching(ledger, name) else { return Ok(()) };
+    let decision = Question { accepts_loss: true, ..Question::of_volume(&volume) }.decide();
+    let why = decision.obstacle(name, &volume.spec.path).filter(|_| matches!(decision, Decision::Ask(..)));
+    why.map_or(Ok(()), |why| Err(refusal("CHOICE_NEEDED", why)))
+}
+
+/// Lets a volume without a primary continue with its best copy. `part` is that of `Api::write_part`.
+pub async fn accept_loss(api: &Api, call: &Call, name: &str, part: u64) -> Result<(), Status> {
+    let servers = api.backend.read(|ledger| {
+        let volume = Volume::of_service(ledger, name).filter(|volume| volume.copies.primary().is_none())?;
+        Some(volume.copies.name().to_owned())
+    });
+    let Some(servers) = servers else { return Ok(()) };
+    let prepare = || {
+        api.backend.read(|ledger| check_loss_suffices(ledger, name))?;
+        Ok(Body::RoleChanged { name: servers.clone(), change: RoleChange::LossAccepted { to: None } })
+    };
+    api.write_part(call, part, prepare).await
+}
+
+/// A workload without `copies` would start with a directory, although the images of its deleted volume are newer.
+pub fn check_apply(ledger: &Ledger, specs: &[WorkloadSpec], replaces_data: bool) -> Result<(), Status> {
+    let starts_plain = |spec: &&WorkloadSpec| {
+        let is_new = ledger.workloads.get(&spec.name).is_none_or(|known| known.deleted);
+        spec.volume.is_none()
+            && spec.database.is_none()
+            && (is_new || searching(ledger, &spec.name).is_some())
+    };
+    let has_images =
+        |node: &Node| node.inventory.as_ref().is_some_and(|inventory| !inventory.images.is_empty());
+    let may_have_images = !ledger.ended_volumes.is_empty() || ledger.nodes.values().any(has_images);
+    let overlooked = specs.iter().filter(|_| may_have_images).filter(starts_plain).find_map(|spec| {
+        let hosts = Question::of_plain(ledger, spec).hosts_with_current_images();
+        (!hosts.is_empty()).then(|| volumes::DATA_IN_IMAGES.with(&[&spec.name, &Text::names(&hosts)]))
+    });
+    match overlooked {
+        Some(why) if !replaces_data => Err(refusal("DATA_IN_IMAGES", why)),
+        // Only the client knows what it replaces in a Compose project.
+        None if replaces_data && specs.iter().all(|spec| spec.compose().is_none()) => {
+            Err(refusal("NOTHING_TO_REPLACE", volumes::NOTHING_TO_REPLACE.text()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether the move leaves behind a directory that a volume has given back. Fails unless that is accepted.
+pub fn check_move(
+    ledger: &Ledger,
+    name: &str,
+    to: Option<NodeId>,
+    accepts_loss: bool,
+) -> Result<bool, Status> {
+    let workload = ledger.workloads.get(name).filter(|workload| ledger.node_of_directory(workload) != to);
+    match workload.and_then(|workload| workload.directory.as_ref()) {
+        Some(home) if !accepts_loss => {
+            Err(refusal("NOT_SAVED", volumes::DIRECTORY_STAYS.with(&[&name, &home.host, &home.path])))
+        }
+        home => Ok(home.is_some()),
+    }
+}
+
+/// The workloads whose confirmed writes would be lost with this node. Fails if there are any, unless that is accepted.
+pub fn check_removal(ledger: &Ledger, node: NodeId, accepts_loss: bool) -> Result<Vec<String>, Status> {
+    let replicated = Database::all(ledger)
+        .filter(|copies| !copies.workload.deleted && copies.has_every_commit_only_on(node));
+    let names = replicated.map(|copies| copies.volume().map_or(copies.name(), |volume| volume.service_name));
+    let names: Vec<String> = names.chain(ledger.directories_on(node)).map(str::to_owned).collect();
+    if names.is_empty() || accepts_loss {
+        return Ok(names);
+    }
+    let why = volumes::ONLY_COMPLETE_COPY.with(&[&ledger.node_name(node), &Text::names(&names)]);
+    Err(refusal("ONLY_COMPLETE_COPY", why))
+}

@@ -1,0 +1,39 @@
+//! Finds the files of the engine's volumes.
+
+use bollard::models::Volume;
+use std::path::PathBuf;
+
+/// `None` if the engine mounts the files from elsewhere. It does that only while a container runs, so the volume's own
+/// directory would look empty.
+pub fn directory_of(volume: &Volume) -> Option<PathBuf> {
+    let option = |name: &str| volume.options.get(name).map_or("", String::as_str);
+    let is_bind = option("o").split(',').any(|option| option.ends_with("bind"));
+    match option("device") {
+        _ if volume.driver != "local" => None,
+        "" => Some(volume.mountpoint.clone().into()),
+        device => is_bind.then(|| device.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_of_a_bound_volume_are_in_its_device() {
+        let directory = |driver: &str, options: &[(&str, &str)]| {
+            let options =
+                options.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+            directory_of(&Volume {
+                driver: driver.to_owned(),
+                mountpoint: "/own".to_owned(),
+                options,
+                ..Volume::default()
+            })
+        };
+        assert_eq!(directory("local", &[]), Some("/own".into()));
+        assert_eq!(directory("local", &[("o", "rw,bind"), ("device", "/disk")]), Some("/disk".into()));
+        assert_eq!(directory("local", &[("o", "addr=nas"), ("device", ":/export")]), None);
+        assert_eq!(directory("rclone", &[]), None);
+    }
+}

@@ -1,0 +1,112 @@
+//! Keeps a service on the host to which its volume has given its files back, because no other host has them. In force from
+//! feature level 5 on.
+
+use super::place::{DataPlace, Wait};
+use crate::{
+    ids::NodeId,
+    ledger::{Kind, Ledger, Lineage, Mark, Node, Slot, VolumeEnd, Workload},
+    lineage::known_lineages,
+    recovery::places::fulfils,
+};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HomeDirectory {
+    /// `None` in a restored ledger, whose nodes have other ids. The name identifies the host then.
+    pub node: Option<NodeId>,
+    pub host: String,
+    pub path: String,
+}
+
+impl Ledger {
+    /// The node that has the only copy of the workload's files. It may not be listed.
+    #[must_use]
+    pub fn node_of_directory(&self, workload: &Workload) -> Option<NodeId> {
+        let home = workload.directory.as_ref()?;
+        let by_name = || self.node_by_name(&home.host).map(|(id, _)| id);
+        Some(home.node.or_else(by_name).unwrap_or_default())
+    }
+
+    /// `None` if the instance may start without the directory, or has none.
+    pub(super) fn place_at_directory(&self, workload: &Workload, slot: &Slot) -> Option<DataPlace> {
+        let node = self.node_of_directory(workload)?;
+        let is_there = self.nodes.get(&node).is_some_and(Node::is_there);
+        match slot.loss_accepted {
+            Some(accepted) if !(accepted.host_is_away && is_there) => None,
+            _ if is_there => Some(DataPlace::Only(node)),
+            _ => Some(DataPlace::AfterLoss { node, last_sign: self.clock, wait: Wait::NoSnapshot }),
+        }
+    }
+
+    /// The volume that has given this workload's directory back, and the host. The workload may have had another name then.
+    /// After a restore of the ledger, only the hosts have that record.
+    fn given_back_volume(&self, name: &str) -> Option<(Lineage, String)> {
+        let spec = &self.workloads.get(name)?.spec;
+        if spec.kind != Kind::Singleton || spec.volume.is_some() {
+            return None;
+        }
+        let is_renamed = |lineage: &Lineage, host: &str| {
+            spec.data_directory() == Some(&lineage.path)
+                && self.workloads.get(&lineage.service).is_none_or(|former| former.deleted)
+                && self.node_by_name(host).is_some_and(|(_, node)| fulfils(&spec.placement.require, node))
+        };
+        let given_back = |lineage: &Lineage| match &lineage.end {
+            Some(VolumeEnd::GivenBack { host }) if lineage.service == name || is_renamed(lineage, host) => {
+                Some((lineage.clone(), host.clone()))
+            }
+            _ => None,
+        };
+        let reported =
+            self.nodes.values().filter_map(|node| node.inventory.as_ref()).flat_map(|found| &found.lineages);
+        self.ended_volumes.iter().chain(reported).find_map(given_back)?;
+        known_lineages(self).values().filter_map(given_back).max_by_key(|(lineage, _)| lineage.generation)
+    }
+
+    /// Pins the workload to the host of its directory. Called at a give-back, at the workload's creation, and for each version
+    /// without `data`. With `data`, the pin lasts only until the first start, because snapshots can move the files from then on.
+    pub(in crate::ledger) fn keep_at_directory(&mut self, name: &str) {
+        let Some((lineage, host)) = self.given_back_volume(name) else { return };
+        let node = self.node_by_name(&host).map(|(id, _)| id);
+        if let Some(workload) = self.workloads.get_mut(name)
+            && (workload.spec.data.is_none() || workload.slots.values().all(|slot| slot.data.is_none()))
+        {
+            workload.directory = Some(Box::new(HomeDirectory { node, host, path: lineage.path }));
+        }
+    }
+
+    /// Called for each placement. One on another node follows an accepted loss, or takes the files along in a snapshot.
+    pub(in crate::ledger) fn note_start_without_directory(&mut self, name: &str, node: NodeId) {
+        let Some(workload) = self.workloads.get(name) else { return };
+        let leaves_it = self.node_of_directory(workload).is_some_and(|home| home != node);
+        if !leaves_it && workload.spec.data.is_none() {
+            return;
+        }
+        let (given_back, host) = (self.given_back_volume(name), self.node_name(node));
+        if leaves_it && let Some(workload) = self.workloads.get_mut(name) {
+            workload.directory = None;
+        }
+        match given_back {
+            Some((lineage, _)) if leaves_it => self.record_end(lineage, VolumeEnd::Replaced),
+            Some((lineage, former)) if former != host || lineage.service != name => {
+                // The higher generation lets this record succeed those that the hosts have.
+                let generation = self.generation.max(lineage.generation.next());
+                let mut moved = Lineage { service: name.to_owned(), generation, ..lineage };
+                moved.hosts.insert(host.clone());
+                self.record_end(moved, VolumeEnd::GivenBack { host });
+            }
+            Some(_) | None => {}
+        }
+    }
+
+    /// The workloads whose files only this node has, unless their loss is accepted.
+    pub fn directories_on(&self, node: NodeId) -> impl Iterator<Item = &str> {
+        let is_kept_there = move |workload: &Workload| {
+            self.node_of_directory(workload) == Some(node)
+                && workload.slots.values().all(|slot| slot.loss_accepted.is_none())
+        };
+        self.workloads
+            .marked(Mark::Directory)
+            .filter(move |(_, workload)| is_kept_there(workload))
+            .map(|(name, _)| name)
+    }
+}

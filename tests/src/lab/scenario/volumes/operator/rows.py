@@ -1,0 +1,26 @@
+"""rows.py DATA RESULTS: a service that appends rows to a file in DATA. Each row is unique.
+
+RESULTS is outside of the volume. Its file `confirmed` gets each row after the sync. If a confirmed row is missing at a start,
+the service describes that in `lost`.
+"""
+
+import os
+import sys
+import time
+from pathlib import Path
+
+DATA, RESULTS = Path(sys.argv[1]), Path(sys.argv[2])
+APPEND = os.O_WRONLY | os.O_CREAT | os.O_APPEND
+
+DATA.mkdir(exist_ok=True)
+rows, confirmed = os.open(DATA / "rows", APPEND), os.open(RESULTS / "confirmed", APPEND)
+os.fsync(os.open(DATA, os.O_RDONLY))
+expected = set((RESULTS / "confirmed").read_bytes().split())
+if missing := expected - set((DATA / "rows").read_bytes().split()):
+    (RESULTS / "lost").write_text(f"the service has started without {len(missing)} of {len(expected)} confirmed rows")
+while True:
+    row = b"\n%d\n" % time.monotonic_ns()
+    os.write(rows, row)
+    os.fsync(rows)
+    os.write(confirmed, row)
+    time.sleep(0.05)
