@@ -188,7 +188,8 @@ impl Helper {
     }
 }
 
-/// Whether a guard has this file mapped. A guard whose mappings can't be read counts as having it mapped.
+/// Whether a guard has this file mapped. A guard of this user whose mappings can't be read counts as having it mapped.
+/// Those of other users belong to other agents.
 fn is_mapped(path: &Path) -> bool {
     let own = std::process::id().to_string();
     let Ok(processes) = fs::read_dir("/proc") else { return true };
@@ -203,7 +204,13 @@ fn is_mapped(path: &Path) -> bool {
                 let wanted = path.as_os_str().as_encoded_bytes();
                 maps.split(|byte| *byte == b'\n').any(|line| line.ends_with(wanted))
             }
+            Err(e) if e.kind() == io::ErrorKind::PermissionDenied => !is_of_other_user(&pid),
             Err(e) => e.kind() != io::ErrorKind::NotFound && e.raw_os_error() != Some(libc::ESRCH),
         }
     })
+}
+
+fn is_of_other_user(pid: &str) -> bool {
+    rustix::fs::stat(format!("/proc/{pid}"))
+        .is_ok_and(|about| about.st_uid != rustix::process::geteuid().as_raw())
 }
