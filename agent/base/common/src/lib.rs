@@ -14,6 +14,7 @@ pub mod files;
 pub mod inherited;
 pub mod interfaces;
 pub mod kernel;
+pub mod ledger_lock;
 pub mod limits;
 pub mod listening;
 pub mod local_socket;

@@ -26,6 +26,7 @@ use cluster_core::{
     ledger::{Ledger, Role},
     timing::Timing,
 };
+use holdfast_common::ledger_lock::LedgerLock;
 use holdfast_transport::{
     admission::{self, Connections},
     client::Peers,
@@ -38,7 +39,7 @@ use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
-    sync::{Arc, RwLock},
+    sync::Arc,
 };
 use tokio::sync::watch;
 
@@ -68,7 +69,7 @@ pub struct LocalNode {
     /// The cluster that this node belongs to.
     pub membership: ClusterMembership,
     /// The committed state as applied here. Held for microseconds at a time; never across an await.
-    pub ledger: Arc<RwLock<Ledger>>,
+    pub ledger: Arc<LedgerLock>,
     /// The index of each entry, just after it was applied here.
     pub applied: watch::Receiver<u64>,
     pub live: watch::Receiver<Arc<ClusterSnapshot>>,
@@ -82,7 +83,7 @@ pub struct LocalNode {
 impl LocalNode {
     /// Reads the ledger. The closure must not block.
     pub fn read<R>(&self, f: impl FnOnce(&Ledger) -> R) -> R {
-        f(&self.ledger.read().expect("no reader or writer of the ledger panics"))
+        self.ledger.read(f)
     }
 
     /// Limits the connections to a port. Members whose addresses are host names are known as agents only after their first

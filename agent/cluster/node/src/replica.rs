@@ -12,13 +12,13 @@ use cluster_core::{
     time::WallTime,
     time_source::SET_BACK_MS,
 };
-use holdfast_common::{clock, limits::FEED_ENTRIES};
+use holdfast_common::{clock, ledger_lock::LedgerLock, limits::FEED_ENTRIES};
 use holdfast_consensus::{LogObserver, Machine, MachineError};
 use holdfast_ledger_file::codec;
 use std::{
     collections::VecDeque,
     sync::{
-        Arc, Mutex, MutexGuard, RwLock,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicU16, Ordering},
     },
 };
@@ -79,7 +79,7 @@ impl Decoded {
 }
 
 pub struct Replica {
-    pub ledger: Arc<RwLock<Ledger>>,
+    pub ledger: Arc<LedgerLock>,
     /// `Ledger::next_level`, for callers that hold the ledger's lock already.
     next_level: AtomicU16,
     acknowledgements: Mutex<Acknowledgements>,
@@ -92,7 +92,7 @@ impl Replica {
     #[must_use]
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
-            ledger: Arc::new(RwLock::new(Ledger::new())),
+            ledger: Arc::new(LedgerLock::new(Ledger::new())),
             next_level: AtomicU16::new(1),
             acknowledgements: Mutex::new(Acknowledgements::new(clock::raw())),
             decoded: Mutex::default(),
@@ -102,7 +102,7 @@ impl Replica {
     }
 
     pub fn read<R>(&self, f: impl FnOnce(&Ledger) -> R) -> R {
-        f(&self.ledger.read().expect("no reader or writer of the ledger panics"))
+        self.ledger.read(f)
     }
 
     pub fn acknowledgements(&self) -> MutexGuard<'_, Acknowledgements> {
@@ -158,8 +158,7 @@ impl Replica {
     pub fn feed(&self) -> (LogId, Vec<u8>, broadcast::Receiver<ReplicaChange>) {
         // Subscribed first: an entry applied in between comes twice, and the second time is skipped.
         let entries = self.feed.subscribe();
-        // A copy, because a reader that takes long holds up the next entry and all other readers.
-        let ledger = self.read(Ledger::clone);
+        let ledger = self.ledger.copy();
         (ledger.applied, codec::encode_ledger(&ledger), entries)
     }
 
@@ -186,7 +185,7 @@ impl Replica {
                 .map_err(|e| format!("entry {} of the log can't be applied: {e}", at.index))?,
         };
         let (reply, joins) = {
-            let mut ledger = self.ledger.write().expect("no reader or writer of the ledger panics");
+            let mut ledger = self.ledger.write();
             if at.index <= ledger.applied.index {
                 // This node followed a voter before it got the log itself, and the ledger is ahead of its log.
                 then(&ledger, &command.body);
@@ -237,7 +236,7 @@ impl Replica {
     fn replace(&self, ledger: Ledger) {
         let index = ledger.applied.index;
         self.next_level.store(ledger.next_level(), Ordering::Relaxed);
-        *self.ledger.write().expect("no reader or writer of the ledger panics") = ledger;
+        *self.ledger.write() = ledger;
         let _nobody_follows = self.feed.send(ReplicaChange::Replaced);
         self.applied.send_replace(index);
     }

@@ -3,13 +3,14 @@
 use cluster_core::{
     ids::{ClusterId, Incarnation, LeaseEpoch, NodeId, SessionId, ViewEpoch},
     lease::Groups,
-    ledger::{AgentState, Ledger, Role},
+    ledger::{AgentState, Role},
     text::Text,
 };
+use holdfast_common::ledger_lock::LedgerLock;
 use holdfast_peer::read_index::{LeaderReport, Unreached};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, RwLock},
+    sync::Arc,
     time::Duration,
 };
 
@@ -88,12 +89,9 @@ impl ClusterSnapshot {
     /// The current address of a node: by gossip, else by the ledger, else by the configuration of voters, which has the
     /// addresses from the cluster's founding.
     #[must_use]
-    pub fn address_of(&self, node: NodeId, ledger: &RwLock<Ledger>) -> Option<String> {
+    pub fn address_of(&self, node: NodeId, ledger: &LedgerLock) -> Option<String> {
         let gossiped = self.members.get(&node).map(|member| member.address.clone());
-        let listed = || {
-            let ledger = ledger.read().expect("no reader or writer of the ledger panics");
-            ledger.nodes.get(&node).map(|node| node.profile.address.clone())
-        };
+        let listed = || ledger.read(|ledger| Some(ledger.nodes.get(&node)?.profile.address.clone()));
         gossiped.or_else(listed).or_else(|| self.voters.get(&node).cloned())
     }
 
@@ -114,7 +112,7 @@ impl ClusterSnapshot {
 
     /// The voters with their current addresses.
     #[must_use]
-    pub fn voter_addresses(&self, ledger: &RwLock<Ledger>) -> BTreeMap<NodeId, String> {
+    pub fn voter_addresses(&self, ledger: &LedgerLock) -> BTreeMap<NodeId, String> {
         self.voters.keys().filter_map(|voter| Some((*voter, self.address_of(*voter, ledger)?))).collect()
     }
 }

@@ -67,8 +67,7 @@ async fn end_of<T>(mut stream: Streaming<T>) -> Status {
 #[tokio::test]
 async fn streams_in_both_directions_end_with_their_token() {
     let scene = Scene::new().await;
-    for slot in scene.agents.ledger.write().unwrap().workloads.get_mut("counter").unwrap().slots.values_mut()
-    {
+    for slot in scene.agents.ledger.write().workloads.get_mut("counter").unwrap().slots.values_mut() {
         slot.placement.iter_mut().for_each(|placement| placement.node = cluster_core::ids::NodeId(1));
     }
     let events = scene.request(v1::WatchEventsRequest { follow: true, ..Default::default() });
@@ -83,7 +82,7 @@ async fn streams_in_both_directions_end_with_their_token() {
     let upload = async { ledger.restore_ledger(pieces).await.unwrap_err() };
     let mut ends = std::pin::pin!(async { tokio::join!(end_of(events), end_of(logs), upload) });
     assert!(tokio::time::timeout(Duration::from_millis(1_500), &mut ends).await.is_err());
-    scene.agents.ledger.write().unwrap().access.tokens.clear();
+    scene.agents.ledger.write().access.tokens.clear();
     let ends = tokio::time::timeout(Duration::from_secs(10), ends).await.unwrap();
     for status in <[Status; 3]>::from(ends) {
         assert!(status.message().contains("doesn't exist any more"), "{status}");
@@ -138,7 +137,7 @@ async fn actions_without_an_entry_are_in_the_audit_trail() {
     let test = scene.request(v1::TestChannelRequest { channel: "chat".into() });
     AlertServiceClient::new(channel()).test_channel(test).await.unwrap();
     LedgerServiceClient::new(channel()).save_ledger(scene.request(Default::default())).await.unwrap();
-    let ledger = scene.agents.ledger.read().unwrap();
+    let ledger = scene.agents.ledger.copy();
     let records = ledger.access.audit.iter().map(|r| [r.actor.as_str(), &r.caller.method, &r.subject]);
     let expected =
         [["ci", "TakeSnapshot", "n1"], ["ci", "TestChannel", "chat"], ["ci", "SaveLedger", "ledger"]];

@@ -69,7 +69,7 @@ async fn follower_forwards_requests_to_the_leader() {
         v1::ApplyWorkloadsRequest { specs: vec![spec("web")], dry_run: true, ..Default::default() };
     let planned = workloads.apply_workloads(apply.clone()).await.unwrap().into_inner().changes.remove(0);
     assert_eq!((planned.action(), planned.nodes.len()), (v1::PlanAction::Create, 1));
-    assert!(!replica.ledger.read().unwrap().workloads.contains_key("web"), "a plan changes nothing");
+    assert!(!replica.ledger.copy().workloads.contains_key("web"), "a plan changes nothing");
 
     apply.dry_run = false;
     let done = workloads.apply_workloads(apply.clone()).await.unwrap().into_inner().changes.remove(0);
@@ -139,7 +139,7 @@ async fn a_change_is_carried_out_once_though_the_leader_changes() {
         });
     };
     let command = || {
-        let ledger = replica.ledger.read().unwrap();
+        let ledger = replica.ledger.copy();
         ledger.workloads["job"].spec.exec.command.last().unwrap().clone()
     };
 
@@ -149,7 +149,7 @@ async fn a_change_is_carried_out_once_though_the_leader_changes() {
     assert_eq!(command(), "good", "it went back once");
 
     lead_changes();
-    let version = replica.ledger.read().unwrap().workloads["job"].version;
+    let version = replica.ledger.copy().workloads["job"].version;
     let apply = v1::ApplyWorkloadsRequest {
         specs: vec![spec("job")],
         if_version: Some(version),
@@ -162,7 +162,7 @@ async fn a_change_is_carried_out_once_though_the_leader_changes() {
     let matcher = v1::Matcher { label: "alert".into(), op: v1::MatchOp::Equal.into(), value: "X".into() };
     let silence = v1::AddSilenceRequest { matchers: vec![matcher], for_ms: 60_000, ..Default::default() };
     AlertServiceClient::new(channel.clone()).add_silence(silence).await.unwrap();
-    assert_eq!(replica.ledger.read().unwrap().silences.len(), 1);
+    assert_eq!(replica.ledger.copy().silences.len(), 1);
 
     lead_changes();
     workloads.delete_workload(v1::DeleteWorkloadRequest { name: "job".into() }).await.unwrap();
@@ -263,7 +263,7 @@ async fn agent_of_another_cluster_refuses_a_forwarded_request() {
         .unwrap_err();
     assert_eq!((error.code(), reason(&error).as_str()), (Code::Unavailable, "LEADER_UNREACHABLE"));
     assert!(error.message().contains("another cluster"), "{}", error.message());
-    let untouched = theirs.ledger.read().unwrap().nodes[&NodeId(3)].scheduling;
+    let untouched = theirs.ledger.copy().nodes[&NodeId(3)].scheduling;
     assert_eq!(untouched, cluster_core::ledger::Scheduling::Eligible);
 }
 

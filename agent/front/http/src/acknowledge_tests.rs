@@ -64,18 +64,18 @@ impl Scene {
 
     /// The path of a link that was sent `ago_ms` ago.
     fn link(&self, ago_ms: u64) -> String {
-        let ledger = self.agents.ledger.read().unwrap();
+        let ledger = self.agents.ledger.copy();
         let told_at = WallTime(clock::wall().0 - ago_ms);
         let url = Links::of(&ledger).unwrap().url(self.failure, "chat", told_at);
         url.strip_prefix("https://holdfast.example.com").unwrap().to_owned()
     }
 
     fn applied(&self) -> u64 {
-        self.agents.ledger.read().unwrap().applied.index
+        self.agents.ledger.copy().applied.index
     }
 
     fn by(&self) -> Option<String> {
-        self.agents.ledger.read().unwrap().failures[&self.failure].acknowledged_by.clone()
+        self.agents.ledger.copy().failures[&self.failure].acknowledged_by.clone()
     }
 }
 
@@ -124,8 +124,7 @@ async fn get_shows_the_failure_and_changes_nothing() {
 #[tokio::test]
 async fn the_page_has_the_language_of_the_message() {
     let scene = Scene::new();
-    scene.agents.ledger.write().unwrap().alerting.channels.get_mut("chat").unwrap().language =
-        Some("zh".into());
+    scene.agents.ledger.write().alerting.channels.get_mut("chat").unwrap().language = Some("zh".into());
     for (method, ago_ms, text) in
         [("GET", 0, "<button>确认</button>"), ("GET", 8 * DAY_MS, "此链接已过期"), ("POST", 0, "已由")]
     {
@@ -147,7 +146,7 @@ async fn post_acknowledges_once_and_shows_the_actor() {
     assert_eq!(scene.by().as_deref(), Some("link to chat"));
     let (_, page) = ask(&app, "GET", &link).await;
     assert!(page.contains("Acknowledged by link to chat") && !page.contains("<form"), "{page}");
-    let ledger = scene.agents.ledger.read().unwrap();
+    let ledger = scene.agents.ledger.copy();
     let said = ledger.events.iter().filter(|event| event.summary.contains("was acknowledged"));
     let actors: Vec<&String> = said.map(|event| &event.fields["actor"]).collect();
     assert_eq!(actors, ["link to chat"]);
@@ -163,7 +162,7 @@ async fn link_and_command_line_write_the_same() {
     let request = AcknowledgeFailureRequest { id: called.failure.0 };
     let answer = FailureServiceClient::new(connection).acknowledge_failure(request).await.unwrap();
     let by = answer.into_inner().failure.unwrap().acknowledged_by.unwrap();
-    let mut expected = called.agents.ledger.read().unwrap().clone();
+    let mut expected = called.agents.ledger.copy();
     let failure = expected.failures.get_mut(&called.failure).unwrap();
     assert_eq!(failure.acknowledged_by, Some(by));
     failure.acknowledged_by = Some("link to chat".to_owned());
@@ -173,7 +172,7 @@ async fn link_and_command_line_write_the_same() {
     let record = expected.access.audit.back_mut().unwrap();
     (record.actor, record.caller.role) = ("link to chat".to_owned(), AccessRole::Operator);
     expected.request_memory = Default::default();
-    assert_eq!(*linked.agents.ledger.read().unwrap(), expected);
+    assert_eq!(linked.agents.ledger.copy(), expected);
 }
 
 #[tokio::test]
@@ -215,7 +214,7 @@ async fn invalid_links_are_refused() {
 async fn deleted_failure_is_gone() {
     let scene = Scene::new();
     let link = scene.link(0);
-    scene.agents.ledger.write().unwrap().failures.clear();
+    scene.agents.ledger.write().failures.clear();
     for method in ["GET", "POST"] {
         let (status, page) = ask(&scene.app(), method, &link).await;
         assert!(status == 410 && page.contains("no longer exists"), "{method} {page}");

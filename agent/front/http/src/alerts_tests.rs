@@ -51,9 +51,8 @@ async fn posted(app: &Router, body: &str) -> u16 {
 async fn posted_alert_fires_once_and_ends() {
     let agents = agents();
     let app = app(&leader(&agents), false);
-    let fires =
-        || agents.ledger.read().unwrap().posted().map(|(alert, _)| alert.summary.clone()).collect::<Vec<_>>();
-    let written = || agents.ledger.read().unwrap().applied.index;
+    let fires = || agents.ledger.copy().posted().map(|(alert, _)| alert.summary.clone()).collect::<Vec<_>>();
+    let written = || agents.ledger.copy().applied.index;
     assert_eq!(posted(&app, DISK_FULL).await, 200);
     assert_eq!(fires(), ["DiskFull: node n2"]);
     let after_first = written();
@@ -80,7 +79,7 @@ async fn other_hosts_may_post_only_if_configured() {
             "{peer} {status} {sentence}"
         );
     }
-    assert_eq!(agents.ledger.read().unwrap().posted().count(), 0);
+    assert_eq!(agents.ledger.copy().posted().count(), 0);
     for peer in [HERE, "[::1]:5000", "[::ffff:127.0.0.1]:5000"] {
         assert_eq!(post_from(&closed, peer, JSON, DISK_FULL).await.0, 200, "{peer}");
     }
@@ -117,7 +116,7 @@ async fn invalid_posts_have_their_own_status_codes() {
     assert!(status == 400 && sentence.contains("no label alertname"), "{status} {sentence}");
     let (status, sentence) = post_from(&app, HERE, JSON, &format!("[{{}},{}", &DISK_FULL[1..])).await;
     assert!(status == 400 && sentence.contains("The other alerts are taken"), "{status} {sentence}");
-    assert_eq!(agents.ledger.read().unwrap().posted().count(), 1);
+    assert_eq!(agents.ledger.copy().posted().count(), 1);
     let half = format!("[{}]", " ".repeat(ALERT_BODY_BYTES / 2));
     assert_eq!(posted(&app, &half).await, 200);
     let large = format!("[{}]", " ".repeat(ALERT_BODY_BYTES));
@@ -166,7 +165,7 @@ async fn client_address_is_known_on_a_real_connection() {
     let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
     let posting = client.post(format!("{base}/api/v2/alerts")).header("content-type", JSON).body(DISK_FULL);
     assert_eq!(posting.send().await.unwrap().status().as_u16(), 200);
-    assert_eq!(agents.ledger.read().unwrap().posted().count(), 1);
+    assert_eq!(agents.ledger.copy().posted().count(), 1);
     let status = client.get(format!("{base}/api/v2/status")).send().await.unwrap().text().await.unwrap();
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(status["cluster"]["status"], "ready");

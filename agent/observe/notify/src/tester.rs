@@ -6,19 +6,15 @@
 use super::{MessageContent, SendError, channel::TYPES, send};
 use cluster_core::{
     alerting::{NOTICE_VERSION, Notice, NoticeTexts},
-    ledger::{Channel, Ledger, Phase, Severity},
+    ledger::{Channel, Phase, Severity},
     text::{
         Text,
         catalogue::{alerts, ends, general},
     },
 };
 use futures::future::BoxFuture;
-use holdfast_common::clock;
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, RwLock},
-    time::Duration,
-};
+use holdfast_common::{clock, ledger_lock::LedgerLock};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep, timeout_at},
@@ -48,24 +44,20 @@ pub trait ChannelTester: Send + Sync {
 pub struct Tester {
     /// The name of this node.
     name: String,
-    ledger: Arc<RwLock<Ledger>>,
+    ledger: Arc<LedgerLock>,
     /// The term of the leader.
     term: Box<dyn Fn() -> u64 + Send + Sync>,
 }
 
 impl Tester {
     #[must_use]
-    pub fn new(
-        name: &str,
-        ledger: Arc<RwLock<Ledger>>,
-        term: impl Fn() -> u64 + Send + Sync + 'static,
-    ) -> Self {
+    pub fn new(name: &str, ledger: Arc<LedgerLock>, term: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         Self { name: name.to_owned(), ledger, term: Box::new(term) }
     }
 
     fn notice(&self, channel: &str) -> Notice {
         let now = clock::wall();
-        let cluster = self.ledger.read().expect("no reader or writer of the ledger panics").cluster.clone();
+        let cluster = self.ledger.read(|ledger| ledger.cluster.clone());
         // Two tests in the same millisecond are different alerts, too.
         let test = format!("{}-{:04x}", now.0, rand::random::<u16>());
         let summary = alerts::TEST.with(&[&channel]);
@@ -102,10 +94,7 @@ impl Tester {
 impl ChannelTester for Tester {
     fn test(&self, channel: String) -> BoxFuture<'_, Result<String, String>> {
         Box::pin(async move {
-            let found = {
-                let ledger = self.ledger.read().expect("no reader or writer of the ledger panics");
-                ledger.alerting.channels.get(&channel).cloned()
-            };
+            let found = self.ledger.read(|ledger| ledger.alerting.channels.get(&channel).cloned());
             let Some(found) = found else {
                 return Err(format!("there is no channel \"{channel}\""));
             };

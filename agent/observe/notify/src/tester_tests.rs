@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::test_server::{self, TestServer, reply};
+use cluster_core::ledger::Ledger;
 use cluster_core::ledger::{SecretRef, Setting};
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ fn tester(kind: &str, settings: &[(&str, Setting)]) -> Tester {
     let mut channel = Channel::new(kind, 5_000);
     channel.settings = settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
     ledger.alerting.channels.insert("it".to_owned(), channel);
-    Tester::new("n1", Arc::new(RwLock::new(ledger)), || 1)
+    Tester::new("n1", Arc::new(LedgerLock::new(ledger)), || 1)
 }
 
 async fn pagerduty() -> (TestServer, Tester) {
@@ -87,7 +88,7 @@ async fn a_channel_that_reaches_some_recipients_delivers_and_names_the_others() 
     );
     assert_eq!(provider.received().len(), 4, "both get the start and the end");
 
-    let channel = tester.ledger.read().unwrap().alerting.channels["it"].clone();
+    let channel = tester.ledger.copy().alerting.channels["it"].clone();
     let sent = send(&channel, MessageContent::alone(tester.notice("it")), END_WITHIN).await;
     let outcome = crate::outcome(&sent);
     let cluster_core::ledger::SendOutcome::SentToSome { reason } = outcome else { panic!("{outcome:?}") };
@@ -98,7 +99,7 @@ async fn a_channel_that_reaches_some_recipients_delivers_and_names_the_others() 
 async fn a_test_contains_what_real_alerts_contain() {
     let provider = test_server::start(|_| reply(200, "ok")).await;
     let tester = tester("slack", &[("url", Setting::Secret(SecretRef::Inline(provider.url.clone())))]);
-    tester.ledger.write().unwrap().alerting.channels.get_mut("it").unwrap().language = Some("zh".to_owned());
+    tester.ledger.write().alerting.channels.get_mut("it").unwrap().language = Some("zh".to_owned());
     tester.test("it".to_owned()).await.unwrap();
     let body = provider.received().remove(0).body;
     for part in ["没有发生故障", "test.example.com", "192.0.2.5", "/srv/*/cache/*", "https://example.com/"]

@@ -63,7 +63,7 @@ fn every_method_and_session_ends_with_its_right() {
             };
             let (tokens, authorities) =
                 ([(token.id.clone(), known)].into(), vec![authority("old", WallTime(1))]);
-            *gate.ledger.write().unwrap().access = Access { tokens, authorities, ..Access::default() };
+            *gate.ledger.write().access = Access { tokens, authorities, ..Access::default() };
             let mut request = Request::builder().uri(&path).body(Body::empty()).unwrap();
             if matches!(proof, Proof::Anonymous) {
                 request.headers_mut().insert(AUTHORIZATION, token.to_text().parse().unwrap());
@@ -75,7 +75,7 @@ fn every_method_and_session_ends_with_its_right() {
                 "{path} is checked again"
             );
             gate.recheck(&origin, &path, request.headers()).unwrap();
-            end(&mut gate.ledger.write().unwrap().access);
+            end(&mut gate.ledger.write().access);
             let refused = gate.recheck(&origin, &path, request.headers()).unwrap_err();
             assert!(refused.message().contains(why), "{path}: {refused}");
             let credential = request.extensions().get::<Credential>().unwrap();
@@ -90,10 +90,10 @@ fn connections_of_nodes_are_closed_once_they_had_time_to_renew() {
     let open = |certificate| Certified { number: 1, certificate, by_peer: true };
     let node = open(of_old_authority(managed("n2", Subject::Node(NodeId(2)))));
     let person = open(of_old_authority(managed("anna", Subject::Client(ADMIN))));
-    gate.ledger.write().unwrap().access.authorities = vec![authority("old", WallTime(1))];
+    gate.ledger.write().access.authorities = vec![authority("old", WallTime(1))];
     let are_closed = |at| [&node, &person].map(|open| sweep::has_ended(&gate, open, WallTime(at)));
     assert_eq!(are_closed(50_000), [false, false]);
-    replace_authority(&mut gate.ledger.write().unwrap().access, WallTime(50_000));
+    replace_authority(&mut gate.ledger.write().access, WallTime(50_000));
     assert_eq!((are_closed(50_000), are_closed(80_000)), ([false, true], [true, true]));
 }
 
@@ -113,6 +113,6 @@ fn no_member_is_cut_off_by_a_wrong_clock_or_by_a_certificate_that_it_cannot_rene
     assert!(is_closed(node(), ledger_time, true) && !is_closed(node(), WallTime(ledger_time.0 + 1), true));
     assert!(!is_closed(foreign("n2"), ledger_time, true) && !is_closed(foreign("n2"), ledger_time, false));
     assert!(is_closed(foreign("anna"), ledger_time, false) && !is_closed(foreign("n9"), NEVER, true));
-    gate.ledger.write().unwrap().access.enforced = true;
+    gate.ledger.write().access.enforced = true;
     assert!(is_closed(foreign("n9"), NEVER, true) && !is_closed(foreign("n2"), NEVER, true));
 }

@@ -12,7 +12,7 @@ use cluster_core::{
     ledger::{AccessRight, AccessRole, Ledger},
 };
 use holdfast_certificates::{holder::Subject, token::Token};
-use holdfast_common::clock;
+use holdfast_common::{clock, ledger_lock::LedgerLock};
 use holdfast_node::snapshot::ClusterSnapshot;
 use holdfast_peer::{
     metadata::{ACTOR_METADATA, ADDRESS_METADATA, CERTIFIED_METADATA, ROLE_METADATA, TOKEN_METADATA},
@@ -25,7 +25,7 @@ use holdfast_transport::{
     gate::{Gate, Requester},
     origin::{Origin, Proof},
 };
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::{
     Code, Status,
@@ -39,7 +39,7 @@ const NAME_BYTES: usize = 256;
 pub struct AccessGate {
     pub node: NodeId,
     pub name: String,
-    pub ledger: Arc<RwLock<Ledger>>,
+    pub ledger: Arc<LedgerLock>,
     pub live: watch::Receiver<Arc<ClusterSnapshot>>,
     /// What this host's users may do.
     pub local: Arc<LocalRules>,
@@ -125,7 +125,7 @@ impl AccessGate {
     }
 
     pub(super) fn read<R>(&self, f: impl FnOnce(&Ledger) -> R) -> R {
-        f(&self.ledger.read().expect("no reader or writer of the ledger panics"))
+        self.ledger.read(f)
     }
 
     /// The IP address of a client, or this node's name if the client is on its host.

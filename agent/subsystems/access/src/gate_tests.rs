@@ -22,7 +22,7 @@ pub(super) fn gate(others: Option<AccessRole>) -> AccessGate {
     AccessGate {
         node: NodeId(1),
         name: "n1".to_owned(),
-        ledger: Arc::new(RwLock::new(stage.ledger)),
+        ledger: Arc::new(LedgerLock::new(stage.ledger)),
         live: seen,
         local: Arc::new(LocalRules::new(others)),
         is_open: false,
@@ -99,7 +99,7 @@ fn revoked_certificates_are_refused_and_later_ones_count() {
     let (anna, n3) =
         (managed("anna", Subject::Client(AccessRole::Admin)), managed("n3", Subject::Node(NodeId(3))));
     let revoke_at = |ms| {
-        let mut ledger = gate.ledger.write().unwrap();
+        let mut ledger = gate.ledger.write();
         ledger.access.revoked_names.insert("anna".to_owned(), WallTime(ms));
         ledger.access.revoked_nodes.insert(NodeId(3), WallTime(ms));
     };
@@ -117,7 +117,7 @@ fn certificates_of_another_authority_may_do_everything_until_roles_are_enforced(
     let gate = gate(None);
     assert_eq!(allowed(&gate, &foreign("anna")), ALL);
     {
-        let mut ledger = gate.ledger.write().unwrap();
+        let mut ledger = gate.ledger.write();
         ledger.access.enforced = true;
         ledger.access.grants = [
             ("otto".to_owned(), AccessRight::Role(AccessRole::Operator)),
@@ -167,7 +167,7 @@ fn a_token_gives_its_role_and_only_agents_name_other_senders() {
         used_by: BTreeSet::new(),
     };
     let put = |right, expires_at| {
-        gate.ledger.write().unwrap().access.tokens.insert(token.id.clone(), known(right, expires_at));
+        gate.ledger.write().access.tokens.insert(token.id.clone(), known(right, expires_at));
     };
     let text = format!("Bearer {}", token.to_text());
     let call = |path| ask(&gate, &Proof::Anonymous, path, &[("authorization", &text)]);

@@ -24,7 +24,7 @@ use cluster_core::{
     recovery::Facts,
     time::WallTime,
 };
-use holdfast_common::clock;
+use holdfast_common::{clock, ledger_lock::LedgerLock};
 use holdfast_logs::Rules;
 use holdfast_metrics::{Host, Reading, Readings, Roots};
 use holdfast_peer::recording::{Observation, SIGNS_MAX, Value};
@@ -33,7 +33,7 @@ use holdfast_workload::{exported::Exported, health_checks::Latencies};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::{Arc, RwLock, mpsc},
+    sync::{Arc, mpsc},
     thread,
     time::Duration,
 };
@@ -55,7 +55,7 @@ pub struct Parts {
     /// The directory with the output of the workloads.
     pub guards: PathBuf,
     pub recorder: Arc<Recorder>,
-    pub ledger: Arc<RwLock<Ledger>>,
+    pub ledger: Arc<LedgerLock>,
     pub rules: Arc<Rules>,
     /// The instances that run here.
     pub followed: watch::Receiver<Vec<Followed>>,
@@ -179,7 +179,7 @@ impl State {
         signs.extend(self.parts.notes.take());
         let worst = self.worst(&readings);
         self.parts.sampled.send_replace(worst.clone());
-        let budget = self.parts.ledger.read().map(|ledger| false_alarms(&ledger)).unwrap_or_default();
+        let budget = self.parts.ledger.read(false_alarms);
         signs.extend(self.unusual.observe(at, &worst, budget));
         // Values change all the time, and each change costs a message.
         if at.since_ms(self.facts_at) >= FACTS_EVERY_MS {
@@ -215,10 +215,12 @@ impl State {
 
     /// Finds out what rules need if they have changed.
     fn update_wanted(&mut self) {
-        let Ok(ledger) = self.parts.ledger.read() else { return };
-        if ledger.alerting.rules != self.wanted_for {
-            self.wanted_for.clone_from(&ledger.alerting.rules);
-            drop(ledger);
+        let changed = self
+            .parts
+            .ledger
+            .read(|ledger| Some(&ledger.alerting.rules).filter(|rules| **rules != self.wanted_for).cloned());
+        if let Some(rules) = changed {
+            self.wanted_for = rules;
             self.wanted = [Over::Nodes, Over::Workloads].map(|over| measured::wanted(&self.wanted_for, over));
             self.parts.exported.set_wanted(measured::selectors(&self.wanted_for));
         }

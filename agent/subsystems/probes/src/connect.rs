@@ -8,7 +8,10 @@ use cluster_core::{
     ledger::{Ledger, Probe, WorkloadSpec},
     time::span_of,
 };
-use holdfast_common::addresses::{authority, host_of};
+use holdfast_common::{
+    addresses::{authority, host_of},
+    ledger_lock::LedgerLock,
+};
 use holdfast_node::snapshot::{ClusterSnapshot, LiveState};
 use holdfast_peer::calls;
 use holdfast_transport::{connect_error::ConnectError, tcp};
@@ -72,16 +75,12 @@ pub async fn connect_from_others(context: &ProbeContext, address: &str) -> Vec<C
 /// # Errors
 /// The address isn't one that this cluster uses, or too many connections are being tried.
 pub async fn connect_for_peer(
-    ledger: &std::sync::RwLock<Ledger>,
+    ledger: &LedgerLock,
     live: &ClusterSnapshot,
     address: &str,
     within: Duration,
 ) -> Result<Result<Duration, String>, String> {
-    let known = {
-        let ledger = ledger.read().expect("no reader or writer of the ledger panics");
-        is_known(&ledger, live, address)
-    };
-    if !known {
+    if !ledger.read(|ledger| is_known(ledger, live, address)) {
         return Err(format!("{address} is neither a member nor a service of this cluster"));
     }
     let Ok(_place) = PLACES.try_acquire() else {
@@ -161,7 +160,6 @@ mod tests {
     use super::*;
     use cluster_core::ledger::{Body, CheckSpec};
     use holdfast_node::testing::{TestCluster, singleton};
-    use std::sync::RwLock;
 
     #[test]
     fn hosts_and_ports_are_found_in_urls_and_addresses() {
@@ -183,7 +181,7 @@ mod tests {
         spec.checks.push(CheckSpec::new(Probe::Tcp("127.0.0.1:11".into())));
         stage.play(Body::WorkloadsApplied { specs: vec![spec], if_version: None });
         stage.place("web", 2);
-        let (ledger, live) = (RwLock::new(stage.ledger), stage.live);
+        let (ledger, live) = (LedgerLock::new(stage.ledger), stage.live);
         let attempt = |address| connect_for_peer(&ledger, &live, address, Duration::from_millis(200));
         for known in ["127.0.0.1:1", "127.0.0.1:9", "127.0.0.1:11"] {
             assert!(attempt(known).await.unwrap().is_err(), "nothing listens at {known}");

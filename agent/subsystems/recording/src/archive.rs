@@ -3,9 +3,10 @@
 use crate::Recorder;
 use cluster_core::{
     ids::{ClusterId, NodeId},
-    ledger::{Ledger, NodeState, Subject},
+    ledger::{NodeState, Subject},
 };
 use futures::{Stream, StreamExt as _, future::ready, stream::FuturesUnordered};
+use holdfast_common::ledger_lock::LedgerLock;
 use holdfast_node::{
     LocalNode,
     snapshot::{ClusterSnapshot, LiveState},
@@ -14,7 +15,7 @@ use holdfast_peer::{calls, recording::Frame};
 use holdfast_transport::client::Peers;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, RwLock},
+    sync::Arc,
     time::Duration,
 };
 use tokio::sync::watch;
@@ -29,7 +30,7 @@ pub struct Archive {
     pub recorder: Arc<Recorder>,
     peers: Arc<Peers>,
     live: watch::Receiver<Arc<ClusterSnapshot>>,
-    ledger: Arc<RwLock<Ledger>>,
+    ledger: Arc<LedgerLock>,
 }
 
 impl Archive {
@@ -69,8 +70,8 @@ impl Archive {
 
     /// The agents that may have it.
     fn candidates(&self, node: NodeId) -> BTreeSet<NodeId> {
-        let live = self.live.borrow();
-        let ledger = self.ledger.read().expect("no reader or writer of the ledger panics");
+        let live = self.live.borrow().clone();
+        let ledger = self.ledger.copy();
         // Gossip may not know yet that a node is dead.
         let is_dead = |node: &NodeId| ledger.nodes.get(node).is_some_and(|n| n.state == NodeState::Dead);
         let members = live.members.values().filter(|m| m.state == LiveState::Alive).map(|m| m.node);

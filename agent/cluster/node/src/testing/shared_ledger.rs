@@ -10,21 +10,19 @@ use crate::{
 };
 use cluster_core::{
     ids::{LogId, NodeId, RequestId},
-    ledger::{Body, Ledger, Reply},
+    ledger::{Body, Reply},
     timing::LAN,
 };
 use futures::future::BoxFuture;
+use holdfast_common::ledger_lock::LedgerLock;
 use holdfast_transport::client::Peers;
-use std::{
-    sync::{Arc, RwLock},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 /// Commits at once if it leads. Otherwise there is no leader.
 struct ImmediateRaft {
     leads: bool,
-    ledger: Arc<RwLock<Ledger>>,
+    ledger: Arc<LedgerLock>,
     applied: Arc<watch::Sender<u64>>,
     fault: LeaderFault,
 }
@@ -37,7 +35,7 @@ pub enum LeaderFault {
     /// It is lost after it has written a command, and before it answers.
     Silent,
     /// It has lost the lead: another agent writes its commands, and its own ledger gets them later.
-    Behind(Arc<RwLock<Ledger>>),
+    Behind(Arc<LedgerLock>),
 }
 
 fn no_leader() -> ProposeError {
@@ -55,8 +53,8 @@ impl RaftHandle for ImmediateRaft {
             if !self.leads {
                 return Err(no_leader());
             }
-            let written = |ledger: &Arc<RwLock<Ledger>>| {
-                let mut ledger = ledger.write().unwrap();
+            let written = |ledger: &Arc<LedgerLock>| {
+                let mut ledger = ledger.write();
                 let now = ledger.clock;
                 play_as(&mut ledger, now, actor, request, body)
             };
@@ -65,9 +63,9 @@ impl RaftHandle for ImmediateRaft {
                 let (from, to, applied) = (leaders.clone(), self.ledger.clone(), self.applied.clone());
                 tokio::spawn(async move {
                     tokio::time::sleep(Duration::from_millis(50)).await;
-                    let ledger = from.read().unwrap().clone();
+                    let ledger = from.copy();
                     let index = ledger.applied.index;
-                    *to.write().unwrap() = ledger;
+                    *to.write() = ledger;
                     applied.send_replace(index);
                 });
                 return Ok(done);
@@ -104,14 +102,14 @@ impl RaftHandle for ImmediateRaft {
 
 /// A ledger that all test agents share, as if replication took no time.
 pub struct SharedLedger {
-    pub ledger: Arc<RwLock<Ledger>>,
+    pub ledger: Arc<LedgerLock>,
     applied: Arc<watch::Sender<u64>>,
 }
 
 impl SharedLedger {
     pub fn of(stage: &TestCluster) -> Self {
         let applied = Arc::new(watch::channel(stage.ledger.applied.index).0);
-        Self { ledger: Arc::new(RwLock::new(stage.ledger.clone())), applied }
+        Self { ledger: Arc::new(LedgerLock::new(stage.ledger.clone())), applied }
     }
 
     /// The node with this number, and the sender of its snapshots.

@@ -66,7 +66,7 @@ async fn a_silence_is_added_listed_and_ended() {
     assert_eq!(matched, ["NodeDead/n3"], "resolved alerts don't count");
 
     let again = service.add_silence(request).await.unwrap().into_inner().silence.unwrap();
-    assert_eq!((&again.id, replica.ledger.read().unwrap().silences.len()), (&silence.id, 1));
+    assert_eq!((&again.id, replica.ledger.copy().silences.len()), (&silence.id, 1));
 
     let none = ask(vec![matcher("node", v1::MatchOp::Equal, "n9")]);
     let second = service.add_silence(none).await.unwrap().into_inner();
@@ -125,7 +125,7 @@ async fn invalid_silences_are_refused() {
         assert_eq!((error.code(), reason(&error).as_str()), (Code::InvalidArgument, word), "{error:?}");
         assert!(error.message().contains(part), "{}", error.message());
     }
-    assert!(replica.ledger.read().unwrap().silences.is_empty());
+    assert!(replica.ledger.copy().silences.is_empty());
     let all = ask(vec![matcher("alertname", v1::MatchOp::Matches, ".+")]);
     assert_eq!(service.add_silence(all).await.unwrap().into_inner().alerts_matched, 2);
     let longest = v1::AddSilenceRequest { for_ms: LONGEST_MS, ..ask(vec![node()]) };

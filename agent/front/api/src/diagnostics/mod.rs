@@ -228,10 +228,8 @@ impl Diagnostics {
         let (ledger, timing) = (Arc::clone(&backend.ledger), backend.timing);
         let forecast = tokio::task::spawn_blocking(move || {
             let _place = place;
-            let (ledger, detection) = {
-                let ledger = ledger.read().expect("no reader or writer of the ledger panics");
-                (what_if::copy(&ledger), what_if::detection(&ledger, &timing))
-            };
+            let (ledger, detection) =
+                ledger.read(|ledger| (what_if::copy(ledger), what_if::detection(ledger, &timing)));
             let voters = live.voters.keys().copied().collect();
             let situation = Situation { ledger, live: heard, voters, timing, now: clock::wall() };
             what_if::forecast(situation, detection, &steps)

@@ -49,7 +49,7 @@ impl Scene {
 
     fn change(&mut self, change: impl FnOnce(&mut TestCluster)) {
         change(&mut self.stage);
-        *self.shared.ledger.write().unwrap() = self.stage.ledger.clone();
+        *self.shared.ledger.write() = self.stage.ledger.clone();
     }
 
     fn place(&mut self, node: u64) {

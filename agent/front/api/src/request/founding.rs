@@ -96,11 +96,11 @@ mod tests {
         let leader = shared.agent(1, cluster.live.clone());
         let applying = tokio::spawn(apply_workload(leader.serve().await, Duration::from_secs(30)));
         sleep(Duration::from_millis(500)).await;
-        assert!(!shared.ledger.read().unwrap().workloads.contains_key("web"));
+        assert!(!shared.ledger.copy().workloads.contains_key("web"));
 
-        play(&mut shared.ledger.write().unwrap(), clock::wall(), "node:n4", RequestId(0), node_up(4, 1));
+        play(&mut shared.ledger.write(), clock::wall(), "node:n4", RequestId(0), node_up(4, 1));
         applying.await.unwrap();
-        assert!(shared.ledger.read().unwrap().workloads.contains_key("web"));
+        assert!(shared.ledger.copy().workloads.contains_key("web"));
     }
 
     #[tokio::test]

@@ -104,7 +104,7 @@ async fn every_page_is_served_to_users_of_this_host() {
     ] {
         let path = match path {
             "/failures/1" => {
-                let id = *site.agents.ledger.read().unwrap().failures.keys().next().unwrap();
+                let id = *site.agents.ledger.copy().failures.keys().next().unwrap();
                 format!("/failures/{id}")
             }
             path => path.to_owned(),
@@ -170,7 +170,7 @@ async fn an_operator_acts_and_a_viewer_does_not() {
     let site = Site::open().await;
     let (cookie, secret) = site.log_in(AccessRole::Operator).await;
     let good = format!("secret={secret}");
-    let scheduling = || site.agents.ledger.read().unwrap().nodes[&NodeId(3)].scheduling;
+    let scheduling = || site.agents.ledger.copy().nodes[&NodeId(3)].scheduling;
     for (cookie, fields, status) in
         [("", &good, 401), (&cookie, &"secret=x".to_owned(), 403), (&cookie, &String::new(), 403)]
     {
@@ -186,18 +186,18 @@ async fn an_operator_acts_and_a_viewer_does_not() {
     assert!(page.contains("n3 is being drained."), "{page}");
     assert!(!site.get("/nodes/n3", &[("cookie", &cookie)]).await.1.contains("n3 is being drained."), "once");
 
-    let id: FailureId = *site.agents.ledger.read().unwrap().failures.keys().next().unwrap();
+    let id: FailureId = *site.agents.ledger.copy().failures.keys().next().unwrap();
     assert_eq!(
         site.post(&format!("/failures/{id}/acknowledge"), &cookie, &good).await.status().as_u16(),
         303
     );
-    let by = site.agents.ledger.read().unwrap().failures[&id].acknowledged_by.clone();
+    let by = site.agents.ledger.copy().failures[&id].acknowledged_by.clone();
     assert_eq!(by.as_deref(), Some("anna"));
-    assert_ne!(site.agents.ledger.read().unwrap().failures[&id].state, FailureState::Closed);
+    assert_ne!(site.agents.ledger.copy().failures[&id].state, FailureState::Closed);
     let back = format!("/failures/{id}/unacknowledge");
     assert!(site.get(&format!("/failures/{id}"), &[("cookie", &cookie)]).await.1.contains(&back));
     assert_eq!(site.post(&back, &cookie, &good).await.status().as_u16(), 303);
-    assert!(!site.agents.ledger.read().unwrap().is_acknowledged(id));
+    assert!(!site.agents.ledger.copy().is_acknowledged(id));
 
     let (viewer, secret) = site.log_in(AccessRole::Viewer).await;
     let answer = site.post("/nodes/n3/undrain", &viewer, &format!("secret={secret}")).await;
@@ -210,7 +210,7 @@ async fn an_operator_acts_and_a_viewer_does_not() {
     assert!(!site.get("/nodes/n3", &[("cookie", &viewer)]).await.1.contains("<button>Give"));
     site.post("/logout", &cookie, "").await;
     assert_eq!(site.post("/nodes/n3/undrain", &cookie, &good).await.status().as_u16(), 401);
-    assert_eq!(site.agents.ledger.read().unwrap().nodes[&NodeId(2)].state, NodeState::Dead);
+    assert_eq!(site.agents.ledger.copy().nodes[&NodeId(2)].state, NodeState::Dead);
 }
 
 #[tokio::test]
@@ -226,7 +226,7 @@ async fn silences_are_added_and_wrong_ones_are_explained() {
     assert!(status == 400 && page.contains("node=n2") && page.contains("soon"), "{page}");
     assert_eq!(send("", "2h").await.0, 400);
     assert_eq!(send("alert%3DNodeDead%0D%0Anode%3Dn2", "2h").await.0, 303);
-    let ledger = site.agents.ledger.read().unwrap();
+    let ledger = site.agents.ledger.copy();
     let silence = ledger.silences.values().next().unwrap();
     assert_eq!((silence.matchers.len(), silence.comment.as_str()), (2, "a b"));
 }
@@ -392,7 +392,7 @@ async fn the_form_takes_a_silence_as_the_command_line_does() {
         let answer =
             site.post("/silences", &cookie, &format!("secret={secret}&lasts=1h&matchers={typed}")).await;
         assert_eq!(answer.status().as_u16(), 303, "{typed}");
-        let ledger = site.agents.ledger.read().unwrap();
+        let ledger = site.agents.ledger.copy();
         assert_eq!(ledger.silences.values().last().unwrap().matchers.len(), matchers, "{typed}");
     }
 }

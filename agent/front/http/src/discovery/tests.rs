@@ -194,7 +194,7 @@ async fn the_check_says_whether_an_instance_serves_on_this_host_also_without_a_l
 async fn an_agent_without_a_ledger_answers_with_an_error() {
     let stage = shop();
     let agent = SharedLedger::of(&stage).agent(1, stage.live.clone());
-    *agent.backend.ledger.write().unwrap() = Ledger::default();
+    *agent.backend.ledger.write() = Ledger::default();
     for path in [
         "/v1/discovery/traefik",
         "/v1/discovery/prometheus",
@@ -234,7 +234,7 @@ async fn a_list_is_kept_until_the_ledger_or_a_member_changes() {
     agent.live.send_replace(Arc::new(stage.live.clone()));
     assert!(!has("10.0.0.1").await && has(":5432").await);
     let (stop, request) = (Body::WorkloadStopped { name: "db".into() }, cluster_core::ids::RequestId(0));
-    play(&mut agent.backend.ledger.write().unwrap(), stage.now, "local", request, stop);
+    play(&mut agent.backend.ledger.write(), stage.now, "local", request, stop);
     assert!(!has(":5432").await);
 }
 
