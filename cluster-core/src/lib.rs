@@ -8,6 +8,7 @@ pub mod address;
 pub mod alerting;
 pub mod availability;
 mod calendar;
+mod checksum;
 pub mod cron;
 pub mod cut_detector;
 pub mod database;

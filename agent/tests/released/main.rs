@@ -9,6 +9,7 @@ mod level_4;
 mod level_4_care;
 mod level_4_project;
 mod level_4_site;
+mod level_5;
 
 use cluster_core::{
     ids::LogId,
@@ -83,6 +84,16 @@ fn a_log_of_level_3_gives_the_same_ledger_after_each_entry() {
 #[test]
 fn a_log_of_level_4_gives_the_same_ledger_after_each_entry() {
     assert_eq!(replay("log-4.bin"), level_4::commands().len());
+}
+
+#[test]
+fn a_log_of_level_5_gives_the_same_ledger_after_each_entry() {
+    let written = encode_log(level_5::commands());
+    if std::env::var_os("UPDATE_LEVEL_5").is_some() {
+        fs::write(released_file("log-5.bin"), &written).unwrap();
+    }
+    assert_eq!(replay("log-5.bin"), level_5::commands().len());
+    assert!(written == fs::read(released_file("log-5.bin")).unwrap(), "the encoding has changed");
 }
 
 /// The content of a file for `replay`.

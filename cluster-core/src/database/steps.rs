@@ -30,6 +30,7 @@ const SWITCH_WITHIN: Duration = Duration::from_secs(30);
 /// How long a stalled primary is kept. Meanwhile a standby on the same storage reports its own stall.
 const STALLED_FOR: Duration = Duration::from_secs(8);
 /// After a stop of all servers, how long the promotion waits for the last primary. Only it has the unlogged tables.
+/// The same applies to a volume that is mounted again.
 const RESUMES_WITHIN: Duration = Duration::from_secs(5);
 
 /// A change that is written once it has been the next one for `after`.
@@ -130,6 +131,7 @@ impl Database<'_> {
             Loss::Seconds if old.is_some_and(is_awaited) => RESTARTS_WITHIN,
             Loss::Seconds if self.nodes().any(is_awaited) => REPORTS_WITHIN,
             _ if resuming.is_some_and(is_awaited) => RESUMES_WITHIN,
+            _ if wanted == old && wanted.is_some_and(is_awaited) => RESUMES_WITHIN,
             _ if wanted.is_some_and(is_awaited) => REPORTS_WITHIN,
             _ => Duration::ZERO,
         };

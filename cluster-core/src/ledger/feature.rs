@@ -160,5 +160,7 @@ features! {
         Lineage,
         /// A copy of a volume leaves its host only after its replacement is up to date.
         ReplacedCopies,
+        /// A volume without `size` grows for a restore or an import.
+        RequestedGrowth,
     }
 }

@@ -172,6 +172,7 @@ impl RoleChange {
         match self {
             Self::SourceFound { .. }
             | Self::SourceChosen(_)
+            | Self::RemountBegun { .. }
             | Self::CopyAdded
             | Self::CopyRetired { .. }
             | Self::VerificationDue { .. } => 5,

@@ -88,6 +88,6 @@ impl Brief {
     }
 }
 
-fn facts_of(found: &FoundDirectory) -> (&str, bool, Option<&String>) {
-    (found.location(), found.new_files > 0, found.problem.as_ref())
+fn facts_of(found: &FoundDirectory) -> impl PartialEq {
+    (found.location(), found.new_files > 0, &found.users, &found.problem)
 }

@@ -3,8 +3,9 @@
 //!
 //! `brief` tells a host what to look for. `question` collects what the ledger and the hosts know, and `decide` is the
 //! one function that concludes from it. `obstacles` tells people why a volume doesn't start, and `listing` is behind
-//! `holdfast data list`.
+//! `holdfast data list`. `abandoned` checks workload files.
 
+pub mod abandoned;
 mod brief;
 mod decide;
 pub mod listing;

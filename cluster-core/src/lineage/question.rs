@@ -4,7 +4,7 @@ use crate::{
     database::volume::Volume,
     ids::NodeId,
     ledger::{
-        Driver, FoundDirectory, FoundImage, Inventory, Ledger, Lineage, Node, NodeState, Role,
+        Driver, FoundDirectory, FoundImage, Inventory, Ledger, Lineage, Node, NodeState, ProgramId, Role,
         VOLUME_ABILITY, WorkloadSpec,
     },
     recovery::{placement::needs, places::fulfils},
@@ -16,6 +16,7 @@ pub struct Question<'l> {
     pub service: &'l str,
     /// Empty if the service names no directory.
     pub path: &'l str,
+    pub program: Option<ProgramId>,
     pub from: Option<&'l str>,
     pub copies: usize,
     /// The volume that a restored ledger has.
@@ -144,6 +145,7 @@ impl<'l> Question<'l> {
         let others = Volume::all(ledger).filter(|other| other.service_name != service);
         Self {
             service,
+            program: ProgramId::of(spec),
             records: known_lineages(ledger),
             in_use: others.filter_map(|other| other.copies.roles.system).collect(),
             hosts: ledger.nodes.iter().filter(|(_, node)| is_member(node)).map(host).collect(),
@@ -159,7 +161,8 @@ impl<'l> Question<'l> {
     pub fn lineages(&self) -> impl Iterator<Item = &Lineage> {
         let is_allowed = |name: &String| self.host(name).is_some_and(|host| host.is_allowed);
         self.records.values().filter(move |lineage| {
-            let is_at_path = lineage.path == self.path && lineage.hosts.iter().any(is_allowed);
+            let is_at_path =
+                lineage.is_used_by(self.path, self.program) && lineage.hosts.iter().any(is_allowed);
             let is_related =
                 lineage.service == self.service || is_at_path || Some(lineage.system) == self.expected;
             is_related && !self.in_use.contains(&lineage.system)

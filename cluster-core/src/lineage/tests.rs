@@ -175,6 +175,7 @@ impl World {
         self.ended.retain(|lineage| lineage.system != system);
         self.expected = None;
         self.volume = Some(Lineage {
+            program: None,
             system,
             service: SERVICES[self.service].to_owned(),
             path: PATH.to_owned(),

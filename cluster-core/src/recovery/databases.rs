@@ -48,6 +48,7 @@ const fn identify(change: &RoleChange) -> (u8, u64) {
         RoleChange::CopyAdded => (10, 0),
         RoleChange::CopyRetired { index } => (11, *index as u64),
         RoleChange::VerificationDue { last } => (12, *last),
+        RoleChange::RemountBegun { generation } => (13, generation.0),
         RoleChange::UpgradeAdvanced { stage } => (8, *stage as u64),
         RoleChange::PrimaryStalled { generation } => (7, generation.0),
     }

@@ -529,11 +529,8 @@ pub fn is_first_start(placement: &Placement) -> bool {
 /// FNV-1a over the input, then the finalizer of splitmix64, so that similar inputs get very different values.
 fn tie(ledger: &Ledger, workload: &str, index: u32, node: NodeId) -> u64 {
     let seed = ledger.cluster.as_ref().map_or(0, |cluster| cluster.id.0);
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     let bytes = seed.to_le_bytes().into_iter().chain(workload.bytes());
-    for byte in bytes.chain(index.to_le_bytes()).chain(node.0.to_le_bytes()) {
-        hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    }
+    let mut hash = crate::checksum::of(bytes.chain(index.to_le_bytes()).chain(node.0.to_le_bytes()));
     hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     hash ^ (hash >> 31)

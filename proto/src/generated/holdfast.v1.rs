@@ -3213,6 +3213,14 @@ pub struct ExaminedSource {
     /// A volume whose files the engine provides only while a container uses it, such as one on NFS.
     #[prost(bool, tag = "4")]
     pub remote: bool,
+    /// The workload that has given it back, and so has older data.
+    #[prost(string, optional, tag = "5")]
+    pub given_back_by: ::core::option::Option<::prost::alloc::string::String>,
+    /// The files that were written after it was copied in. All files, if it wasn't.
+    #[prost(uint64, tag = "6")]
+    pub new_files: u64,
+    #[prost(message, optional, tag = "7")]
+    pub written_at: ::core::option::Option<::prost_types::Timestamp>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExaminedImage {

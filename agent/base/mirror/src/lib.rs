@@ -1,6 +1,7 @@
 //! Copies and measures a directory tree that a running service may change.
 
 mod copy;
+pub mod marks;
 mod walk;
 
 pub use copy::mirror;

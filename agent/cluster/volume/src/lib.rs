@@ -26,7 +26,7 @@ mod settings;
 pub use blocks::wire;
 pub use error::Error;
 pub use host::{available, check_directory};
-pub use inventory::Surveyor;
+pub use inventory::{Surveyor, originals_file};
 pub use settings::{Certificate, RunDirectory, Settings, VARIABLE};
 
 use std::{io::Write as _, process::ExitCode};

@@ -3,6 +3,7 @@
 use crate::error::Error;
 use aws_lc_rs::digest::{SHA256, digest};
 use cluster_core::ids::NodeId;
+use holdfast_common::mounts::volume::RUN_DIRECTORY;
 use holdfast_guard::spec::VolumeMount;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::path::{Path, PathBuf};
@@ -46,19 +47,12 @@ pub(crate) fn from_environment<T: DeserializeOwned>() -> Result<T, Error> {
 pub struct RunDirectory(PathBuf);
 
 impl RunDirectory {
-    const PARENT: &str = "/run/holdfast-volumes";
-
     #[must_use]
     pub fn of(node: NodeId, service: &str) -> Self {
         // The path of a socket is too short for the longest names.
         let hash = digest(&SHA256, format!("{node}/{service}").as_bytes());
         let id: String = hash.as_ref()[..6].iter().map(|byte| format!("{byte:02x}")).collect();
-        Self(format!("{}/{service:.32}-{id}", Self::PARENT).into())
-    }
-
-    /// Whether the source of a mount is that of any volume.
-    pub(crate) fn is_disk(source: &Path) -> bool {
-        source.starts_with(Self::PARENT)
+        Self(format!("{RUN_DIRECTORY}/{service:.32}-{id}").into())
     }
 
     /// What the guard of the service checks and watches.

@@ -50,7 +50,7 @@ pub fn of_data(old: &Project, new: &Project) -> Vec<String> {
             if let Some(passed) = before.list("volumes").find(|passed| passed["target"] == **target) {
                 let source = passed["source"].as_str().unwrap_or(target);
                 lines.push(format!(
-                    "warning: a rollback gives service {name} {source} again, without later writes"
+                    "warning: if this update fails, a rollback gives service {name} {source} again, without later writes"
                 ));
             } else if !old_paths.contains(mount.path.as_str()) && !new.imports.contains_key(&mount.path) {
                 lines.push(format!(
@@ -77,6 +77,35 @@ pub fn exchanged_paths<'p>(old: &'p Project, new: &'p Project) -> BTreeMap<&'p s
         .filter(|(before, _)| is_unused(before))
         .map(|(before, after)| (before.path.as_str(), after.path.as_str()))
         .collect()
+}
+
+/// A place in the containers of a service.
+#[derive(Debug, PartialEq, Eq)]
+pub struct MountPoint<'p> {
+    pub service: &'p str,
+    pub target: &'p str,
+}
+
+/// The places where `new` mounts something else instead of the data that a service writes now.
+#[must_use]
+pub fn abandoned_mounts<'p>(old: &'p Project, new: &Project) -> Vec<MountPoint<'p>> {
+    let mut found = Vec::new();
+    for (service, before) in &old.services {
+        let Some(after) = new.services.get(service) else { continue };
+        for (target, mount) in &before.mounts {
+            let is_written = matches!(mount.kind, MountKind::Volume | MountKind::Data) && !mount.read_only;
+            let is_kept = after
+                .mounts
+                .values()
+                .any(|other| other.kind != MountKind::ReadOnlyFiles && is_within(&mount.path, &other.path));
+            let has_other = after.mounts.contains_key(target)
+                || after.list("volumes").any(|passed| passed["target"] == **target);
+            if is_written && !is_kept && has_other {
+                found.push(MountPoint { service, target });
+            }
+        }
+    }
+    found
 }
 
 /// The paths of the host that services have written in the data, and that `new` would take from the host again.
@@ -137,6 +166,11 @@ mod tests {
         assert!(
             outdated_sources(&read, &of_host).is_empty() && outdated_sources(&written, &written).is_empty()
         );
+        for other in [&read, &of_host, &with(volume("certs", "/c"))] {
+            assert_eq!(abandoned_mounts(&written, other), [MountPoint { service: "web", target: "/c" }]);
+        }
+        assert_eq!(abandoned_mounts(&written, &with(bind("./certs", "/elsewhere"))), []);
+        assert_eq!(abandoned_mounts(&of_host, &written), []);
         assert!(of_data(&written, &written).is_empty());
         assert!(of_data(&of_host, &written)[0].contains("a rollback"));
         let lines = of_data(&written, &with(volume("certs", "/c")));

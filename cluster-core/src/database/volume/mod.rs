@@ -1,14 +1,15 @@
 //! Ties the roles of a volume's servers to the service that uses the volume (`docs/internals/adr/0021-volumes.md`).
 //!
 //! `origin` says which data a new volume begins with, `service` where and when the service runs, `orders` what the servers
-//! need to know beside their duty, `replacement` how a copy leaves its host, `damage` what follows from a damaged copy, and
-//! `troubles` what people are told.
+//! need to know beside their duty, `replacement` how a copy leaves its host, `damage` what follows from a damaged copy,
+//! `size` how large the volume is, and `troubles` what people are told.
 
 mod damage;
 pub mod orders;
 pub mod origin;
 mod replacement;
 pub mod service;
+mod size;
 #[cfg(test)]
 mod tests;
 mod troubles;
@@ -19,7 +20,9 @@ use super::{
 };
 use crate::{
     ids::NodeId,
-    ledger::{Ledger, Lineage, Slot, VolumeReport, VolumeSpec, Workload, service_of_volume, volume_name},
+    ledger::{
+        Ledger, Lineage, ProgramId, Slot, VolumeReport, VolumeSpec, Workload, service_of_volume, volume_name,
+    },
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -91,6 +94,7 @@ impl<'l> Volume<'l> {
             generation: primary.generation,
             primary: primary.leading.as_ref().map(|_| ledger.node_name(primary.node)),
             hosts: self.copies.nodes().map(|node| ledger.node_name(node)).collect(),
+            program: self.service().and_then(|service| ProgramId::of(&service.spec)),
             end: None,
         })
     }
@@ -98,7 +102,7 @@ impl<'l> Volume<'l> {
     /// The changes that only a volume has.
     pub(super) fn steps(&self) -> Vec<Step> {
         let changes = self.end_of_search().into_iter().chain(self.replacement());
-        changes.map(now).chain(self.routine_comparison()).collect()
+        changes.map(now).chain(self.routine_comparison()).chain(self.remount()).collect()
     }
 
     /// Whether only the last pass of an adoption or a give-back is left.

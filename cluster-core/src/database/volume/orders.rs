@@ -3,13 +3,10 @@
 use super::Volume;
 use crate::{
     ids::NodeId,
-    ledger::{Driver, Revocation, VOLUME_PORT, VolumeSpec, VolumeUsage},
+    ledger::{Driver, Revocation, VOLUME_PORT},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// A volume without `size` grows by half when it is this full.
-const GROWS_AT_PERCENT: u32 = 60;
 
 /// A server outlives the agent that started it, so this format is stable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +38,9 @@ pub struct VolumeOrders {
     /// The service's systemd unit.
     #[serde(default)]
     pub unit: Option<String>,
+    /// A restore or an import may ask for space.
+    #[serde(default)]
+    pub grows_on_request: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +81,7 @@ impl Volume<'_> {
             allocate_bytes: self.wanted_bytes(),
             usable_bytes: self.usable_bytes(),
             verification: self.copies.roles.verification,
+            grows_on_request: self.grows_on_request(),
             verifies_slowly: integrity.is_routine,
             keeps_image: !integrity.damaged.is_empty() || integrity.undecided_blocks > 0,
             unit: service.and_then(|service| match &service.driver {
@@ -119,37 +120,5 @@ impl Volume<'_> {
             && has_data_here
             && !ledger.away_on(node).any(|(name, _)| name == self.service_name)
             && !ledger.revocations.values().any(may_hold_it)
-    }
-
-    /// The size to which the file system may grow: what is wanted now, as far as each running server has the capacity. An
-    /// image may be larger, from a `size` that was withdrawn.
-    #[must_use]
-    pub fn usable_bytes(&self) -> u64 {
-        let wanted = match (self.spec.size_bytes, self.usage()) {
-            (Some(size), None) => size,
-            _ => self.wanted_bytes(),
-        };
-        self.capacities().min().unwrap_or(0).min(wanted.next_multiple_of(VolumeSpec::SIZE_STEP))
-    }
-
-    /// A new primary reports none before its mount.
-    fn usage(&self) -> Option<VolumeUsage> {
-        self.report_of_primary().and_then(|report| report.usage).or(self.copies.roles.volume.usage)
-    }
-
-    fn capacities(&self) -> impl Iterator<Item = u64> {
-        let reports = self.copies.nodes().filter_map(|node| self.report_of(node));
-        reports.map(|report| report.capacity_bytes).filter(|bytes| *bytes > 0)
-    }
-
-    fn wanted_bytes(&self) -> u64 {
-        let usage = self.usage();
-        let filling = usage.filter(|usage| usage.used_percent >= GROWS_AT_PERCENT);
-        let grown = filling.map(|usage| usage.size_bytes.saturating_add(usage.size_bytes / 2));
-        let asked = self.spec.size_bytes.or(grown);
-        // Space that the file system doesn't use yet obliges nobody, so a size that doesn't fit can be withdrawn.
-        let capacity = || self.report_of_primary().map(|report| report.capacity_bytes);
-        let in_use = usage.map(|usage| usage.size_bytes).or_else(capacity);
-        asked.max(in_use).unwrap_or(0).min(*VolumeSpec::SIZE_BYTES.end())
     }
 }

@@ -3,8 +3,13 @@
 use super::Volume;
 use crate::{
     ids::NodeId,
-    ledger::{DataPlace, InstanceState, MountState, Placement, Workload},
-    recovery::{node_loads::NodeLoads, obstacles, placement::needs, places::fulfils},
+    ledger::{DataPlace, InstanceState, MountState, Move, Placement, Workload},
+    recovery::{
+        node_loads::NodeLoads,
+        obstacles,
+        placement::{is_candidate, needs},
+        places::fulfils,
+    },
     text::{Text, catalogue::volumes},
 };
 
@@ -29,11 +34,27 @@ impl Volume<'_> {
         let needed = if wants_volume { MountState::Mounted } else { MountState::GivenBack };
         let is_ready = self.report_of_primary().is_some_and(|report| report.mount == needed)
             && self.copies.roles.switch.is_none()
+            && !self.awaits_importing_host()
             && self.wanted_switch().is_none();
         match self.copies.leading() {
             Some((primary, _)) if is_ready && !primary.steps_down => DataPlace::Only(primary.node),
             _ => DataPlace::AwaitVolume,
         }
+    }
+
+    /// Whether the copy on the host with the project's files is still catching up.
+    fn awaits_importing_host(&self) -> bool {
+        let copies = &self.copies;
+        copies.roles.volume.importing_host.is_some_and(|host| {
+            let has_problem = copies
+                .server(host)
+                .and_then(|server| server.report())
+                .is_some_and(|report| !report.trouble.is_empty());
+            copies.ledger.nodes.get(&host).is_some_and(is_candidate)
+                && copies.server(host).is_some()
+                && copies.primary().is_some_and(|primary| primary.node != host)
+                && !(has_problem || copies.streams(host))
+        })
     }
 
     #[must_use]
@@ -80,7 +101,14 @@ impl Volume<'_> {
         let (service, slot) =
             self.service().zip(self.service_slot()).filter(|_| !self.copies.is_in_maintenance())?;
         let from = self.copies.leading()?.0.node;
-        let order = slot.moving.filter(|order| order.from == from);
+        let import = self
+            .copies
+            .roles
+            .volume
+            .importing_host
+            .filter(|to| *to != from)
+            .map(|to| Move { from, to: Some(to) });
+        let order = slot.moving.filter(|order| order.from == from).or(import);
         let gave_up =
             slot.last == InstanceState::Failed && slot.avoid == Some(from) && service.spec.recovery.migrate;
         let is_stuck =

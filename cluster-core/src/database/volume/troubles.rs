@@ -72,23 +72,22 @@ impl Volume<'_> {
         let mut notes = Vec::new();
         for (id, node) in &ledger.nodes {
             let host = &node.profile.name;
-            let Some(inventory) =
-                node.inventory.as_ref().filter(|found| found.knows(self.copies.roles.system))
-            else {
-                continue;
-            };
-            let directories = inventory.directories.iter().filter(|found| found.path == self.spec.path);
-            for found in directories.filter(|found| found.new_files > 0) {
-                let (count, place, example) = (found.new_files, found.location(), &found.newest_file);
-                notes.push((*id, volumes::WRITTEN_BESIDE.with(&[&name, host, &place, &count, example])));
+            let inventory = node.inventory.iter().filter(|found| found.knows(self.copies.roles.system));
+            let mut users =
+                self.report_of(*id).map(|report| report.users_of_original.clone()).unwrap_or_default();
+            for found in
+                inventory.flat_map(|all| &all.directories).filter(|found| found.path == self.spec.path)
+            {
+                users.extend_from_slice(&found.users);
+                if found.new_files > 0 {
+                    let (count, place, example) = (found.new_files, found.location(), &found.newest_file);
+                    notes.push((*id, volumes::WRITTEN_BESIDE.with(&[&name, host, &place, &count, example])));
+                }
             }
-        }
-        for node in self.copies.nodes() {
-            let users =
-                self.report_of(node).map(|report| report.users_of_original.as_slice()).unwrap_or_default();
+            users.sort_unstable();
+            users.dedup();
             if !users.is_empty() {
-                let host = ledger.node_name(node);
-                notes.push((node, volumes::ORIGINAL_IN_USE.with(&[&name, &host, &Text::names(users)])));
+                notes.push((*id, volumes::ORIGINAL_IN_USE.with(&[&name, host, &Text::names(&users)])));
             }
         }
         notes

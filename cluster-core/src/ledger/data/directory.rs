@@ -4,7 +4,7 @@
 use super::place::{DataPlace, Wait};
 use crate::{
     ids::NodeId,
-    ledger::{Kind, Ledger, Lineage, Mark, Node, Slot, VolumeEnd, Workload},
+    ledger::{Kind, Ledger, Lineage, Mark, Node, ProgramId, Slot, VolumeEnd, Workload},
     lineage::known_lineages,
     recovery::places::fulfils,
 };
@@ -46,7 +46,7 @@ impl Ledger {
             return None;
         }
         let is_renamed = |lineage: &Lineage, host: &str| {
-            spec.data_directory() == Some(&lineage.path)
+            lineage.is_used_by(spec.data_directory().unwrap_or_default(), ProgramId::of(spec))
                 && self.workloads.get(&lineage.service).is_none_or(|former| former.deleted)
                 && self.node_by_name(host).is_some_and(|(_, node)| fulfils(&spec.placement.require, node))
         };
@@ -75,22 +75,26 @@ impl Ledger {
     }
 
     /// Called for each placement. One on another node follows an accepted loss, or takes the files along in a snapshot.
+    /// The record also follows a new name or command of the workload.
     pub(in crate::ledger) fn note_start_without_directory(&mut self, name: &str, node: NodeId) {
         let Some(workload) = self.workloads.get(name) else { return };
         let leaves_it = self.node_of_directory(workload).is_some_and(|home| home != node);
-        if !leaves_it && workload.spec.data.is_none() {
+        if workload.directory.is_none() && workload.spec.data.is_none() {
             return;
         }
+        let program = ProgramId::of(&workload.spec);
         let (given_back, host) = (self.given_back_volume(name), self.node_name(node));
         if leaves_it && let Some(workload) = self.workloads.get_mut(name) {
             workload.directory = None;
         }
         match given_back {
             Some((lineage, _)) if leaves_it => self.record_end(lineage, VolumeEnd::Replaced),
-            Some((lineage, former)) if former != host || lineage.service != name => {
+            Some((lineage, former))
+                if former != host || lineage.service != name || lineage.program != program =>
+            {
                 // The higher generation lets this record succeed those that the hosts have.
                 let generation = self.generation.max(lineage.generation.next());
-                let mut moved = Lineage { service: name.to_owned(), generation, ..lineage };
+                let mut moved = Lineage { service: name.to_owned(), generation, program, ..lineage };
                 moved.hosts.insert(host.clone());
                 self.record_end(moved, VolumeEnd::GivenBack { host });
             }

@@ -10,7 +10,7 @@ use crate::{
     database::{Database, volume::origin::Origin},
     ids::{Generation, InstanceId, NodeId},
     ledger::{
-        DataSource, EventType, Feature, Ledger, Rejection, RejectionReason, Reply, Workload,
+        DataSource, EventType, Feature, Ledger, Rejection, RejectionReason, Remount, Reply, Workload,
         apply::{Entry, Outcome, reject},
     },
     limits::NUMBER_MAX,
@@ -133,6 +133,9 @@ impl Ledger {
                 return self.source_decided(entry, name, Some(search), source);
             }
             RoleChange::SourceChosen(source) => return self.source_decided(entry, name, None, source),
+            RoleChange::RemountBegun { generation } => {
+                Some(remount_begun(&database, entry, generation, &mut roles)?)
+            }
             RoleChange::CopyAdded => return self.copy_added(entry, name),
             RoleChange::CopyRetired { index } => return self.copy_retired(entry, name, index),
             RoleChange::ArchiveOrdered(order) => Some(archive::ordered(&database, entry, order, &mut roles)?),
@@ -282,6 +285,23 @@ fn primary_stalled(
         &database.ledger.node_name(primary.node),
         &database.ledger.node_name(to),
     ]))
+}
+
+/// It is a switch to the same host, so it has the rules of every other promotion.
+fn remount_begun(
+    database: &Database<'_>,
+    entry: &Entry<'_>,
+    generation: Generation,
+    roles: &mut Roles,
+) -> Result<Text, Rejection> {
+    let volume = database.volume().ok_or_else(|| stale("the remount"))?;
+    let primary = roles.primary.as_mut().filter(|primary| primary.generation == generation);
+    let (primary, size_bytes) =
+        primary.zip(volume.size_after_remount()).ok_or_else(|| stale("the remount"))?;
+    primary.steps_down = true;
+    roles.switch = Some(Switch { to: primary.node, since: entry.now });
+    roles.volume.remount = Some(Remount { size_bytes, ordered_at: entry.now });
+    Ok(volumes::REMOUNTED.with(&[&volume.service_name]))
 }
 
 /// A primary makes a password whenever the ledger has none.

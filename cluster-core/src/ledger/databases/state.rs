@@ -585,6 +585,10 @@ pub enum RoleChange {
     VerificationDue {
         last: u64,
     },
+    /// This primary of a volume steps down and is promoted again, so that its file system can grow.
+    RemountBegun {
+        generation: Generation,
+    },
 }
 
 impl RoleChange {

@@ -3,8 +3,8 @@
 use crate::{
     ids::{FailureId, NodeId},
     ledger::{
-        Feature, InstanceState, Kind, Ledger, Node, NodeState, Placement, Role, Run, Slot, Workload,
-        apply::Entry, workloads::index::Mark,
+        Feature, InstanceState, Kind, Ledger, Node, NodeState, Placement, Role, Run, Slot, VolumeEnd,
+        Workload, apply::Entry, workloads::index::Mark,
     },
     text::{Text, catalogue::records},
     time::WallTime,
@@ -66,6 +66,7 @@ impl Ledger {
         let Some(workload) = self.workloads.get(name) else { return };
         if workload.deleted && workload.slots.values().all(|slot| slot.placement.is_none()) {
             let slots = workload.slots.clone();
+            self.end_volume(name, VolumeEnd::Deleted);
             self.workloads.remove(name);
             slots.into_iter().for_each(|(index, slot)| self.retire_data(name, index, slot));
             self.retire_volume(entry, name);

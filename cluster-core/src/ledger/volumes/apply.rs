@@ -88,6 +88,7 @@ impl Ledger {
         if let Some(roles) = self.roles_mut(&volume_name(name)) {
             // With snapshots, the directory itself records that the service has used it.
             roles.is_unproven &= backed_up_path.is_some();
+            roles.volume.importing_host = None;
         }
         let node_name = self.node_name(node);
         let Some(slot) = self.slot_mut(name, 0) else { return };
@@ -114,7 +115,6 @@ impl Ledger {
     /// Called when a deleted service has stopped. If it is applied again, it continues with its images.
     pub(in crate::ledger) fn retire_volume(&mut self, entry: &Entry<'_>, service: &str) {
         if Volume::of_service(self, service).is_some() {
-            self.end_volume(service, VolumeEnd::Deleted);
             self.retire_copies(&volume_name(service));
             self.remove_volume(entry, service);
         }
@@ -131,10 +131,10 @@ impl Ledger {
         self.remove_free_slots(entry, &name);
     }
 
-    /// A restore keeps the replaced files, so the volume needs room for both.
+    /// A restore keeps the replaced files, so a volume that can't grow needs room for both.
     pub(in crate::ledger) fn check_room_for_restore(&self, name: &str) -> Checked {
-        let Some(usage) = Volume::of_service(self, name).and_then(|volume| volume.report_of_primary()?.usage)
-        else {
+        let fixed = Volume::of_service(self, name).filter(|volume| !volume.grows_on_request());
+        let Some(usage) = fixed.and_then(|volume| volume.report_of_primary()?.usage) else {
             return Ok(());
         };
         let needed = self

@@ -82,6 +82,10 @@ impl Ledger {
         let Some(roles) = self.roles_mut(servers) else { return };
         if is_primary {
             roles.volume.usage = new.usage.or(roles.volume.usage);
+            roles
+                .volume
+                .remount
+                .take_if(|remount| new.usage.is_some_and(|usage| usage.size_bytes >= remount.size_bytes));
         }
         let integrity = &mut roles.volume.integrity;
         let before = integrity.damaged.clone();

@@ -79,8 +79,14 @@ impl Ledger {
                 (Some(system), volumes::CONTINUES_WITH_IMAGE.with(&[&service, &self.node_name(node)]))
             }
         };
-        let others = other_hosts_with_images(&volume, system).filter(|node| Some(*node) != source.node());
-        let mut hosts = source.node().into_iter().chain(others).collect::<Vec<_>>().into_iter();
+        let is_project = volume.service().is_some_and(|service| service.spec.compose().is_some());
+        let from = volume.spec.from.as_ref().filter(|_| is_project && !volume.is_adopted());
+        let importing_host = from
+            .and_then(|from| Some(self.node_by_name(from)?.0))
+            .filter(|from| Some(*from) != source.node());
+        let first: Vec<NodeId> = source.node().into_iter().chain(importing_host).collect();
+        let others = other_hosts_with_images(&volume, system).filter(|node| !first.contains(node));
+        let mut hosts = first.iter().copied().chain(others).collect::<Vec<_>>().into_iter();
         if let DataSource::Image { newest, .. } = source {
             // The next primary must outrank every record of the volume, also those from another cluster.
             self.generation = self.generation.max(newest);
@@ -93,6 +99,7 @@ impl Ledger {
         let roles = workload.roles.get_or_insert_default();
         roles.system = system;
         roles.volume.first_start = Some(FirstStart::From(source));
+        roles.volume.importing_host = importing_host;
         roles.volume.accepts_loss = false;
         match search {
             Some(_) => self.event(entry, EventType::RoleChanged, servers, summary, &[]),
@@ -121,8 +128,8 @@ impl Ledger {
         }
     }
 
-    /// Must be called before the volume is removed.
-    pub(super) fn end_volume(&mut self, service: &str, end: VolumeEnd) {
+    /// Must be called before the volume or its service is removed.
+    pub(in crate::ledger) fn end_volume(&mut self, service: &str, end: VolumeEnd) {
         let lineage = Volume::of_service(self, service).and_then(|volume| volume.lineage());
         if let Some(lineage) = lineage.filter(|_| self.has(Feature::Lineage)) {
             self.record_end(lineage, end);

@@ -3,8 +3,9 @@
 
 use super::state::{DirectorySummary, ImageRank};
 use crate::{
+    checksum,
     ids::{Generation, NodeId},
-    ledger::{Ledger, Reply, apply::Outcome, is_default, validate::ensure},
+    ledger::{Driver, Kind, Ledger, Reply, WorkloadSpec, apply::Outcome, is_default, validate::ensure},
     limits::INVENTORY_MAX,
 };
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,29 @@ pub struct Lineage {
     pub hosts: BTreeSet<String>,
     /// `None`: the volume was in use when this was recorded.
     pub end: Option<VolumeEnd>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub program: Option<ProgramId>,
+}
+
+/// A checksum of what a singleton runs. It identifies a renamed workload whose file doesn't name the data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProgramId(pub u64);
+
+impl ProgramId {
+    #[must_use]
+    pub fn of(spec: &WorkloadSpec) -> Option<Self> {
+        let words: Vec<&String> = match &spec.driver {
+            Driver::Exec => spec.exec.command.iter().chain(&spec.exec.working_dir).collect(),
+            Driver::Systemd { unit } => vec![unit],
+            // The image may change with each release.
+            Driver::Docker(container) => container.volumes.iter().collect(),
+            Driver::Compose(project) => {
+                project.images.iter().flat_map(|(service, image)| [service, &image.name]).collect()
+            }
+        };
+        let bytes = words.iter().flat_map(|word| word.bytes().chain([0]));
+        (spec.kind == Kind::Singleton && !words.is_empty()).then(|| Self(checksum::of(bytes)))
+    }
 }
 
 /// In the order in which one end can follow another.
@@ -45,6 +69,12 @@ impl Lineage {
     #[must_use]
     pub fn is_newer_than(&self, other: &Self) -> bool {
         (self.generation, &self.end) > (other.generation, &other.end)
+    }
+
+    /// Whether a workload of any name would use this volume's directory. `path` is empty if the workload names none.
+    #[must_use]
+    pub fn is_used_by(&self, path: &str, program: Option<ProgramId>) -> bool {
+        if path.is_empty() { program.is_some() && program == self.program } else { path == self.path }
     }
 
     /// Whether other data has succeeded the volume's.
@@ -109,7 +139,7 @@ impl ImageContent {
     }
 }
 
-/// The plain directory at the path of a volume, or an original that an adoption has kept beside it.
+/// The plain directory at the path of a volume, or an original that an adoption has kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundDirectory {
     /// As the workload names it.
@@ -121,6 +151,9 @@ pub struct FoundDirectory {
     pub new_files: u64,
     /// The newest of them, relative to the directory.
     pub newest_file: String,
+    /// The processes that still use an original of a Compose project.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub users: Vec<String>,
     /// Why the directory can't be read.
     #[serde(default, skip_serializing_if = "is_default")]
     pub problem: Option<String>,

@@ -14,6 +14,9 @@ pub struct VolumeRoles {
     /// Set until the first primary serves, unless the directory of a running service is adopted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub first_start: Option<FirstStart>,
+    /// The host whose files a Compose project copies into the images that it continues with. Set until its first start.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub importing_host: Option<NodeId>,
     /// An operator accepts the best data that is available, until the next promotion.
     #[serde(default, skip_serializing_if = "is_default")]
     pub accepts_loss: bool,
@@ -25,6 +28,16 @@ pub struct VolumeRoles {
     pub usage: Option<VolumeUsage>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub integrity: Integrity,
+    /// Set until the file system has grown.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub remount: Option<Remount>,
+}
+
+/// The primary was told to mount the volume again, so that the file system can grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Remount {
+    pub size_bytes: u64,
+    pub ordered_at: WallTime,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -121,6 +121,19 @@ pub struct VolumeReport {
     /// Processes that still use the original of the adopted directory, such as `nginx (process 812)`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub users_of_original: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub space_request: Option<SpaceRequest>,
+    /// Its image couldn't get the capacity that is wanted now.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cannot_grow: bool,
+}
+
+/// A restore or an import waits for free space in the volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpaceRequest {
+    pub free_bytes: u64,
+    /// The primary's host can't grow a file system that is mounted.
+    pub needs_remount: bool,
 }
 
 impl VolumeReport {
@@ -133,6 +146,10 @@ impl VolumeReport {
             self.is_corrupt = false;
             self.users_of_original.clear();
             self.verification.iter_mut().for_each(|verification| verification.findings = None);
+        }
+        if !Feature::RequestedGrowth.is_in(level) {
+            self.space_request = None;
+            self.cannot_grow = false;
         }
         let findings = self.verification.as_mut().and_then(|verification| verification.findings.as_mut());
         for names in

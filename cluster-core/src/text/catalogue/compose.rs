@@ -42,7 +42,7 @@ templates! {
     6326 ENGINE_GONE "its containers have exited, and the engine doesn't answer: {0}"
     6327 COMMAND_RUN "{0} was run in {1}"
     6328 ADOPTION_FAILED "the adoption failed, and the original containers were started again: {0}; apply a \
-        corrected project, or delete the workload and apply it again"
+        corrected project, or delete the workload and apply it again with --replace-data"
     6329 OTHER_IMAGE "{0} is another image on this host than the one that has written the data; run \
         `docker tag {1} {0}`"
     6330 NO_CONTAINER "{0} has no running container; see `holdfast workload show {1}`"
@@ -52,4 +52,6 @@ templates! {
     6334 PATH_IN_USE "the container {0} runs, and may write {1}; stop it first"
     6335 SOURCE_RENAMED "{0} is outdated, because it was copied in before under another name. Give it that name again; \
         or, to continue with its older files, delete the workload and apply it with --replace-data"
+    6336 ROLLBACK_ABANDONS_DATA "that version gives service {0} other data at {1}, without what the service \
+        has written since. To accept that, apply the earlier Compose file with --replace-data"
 }

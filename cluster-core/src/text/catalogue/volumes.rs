@@ -92,4 +92,11 @@ templates! {
     4365 NO_SUCH_DATA "{1} has no usable data of {0} at {2}; see `holdfast data list {0}`"
     4366 DIRECTORIES_DIFFER "the data of {0} may be in {2} on any of {1}. Set data.from to the host with the right \
         data, or choose now: {3}"
+    4367 REMOUNTED "the volume of {0} is mounted again, because its host can't grow a mounted file system"
+    4368 PROJECT_RENAMED "workload {0}: it would start empty, but the deleted workload {1} had the same \
+        services, and its data is in images on {2}. Continue with --name {1}, or start without that data with \
+        --replace-data"
+    4369 DIRECTORY_EXCLUDED "workload {0}: placement.require excludes {1}, the only host with its files in \
+        {2}. First add data.copies or data.backup, or move it without its files with `holdfast workload migrate \
+        {0} --accept-loss`"
 }

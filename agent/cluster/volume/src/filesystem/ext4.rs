@@ -13,6 +13,7 @@ use crate::{
 };
 use bytes::Buf as _;
 use cluster_core::ledger::{SyncMode, VolumeReport, VolumeUsage};
+use holdfast_common::mounts::volume::BYTES_PER_INODE;
 use rustix::thread::{CapabilitySet, capabilities};
 use std::{
     collections::BTreeSet,
@@ -25,7 +26,6 @@ use std::{
 /// Fixed, so that a volume from a new host can be mounted on an old one. With `meta_bg`, growing moves no blocks.
 const FEATURES: &str = "none,has_journal,ext_attr,dir_index,filetype,extent,64bit,flex_bg,meta_bg,sparse_super,large_file,\
     huge_file,dir_nlink,extra_isize,metadata_csum";
-pub const BYTES_PER_INODE: u64 = 8_192;
 const RESIZE: libc::Ioctl = libc::_IOW::<u64>(b'f' as u32, 16);
 
 pub fn format(device: &Path) -> Result<(), Error> {

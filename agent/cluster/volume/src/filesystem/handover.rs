@@ -1,7 +1,7 @@
 //! Moves the service's files from a plain directory into the volume, and back. The first pass runs beside the service, and
 //! the last one while it is stopped. The source is never deleted.
 
-use super::{DATA, Worker, ext4::BYTES_PER_INODE, mount, original};
+use super::{DATA, Worker, mount, original};
 use crate::{
     error::{Context as _, Error, if_exists},
     host, say,
@@ -10,7 +10,10 @@ use cluster_core::{
     database::volume::orders::Task,
     ledger::{DirectorySummary, MountState, VolumeSpec},
 };
-use holdfast_common::{mounts, user::User};
+use holdfast_common::{
+    mounts::{self, volume::BYTES_PER_INODE},
+    user::User,
+};
 use holdfast_mirror::{mirror, summarize};
 use std::{
     fs::{self, File, Permissions},

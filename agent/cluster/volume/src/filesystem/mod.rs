@@ -8,7 +8,7 @@ pub mod ext4;
 pub mod handover;
 mod loop_setup;
 pub mod mount;
-mod original;
+pub mod original;
 mod owners;
 mod sqlite;
 mod users;
@@ -20,9 +20,9 @@ use crate::{
 };
 use cluster_core::{
     database::volume::orders::{Task, VolumeOrders},
-    ledger::{MountState, SyncMode, VolumeUsage},
+    ledger::{MountState, SpaceRequest, SyncMode, VolumeUsage},
 };
-use holdfast_common::mounts;
+use holdfast_common::mounts::{self, volume::SpaceRequests};
 use mount::LoopDevice;
 use rustix::fs::{StatVfsMountFlags, fstatvfs, syncfs};
 use sqlite::JournalWatch;
@@ -61,6 +61,7 @@ pub struct Progress {
     pub kept: Option<PathBuf>,
     /// As in `VolumeReport`.
     pub users_of_original: Vec<String>,
+    pub space_request: Option<SpaceRequest>,
     /// A failure that the service can run with.
     pub problem: Option<String>,
 }
@@ -215,6 +216,7 @@ impl Worker {
         fs::create_dir_all(path).at("create", path)?;
         mount::attach(&staging.join(DATA), path, "", libc::MS_BIND, "").at("mount the volume at", path)?;
         mount::detach(&staging).at("unmount", &staging)?;
+        self.note_space_request();
         let mut state = self.state();
         state.users.admit(&self.run.users())?;
         state.progress.mount = MountState::Mounted;
@@ -283,6 +285,7 @@ impl Worker {
             let usage = ext4::usage(device, root)?;
             self.check_mount(root)?;
             self.note_usage(usage);
+            self.note_space_request();
             if Instant::now() >= retry_at {
                 let result = self.carry_out_orders(device, root, usage);
                 let mount = self.state().progress.mount;
@@ -323,6 +326,18 @@ impl Worker {
         if *known != Some(VolumeUsage { used_percent: usage.used_percent + 1, ..usage }) {
             *known = Some(usage);
         }
+    }
+
+    fn note_space_request(&self) {
+        let requests = SpaceRequests::of_device(&self.run.disk());
+        let free_bytes = if self.state().orders.grows_on_request {
+            requests.receive()
+        } else {
+            requests.refuse();
+            None
+        };
+        self.state().progress.space_request =
+            free_bytes.map(|free_bytes| SpaceRequest { free_bytes, needs_remount: !ext4::can_grow_online() });
     }
 
     fn carry_out_orders(&self, device: &LoopDevice, root: &File, usage: VolumeUsage) -> Result<(), Error> {

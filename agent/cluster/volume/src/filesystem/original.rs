@@ -1,6 +1,7 @@
 //! Finds the processes and containers that still use the original of an adopted directory.
 
 use cluster_core::ledger::VolumeReport;
+use holdfast_common::mounts;
 use std::{
     collections::BTreeSet,
     fs, io,
@@ -15,6 +16,7 @@ pub fn processes() -> io::Result<impl Iterator<Item = u32>> {
 /// Those with an open file, their working directory or a mount in `kept`. A container is named by its first process.
 pub fn users_of(kept: &Path) -> Vec<String> {
     let own_program = fs::read_link("/proc/self/exe").ok();
+    let within_mount = kept.strip_prefix(mounts::point_of(kept)).unwrap_or(kept);
     let mut namespaces = BTreeSet::new();
     let uses = |pid: &u32| {
         let process = PathBuf::from(format!("/proc/{pid}"));
@@ -27,7 +29,7 @@ pub fn users_of(kept: &Path) -> Vec<String> {
         let is_holdfast =
             || fs::read_link(process.join("exe")).is_ok_and(|program| Some(program) == own_program);
         (links.any(|path| path.starts_with(kept)) && !is_holdfast())
-            || (is_first && has_mount_of(&process, kept))
+            || (is_first && has_mount_of(&process, kept, within_mount))
     };
     let describe = |pid| {
         let program = fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
@@ -43,15 +45,17 @@ pub fn users_of(kept: &Path) -> Vec<String> {
 }
 
 /// The table has the device of each mount, and the path of its source within that device.
-fn has_mount_of(process: &Path, kept: &Path) -> bool {
-    let Some((about, name)) = fs::metadata(kept).ok().zip(kept.file_name()) else { return false };
+fn has_mount_of(process: &Path, kept: &Path, within_mount: &Path) -> bool {
+    let Ok(about) = fs::metadata(kept) else { return false };
     let device = format!("{}:{}", rustix::fs::major(about.dev()), rustix::fs::minor(about.dev()));
-    let name = name.to_string_lossy().replace(' ', "\\040");
+    let wanted = format!("/{}/", within_mount.display()).replace(' ', "\\040");
     let table = fs::read(process.join("mountinfo")).unwrap_or_default();
     String::from_utf8_lossy(&table).lines().any(|line| {
         let mut fields = line.split(' ').skip(2);
         fields.next() == Some(&device)
-            && fields.next().is_some_and(|source| source.split('/').any(|part| part == name))
+            && fields.next().is_some_and(|source| {
+                !within_mount.as_os_str().is_empty() && format!("{source}/").contains(&wanted)
+            })
     })
 }
 

@@ -3,22 +3,18 @@
 use crate::{
     error::{Context as _, Error, checked, if_exists},
     host,
-    settings::RunDirectory,
 };
 use cluster_core::{
     ledger::FoundDirectory,
     limits::{SENTENCE_BYTES, clip},
 };
 use holdfast_common::mounts;
-use holdfast_mirror::Entry;
+use holdfast_mirror::{Entry, marks::count_new_files};
 use std::{
     ffi::CString,
     fs::{self, File},
     io,
-    os::{
-        fd::FromRawFd as _,
-        unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
-    },
+    os::{fd::FromRawFd as _, unix::ffi::OsStrExt as _},
     path::{Path, PathBuf},
 };
 
@@ -37,7 +33,9 @@ fn read_all(path: &str, baseline_ns: i64) -> Vec<(FoundDirectory, i64)> {
     let real = mounts::resolve(Path::new(path));
     let read = |kept_as: Option<String>, top: Result<Option<Entry>, Error>| {
         let mut found = FoundDirectory { path: path.to_owned(), kept_as, ..FoundDirectory::default() };
-        let changed_ns = top.and_then(|top| top.map_or(Ok(0), |top| count(&top, baseline_ns, &mut found)));
+        let changed_ns = top.and_then(|top| {
+            top.map_or(Ok(0), |top| Ok(count_new_files(&top, baseline_ns, &|_| false, &mut found)?))
+        });
         found.problem = changed_ns.as_ref().err().map(|error| clip(&error.to_string(), SENTENCE_BYTES));
         (found.summary.entries > 0 || found.problem.is_some()).then(|| (found, changed_ns.unwrap_or(0)))
     };
@@ -46,27 +44,6 @@ fn read_all(path: &str, baseline_ns: i64) -> Vec<(FoundDirectory, i64)> {
         all.extend(read(Some(kept.display().to_string()), Entry::open(&kept).map_err(Error::from)));
     }
     all
-}
-
-/// Returns the time of the last change of a file. Unlike the time of a modification, no program can set it back.
-fn count(top: &Entry, baseline_ns: i64, found: &mut FoundDirectory) -> Result<i64, Error> {
-    let mut newest_ns = 0;
-    top.visit::<Error>(&mut |entry| {
-        holdfast_mirror::add_to_summary(&mut found.summary, &entry.metadata);
-        if entry.metadata.is_dir() {
-            return Ok(());
-        }
-        let changed_ns =
-            entry.metadata.ctime().saturating_mul(1_000_000_000).saturating_add(entry.metadata.ctime_nsec());
-        found.new_files += u64::from(changed_ns > baseline_ns);
-        if changed_ns > newest_ns.max(baseline_ns) {
-            let name = entry.shown.strip_prefix(&top.shown).unwrap_or(&entry.shown);
-            found.newest_file = clip(&name.to_string_lossy(), SENTENCE_BYTES);
-        }
-        newest_ns = newest_ns.max(changed_ns);
-        Ok(())
-    })?;
-    Ok(newest_ns)
 }
 
 fn kept_beside(path: &Path) -> Vec<PathBuf> {
@@ -93,9 +70,9 @@ fn open_plain(path: &Path) -> Result<Option<Entry>, Error> {
     }
     loop {
         let sources = mounts::sources_at(path);
-        let top = if !sources.iter().any(|source| RunDirectory::is_disk(source)) {
+        let top = if !sources.iter().any(|source| mounts::volume::is_device(source)) {
             Entry::open(path)?
-        } else if sources.iter().all(|source| RunDirectory::is_disk(source)) {
+        } else if sources.iter().all(|source| mounts::volume::is_device(source)) {
             open_below_mounts(path)?
         } else {
             None

@@ -1,12 +1,16 @@
 //! Lists the images and data directories of this host (`docs/internals/adr/0026-lineage.md`). It changes none of them.
 //!
-//! `records` is what the host remembers, and `images` and `directories` read what is there now. Everything here blocks.
+//! `records` is what the host remembers, and `images`, `directories` and `originals` read what is there now.
+//! Everything here blocks.
 
 mod directories;
 mod images;
+mod originals;
 mod records;
 #[cfg(test)]
 mod tests;
+
+pub use originals::originals_file;
 
 use crate::error::Error;
 use cluster_core::{
@@ -116,7 +120,12 @@ impl Surveyor {
         };
         let began = Instant::now();
         if self.readings.get(path).is_none_or(|last| last.occasion != occasion || last.valid_until <= began) {
-            let found = directories::list(path, occasion.baseline_ns);
+            let mut found = directories::list(path, occasion.baseline_ns);
+            let earlier = self.readings.remove(path).map(|last| last.found).unwrap_or_default();
+            let of_path = records.lineages.values().filter(|lineage| lineage.path == path);
+            for service in of_path.map(|lineage| &lineage.service).collect::<BTreeSet<_>>() {
+                found.extend(originals::list(&self.directory, service, path, &earlier));
+            }
             let is_watched = occasion.is_in_use || !occasion.searches.is_empty();
             let pause = began.elapsed() * if is_watched { PAUSE_PER_TIME_IN_USE } else { PAUSE_PER_TIME };
             self.readings.insert(path.to_owned(), Reading { found, occasion, valid_until: began + pause });

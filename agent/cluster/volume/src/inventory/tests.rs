@@ -36,6 +36,7 @@ impl Host {
             primary: Some("n1".to_owned()),
             hosts: ["n1".to_owned()].into(),
             end: None,
+            program: None,
         };
         let brief =
             Brief { lineages: [(SYSTEM, lineage)].into(), relevant: [SYSTEM].into(), ..Brief::default() };
@@ -159,4 +160,21 @@ fn files_below_the_mount_are_found_and_those_in_the_volume_are_not() {
     let found = host.new_files();
     mount::detach(Path::new(&path)).unwrap();
     assert_eq!(found, [(1, "hidden".to_owned())]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn later_writes_to_the_original_of_a_project_are_found_until_it_is_given_back() {
+    let host = Host::new();
+    let source = host.at("source");
+    fs::rename(host.at("app"), &source).unwrap();
+    host.survey();
+    holdfast_mirror::marks::set_copied(&source, "app");
+    fs::write(host.at("volumes/app.originals-1.json"), format!("[{source:?}]")).unwrap();
+    host.write_later("source/compose.yaml");
+    assert_eq!(host.new_files(), [(0, String::new())]);
+    host.write_later("source/rows");
+    assert_eq!(host.new_files(), [(1, "rows".to_owned())]);
+    holdfast_mirror::marks::set_given_back(&source, "app");
+    assert_eq!(host.new_files(), []);
 }

@@ -279,6 +279,8 @@ impl Role {
                 is_corrupt: is_impaired
                     && matches!(self.mount_setback.error(), Some(Error::CorruptFilesystem)),
                 users_of_original: progress.users_of_original,
+                space_request: progress.space_request,
+                cannot_grow: process.is_some_and(|process| process.growth.setback.error().is_some()),
             }),
             ..ServerReport::default()
         }

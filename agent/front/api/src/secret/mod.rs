@@ -185,7 +185,7 @@ impl SecretApi {
         }
     }
 
-    async fn value_of(&self, name: &str) -> Result<Bytes, Status> {
+    pub(crate) async fn value_of(&self, name: &str) -> Result<Bytes, Status> {
         let backend = &self.0.backend;
         fetch_missing_keys(backend, &backend.vault).await;
         backend.read(|ledger| {

@@ -10,7 +10,7 @@ use cluster_core::{
     ids::NodeId,
     ledger::{Body, Feature, Ledger, Node, NodeState, Role, RoleChange, WorkloadSpec},
     lineage::{
-        Decision, Question,
+        Decision, Question, abandoned,
         listing::{self, Item, ItemKind, ItemState},
     },
     text::{Text, catalogue::volumes},
@@ -103,25 +103,19 @@ pub async fn accept_loss(api: &Api, call: &Call, name: &str, part: u64) -> Resul
     api.write_part(call, part, prepare).await
 }
 
-/// A workload without `copies` would start with a directory, although the images of its deleted volume are newer.
+/// Refuses files that would leave the newest data behind, and a `--replace-data` without effect.
 pub fn check_apply(ledger: &Ledger, specs: &[WorkloadSpec], replaces_data: bool) -> Result<(), Status> {
-    let starts_plain = |spec: &&WorkloadSpec| {
-        let is_new = ledger.workloads.get(&spec.name).is_none_or(|known| known.deleted);
-        spec.volume.is_none()
-            && spec.database.is_none()
-            && (is_new || searching(ledger, &spec.name).is_some())
+    if let Some(why) = specs.iter().find_map(|spec| abandoned::directory(ledger, spec)) {
+        return Err(refusal("NOT_SAVED", why));
+    }
+    // Only the client knows what it replaces in an existing Compose project, or by what it copies in.
+    let is_judged_by_client = |spec: &WorkloadSpec| {
+        let begins_empty = spec.volume.as_ref().is_some_and(|volume| volume.from.is_none());
+        spec.compose().is_some() && (ledger.workloads.contains_key(&spec.name) || !begins_empty)
     };
-    let has_images =
-        |node: &Node| node.inventory.as_ref().is_some_and(|inventory| !inventory.images.is_empty());
-    let may_have_images = !ledger.ended_volumes.is_empty() || ledger.nodes.values().any(has_images);
-    let overlooked = specs.iter().filter(|_| may_have_images).filter(starts_plain).find_map(|spec| {
-        let hosts = Question::of_plain(ledger, spec).hosts_with_current_images();
-        (!hosts.is_empty()).then(|| volumes::DATA_IN_IMAGES.with(&[&spec.name, &Text::names(&hosts)]))
-    });
-    match overlooked {
+    match abandoned::images(ledger, specs) {
         Some(why) if !replaces_data => Err(refusal("DATA_IN_IMAGES", why)),
-        // Only the client knows what it replaces in a Compose project.
-        None if replaces_data && specs.iter().all(|spec| spec.compose().is_none()) => {
+        None if replaces_data && !specs.iter().any(is_judged_by_client) => {
             Err(refusal("NOTHING_TO_REPLACE", volumes::NOTHING_TO_REPLACE.text()))
         }
         _ => Ok(()),

@@ -14,6 +14,7 @@ mod plan_files;
 mod plan_hosts;
 mod plan_links;
 mod projects;
+mod rollback;
 mod specs;
 
 use crate::{
@@ -184,15 +185,7 @@ impl WorkloadService for WorkloadApi {
     ) -> Result<Response<v1::RollbackWorkloadResponse>, Status> {
         let handle = async |call: Call, message: v1::RollbackWorkloadRequest| {
             let v1::RollbackWorkloadRequest { name, version } = message;
-            let back = || {
-                self.0.backend.read(|ledger| {
-                    let workload = known(ledger, &name)?;
-                    let spec = workload.earlier(version).and_then(|earlier| earlier.spec.as_deref());
-                    spec.map_or(Ok(()), |spec| specs::check_units(ledger, std::slice::from_ref(spec)))
-                })?;
-                Ok(Body::WorkloadRolledBack { name: name.clone(), to: version, failed: None })
-            };
-            self.0.write(&call, back).await?;
+            rollback::run(&self.0, &call, &name, version).await?;
             Ok(v1::RollbackWorkloadResponse { workload: Some(self.show(&name)?) })
         };
         let forward = |channel, request| async move { at(channel).rollback_workload(request).await };

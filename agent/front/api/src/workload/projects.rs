@@ -7,6 +7,7 @@ use crate::{
         call::{Call, MAX_HOPS},
         leader::{Api, too_slow},
     },
+    view::timestamp,
 };
 use cluster_core::{
     ids::NodeId,
@@ -15,6 +16,7 @@ use cluster_core::{
         ToText as _,
         catalogue::{general, requests},
     },
+    time::WallTime,
 };
 use holdfast_config::convert::{FromWire, ToWire as _};
 use holdfast_docker::project::{self, ExistingSource, Question};
@@ -96,8 +98,11 @@ async fn examine_here(
         variables: container.variables,
         published_ports: container.published_ports,
     });
-    let source = |(name, ExistingSource { bytes, writer, copied_to, remote })| {
-        (name, v1::ExaminedSource { bytes, writer, copied_to, remote })
+    let source = |(name, found)| {
+        let ExistingSource { bytes, writer, copied_to, remote, given_back_by, new_files, modified_s } = found;
+        let written_at =
+            (bytes > 0).then(|| timestamp(WallTime(modified_s.unsigned_abs().saturating_mul(1_000))));
+        (name, v1::ExaminedSource { bytes, writer, copied_to, remote, given_back_by, new_files, written_at })
     };
     Ok(v1::ExamineProjectResponse {
         node: api.backend.identity.name.clone(),

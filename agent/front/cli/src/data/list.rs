@@ -21,15 +21,21 @@ const MEANINGS: [(StoredDataState, &str); 4] = [
 ];
 
 pub async fn run(session: &Session, client: &CliClient, name: String) -> Result<(), CliError> {
+    session.answer(&all(client, &name).await?, |all| describe(all, session.view))
+}
+
+/// Reads all pages.
+pub async fn all(client: &CliClient, name: &str) -> Result<ListDataResponse, CliError> {
     let mut all =
-        client.list_data(ListDataRequest { name: name.clone(), ..ListDataRequest::default() }).await?;
+        client.list_data(ListDataRequest { name: name.to_owned(), ..ListDataRequest::default() }).await?;
     while !all.next_page_token.is_empty() {
-        let request = ListDataRequest { name: name.clone(), page_size: 0, page_token: all.next_page_token };
+        let request =
+            ListDataRequest { name: name.to_owned(), page_size: 0, page_token: all.next_page_token };
         let page = client.list_data(request).await?;
         all.data.extend(page.data);
         all.next_page_token = page.next_page_token;
     }
-    session.answer(&all, |all| describe(all, session.view))
+    Ok(all)
 }
 
 fn describe(all: &ListDataResponse, view: RenderContext) -> String {

@@ -1,6 +1,6 @@
 //! The commands `holdfast data …`.
 
-mod list;
+pub(crate) mod list;
 mod verify;
 
 use crate::{client::CliClient, error::CliError, session::Session, text::or_dash, workload::database};

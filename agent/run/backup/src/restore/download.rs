@@ -13,6 +13,7 @@ use crate::{
     snapshot::Format,
 };
 use cluster_core::text::ToText;
+use holdfast_common::mounts::volume::{BYTES_PER_INODE, SpaceRequests};
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
@@ -86,7 +87,7 @@ impl<'a> Download<'a> {
         }
         let bytes = match snapshot.size {
             Some(size) => size,
-            None => size_of(restic, snapshot)?,
+            None => stats_of(restic, snapshot)?.total_size,
         };
         let data = Part { directory: directory.clone(), work, bytes };
         let is_sparse = snapshot.sparse && restic.knows_sparse();
@@ -97,6 +98,13 @@ impl<'a> Download<'a> {
         }
         if !download.inner.is_empty() {
             download.measure_parts(restic)?;
+        }
+        if let Some(volume) = SpaceRequests::of_mount(&directory.path) {
+            let files = stats_of(restic, snapshot)?.total_file_count;
+            volume.make_room(
+                &directory.path,
+                download.data.bytes.saturating_add(files.saturating_mul(BYTES_PER_INODE)),
+            );
         }
         let reserve = match restic.settings.database {
             Some(_) => (bytes / 10).clamp(DATABASE_RESERVE_MIN, DATABASE_RESERVE_MAX),
@@ -240,16 +248,18 @@ fn below(target: &Path, path: &Path) -> PathBuf {
 }
 
 /// Reads the size from the repository, for snapshots without a tag for it.
-fn size_of(restic: &Restic<'_>, snapshot: &Snapshot) -> Result<u64, DataError> {
-    #[derive(Deserialize)]
-    struct Stats {
-        total_size: u64,
-    }
+#[derive(Deserialize)]
+struct Stats {
+    total_size: u64,
+    #[serde(default)]
+    total_file_count: u64,
+}
+
+fn stats_of(restic: &Restic<'_>, snapshot: &Snapshot) -> Result<Stats, DataError> {
     let action = "measuring a snapshot of";
     let args = vec!["stats".into(), "--json".into(), "--no-lock".into(), snapshot.id.clone().into()];
     let json = restic.run(Job { action, args, ..Job::default() })?;
-    let stats: Result<Stats, _> = serde_json::from_slice(&json);
-    stats.map(|stats| stats.total_size).map_err(|error| DataError::Failed {
+    serde_json::from_slice(&json).map_err(|error| DataError::Failed {
         action,
         repository: restic.repository.to_text(),
         cause: error.to_string(),

@@ -5,7 +5,9 @@ use crate::{
     Error, checksum,
     project::{Import, Project, is_within},
 };
-use holdfast_mirror::{Context as _, mirror};
+use cluster_core::ledger::{DirectorySummary, FoundDirectory};
+use holdfast_common::mounts::volume::{BYTES_PER_INODE, SpaceRequests};
+use holdfast_mirror::{Context as _, marks, mirror};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -58,14 +60,32 @@ impl Storage {
         })
     }
 
-    /// Fails if this workload has given its data back, which is therefore outdated.
+    /// Fails if this workload has given its data back, which is therefore outdated. So are the sources on other hosts.
     pub fn check_not_given_back(&self, project: &Project, workload: &str) -> Result<(), Error> {
+        let has_newest_data = |node: &str| {
+            project.imports.values().any(|import| import.node == node || import.replaces.is_some())
+        };
         match &self.record.adoption {
-            Adoption::GivenBack { id, node } if *id == project.id || project.imports.is_empty() => {
+            Adoption::GivenBack { id, node } if *id == project.id || !has_newest_data(node) => {
                 Err(Error::GivenBack { node: node.clone(), workload: workload.to_owned() })
             }
             _ => Ok(()),
         }
+    }
+
+    /// Has a volume without `size` grow for these sources, which are listed by their paths in the data.
+    pub fn make_room(&self, sources: &[(String, PathBuf)]) {
+        let Some(volume) = SpaceRequests::of_mount(&self.root) else { return };
+        let space = |path: &Path| {
+            let mut found = FoundDirectory::default();
+            // The copy reports what can't be read.
+            marks::survey(path, &mut found).map_or(0, |()| space_for(found.summary))
+        };
+        let missing = |(path, source): &(String, PathBuf)| {
+            let copied = if self.record.copying.contains(path) { space(&self.root.join(path)) } else { 0 };
+            space(source).saturating_sub(copied)
+        };
+        volume.make_room(&self.root, sources.iter().map(missing).sum());
     }
 
     /// One pass of a copy. A later pass writes only what has changed.
@@ -98,6 +118,12 @@ impl Storage {
         self.record.adoption = Adoption::GivenBack { id: project.id.clone(), node: node.to_owned() };
         self.save()
     }
+}
+
+/// The space that these files need in a volume.
+#[must_use]
+pub const fn space_for(files: DirectorySummary) -> u64 {
+    files.bytes + files.entries * BYTES_PER_INODE
 }
 
 /// Renames a file or a directory to `PATH.kept-N`, and returns that.

@@ -4,11 +4,10 @@
 
 mod files;
 mod imports;
-pub mod marks;
 #[cfg(test)]
 mod tests;
 
-pub use imports::keep_aside;
+pub use imports::{keep_aside, space_for};
 
 use crate::{
     Error,
@@ -275,7 +274,7 @@ pub fn sync(path: &Path) -> Result<(), Error> {
 }
 
 /// A file isn't empty, and a missing directory is.
-fn is_empty(path: &Path) -> Result<bool, Error> {
+pub fn is_empty(path: &Path) -> Result<bool, Error> {
     if path.exists() && !path.is_dir() {
         return Ok(false);
     }

@@ -115,6 +115,8 @@ fn data_that_was_given_back_is_used_only_after_a_new_adoption() {
     assert!(matches!(host.pending(&project, "n1"), Err(Error::GivenBack { .. })));
     project.id = "another".to_owned();
     assert_eq!(host.pending(&project, "n1").unwrap(), 1);
+    project.imports.values_mut().for_each(|import| import.node = "n2".to_owned());
+    assert!(matches!(host.pending(&project, "n2"), Err(Error::GivenBack { .. })), "n2 has older files");
     project.imports.clear();
     assert!(matches!(host.pending(&project, "n2"), Err(Error::GivenBack { .. })));
 }

@@ -13,11 +13,12 @@ use crate::{
 };
 use bollard::{Docker, errors::Error as EngineError, models::HealthStatusEnum};
 use cluster_core::{
-    ledger::{ComposeSpec, PinnedImage, Pull},
+    ledger::{ComposeSpec, FoundDirectory, PinnedImage, Pull},
     text::{Text, catalogue::compose},
 };
 use futures::future::try_join_all;
-use holdfast_compose::{checksum, storage::marks};
+use holdfast_compose::{checksum, storage::space_for};
+use holdfast_mirror::marks;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -27,8 +28,6 @@ use std::{
 use tokio::time::timeout;
 
 const REGISTRY_WITHIN: Duration = Duration::from_secs(15);
-/// What a file needs beside its content.
-const ENTRY_BYTES: u64 = 8 << 10;
 
 /// What `apply` asks. The fields are those of `ExamineProjectRequest`.
 pub struct Question {
@@ -51,11 +50,16 @@ pub struct Findings {
 }
 
 /// The fields are those of `ExaminedSource`.
+#[derive(Default)]
 pub struct ExistingSource {
     pub bytes: u64,
     pub writer: Option<String>,
     pub copied_to: Option<String>,
     pub remote: bool,
+    pub given_back_by: Option<String>,
+    pub new_files: u64,
+    /// In seconds since 1970.
+    pub modified_s: i64,
 }
 
 /// The fields are those of `ExaminedContainer`.
@@ -87,8 +91,7 @@ pub async fn examine(question: Question) -> Result<Findings, Error> {
         Writers::find(&docker, &question.workload, &Vec::from_iter(originals.iter().map(Original::id)))
             .await?;
     let source = async |path: PathBuf| {
-        let (writer, copied_to) = (writers.of(&path), marks::read(&path));
-        Ok::<_, Error>(ExistingSource { bytes: measure(path).await?, writer, copied_to, remote: false })
+        Ok::<_, Error>(ExistingSource { writer: writers.of(&path), ..measure(path).await? })
     };
     for path in question.paths.into_iter().filter(|path| Path::new(path).exists()) {
         findings.paths.insert(path.clone(), source(path.into()).await?);
@@ -101,7 +104,7 @@ pub async fn examine(question: Question) -> Result<Findings, Error> {
         };
         let mut found = match volumes::directory_of(&volume).filter(|directory| directory.exists()) {
             Some(directory) => source(directory).await?,
-            None => ExistingSource { bytes: 0, writer: None, copied_to: None, remote: true },
+            None => ExistingSource { remote: true, ..ExistingSource::default() },
         };
         found.writer = found.writer.or_else(|| writers.of(Path::new(&volume.mountpoint)));
         findings.volumes.insert(name, found);
@@ -134,14 +137,18 @@ fn describe(original: &Original) -> ExistingContainer {
     }
 }
 
-async fn measure(path: PathBuf) -> Result<u64, Error> {
+async fn measure(path: PathBuf) -> Result<ExistingSource, Error> {
     let measure = move || {
-        let path = path.canonicalize()?;
-        if !path.is_dir() {
-            return Ok(path.metadata()?.len() + ENTRY_BYTES);
-        }
-        let found = holdfast_mirror::summarize(&path).map_err(io::Error::other)?;
-        io::Result::Ok(found.bytes + found.entries * ENTRY_BYTES)
+        let mut found = FoundDirectory::default();
+        marks::survey(&path, &mut found).map_err(io::Error::other)?;
+        io::Result::Ok(ExistingSource {
+            bytes: space_for(found.summary),
+            copied_to: marks::copied_to(&path),
+            given_back_by: marks::given_back_by(&path),
+            new_files: found.new_files,
+            modified_s: found.summary.modified_s,
+            ..ExistingSource::default()
+        })
     };
     Ok(tokio::task::spawn_blocking(measure).await.map_err(io::Error::other)??)
 }

@@ -12,9 +12,9 @@ use holdfast_compose::{
     config::Request,
     program::{self, Program},
     project::{MountKind, Project, anonymous_path},
-    storage::{Storage, keep_aside, marks, sync},
+    storage::{Storage, keep_aside, sync},
 };
-use holdfast_mirror::{Context as _, mirror};
+use holdfast_mirror::{Context as _, marks, mirror};
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -29,6 +29,7 @@ const COMPOSE_WITHIN: Duration = Duration::from_secs(900);
 pub struct GiveBack {
     program: Program,
     project: Project,
+    workload: String,
     data: PathBuf,
     /// The directories in the data, by where Compose's containers mount them from.
     sources: BTreeMap<PathBuf, PathBuf>,
@@ -95,7 +96,14 @@ impl GiveBack {
         }
         let mut definitions = [request.files.as_slice(), &request.env_files].concat();
         definitions.push(request.directory().join(".env"));
-        Ok(Self { program, project, data: data.to_owned(), sources, definitions })
+        Ok(Self {
+            program,
+            project,
+            workload: workload.to_owned(),
+            data: data.to_owned(),
+            sources,
+            definitions,
+        })
     }
 
     /// One pass of the copies, each beside its destination. Blocks.
@@ -120,7 +128,7 @@ impl GiveBack {
             if fs::remove_dir(destination).is_err() && destination.exists() {
                 kept.push(keep_aside(destination)?);
             }
-            marks::clear(&staging(destination));
+            marks::set_given_back(&staging(destination), &self.workload);
             fs::rename(staging(destination), destination).at("rename", destination)?;
             holdfast_common::files::sync_parent(destination)
                 .map_err(io::Error::other)

@@ -8,6 +8,7 @@ mod containers;
 mod examine;
 mod give_back;
 pub(crate) mod images;
+mod imports;
 mod original;
 mod output;
 mod provision;
@@ -49,6 +50,8 @@ pub struct ProjectSettings {
     pub node: String,
     pub installation: Installation,
     pub data: PathBuf,
+    /// The file that tells the agent what was copied in on this host.
+    pub originals: PathBuf,
     /// Those of the workload, by name.
     pub ports: BTreeMap<String, u16>,
 }

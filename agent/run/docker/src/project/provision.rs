@@ -1,11 +1,11 @@
 //! Provides everything that the containers of a plan need, and has Compose create them. It starts none.
 
-use super::{ProjectSettings, containers::Containers, images, original, volumes};
+use super::{ProjectSettings, containers::Containers, images, original};
 use crate::{
     client::{delete, socket},
     container::{LABEL, LOG_FILE_SIZE, LOG_FILES, WORKLOAD_LABEL},
     discard,
-    error::{Error, has_status},
+    error::Error,
     names::{self, NameService},
     output::say,
 };
@@ -15,19 +15,20 @@ use bollard::{
     query_parameters::{CreateContainerOptions, RemoveVolumeOptions},
 };
 use cluster_core::{ledger::PinnedImage, text::ToText as _};
+use holdfast_common::mounts::volume::SpaceRequests;
 use holdfast_compose::{
     Error as ProjectError,
     mask::Mask,
     plan::{Plan, Site, Version},
     program::{self, Program},
-    project::{Project, Source},
-    storage::{Seed, Storage, marks},
+    project::Project,
+    storage::{Seed, Storage, is_empty},
 };
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     io,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -39,7 +40,7 @@ const NETWORK_LABEL: &str = "com.docker.compose.network";
 #[derive(Clone)]
 pub struct Provider {
     pub containers: Containers,
-    settings: Arc<ProjectSettings>,
+    pub(super) settings: Arc<ProjectSettings>,
     site: Arc<Site>,
     storage: Arc<Mutex<Storage>>,
 }
@@ -72,12 +73,12 @@ impl Provider {
         })
     }
 
-    const fn docker(&self) -> &Docker {
+    pub(super) const fn docker(&self) -> &Docker {
         &self.containers.docker
     }
 
     /// A long copy mustn't hold up the output and the name service of running containers.
-    async fn with_storage<T: Send + 'static>(
+    pub(super) async fn with_storage<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Storage) -> Result<T, ProjectError> + Send + 'static,
     ) -> Result<T, Error> {
@@ -97,7 +98,7 @@ impl Provider {
     /// Reads the installed version, and checks whatever can be checked before anything is stopped.
     pub async fn plan(&self) -> Result<Arc<Plan>, Error> {
         let version = Version::load(&self.settings.installation)?;
-        self.pending_imports(&version.project).await?;
+        self.make_room(&version.project).await?;
         let mut local = BTreeMap::new();
         for (name, service) in &version.project.services {
             let pinned = self.pinned(&service.image).await?;
@@ -211,13 +212,10 @@ impl Provider {
     }
 
     pub async fn commit(&self, plan: &Arc<Plan>) -> Result<(), Error> {
-        let (copied, plan) = (self.pending_imports(&plan.version.project).await?, plan.clone());
-        self.with_storage(move |storage| storage.commit(&plan)).await?;
-        for (_, source) in copied {
-            if let Ok(directory) = self.directory_of(&source).await {
-                marks::set(&directory, &self.settings.workload);
-            }
-        }
+        let (project, committed) = (&plan.version.project, plan.clone());
+        let copied = self.pending_imports(project).await?;
+        self.with_storage(move |storage| storage.commit(&committed)).await?;
+        self.mark_originals(project, &copied).await;
         Ok(())
     }
 
@@ -226,47 +224,21 @@ impl Provider {
         self.with_storage(move |storage| storage.remove_other_files(plan.as_deref(), &site.memory)).await
     }
 
-    async fn pending_imports(&self, project: &Project) -> Result<Vec<(String, Source)>, Error> {
-        let (project, settings) = (project.clone(), self.settings.clone());
-        self.with_storage(move |storage| {
-            let pending = storage.pending_imports(&project, &settings.workload, &settings.node)?;
-            Ok(pending.into_iter().map(|(path, import)| (path.clone(), import.source.clone())).collect())
-        })
-        .await
-    }
-
-    async fn copy_in(&self, project: &Project) -> Result<(), Error> {
-        for (path, source) in self.pending_imports(project).await? {
-            let directory = self.directory_of(&source).await?;
-            let is_outdated = project.imports[&path].replaces.is_none()
-                && marks::read(&directory).is_some_and(|copied_to| copied_to == self.settings.workload);
-            let copy = move |storage: &mut Storage| {
-                if is_outdated && storage.has_data() {
-                    return Err(ProjectError::SourceRenamed(source.to_string()));
-                }
-                storage.copy_in(&path, &directory)
-            };
-            self.with_storage(copy).await?;
-        }
-        Ok(())
-    }
-
-    async fn directory_of(&self, source: &Source) -> Result<PathBuf, Error> {
-        match source {
-            Source::Path(directory) => Ok(directory.into()),
-            Source::Volume(name) => match self.docker().inspect_volume(name).await {
-                Err(error) if has_status(&error, 404) => {
-                    Err(ProjectError::SourceMissing(source.to_string()).into())
-                }
-                found => {
-                    let missing = || ProjectError::SourceMissing(source.to_string()).into();
-                    volumes::directory_of(&found?).ok_or_else(missing)
-                }
-            },
-        }
-    }
-
+    /// Only the engine knows how large the files are. If they don't fit, the volume gets room for the whole image.
     async fn seed(&self, seed: Seed) -> Result<(), Error> {
+        let Err(error) = self.try_seed(seed.clone()).await else { return Ok(()) };
+        let Some(volume) = SpaceRequests::of_mount(&self.site.data) else { return Err(error) };
+        let bytes =
+            self.docker().inspect_image(&seed.image_id).await?.size.unwrap_or_default().unsigned_abs();
+        let directory = seed.directory.clone();
+        let is_untouched = self.with_storage(move |storage| {
+            volume.make_room(storage.root(), bytes);
+            is_empty(&directory)
+        });
+        if is_untouched.await? { self.try_seed(seed).await } else { Err(error) }
+    }
+
+    async fn try_seed(&self, seed: Seed) -> Result<(), Error> {
         let begun = seed.clone();
         let Some(directory) = self.with_storage(move |storage| storage.begin_seed(&begun)).await? else {
             return Ok(());

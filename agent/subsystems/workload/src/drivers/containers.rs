@@ -100,6 +100,7 @@ pub(super) fn project(
         node: guard.node.clone(),
         installation: Installation::of(&spec.name),
         data: spec.data_directory().ok_or("it has no data directory")?.into(),
+        originals: holdfast_volume::originals_file(&host.images(), &spec.name),
         ports: ports.clone(),
     };
     let text = serde_json::to_string(&settings).map_err(|error| error.to_string())?;

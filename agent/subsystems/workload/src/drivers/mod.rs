@@ -47,6 +47,13 @@ pub struct DriverHost {
     pub has_new_files: bool,
 }
 
+impl DriverHost {
+    /// The directory with the images of volumes.
+    fn images(&self) -> PathBuf {
+        self.guards.with_file_name("volumes")
+    }
+}
+
 /// Whether it is known by now if this host has what the workload needs.
 #[must_use]
 pub fn is_examined(spec: &WorkloadSpec, abilities: &Abilities) -> bool {
@@ -215,7 +222,7 @@ fn volume_server(
     let settings = holdfast_volume::Settings {
         service: service_of_volume(&spec.name).ok_or("it belongs to no service")?.to_owned(),
         node: host.node,
-        images: host.guards.with_file_name("volumes"),
+        images: host.images(),
         port: ports.get(VOLUME_PORT).copied().ok_or("it has no port")?,
         socket: client_files(guard.instance, spec).ok_or("/run/holdfast can't be written")?.socket(),
         certificate: host.certificate.clone(),

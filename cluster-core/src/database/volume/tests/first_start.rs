@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     ledger::LossScope,
     lineage::{
-        Question,
+        Question, abandoned,
         listing::{self, ItemKind, ItemState},
     },
 };
@@ -181,4 +181,34 @@ fn files_beside_a_running_volume_get_a_note() {
     );
     assert_eq!(states(&story, ItemKind::Directory), [ItemState::Diverged]);
     story.assert_serves_on(N2);
+}
+
+#[test]
+fn a_renamed_workload_without_data_is_recognised_by_its_command() {
+    let renamed = WorkloadSpec { name: "shop".to_owned(), ..singleton(SERVICE) };
+    let mut other = renamed.clone();
+    other.exec.command.push("--other".to_owned());
+    let mut story = Story::replicated();
+    story.order(deleted());
+    assert!(abandoned::images(&story.play.ledger, core::slice::from_ref(&renamed)).is_some());
+    assert_eq!(abandoned::images(&story.play.ledger, &[other]), None);
+    for body in
+        [with_copies(), without_copies(), deleted(), applied(renamed), Body::NodeDraining { node: N2 }]
+    {
+        story.order(body);
+    }
+    assert_eq!(story.play.node_of("shop", 0), Some(N2));
+}
+
+#[test]
+fn a_file_must_not_exclude_the_host_of_the_directory() {
+    let mut story = Story::replicated();
+    story.order(without_copies());
+    let is_refused = |require: &str| {
+        let mut spec = singleton(SERVICE);
+        require.clone_into(&mut spec.placement.require);
+        abandoned::directory(&story.play.ledger, &spec).is_some()
+    };
+    assert!(is_refused("name == 'n1'"));
+    assert!(!is_refused("name == 'n2'"));
 }

@@ -4,6 +4,7 @@ mod damage;
 mod first_start;
 mod level_4;
 mod replacement;
+mod size;
 mod story;
 
 use super::{
@@ -17,7 +18,8 @@ use crate::{
     ledger::{
         Body, Confirming, DataMark, DirectorySummary, Driver, Exit, Feature, FoundDirectory, FoundImage,
         ImageContent, ImageRank, Inventory, Kind, Leading, MountState, MoveAfter, Reply, Report, RoleChange,
-        Scheduling, ServerReport, ServerState, Standby, SyncMode, Verification, VolumeUsage, WorkloadSpec,
+        Scheduling, ServerReport, ServerState, SpaceRequest, Standby, SyncMode, Verification, VolumeUsage,
+        WorkloadSpec,
     },
     lineage::{Brief, Novelty},
     recovery::{

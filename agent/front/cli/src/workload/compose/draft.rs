@@ -1,7 +1,7 @@
 //! Makes the workload of a project from its files, its options, and the version that the cluster has.
 
 use super::{
-    ComposeArgs, ROLLBACK_KEEPS_DATA, adoption, images, imports, invalid, is_own_file,
+    ComposeArgs, ROLLBACK_KEEPS_DATA, adoption, age, images, imports, invalid, is_own_file,
     stored::{NewSecret, Stored},
 };
 use crate::{
@@ -177,11 +177,16 @@ impl Draft {
         self.check_identity(&mut translation, earlier.as_ref(), &site);
         self.check_refusals(&translation, dry_run)?;
         let found = site.examine(client, &self.spec.name, &translation, earlier.as_ref(), args.pull).await?;
-        let target = imports::Target {
+        let image = match earlier {
+            Some(_) => None,
+            None => age::newest_image(client, &self.spec.name).await?,
+        };
+        let target = age::Target {
             workload: &self.spec.name,
             earlier: earlier.as_ref(),
             node: stored.as_ref().and_then(|stored| stored.data_node()),
-            replaces_data: args.replace_data,
+            image,
+            choice: age::Choice::of(args),
         };
         let renamed = imports::renamed_sources(&translation, &target, &found);
         if !renamed.is_empty() {

@@ -1,5 +1,6 @@
 //! Plans which volumes and directories of a host are copied in. Newer data is never replaced by older data unasked.
 
+use super::age::{Age, Choice, Target, age};
 use crate::client::request_ids;
 use holdfast_common::size::size;
 use holdfast_compose::{
@@ -8,31 +9,7 @@ use holdfast_compose::{
     translate::Translation,
 };
 use holdfast_proto::v1::{ExamineProjectResponse, ExaminedContainer, ExaminedSource};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs, io,
-    path::Path,
-};
-
-/// The workload that gets the data.
-pub struct Target<'t> {
-    pub workload: &'t str,
-    pub earlier: Option<&'t Project>,
-    /// Where it has its data, if it has any.
-    pub node: Option<&'t str>,
-    /// `--replace-data`.
-    pub replaces_data: bool,
-}
-
-/// How a source relates to what the workload's data may have at its path.
-#[derive(Debug, PartialEq, Eq)]
-enum Age {
-    Newer,
-    /// It is copied in only if the data has nothing there.
-    Unknown,
-    /// The same, but this workload has copied it in before.
-    Older,
-}
+use std::{collections::BTreeMap, fs, io, path::Path};
 
 #[derive(Default)]
 pub struct Planned {
@@ -48,7 +25,9 @@ pub fn renamed_sources(
     target: &Target<'_>,
     found: &ExamineProjectResponse,
 ) -> BTreeMap<String, Source> {
-    let Some(earlier) = target.earlier.filter(|_| !target.replaces_data) else { return BTreeMap::new() };
+    let Some(earlier) = target.earlier.filter(|_| target.choice != Choice::Host) else {
+        return BTreeMap::new();
+    };
     let sources = new_sources(translation, Some(earlier));
     let renamed = differences::exchanged_paths(earlier, &translation.project).into_iter().filter_map(
         |(former, new)| {
@@ -73,20 +52,11 @@ fn examined<'f>(source: &Source, found: &'f ExamineProjectResponse) -> Option<&'
 pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineProjectResponse) -> Planned {
     let (node, is_adopted) = (&found.node, !found.containers.is_empty());
     let mut planned = Planned::default();
-    let mut exchanged = BTreeSet::new();
     if let Some(earlier) = target.earlier {
         translation.project.imports.clone_from(&earlier.imports);
-        let outdated = differences::outdated_sources(earlier, &translation.project);
-        planned.replaces_data = !outdated.is_empty();
-        exchanged.extend(
-            differences::exchanged_paths(earlier, &translation.project).into_values().map(str::to_owned),
-        );
-        translation.refusals.extend(outdated.iter().filter(|_| !target.replaces_data).map(|source| {
-            format!(
-                "{source} would be taken from the host again, without what the services have written there; keep it \
-                 relative and without `:ro`, or accept that with --replace-data"
-            )
-        }));
+        let losses = losses(earlier, &translation.project);
+        planned.replaces_data = !losses.is_empty();
+        translation.refusals.extend(losses.into_iter().filter(|_| target.choice != Choice::Host));
     }
     let mut sources = new_sources(translation, target.earlier);
     sources.extend(anonymous_volumes(translation, &found.containers));
@@ -106,18 +76,21 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
             continue;
         };
         let what = described(&path, &source);
-        match age(&source, existing, target, found) {
+        // An edit of a small file reaches the data with the version.
+        let new_files = if translation.project.files.contains_key(&path) { 0 } else { existing.new_files };
+        match age(&source, &ExaminedSource { new_files, ..existing.clone() }, target, found) {
             Err(why) => translation.refusals.push(format!("{what} {why}")),
-            Ok(Age::Older | Age::Unknown) if exchanged.contains(&path) => translation.refusals.push(format!(
-                "{what} would take the place of what a service has written, which may be newer; mount the former source \
-                 again, or accept that with --replace-data"
-            )),
             Ok(age) => {
                 translation.notes.push(match age {
                     Age::Older => format!(
                         "{what} was copied in before, so the workload continues with its own, newer data"
                     ),
-                    _ => format!("{what} ({}) is copied in on {node}, and is kept", size(existing.bytes)),
+                    Age::Rejected => format!(
+                        "{what} is kept, but the workload continues with its own data wherever it has any"
+                    ),
+                    Age::Newer | Age::Unknown => {
+                        format!("{what} ({}) is copied in on {node}, and is kept", size(existing.bytes))
+                    }
                 });
                 planned.bytes += existing.bytes;
                 planned.replaces_data |= age == Age::Newer;
@@ -127,50 +100,41 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
         }
     }
     if target.earlier.is_none() && translation.project.imports.is_empty() && !is_adopted {
-        translation.notes.push(format!(
-            "nothing is copied in, because {node} has no data of it; to adopt a project from another host, run this \
-             command there"
-        ));
+        // The agent knows whether the project starts without the data that it had under another name.
+        planned.replaces_data = target.image.is_none();
+        translation.notes.push(match target.image {
+            Some(_) => "it continues with the data of the deleted workload".to_owned(),
+            None => format!(
+                "nothing is copied in, because {node} has no data of it; to adopt a project from another host, run this \
+                 command there"
+            ),
+        });
     }
     planned
 }
 
-/// Fails with the reason why the source can't be copied in.
-fn age(
-    source: &Source,
-    existing: &ExaminedSource,
-    target: &Target<'_>,
-    found: &ExamineProjectResponse,
-) -> Result<Age, String> {
-    let (name, node) = (target.workload, &found.node);
-    if existing.remote {
-        return Err("is mounted from elsewhere, so it can't be copied in; copy its files into an ordinary volume first".to_owned());
+/// Says where the new version would give a service older data than it has now, or none.
+fn losses(earlier: &Project, project: &Project) -> Vec<String> {
+    let outdated = differences::outdated_sources(earlier, project);
+    if !outdated.is_empty() {
+        let describe = |source| {
+            format!(
+                "{source} would be taken from the host again, without what the services have written there; keep it \
+                 relative and without `:ro`, or accept that with --replace-data"
+            )
+        };
+        return outdated.iter().map(describe).collect();
     }
-    if let Some(container) = &existing.writer {
-        return Err(format!(
-            "may be written by the container {container}, which isn't of this project; stop it first"
-        ));
-    }
-    if let Some(other) = target.node.filter(|other| other != node) {
-        return Err(format!(
-            "is on {node}, but {name} is on {other}; first run `holdfast workload migrate {name} --to {node}`"
-        ));
-    }
-    let is_mounted_now = matches!(source, Source::Path(path) if target.earlier.is_some_and(|earlier| earlier.host_paths.contains(path)));
-    let runs = found.containers.iter().any(|container| container.running);
-    match existing.copied_to.as_deref() {
-        _ if target.replaces_data || is_mounted_now => Ok(Age::Newer),
-        None => Ok(if runs { Age::Newer } else { Age::Unknown }),
-        Some(other) if other != name => Err(format!(
-            "was copied into the workload {other}, which has newer data; continue with --name {other}, or use the older \
-             data with --replace-data"
-        )),
-        Some(_) if runs => Err(format!(
-            "was copied into {name} before, but is in use again; to continue with the data of {name}, run `docker \
-             compose stop`; to continue with that of the containers, add --replace-data"
-        )),
-        Some(_) => Ok(Age::Older),
-    }
+    let describe = |differences::MountPoint { service, target }| {
+        let source =
+            project.services[service].mounts.get(target).and_then(|mount| project.sources.get(&mount.path));
+        let source = source.map_or_else(|| "another source".to_owned(), Source::to_string);
+        format!(
+            "{source} would take the place of what service {service} has written to {target}; mount the former source \
+             again, or accept that with --replace-data"
+        )
+    };
+    differences::abandoned_mounts(earlier, project).into_iter().map(describe).collect()
 }
 
 /// The engine's name of an anonymous volume tells a person nothing.
@@ -227,40 +191,5 @@ fn has_files_here(source: &Source) -> bool {
     match fs::read_dir(path) {
         Ok(mut entries) => entries.next().is_some(),
         Err(error) => error.kind() != io::ErrorKind::NotFound,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_source_that_is_known_to_be_newer_replaces_data() {
-        let age_of = |copied_to: Option<&str>, running, replaces_data| {
-            let existing = ExaminedSource { copied_to: copied_to.map(Into::into), ..Default::default() };
-            let containers = vec![ExaminedContainer { running, ..Default::default() }];
-            let target = Target { workload: "shop", earlier: None, node: None, replaces_data };
-            let found = ExamineProjectResponse { containers, ..Default::default() };
-            age(&Source::Volume("shop_db".into()), &existing, &target, &found)
-        };
-        assert_eq!(age_of(None, true, false), Ok(Age::Newer));
-        assert_eq!(age_of(None, false, false), Ok(Age::Unknown));
-        assert_eq!(age_of(Some("shop"), false, false), Ok(Age::Older));
-        assert!(age_of(Some("shop"), true, false).unwrap_err().contains("docker compose stop"));
-        assert!(age_of(Some("prod"), false, false).unwrap_err().contains("--name prod"));
-        assert_eq!(age_of(Some("prod"), true, true), Ok(Age::Newer));
-    }
-
-    #[test]
-    fn a_source_with_another_writer_or_on_another_node_is_refused() {
-        let found = ExamineProjectResponse { node: "n1".into(), ..Default::default() };
-        for (writer, node, expected) in
-            [(Some("task"), None, "container task"), (None, Some("n2"), "--to n1")]
-        {
-            let existing = ExaminedSource { writer: writer.map(Into::into), ..Default::default() };
-            let target = Target { workload: "shop", earlier: None, node, replaces_data: true };
-            let refusal = age(&Source::Path("/srv".into()), &existing, &target, &found).unwrap_err();
-            assert!(refusal.contains(expected), "{refusal}");
-        }
     }
 }

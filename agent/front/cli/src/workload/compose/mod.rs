@@ -2,6 +2,7 @@
 //! the workload that runs it.
 
 mod adoption;
+mod age;
 mod draft;
 pub(super) mod give_back;
 mod images;
@@ -58,12 +59,21 @@ pub struct ComposeArgs {
     /// Use the host's volumes and directories, although Holdfast has newer data of them, which is kept; also for workload files
     #[arg(long)]
     pub replace_data: bool,
+    /// Continue with the data of the deleted workload, although this host's volumes were written, too; they are kept
+    #[arg(long, conflicts_with = "replace_data")]
+    pub keep_data: bool,
 }
 
 impl ComposeArgs {
     pub fn check(&self, compose_files: &[PathBuf]) -> Result<(), CliError> {
         if compose_files.is_empty()
-            && *self != (Self { pull: self.pull, replace_data: self.replace_data, ..Self::default() })
+            && *self
+                != (Self {
+                    pull: self.pull,
+                    replace_data: self.replace_data,
+                    keep_data: self.keep_data,
+                    ..Self::default()
+                })
         {
             let what = "options such as --name, --address and --copies are for a Compose file (*.yaml); a workload file has keys for them";
             return Err(CliError::Usage(what.to_owned()));
@@ -110,6 +120,11 @@ pub async fn complete(
             Draft::of_arguments(client, files, args).await?.complete(client, args, dry_run).await?;
         specs.push(to_wire(&completed.spec));
         projects.push(completed);
+    }
+    if args.keep_data && projects.is_empty() {
+        return Err(CliError::Usage(
+            "--keep-data is for Compose projects; for other workloads, see `holdfast data choose`".to_owned(),
+        ));
     }
     // The agent decides about other workloads.
     if args.replace_data

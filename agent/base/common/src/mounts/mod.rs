@@ -1,5 +1,7 @@
 //! File systems that should be mounted, and those that are.
 
+pub mod volume;
+
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use std::{
     fs, io,

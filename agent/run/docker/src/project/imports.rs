@@ -1,0 +1,97 @@
+//! Copies the volumes and directories of this host into a project's data, and marks them as its originals.
+
+use super::{provision::Provider, volumes};
+use crate::{
+    error::{Error, has_status},
+    output::say,
+};
+use holdfast_common::files;
+use holdfast_compose::{
+    Error as ProjectError,
+    project::{Project, Source},
+    storage::Storage,
+};
+use holdfast_mirror::marks;
+use std::{fs, path::PathBuf};
+
+impl Provider {
+    pub(super) async fn pending_imports(&self, project: &Project) -> Result<Vec<(String, Source)>, Error> {
+        let (project, settings) = (project.clone(), self.settings.clone());
+        self.with_storage(move |storage| {
+            let pending = storage.pending_imports(&project, &settings.workload, &settings.node)?;
+            Ok(pending.into_iter().map(|(path, import)| (path.clone(), import.source.clone())).collect())
+        })
+        .await
+    }
+
+    pub(super) async fn copy_in(&self, project: &Project) -> Result<(), Error> {
+        for (path, source) in self.pending_imports(project).await? {
+            let directory = self.directory_of(&source).await?;
+            let is_outdated = project.imports[&path].replaces.is_none()
+                && marks::copied_to(&directory).is_some_and(|copied_to| copied_to == self.settings.workload);
+            let copy = move |storage: &mut Storage| {
+                if is_outdated && storage.has_data() {
+                    return Err(ProjectError::SourceRenamed(source.to_string()));
+                }
+                storage.copy_in(&path, &directory)
+            };
+            self.with_storage(copy).await?;
+        }
+        Ok(())
+    }
+
+    async fn directory_of(&self, source: &Source) -> Result<PathBuf, Error> {
+        match source {
+            Source::Path(directory) => Ok(directory.into()),
+            Source::Volume(name) => match self.docker().inspect_volume(name).await {
+                Err(error) if has_status(&error, 404) => {
+                    Err(ProjectError::SourceMissing(source.to_string()).into())
+                }
+                found => {
+                    let missing = || ProjectError::SourceMissing(source.to_string()).into();
+                    volumes::directory_of(&found?).ok_or_else(missing)
+                }
+            },
+        }
+    }
+
+    /// Also checks that the project may start on this host.
+    pub(super) async fn make_room(&self, project: &Project) -> Result<(), Error> {
+        let mut sources = Vec::new();
+        for (path, source) in self.pending_imports(project).await? {
+            sources.push((path, self.directory_of(&source).await?));
+        }
+        self.with_storage(move |storage| {
+            storage.make_room(&sources);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Marks what was just copied in, and lists all originals on this host for the agent, which watches them.
+    pub(super) async fn mark_originals(&self, project: &Project, copied: &[(String, Source)]) {
+        for (_, source) in copied {
+            if let Ok(directory) = self.directory_of(source).await {
+                marks::set_copied(&directory, &self.settings.workload);
+            }
+        }
+        let mut originals = Vec::new();
+        // People edit the files of a version, and apply them.
+        for (path, import) in project.imports.iter().filter(|(path, _)| !project.files.contains_key(*path)) {
+            if import.node == self.settings.node {
+                let renamed = project.sources.get(path);
+                originals.extend(self.directory_of(renamed.unwrap_or(&import.source)).await);
+            }
+        }
+        let file = &self.settings.originals;
+        let list = serde_json::to_vec(&originals).expect("the paths come from texts");
+        // A host without volumes lacks the directory, and watches nothing.
+        let is_watched = !originals.is_empty() && file.parent().is_some_and(|directory| directory.exists());
+        if is_watched
+            && !fs::read(file).is_ok_and(|known| known == list)
+            && let Err(error) = files::replace(file, &[&list])
+        {
+            say(&format!("later writes to the original volumes won't get a note: {error}"));
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! The commands in log-5.bin: a host reports its data, and a volume continues with an image.
+
+use crate::level_3::command;
+use cluster_core::{
+    ids::{BootId, ClusterId, Generation, Incarnation, NodeId, SessionId},
+    ledger::{
+        Body, Command, DataSource, DirectorySummary, FoundDirectory, FoundImage, ImageContent, ImageRank,
+        Inventory, Kind, Lineage, Loss, NodeProfile, ProgramId, RoleChange, Settings, VolumeEnd, VolumeSpec,
+        WorkloadSpec,
+    },
+};
+
+const NAME: &str = "files";
+const PATH: &str = "/srv/files";
+const NODE: NodeId = NodeId(1);
+const SYSTEM: u64 = 8;
+const GENERATION: Generation = Generation(20);
+/// The index of the entry that applies the workload.
+const SEARCH: u64 = 3;
+
+pub fn commands() -> Vec<Command> {
+    let mut spec = WorkloadSpec::new(NAME, Kind::Singleton, &["/bin/true"]);
+    spec.volume = Some(Box::new(VolumeSpec::new(PATH, 2)));
+    let inventory = Box::new(inventory(&spec));
+    let change = |change| Body::RoleChanged { name: format!("{NAME}.data"), change };
+    let source = DataSource::Image { node: NODE, system: SYSTEM, newest: GENERATION, loss: Loss::Nothing };
+    let bodies = [
+        Body::Founded { cluster: ClusterId(7), name: "shop".to_owned(), settings: Settings::default() },
+        Body::NodeUp {
+            node: NODE,
+            profile: NodeProfile { name: "n1".to_owned(), feature_level: 5, ..Default::default() },
+            boot: BootId(1),
+            session: SessionId(1),
+            incarnation: Incarnation(1),
+            replaces: None,
+            returning: None,
+        },
+        Body::WorkloadsApplied { specs: vec![spec], if_version: None },
+        Body::DataFound { node: NODE, inventory },
+        change(RoleChange::LossAccepted { to: None }),
+        change(RoleChange::SourceFound { search: SEARCH, source }),
+        change(RoleChange::VerificationDue { last: 0 }),
+    ];
+    (1..).zip(bodies).map(|(request, body)| command(5, request, request * 10, body)).collect()
+}
+
+fn inventory(spec: &WorkloadSpec) -> Inventory {
+    let lineage = Lineage {
+        system: SYSTEM,
+        service: NAME.to_owned(),
+        path: PATH.to_owned(),
+        generation: GENERATION,
+        primary: Some("n1".to_owned()),
+        hosts: ["n1".to_owned()].into(),
+        end: Some(VolumeEnd::Deleted),
+        program: ProgramId::of(spec),
+    };
+    let content = ImageContent {
+        generation: Some(GENERATION),
+        rank: ImageRank::Led,
+        bytes: 1 << 30,
+        modified_s: 1_700_000_000,
+    };
+    let image = FoundImage {
+        file: "/var/lib/holdfast/volumes/files.img".to_owned(),
+        service: NAME.to_owned(),
+        is_kept: false,
+        system: SYSTEM,
+        content: Some(content),
+    };
+    let original = FoundDirectory {
+        path: PATH.to_owned(),
+        kept_as: Some(format!("{PATH}.kept-1")),
+        summary: DirectorySummary { entries: 3, bytes: 8_192, modified_s: 1_700_000_000 },
+        new_files: 1,
+        newest_file: "import".to_owned(),
+        users: vec!["rsync (process 812)".to_owned()],
+        problem: None,
+    };
+    Inventory {
+        searches: [(NAME.to_owned(), SEARCH)].into(),
+        baselines: [SYSTEM].into(),
+        lineages: vec![lineage],
+        images: vec![image],
+        directories: vec![original],
+        problem: None,
+    }
+}
