@@ -3,7 +3,7 @@
 //! It sees the machine's control groups, as the agent does. So the guards can kill its containers.
 
 use super::{
-    LabError,
+    Lab, LabError,
     command::{self, tool},
     process::signal,
     wait::wait_until,
@@ -31,6 +31,19 @@ pub struct Engine {
 }
 
 impl Engine {
+    /// Gives each host an engine that sees the host's disk. No agent must run yet.
+    pub fn start_on_all(lab: &mut Lab) -> Result<Vec<Self>, LabError> {
+        let mut engines = Vec::new();
+        for host in 0..lab.hosts.len() {
+            let namespace = lab.net().namespace(host);
+            let engine = Self::start(&lab.hosts[host].directory, &namespace)?;
+            lab.hosts[host].set_variable("DOCKER_HOST", &format!("unix://{}", engine.socket().display()));
+            lab.hosts[host].share_mounts_with(&engine)?;
+            engines.push(engine);
+        }
+        Ok(engines)
+    }
+
     /// Starts an engine in the host's network, and gives it the image.
     pub fn start(directory: &Path, namespace: &Path) -> Result<Self, LabError> {
         let directory = directory.join("docker");
@@ -66,11 +79,21 @@ impl Engine {
         format!("/proc/{}/ns/mnt", self.process.id()).into()
     }
 
-    /// Runs a command with the engine's mounts and network. A client of Docker finds the engine.
+    /// A command with the engine's mounts and network. A client of Docker finds the engine.
+    #[must_use]
+    pub fn command(&self, words: &[&str]) -> Command {
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--target={}", self.process.id())).args(["--mount", "--net"]).args(words);
+        command.env("DOCKER_HOST", format!("unix://{}", self.socket().display()));
+        command
+    }
+
+    /// Runs such a command, which must succeed.
     pub fn run(&self, words: &[&str]) -> Result<String, LabError> {
-        let target = format!("--target={}", self.process.id());
-        let host = format!("DOCKER_HOST=unix://{}", self.socket().display());
-        tool(&[&["nsenter", &target, "--mount", "--net", "env", &host], words].concat(), None)
+        match command::output(self.command(words), None, STARTS_WITHIN)? {
+            done if done.code == Some(0) => Ok(done.stdout),
+            done => Err(LabError::Command { command: words.join(" "), why: done.stderr }),
+        }
     }
 
     /// The names of the running containers.

@@ -265,7 +265,17 @@ pub const ALL: &[Scenario] = &[
         load: Load::Heavy,
         namespaces: true,
         peer: Some("mke2fs"),
-        run: volumes::operator::run,
+        run: volumes::operator::with_directory,
+    },
+    Scenario {
+        name: "operator-compose",
+        about: "the same for a Compose project, which is also given back, and run by hand on any host",
+        short: 0,
+        usual: 100,
+        load: Load::Heavy,
+        namespaces: true,
+        peer: Some("docker-compose"),
+        run: volumes::operator::with_project,
     },
     Scenario {
         name: "volume-speed",

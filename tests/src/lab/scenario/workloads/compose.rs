@@ -51,14 +51,7 @@ fn life(plan: Plan, report: &mut Report, count: usize) -> Result<(), LabError> {
 impl<'l> Site<'l> {
     /// Starts an engine on each host, and founds the cluster. The hosts must have their disks.
     pub fn new(lab: &'l mut Lab) -> Result<Self, LabError> {
-        let mut engines = Vec::new();
-        for host in 0..HOSTS {
-            let namespace = lab.net().namespace(host);
-            let engine = Engine::start(&lab.hosts[host].directory, &namespace)?;
-            lab.hosts[host].set_variable("DOCKER_HOST", &format!("unix://{}", engine.socket().display()));
-            lab.hosts[host].share_mounts_with(&engine)?;
-            engines.push(engine);
-        }
+        let engines = Engine::start_on_all(lab)?;
         lab.found()?;
         lab.enforce_roles(0)?;
         lab.write("compose.yaml", include_str!("compose.yaml"))?;

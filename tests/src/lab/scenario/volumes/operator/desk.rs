@@ -2,40 +2,55 @@
 
 use super::{
     super::{Copies, HEALS, Shown},
-    HOSTS,
+    HOSTS, Step,
 };
-use crate::lab::{Lab, LabError, command::Output, scenario::SETTLES, state::Status, wait::wait_until};
-use std::{fmt::Write as _, fs};
+use crate::lab::{
+    Lab, LabError,
+    command::{self, Output},
+    engine::Engine,
+    random,
+    scenario::SETTLES,
+    state::Status,
+    wait::wait_until,
+};
+use std::{fmt::Write as _, fs, process::Command, time::Duration};
 
 pub struct Desk<'l> {
     pub lab: &'l mut Lab,
+    /// Empty unless the workload is a Compose project.
+    pub engines: Vec<Engine>,
     pub name: String,
     /// Changes the workload's file.
     pub release: u32,
     pub copies: usize,
-    /// The host that is off.
-    pub lost: Option<usize>,
+    /// The host on which the operator types.
+    pub seat: usize,
+    /// The number in the name of the directory that a Compose project mounts.
+    pub source: u32,
+    lost: Option<usize>,
     /// The host whose directory has the newest rows, after the service has run there by hand.
     pub used_by_hand: Option<usize>,
     script: String,
 }
 
 impl<'l> Desk<'l> {
-    pub fn new(lab: &'l mut Lab) -> Result<Self, LabError> {
-        lab.write("rows.py", include_str!("rows.py"))?;
-        Ok(Self {
+    pub fn new(lab: &'l mut Lab, engines: Vec<Engine>) -> Self {
+        Self {
             lab,
+            engines,
             name: "app".to_owned(),
             release: 1,
             copies: 2,
+            seat: 0,
+            source: 1,
             lost: None,
             used_by_hand: None,
             script: String::new(),
-        })
+        }
     }
 
     /// A failure ends with all commands so far.
-    pub fn perform(&mut self, step: fn(&mut Desk<'_>) -> Result<(), LabError>) -> Result<(), LabError> {
+    pub fn perform(&mut self, step: Step) -> Result<(), LabError> {
         let done = step(self).and_then(|()| self.await_service());
         let lost = fs::read_to_string(self.lab.directory().join("lost")).map(LabError::Failed);
         lost.map_or(done, Err)
@@ -47,11 +62,11 @@ impl<'l> Desk<'l> {
     }
 
     pub fn asked(&self) -> usize {
-        usize::from(self.lost == Some(0))
+        if self.lost == Some(self.seat) { (self.seat + 1) % HOSTS } else { self.seat }
     }
 
     pub fn attempt(&mut self, words: &[&str]) -> Result<Output, LabError> {
-        let done = self.lab.cli(self.asked(), words)?;
+        let done = command::output(self.command(words)?, None, HEALS * 2)?;
         let ending = if done.code == Some(0) {
             String::new()
         } else {
@@ -70,25 +85,28 @@ impl<'l> Desk<'l> {
         }
     }
 
-    /// Adds `copies` if a refusal says so.
-    pub fn apply(&mut self, has_copies: bool) -> Result<(), LabError> {
-        let (results, path) = (self.lab.directory(), self.lab.disk().join("app"));
-        let mut text = format!(
-            "[workload.{}]\nexec.command = [\"python3\", \"-S\", {:?}, {path:?}, {results:?}]\nexec.env.RELEASE = \"{}\"\n",
-            self.name,
-            results.join("rows.py"),
-            self.release
-        );
-        if has_copies {
-            text += &format!("data = {{ path = {path:?}, copies = {}, size = \"64MiB\" }}\n", self.copies);
-        }
-        let file = self.lab.write("app.toml", &text)?.display().to_string();
+    /// Starts a command, and kills it at a random moment.
+    pub fn abort(&mut self, words: &[&str]) -> Result<(), LabError> {
+        let limit = Duration::from_millis(random::in_range(10..800));
+        self.note(&format!("timeout -s KILL {} holdfast {}", limit.as_secs_f32(), words.join(" ")));
+        let _usually_killed = command::output(self.command(words)?, None, limit);
+        Ok(())
+    }
+
+    /// The client needs a host's files only for Compose projects.
+    fn command(&self, words: &[&str]) -> Result<Command, LabError> {
+        let host = self.asked();
+        let Some(engine) = self.engines.get(host) else { return self.lab.client_command(host, words) };
+        let mut command = engine.command(&[]);
+        command.arg(self.lab.binary()).args(words).args(["--addr", &self.lab.hosts[host].address]);
+        Ok(command)
+    }
+
+    /// Writes a file that all hosts see, and returns its path.
+    pub fn write(&mut self, name: &str, text: &str) -> Result<String, LabError> {
+        let file = self.lab.write(name, text)?.display().to_string();
         self.note(&format!("cat >{file} <<'END'\n{text}END"));
-        match self.attempt(&["workload", "apply", &file])? {
-            done if done.code == Some(0) => Ok(()),
-            done if !has_copies && done.stderr.contains("Apply it with data.copies") => self.apply(true),
-            _ => Err(LabError::Failed("the file was refused".to_owned())),
-        }
+        Ok(file)
     }
 
     pub fn delete(&mut self) -> Result<(), LabError> {
@@ -101,20 +119,29 @@ impl<'l> Desk<'l> {
         })
     }
 
-    pub fn power_off(&mut self, host: usize) -> Result<(), LabError> {
-        self.note(&format!("# {} loses power", self.lab.hosts[host].name));
+    /// A host with an engine is only cut off, because the lab's power failure wouldn't end its containers.
+    pub fn lose(&mut self, host: usize) -> Result<(), LabError> {
+        self.note(&format!("# {} is lost", self.lab.hosts[host].name));
         self.lost = Some(host);
-        self.lab.power_off(host)?;
+        if self.engines.is_empty() {
+            self.lab.power_off(host)?;
+        } else {
+            self.lab.net().silence(host)?;
+        }
         let name = &self.lab.hosts[host].name;
         let is_dead =
             |status: &Status| status.consistent && status.node(name).is_some_and(|node| node.state == "dead");
         self.lab.until(self.asked(), "the loss to be noticed", SETTLES, is_dead).map(drop)
     }
 
-    pub fn power_on(&mut self) -> Result<(), LabError> {
+    fn bring_back(&mut self) -> Result<(), LabError> {
         let Some(host) = self.lost else { return Ok(()) };
         self.note(&format!("# {} returns", self.lab.hosts[host].name));
-        self.lab.power_on(host)?;
+        if self.engines.is_empty() {
+            self.lab.power_on(host)?;
+        } else {
+            self.lab.net().heal()?;
+        }
         self.lab.wait_until_back(self.asked(), &self.lab.hosts[host].name, SETTLES)?;
         self.lost = None;
         Ok(())
@@ -156,11 +183,15 @@ impl<'l> Desk<'l> {
 
     /// Waits until all hosts are back, the volume is whole or gone, and the service confirms further rows.
     pub fn await_service(&mut self) -> Result<(), LabError> {
-        self.power_on()?;
+        self.bring_back()?;
         while let Some(command) = wait_until("the volume to settle", HEALS, || self.advice_or_settled())? {
             self.run(&command.split(' ').skip(1).collect::<Vec<_>>())?;
         }
         self.used_by_hand = None;
+        self.await_rows()
+    }
+
+    pub fn await_rows(&self) -> Result<(), LabError> {
         let confirmed = || fs::metadata(self.lab.directory().join("confirmed")).map_or(0, |file| file.len());
         let before = confirmed();
         wait_until("further confirmed rows", HEALS, || {
