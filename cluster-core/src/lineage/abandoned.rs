@@ -8,12 +8,18 @@ use crate::{
     text::{Text, catalogue::volumes},
 };
 
-/// Set if the workload would start without the newer data in the images of a deleted volume.
+/// Whether any volume has left something.
+pub(crate) fn may_exist(ledger: &Ledger) -> bool {
+    let has_traces = |node: &Node| {
+        node.inventory.as_ref().is_some_and(|found| !found.images.is_empty() || !found.lineages.is_empty())
+    };
+    !ledger.ended_volumes.is_empty() || ledger.nodes.values().any(has_traces)
+}
+
+/// Set if a new workload would start without the newer data that an earlier volume has left.
 #[must_use]
-pub fn images(ledger: &Ledger, specs: &[WorkloadSpec]) -> Option<Text> {
-    let has_images =
-        |node: &Node| node.inventory.as_ref().is_some_and(|inventory| !inventory.images.is_empty());
-    if ledger.ended_volumes.is_empty() && !ledger.nodes.values().any(has_images) {
+pub fn at_first_start(ledger: &Ledger, specs: &[WorkloadSpec]) -> Option<Text> {
+    if !may_exist(ledger) {
         return None;
     }
     specs.iter().filter(|spec| spec.database.is_none()).find_map(|spec| {
@@ -23,7 +29,9 @@ pub fn images(ledger: &Ledger, specs: &[WorkloadSpec]) -> Option<Text> {
                 .is_some_and(|volume| volume.copies.roles.volume.search().is_some())
         };
         match &spec.volume {
-            None if is_new || searches() => of_plain_workload(ledger, spec),
+            None if is_new || searches() => {
+                of_plain_workload(ledger, spec).or_else(|| on_excluded_host(ledger, spec))
+            }
             Some(volume) if is_new && spec.compose().is_some() && volume.expected_bytes == 0 => {
                 of_renamed_project(ledger, spec)
             }
@@ -35,6 +43,17 @@ pub fn images(ledger: &Ledger, specs: &[WorkloadSpec]) -> Option<Text> {
 fn of_plain_workload(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
     let hosts = Question::of_plain(ledger, spec).hosts_with_current_images();
     (!hosts.is_empty()).then(|| volumes::DATA_IN_IMAGES.with(&[&spec.name, &Text::names(&hosts)]))
+}
+
+/// With other hosts, it may be another service that only runs the same program.
+fn on_excluded_host(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
+    if spec.placement.require.is_empty() || ledger.given_back_volume(spec).is_some() {
+        return None;
+    }
+    let mut anywhere = spec.clone();
+    anywhere.placement.require.clear();
+    let (lineage, host) = ledger.given_back_volume(&anywhere)?;
+    Some(volumes::RENAMED_ELSEWHERE.with(&[&spec.name, &host, &lineage.path, &lineage.service]))
 }
 
 /// A Compose project gets another path with its new name, so its volume would begin empty.
@@ -55,7 +74,7 @@ fn of_renamed_project(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
 
 /// Set if the new version couldn't run on the only host with the workload's files.
 #[must_use]
-pub fn directory(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
+pub fn by_placement(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
     let known = ledger
         .workloads
         .get(&spec.name)

@@ -18,7 +18,12 @@ pub fn why_it_waits(ledger: &Ledger, workload: &Workload, slot: &Slot) -> Option
     match ledger.data_place(workload, slot) {
         DataPlace::Anywhere | DataPlace::Only(_) => None,
         DataPlace::AwaitVolume => {
-            let why = Volume::of_service(ledger, &workload.spec.name)?.why_unavailable();
+            let (name, hosts) = (&workload.spec.name, &workload.newer_images);
+            let Some(volume) = Volume::of_service(ledger, name) else {
+                return (!hosts.is_empty())
+                    .then(|| volumes::RESTORED_WITHOUT_VOLUME.with(&[name, &Text::names(hosts)]));
+            };
+            let why = volume.why_unavailable();
             Some(why.unwrap_or_else(|| volumes::AWAITS_VOLUME.text()))
         }
         DataPlace::AfterSave(node) => {

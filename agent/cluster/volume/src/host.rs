@@ -68,10 +68,15 @@ pub(crate) fn program(name: &'static str) -> Result<PathBuf, Error> {
     candidates.find(|path| path.is_file()).ok_or(Error::NoProgram(name))
 }
 
-pub(crate) fn check_space(path: &Path, needed: u64) -> Result<(), Error> {
+/// The space that images may still take.
+pub(crate) fn spare_bytes(path: &Path) -> Result<u64, Error> {
     let about = rustix::fs::statvfs(path).at("measure", path)?;
     let reserve = (about.f_blocks * about.f_frsize / 20).clamp(RESERVE_MIN, RESERVE_MAX);
-    let free = (about.f_bavail * about.f_frsize).saturating_sub(reserve);
+    Ok((about.f_bavail * about.f_frsize).saturating_sub(reserve))
+}
+
+pub(crate) fn check_space(path: &Path, needed: u64) -> Result<(), Error> {
+    let free = spare_bytes(path)?;
     if needed <= free { Ok(()) } else { Err(Error::NoSpace { path: path.to_owned(), needed, free }) }
 }
 

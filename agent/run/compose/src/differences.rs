@@ -93,14 +93,11 @@ pub fn abandoned_mounts<'p>(old: &'p Project, new: &Project) -> Vec<MountPoint<'
     for (service, before) in &old.services {
         let Some(after) = new.services.get(service) else { continue };
         for (target, mount) in &before.mounts {
-            let is_written = matches!(mount.kind, MountKind::Volume | MountKind::Data) && !mount.read_only;
             let is_kept = after
                 .mounts
                 .values()
                 .any(|other| other.kind != MountKind::ReadOnlyFiles && is_within(&mount.path, &other.path));
-            let has_other = after.mounts.contains_key(target)
-                || after.list("volumes").any(|passed| passed["target"] == **target);
-            if is_written && !is_kept && has_other {
+            if mount.is_written() && !is_kept && after.has_mount_at(target) {
                 found.push(MountPoint { service, target });
             }
         }

@@ -26,6 +26,10 @@ pub enum Error {
     },
     SourceMissing(String),
     SourceRenamed(String),
+    MountExchanged {
+        service: String,
+        target: String,
+    },
     TargetFilled {
         source_name: String,
         target: PathBuf,
@@ -49,6 +53,7 @@ impl ToText for Error {
                 compose::DATA_ELSEWHERE.with(&[source_name, node, workload])
             }
             Self::SourceMissing(source) => compose::SOURCE_MISSING.with(&[source]),
+            Self::MountExchanged { service, target } => compose::MOUNT_EXCHANGED.with(&[service, target]),
             Self::SourceRenamed(source) => compose::SOURCE_RENAMED.with(&[source]),
             Self::TargetFilled { source_name, target } => {
                 compose::TARGET_FILLED.with(&[source_name, &target.display()])

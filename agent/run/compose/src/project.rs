@@ -37,6 +37,28 @@ pub struct Project {
     /// Values that are masked in the output of the services.
     pub hidden: BTreeSet<String>,
     pub limits: Limits,
+    /// That of the workload's first `apply`.
+    #[serde(default, skip_serializing_if = "Choice::is_open")]
+    pub choice: Choice,
+}
+
+/// Whose data the operator wants.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Choice {
+    #[default]
+    Newest,
+    /// `--replace-data`.
+    Host,
+    /// `--keep-data`.
+    Workload,
+}
+
+impl Choice {
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        *self == Self::Newest
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -180,7 +202,21 @@ impl Limits {
     }
 }
 
+impl Mount {
+    /// Whether the service may write there, other than to a file of the version.
+    #[must_use]
+    pub const fn is_written(&self) -> bool {
+        matches!(self.kind, MountKind::Volume | MountKind::Data) && !self.read_only
+    }
+}
+
 impl Service {
+    /// Whether Holdfast or the engine mounts anything at this path of its containers.
+    #[must_use]
+    pub fn has_mount_at(&self, target: &str) -> bool {
+        self.mounts.contains_key(target) || self.list("volumes").any(|passed| passed["target"] == target)
+    }
+
     /// The entries of a list in `definition`, such as `ports`.
     pub fn list(&self, key: &str) -> impl Iterator<Item = &Value> {
         self.definition.get(key).and_then(Value::as_array).into_iter().flatten()

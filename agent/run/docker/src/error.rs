@@ -46,6 +46,10 @@ pub enum Error {
     OriginalRuns(String),
     /// The name of a container, and a path that it writes.
     PathInUse(String, PathBuf),
+    NoDestination {
+        service: String,
+        target: String,
+    },
     /// The text is from `reason`.
     EngineGone(Text),
 }
@@ -80,6 +84,7 @@ impl ToText for Error {
             Self::OtherImage { name, id } => compose::OTHER_IMAGE.with(&[name, id]),
             Self::NoDocker => compose::NEEDS_DOCKER.text(),
             Self::OriginalRuns(project) => compose::ORIGINAL_RUNS.with(&[project]),
+            Self::NoDestination { service, target } => compose::NO_DESTINATION.with(&[service, target]),
             Self::PathInUse(container, path) => compose::PATH_IN_USE.with(&[container, &path.display()]),
             Self::EngineGone(why) => compose::ENGINE_GONE.with(&[why]),
             Self::Settings(_) => self.to_string().into(),

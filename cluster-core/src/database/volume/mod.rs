@@ -115,7 +115,7 @@ impl<'l> Volume<'l> {
 /// The node on which a service runs or last ran. Before an adoption, its data is there.
 #[must_use]
 pub fn last_node_of(service: &Workload) -> Option<NodeId> {
-    let slot = service.slots.get(&0)?;
+    let slot = service.slots.get(&0).filter(|_| service.newer_images.is_empty())?;
     let newest = slot.data.as_ref().map(|newest| newest.node);
     let placed = slot.placement.as_ref().map(|placement| placement.node);
     // An instance that is placed may not have restored its data yet.

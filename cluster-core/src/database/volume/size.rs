@@ -3,7 +3,8 @@
 use super::Volume;
 use crate::{
     database::steps::{Step, now},
-    ledger::{Feature, RoleChange, VolumeSpec, VolumeUsage},
+    ids::NodeId,
+    ledger::{Feature, RoleChange, VolumeReport, VolumeSpec, VolumeUsage},
 };
 use core::time::Duration;
 
@@ -54,11 +55,23 @@ impl Volume<'_> {
             && !reports.any(|report| report.cannot_grow)
     }
 
-    /// Half more than the present files and the requested space need.
+    /// A host whose copy couldn't grow until this much is free.
+    pub(crate) fn host_without_room_for(&self, free_bytes: u64) -> Option<NodeId> {
+        let wanted = self.size_with_room_for(free_bytes)?;
+        let is_short =
+            |report: &VolumeReport| report.capacity_bytes > 0 && report.capacity_limit_bytes < wanted;
+        self.copies.nodes().find(|node| self.report_of(*node).is_some_and(is_short))
+    }
+
     fn requested_bytes(&self) -> Option<u64> {
-        let (request, usage) = self.report_of_primary()?.space_request.zip(self.usage())?;
+        self.size_with_room_for(self.report_of_primary()?.space_request?.free_bytes)
+    }
+
+    /// Half more than the present files and this free space need.
+    fn size_with_room_for(&self, free_bytes: u64) -> Option<u64> {
+        let usage = self.usage()?;
         let used = (usage.size_bytes / 100).saturating_mul(usage.used_percent.into());
-        let needed = used.saturating_add(request.free_bytes);
+        let needed = used.saturating_add(free_bytes);
         Some(needed.saturating_add(needed / 2).min(*VolumeSpec::SIZE_BYTES.end()))
     }
 

@@ -87,7 +87,10 @@ impl Volume<'_> {
             users.sort_unstable();
             users.dedup();
             if !users.is_empty() {
-                notes.push((*id, volumes::ORIGINAL_IN_USE.with(&[&name, host, &Text::names(&users)])));
+                notes.push((
+                    *id,
+                    volumes::ORIGINAL_IN_USE.with(&[&name, host, &Text::names(&users), &self.spec.path]),
+                ));
             }
         }
         notes

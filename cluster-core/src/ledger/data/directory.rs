@@ -3,9 +3,12 @@
 
 use super::place::{DataPlace, Wait};
 use crate::{
+    database::volume::Volume,
     ids::NodeId,
-    ledger::{Kind, Ledger, Lineage, Mark, Node, ProgramId, Slot, VolumeEnd, Workload},
-    lineage::known_lineages,
+    ledger::{
+        Feature, Kind, Ledger, Lineage, Mark, Node, ProgramId, Slot, VolumeEnd, Workload, WorkloadSpec,
+    },
+    lineage::{Question, abandoned, known_lineages},
     recovery::places::fulfils,
 };
 use serde::{Deserialize, Serialize};
@@ -29,6 +32,9 @@ impl Ledger {
 
     /// `None` if the instance may start without the directory, or has none.
     pub(super) fn place_at_directory(&self, workload: &Workload, slot: &Slot) -> Option<DataPlace> {
+        if !workload.newer_images.is_empty() && slot.loss_accepted.is_none() {
+            return Some(DataPlace::AwaitVolume);
+        }
         let node = self.node_of_directory(workload)?;
         let is_there = self.nodes.get(&node).is_some_and(Node::is_there);
         match slot.loss_accepted {
@@ -40,18 +46,19 @@ impl Ledger {
 
     /// The volume that has given this workload's directory back, and the host. The workload may have had another name then.
     /// After a restore of the ledger, only the hosts have that record.
-    fn given_back_volume(&self, name: &str) -> Option<(Lineage, String)> {
-        let spec = &self.workloads.get(name)?.spec;
+    pub(crate) fn given_back_volume(&self, spec: &WorkloadSpec) -> Option<(Lineage, String)> {
         if spec.kind != Kind::Singleton || spec.volume.is_some() {
             return None;
         }
         let is_renamed = |lineage: &Lineage, host: &str| {
             lineage.is_used_by(spec.data_directory().unwrap_or_default(), ProgramId::of(spec))
-                && self.workloads.get(&lineage.service).is_none_or(|former| former.deleted)
+                && self.workloads.get(&lineage.service).is_none_or(|former| former.deleted || former.stopped)
                 && self.node_by_name(host).is_some_and(|(_, node)| fulfils(&spec.placement.require, node))
         };
         let given_back = |lineage: &Lineage| match &lineage.end {
-            Some(VolumeEnd::GivenBack { host }) if lineage.service == name || is_renamed(lineage, host) => {
+            Some(VolumeEnd::GivenBack { host })
+                if lineage.service == spec.name || is_renamed(lineage, host) =>
+            {
                 Some((lineage.clone(), host.clone()))
             }
             _ => None,
@@ -65,7 +72,8 @@ impl Ledger {
     /// Pins the workload to the host of its directory. Called at a give-back, at the workload's creation, and for each version
     /// without `data`. With `data`, the pin lasts only until the first start, because snapshots can move the files from then on.
     pub(in crate::ledger) fn keep_at_directory(&mut self, name: &str) {
-        let Some((lineage, host)) = self.given_back_volume(name) else { return };
+        let given_back = self.workloads.get(name).and_then(|workload| self.given_back_volume(&workload.spec));
+        let Some((lineage, host)) = given_back else { return };
         let node = self.node_by_name(&host).map(|(id, _)| id);
         if let Some(workload) = self.workloads.get_mut(name)
             && (workload.spec.data.is_none() || workload.slots.values().all(|slot| slot.data.is_none()))
@@ -74,31 +82,49 @@ impl Ledger {
         }
     }
 
-    /// Called for each placement. One on another node follows an accepted loss, or takes the files along in a snapshot.
-    /// The record also follows a new name or command of the workload.
-    pub(in crate::ledger) fn note_start_without_directory(&mut self, name: &str, node: NodeId) {
-        let Some(workload) = self.workloads.get(name) else { return };
-        let leaves_it = self.node_of_directory(workload).is_some_and(|home| home != node);
-        if workload.directory.is_none() && workload.spec.data.is_none() {
+    /// The hosts' records may be newer than the saved ledger.
+    pub(in crate::ledger) fn find_data_of_restored_workloads(&mut self) {
+        if !self.has(Feature::Lineage) || !abandoned::may_exist(self) {
             return;
         }
-        let program = ProgramId::of(&workload.spec);
-        let (given_back, host) = (self.given_back_volume(name), self.node_name(node));
-        if leaves_it && let Some(workload) = self.workloads.get_mut(name) {
-            workload.directory = None;
-        }
-        match given_back {
-            Some((lineage, _)) if leaves_it => self.record_end(lineage, VolumeEnd::Replaced),
-            Some((lineage, former))
-                if former != host || lineage.service != name || lineage.program != program =>
-            {
-                // The higher generation lets this record succeed those that the hosts have.
-                let generation = self.generation.max(lineage.generation.next());
-                let mut moved = Lineage { service: name.to_owned(), generation, program, ..lineage };
-                moved.hosts.insert(host.clone());
-                self.record_end(moved, VolumeEnd::GivenBack { host });
+        let is_plain = |spec: &WorkloadSpec| {
+            spec.kind == Kind::Singleton && Volume::of_service(self, &spec.name).is_none()
+        };
+        let plain = self.workloads.values().map(|workload| &workload.spec).filter(|spec| is_plain(spec));
+        let found: Vec<_> = plain
+            .map(|spec| (spec.name.clone(), Question::of_plain(self, spec).hosts_with_current_images()))
+            .collect();
+        for (name, hosts) in found {
+            self.keep_at_directory(&name);
+            if let Some(workload) = self.workloads.get_mut(&name) {
+                workload.newer_images = hosts;
             }
-            Some(_) | None => {}
+        }
+    }
+
+    /// Lets the record and the pin follow each placement, and a new name or command. A placement on another node follows an
+    /// accepted loss, or takes the files along in a snapshot.
+    pub(in crate::ledger) fn note_start_with_directory(&mut self, name: &str, node: NodeId) {
+        let host = self.node_name(node);
+        let Some(workload) = self.workloads.get_mut(name) else { return };
+        workload.newer_images.clear();
+        match &mut workload.directory {
+            Some(home) => {
+                home.node = Some(node);
+                home.host.clone_from(&host);
+            }
+            None if workload.spec.data.is_some() => {}
+            None => return,
+        }
+        let spec = &self.workloads[name].spec;
+        let Some((lineage, former)) = self.given_back_volume(spec) else { return };
+        let program = ProgramId::of(spec);
+        if former != host || lineage.service != name || lineage.program != program {
+            // The higher generation lets this record succeed those that the hosts have.
+            let generation = self.generation.max(lineage.generation.next());
+            let mut moved = Lineage { service: name.to_owned(), generation, program, ..lineage };
+            moved.hosts.insert(host.clone());
+            self.record_end(moved, VolumeEnd::GivenBack { host });
         }
     }
 

@@ -78,7 +78,8 @@ impl Ledger {
         for name in names {
             let workload = &self.workloads[&name];
             let home = self.node_of_directory(workload);
-            let has_data = workload.spec.data.is_some() || home.is_some();
+            let has_data =
+                workload.spec.data.is_some() || home.is_some() || !workload.newer_images.is_empty();
             if !has_data && workload.spec.move_after().is_some_and(|after| after.is_zero()) {
                 continue;
             }

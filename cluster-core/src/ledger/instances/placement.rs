@@ -130,7 +130,7 @@ impl Ledger {
             drained.scheduling = Scheduling::Draining;
         }
         self.begin_placement_step(entry, name, index);
-        self.note_start_without_directory(name, node);
+        self.note_start_with_directory(name, node);
         self.note_start_with_volume(entry, name, node);
         Ok(Reply::Generation(generation))
     }

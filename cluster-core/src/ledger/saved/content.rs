@@ -106,6 +106,7 @@ impl Workload {
             self.spec.replicas -= 1;
         }
         self.directory.iter_mut().for_each(|home| home.node = None);
+        self.newer_images.clear();
         self.roles = self.roles.take().map(|roles| Box::new(roles.without_nodes()));
         // An alert about it would fire again.
         self.rolled_back = None;

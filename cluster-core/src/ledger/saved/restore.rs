@@ -227,5 +227,6 @@ impl Ledger {
                 stopped.end_instances(None);
             }
         }
+        self.find_data_of_restored_workloads();
     }
 }

@@ -72,6 +72,7 @@ impl Ledger {
             service_of_volume(servers).filter(|service| Volume::of_service(self, service).is_some());
         if let Some(service) = service.and_then(|service| self.workloads.get_mut(service)) {
             service.directory = None;
+            service.newer_images.clear();
             service.slots.get_mut(&0).into_iter().for_each(|slot| slot.data = None);
         }
     }
@@ -131,18 +132,24 @@ impl Ledger {
         self.remove_free_slots(entry, &name);
     }
 
-    /// A restore keeps the replaced files, so a volume that can't grow needs room for both.
+    /// A restore keeps the replaced files, so the volume needs room for both.
     pub(in crate::ledger) fn check_room_for_restore(&self, name: &str) -> Checked {
-        let fixed = Volume::of_service(self, name).filter(|volume| !volume.grows_on_request());
-        let Some(usage) = fixed.and_then(|volume| volume.report_of_primary()?.usage) else {
-            return Ok(());
-        };
+        let Some(volume) = Volume::of_service(self, name) else { return Ok(()) };
+        let Some(usage) = volume.report_of_primary().and_then(|report| report.usage) else { return Ok(()) };
         let needed = self
             .slot(name, 0)
             .and_then(|slot| slot.backup.as_ref()?.newest.as_ref())
             .map_or(0, |newest| newest.bytes);
         let free =
             usage.size_bytes / 100 * u64::from(RESTORE_FILLS_PERCENT.saturating_sub(usage.used_percent));
+        if needed > free && volume.grows_on_request() {
+            return volume.host_without_room_for(needed).map_or(Ok(()), |host| {
+                Err(reject(
+                    RejectionReason::Invalid,
+                    volumes::CANNOT_GROW_FOR_RESTORE.with(&[&name, &self.node_name(host)]),
+                ))
+            });
+        }
         ensure(needed <= free, || volumes::NO_ROOM_FOR_RESTORE.with(&[&name]))
     }
 

@@ -126,6 +126,9 @@ pub struct VolumeReport {
     /// Its image couldn't get the capacity that is wanted now.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cannot_grow: bool,
+    /// Roughly the capacity for which its host has space. Zero for a volume with `size`, and from a server of release 0.3.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub capacity_limit_bytes: u64,
 }
 
 /// A restore or an import waits for free space in the volume.
@@ -150,6 +153,7 @@ impl VolumeReport {
         if !Feature::RequestedGrowth.is_in(level) {
             self.space_request = None;
             self.cannot_grow = false;
+            self.capacity_limit_bytes = 0;
         }
         let findings = self.verification.as_mut().and_then(|verification| verification.findings.as_mut());
         for names in

@@ -66,6 +66,9 @@ pub struct Workload {
     /// Set if a volume has given its files back, and no snapshots can move them. From feature level 5 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub directory: Option<Box<HomeDirectory>>,
+    /// It was restored without `copies`, but these hosts have a volume that it got later. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub newer_images: Vec<String>,
 }
 
 impl Workload {
@@ -99,6 +102,7 @@ impl Workload {
             roles: None,
             start_waits: StartWaits::default(),
             directory: None,
+            newer_images: Vec::new(),
         }
     }
 }

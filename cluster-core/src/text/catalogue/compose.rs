@@ -35,8 +35,9 @@ templates! {
         rename {0}"
     6322 ORIGINAL_RUNS "the project {0} also runs without Holdfast, with other data; to continue with \
         Holdfast's data, run `docker compose -p {0} stop`"
-    6323 GIVEN_BACK "its data was given back to Docker on {0}; to adopt the project again, run \
-        `holdfast workload delete {1}`, and apply it on {0}"
+    6323 GIVEN_BACK "its data was given back to Docker on {0}, where `docker compose up -d` starts it. To \
+        adopt the project again, run `holdfast workload delete {1}`, and apply it on {0}; --keep-data \
+        continues with the data from before it was given back"
     6324 UNREADABLE "{0} can't be read: {1}"
     6325 ENGINE_REQUEST_FAILED "a request to the engine failed: {0}"
     6326 ENGINE_GONE "its containers have exited, and the engine doesn't answer: {0}"
@@ -53,5 +54,10 @@ templates! {
     6335 SOURCE_RENAMED "{0} is outdated, because it was copied in before under another name. Give it that name again; \
         or, to continue with its older files, delete the workload and apply it with --replace-data"
     6336 ROLLBACK_ABANDONS_DATA "that version gives service {0} other data at {1}, without what the service \
-        has written since. To accept that, apply the earlier Compose file with --replace-data"
+        has written since. To accept that, apply the earlier Compose file, which names the choices"
+    6337 NO_DESTINATION "these files have no place for the data that service {0} has at {1}; use the files \
+        of the present version, or apply these first"
+    6338 MOUNT_EXCHANGED "service {0} would get other data at {1} than it had before the workload was \
+        deleted. Delete the workload, and apply it with the former source; or accept that with --keep-data or \
+        --replace-data"
 }

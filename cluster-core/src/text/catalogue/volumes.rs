@@ -76,8 +76,8 @@ templates! {
     4357 REBUILD_FROM_DAMAGED "the primary copy of {0} on {1} is damaged, so no copy is rebuilt from it"
     4358 WRITTEN_BESIDE "files in {2} on {1} were written beside the volume of {0}, so the service doesn't see \
         them (count: {3}, newest: {4}). They are kept until you move or delete them"
-    4359 ORIGINAL_IN_USE "these programs on {1} still use the original directory of {0} instead of its volume, \
-        until you restart them: {2}"
+    4359 ORIGINAL_IN_USE "these programs on {1} still use the original directory of {0} instead of its volume: \
+        {2}. Restart them, and have them use the files in {3}"
     4360 DIRECTORY_STAYS "only {1} has the files of {0}, in {2}; add data.copies or data.backup to move them, or \
         accept their loss with --accept-loss"
     4361 AWAITS_DIRECTORY "waiting for {1}, the only host with the files in {2}. To start without them, run \
@@ -99,4 +99,12 @@ templates! {
     4369 DIRECTORY_EXCLUDED "workload {0}: placement.require excludes {1}, the only host with its files in \
         {2}. First add data.copies or data.backup, or move it without its files with `holdfast workload migrate \
         {0} --accept-loss`"
+    4370 CANNOT_GROW_FOR_RESTORE "the volume of {0} must grow for a snapshot beside its present files, but \
+        {1} reports no space for that. Free space there; after an upgrade of Holdfast, run `holdfast workload \
+        restart {0}.data`"
+    4371 RESTORED_WITHOUT_VOLUME "{0} got a volume after the ledger was saved, so its newest data is in \
+        images on {1}. Apply its file with data.copies. To start without that data, run `holdfast workload start \
+        {0} --accept-loss`"
+    4372 RENAMED_ELSEWHERE "workload {0}: placement.require excludes {1}, the only host with the files that \
+        {3} had in {2}. To start without them, add --replace-data"
 }

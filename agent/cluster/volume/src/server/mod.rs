@@ -3,6 +3,7 @@
 //! `role` follows the duties, `primary` is the duty of a primary, `store` has the image with its I/O process.
 
 mod affected_files;
+mod capacity_limit;
 mod contacts;
 mod io_process;
 mod job;

@@ -3,6 +3,7 @@
 use super::{
     Assignment,
     affected_files::AffectedFiles,
+    capacity_limit::CapacityLimit,
     contacts::Peers,
     io_process::IoProcess,
     job::{Job, Setback},
@@ -56,6 +57,7 @@ pub struct Role {
     directory: Option<(DirectorySummary, Instant)>,
     cleaned_up_at: Option<Instant>,
     affected_files: AffectedFiles,
+    capacity_limit: CapacityLimit,
 }
 
 impl Role {
@@ -72,6 +74,7 @@ impl Role {
             directory: None,
             cleaned_up_at: None,
             affected_files: AffectedFiles::default(),
+            capacity_limit: CapacityLimit::default(),
         }
     }
 
@@ -280,6 +283,9 @@ impl Role {
                     && matches!(self.mount_setback.error(), Some(Error::CorruptFilesystem)),
                 users_of_original: progress.users_of_original,
                 space_request: progress.space_request,
+                capacity_limit_bytes: own_image
+                    .filter(|_| orders.spec.size_bytes.is_none())
+                    .map_or(0, |_| self.capacity_limit.of(self.store.path())),
                 cannot_grow: process.is_some_and(|process| process.growth.setback.error().is_some()),
             }),
             ..ServerReport::default()

@@ -105,15 +105,17 @@ pub async fn accept_loss(api: &Api, call: &Call, name: &str, part: u64) -> Resul
 
 /// Refuses files that would leave the newest data behind, and a `--replace-data` without effect.
 pub fn check_apply(ledger: &Ledger, specs: &[WorkloadSpec], replaces_data: bool) -> Result<(), Status> {
-    if let Some(why) = specs.iter().find_map(|spec| abandoned::directory(ledger, spec)) {
+    if let Some(why) = specs.iter().find_map(|spec| abandoned::by_placement(ledger, spec)) {
         return Err(refusal("NOT_SAVED", why));
     }
-    // Only the client knows what it replaces in an existing Compose project, or by what it copies in.
+    // Only the client knows what it replaces in a known Compose project, or by what it copies in.
     let is_judged_by_client = |spec: &WorkloadSpec| {
         let begins_empty = spec.volume.as_ref().is_some_and(|volume| volume.from.is_none());
-        spec.compose().is_some() && (ledger.workloads.contains_key(&spec.name) || !begins_empty)
+        let is_known = ledger.workloads.contains_key(&spec.name)
+            || ledger.ended_volumes.iter().any(|ended| ended.service == spec.name);
+        spec.compose().is_some() && (is_known || !begins_empty)
     };
-    match abandoned::images(ledger, specs) {
+    match abandoned::at_first_start(ledger, specs) {
         Some(why) if !replaces_data => Err(refusal("DATA_IN_IMAGES", why)),
         None if replaces_data && !specs.iter().any(is_judged_by_client) => {
             Err(refusal("NOTHING_TO_REPLACE", volumes::NOTHING_TO_REPLACE.text()))

@@ -3,7 +3,7 @@
 use super::{Adoption, Record, Storage, VERSION, is_empty};
 use crate::{
     Error, checksum,
-    project::{Import, Project, is_within},
+    project::{Choice, Import, Project, is_within},
 };
 use cluster_core::ledger::{DirectorySummary, FoundDirectory};
 use holdfast_common::mounts::volume::{BYTES_PER_INODE, SpaceRequests};
@@ -23,12 +23,16 @@ impl Storage {
     ) -> Result<Vec<(&'p String, &'p Import)>, Error> {
         self.check_not_given_back(project, workload)?;
         match &self.record.adoption {
+            Adoption::GivenBack { .. } if project.choice == Choice::Workload => {
+                self.record.adoption = Adoption::None
+            }
             Adoption::GivenBack { .. } => self.record = Record { version: VERSION, ..Record::default() },
             Adoption::Failed { version, why } if *version == checksum(&project.encode()) => {
                 return Err(Error::AdoptionFailed(why.clone()));
             }
             Adoption::None | Adoption::Failed { .. } | Adoption::Done { .. } => {}
         }
+        self.continue_last_use(project)?;
         let mut pending = Vec::new();
         for (path, import) in &project.imports {
             if import.replaces.as_ref().is_some_and(|id| !self.record.replaced.contains(id)) {
@@ -62,11 +66,12 @@ impl Storage {
 
     /// Fails if this workload has given its data back, which is therefore outdated. So are the sources on other hosts.
     pub fn check_not_given_back(&self, project: &Project, workload: &str) -> Result<(), Error> {
-        let has_newest_data = |node: &str| {
-            project.imports.values().any(|import| import.node == node || import.replaces.is_some())
+        let is_chosen = |node: &str| {
+            project.choice == Choice::Workload
+                || project.imports.values().any(|import| import.node == node || import.replaces.is_some())
         };
         match &self.record.adoption {
-            Adoption::GivenBack { id, node } if *id == project.id || !has_newest_data(node) => {
+            Adoption::GivenBack { id, node } if *id == project.id || !is_chosen(node) => {
                 Err(Error::GivenBack { node: node.clone(), workload: workload.to_owned() })
             }
             _ => Ok(()),

@@ -4,6 +4,7 @@
 
 mod files;
 mod imports;
+mod succession;
 #[cfg(test)]
 mod tests;
 
@@ -46,6 +47,8 @@ struct Record {
     /// The digest that a name without a recorded image had at its first start.
     digests: BTreeMap<String, String>,
     adoption: Adoption,
+    /// Release 0.3 has recorded none.
+    last_use: succession::LastUse,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -234,6 +237,7 @@ impl Storage {
         for path in std::mem::take(&mut self.record.copying) {
             sync(&self.root.join(path))?;
         }
+        self.record.last_use = succession::LastUse::of(project);
         if project.original.is_some() {
             self.record.adoption = Adoption::Done { id: project.id.clone() };
         }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    project::{Import, Original, Source},
+    project::{Choice, Import, Original, Source},
     testing::{bind, plan, site, version, volume},
 };
 use serde_json::{Value, json};
@@ -117,6 +117,8 @@ fn data_that_was_given_back_is_used_only_after_a_new_adoption() {
     assert_eq!(host.pending(&project, "n1").unwrap(), 1);
     project.imports.values_mut().for_each(|import| import.node = "n2".to_owned());
     assert!(matches!(host.pending(&project, "n2"), Err(Error::GivenBack { .. })), "n2 has older files");
+    let kept = Project { choice: Choice::Workload, original: None, ..project.clone() };
+    assert_eq!(host.pending(&kept, "n2").unwrap(), 0);
     project.imports.clear();
     assert!(matches!(host.pending(&project, "n2"), Err(Error::GivenBack { .. })));
 }
@@ -207,4 +209,23 @@ fn a_record_of_format_1_is_read_whole_and_a_damaged_one_is_no_new_one() {
     assert_eq!(serde_json::to_value(&host.open().record).unwrap(), stored.parse::<Value>().unwrap());
     host.write("data/holdfast.json", &stored[..40]);
     assert!(matches!(Storage::open(&host.path("data")), Err(Error::Format { .. })));
+}
+
+#[test]
+fn a_deleted_project_finds_its_data_under_another_source() {
+    let host = Host::new();
+    host.start(&host.plan(&volume("older", "/db"))).unwrap();
+    host.start(&host.plan(&volume("db", "/db"))).unwrap();
+    host.write("data/volumes/db/table", "newest");
+    let applied_again =
+        |mount: Value| Project { id: "another".to_owned(), ..host.plan(&mount).version.project };
+    for mount in [volume("older", "/db"), bind("/srv/db", "/db")] {
+        assert!(matches!(host.pending(&applied_again(mount), "n1"), Err(Error::MountExchanged { .. })));
+    }
+    let record = host.read("data/holdfast.json");
+    for _interrupted in 0..2 {
+        host.write("data/holdfast.json", &record);
+        host.pending(&applied_again(volume("store", "/db")), "n1").unwrap();
+        assert_eq!(host.read("data/volumes/store/table"), "newest");
+    }
 }

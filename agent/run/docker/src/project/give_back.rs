@@ -47,14 +47,18 @@ impl GiveBack {
     ) -> Result<Self, Error> {
         let docker = connect(&find_socket()).await.map_err(Error::Engine)?;
         Storage::open(data)?.check_not_given_back(&project, workload)?;
-        if original::find(&docker, &project.name).await?.iter().any(original::Original::runs) {
+        let earlier = original::find(&docker, &project.name).await?;
+        if earlier.iter().any(original::Original::runs) {
             return Err(Error::OriginalRuns(project.name));
         }
         name_images(&docker, &project).await?;
         let program = Program::find()?;
         run(request.command(&program), &["create", "--force-recreate", "--no-build", "--pull=never"]).await?;
         let mut found = BTreeMap::new();
-        for container in original::find(&docker, &project.name).await? {
+        // The containers of services that the files no longer have are still there.
+        let mut created = original::find(&docker, &project.name).await?;
+        created.retain(|container| earlier.iter().all(|old| old.id() != container.id()));
+        for container in created {
             let Some(service) = project.services.get(container.service()) else { continue };
             for mount in container.0.mounts.iter().flatten() {
                 let Some((target, destination)) = mount.destination.as_ref().zip(mount.source.as_ref())
@@ -94,6 +98,7 @@ impl GiveBack {
                 sources.insert(destination, source);
             }
         }
+        check_complete(&project, data, &sources)?;
         let mut definitions = [request.files.as_slice(), &request.env_files].concat();
         definitions.push(request.directory().join(".env"));
         Ok(Self {
@@ -144,6 +149,21 @@ impl GiveBack {
         command.current_dir("/").arg(format!("--project-name={}", self.project.name));
         run(command, &["start"]).await
     }
+}
+
+/// The files may have been edited since they were applied.
+fn check_complete(project: &Project, data: &Path, sources: &BTreeMap<PathBuf, PathBuf>) -> Result<(), Error> {
+    for (name, service) in project.services.iter().filter(|(_, service)| service.replicas > 0) {
+        for (target, mount) in
+            service.mounts.iter().filter(|(_, mount)| mount.kind != MountKind::ReadOnlyFiles)
+        {
+            let path = data.join(&mount.path);
+            if path.exists() && !sources.values().any(|source| path.starts_with(source)) {
+                return Err(Error::NoDestination { service: name.clone(), target: target.clone() });
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Compose uses the names of images, which must mean what has written the data.
@@ -208,6 +228,26 @@ fn staging(destination: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_compose::project::{Mount, Service};
+
+    #[test]
+    fn all_data_needs_a_destination() {
+        let data = tempfile::tempdir().unwrap();
+        fs::create_dir(data.path().join("db")).unwrap();
+        let mount = Mount {
+            kind: MountKind::Volume,
+            path: "db".into(),
+            subpath: None,
+            read_only: false,
+            selinux: None,
+        };
+        let service = Service { replicas: 1, mounts: [("/db".into(), mount)].into(), ..Service::default() };
+        let project = Project { services: [("app".into(), service)].into(), ..Project::default() };
+        let check =
+            |path| check_complete(&project, data.path(), &[("/srv".into(), data.path().join(path))].into());
+        assert!(check("db").is_ok());
+        assert!(matches!(check("other"), Err(Error::NoDestination { .. })));
+    }
 
     #[test]
     fn the_present_compose_file_replaces_that_of_the_adoption() {

@@ -190,8 +190,8 @@ fn a_renamed_workload_without_data_is_recognised_by_its_command() {
     other.exec.command.push("--other".to_owned());
     let mut story = Story::replicated();
     story.order(deleted());
-    assert!(abandoned::images(&story.play.ledger, core::slice::from_ref(&renamed)).is_some());
-    assert_eq!(abandoned::images(&story.play.ledger, &[other]), None);
+    assert!(abandoned::at_first_start(&story.play.ledger, core::slice::from_ref(&renamed)).is_some());
+    assert_eq!(abandoned::at_first_start(&story.play.ledger, &[other]), None);
     for body in
         [with_copies(), without_copies(), deleted(), applied(renamed), Body::NodeDraining { node: N2 }]
     {
@@ -207,8 +207,34 @@ fn a_file_must_not_exclude_the_host_of_the_directory() {
     let is_refused = |require: &str| {
         let mut spec = singleton(SERVICE);
         require.clone_into(&mut spec.placement.require);
-        abandoned::directory(&story.play.ledger, &spec).is_some()
+        abandoned::by_placement(&story.play.ledger, &spec).is_some()
     };
     assert!(is_refused("name == 'n1'"));
     assert!(!is_refused("name == 'n2'"));
+}
+
+#[test]
+fn the_successor_of_a_stopped_workload_starts_with_its_directory_or_is_refused() {
+    let mut story = Story::replicated();
+    story.order(without_copies());
+    story.order(Body::WorkloadStopped { name: SERVICE.to_owned() });
+    let renamed = WorkloadSpec { name: "shop".to_owned(), ..singleton(SERVICE) };
+    let mut elsewhere = renamed.clone();
+    "name != 'n2'".clone_into(&mut elsewhere.placement.require);
+    assert!(abandoned::at_first_start(&story.play.ledger, &[elsewhere]).is_some());
+    story.order(applied(renamed));
+    story.order(Body::NodeDraining { node: N2 });
+    assert_eq!(story.play.node_of("shop", 0), Some(N2));
+}
+
+#[test]
+fn an_accepted_loss_covers_only_one_move() {
+    let mut story = Story::replicated();
+    let accepted = Body::LossAccepted(LossScope::Workload(SERVICE.to_owned(), None));
+    story.order(without_copies());
+    story.play.lose(&["n2"]);
+    story.order(accepted);
+    let node = story.service_node().unwrap();
+    story.order(Body::NodeDraining { node });
+    assert_eq!(story.service_node(), Some(node));
 }

@@ -47,3 +47,14 @@ fn a_volume_with_a_size_ignores_requests() {
     assert_eq!((orders.allocate_bytes, orders.grows_on_request), (GIB, false));
     assert_eq!(story.volume().copies.roles.volume.remount, None);
 }
+
+#[test]
+fn a_host_that_lacks_the_space_is_known_beforehand() {
+    let mut story = asking(false);
+    for (node, limit) in [(N1, 9), (N2, 9), (N3, 4)] {
+        story.host(node).capacity_limit_bytes = limit * GIB;
+    }
+    story.settle();
+    assert_eq!(story.volume().host_without_room_for(2 * GIB), None);
+    assert_eq!(story.volume().host_without_room_for(3 * GIB), Some(N3));
+}

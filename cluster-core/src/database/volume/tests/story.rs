@@ -25,6 +25,7 @@ pub struct Host {
     /// How often its image was replaced.
     pub rebuilds: u64,
     pub is_corrupt: bool,
+    pub capacity_limit_bytes: u64,
     pub space_request: Option<SpaceRequest>,
     pub verification: Option<Verification>,
     /// The volumes that it has seen.
@@ -91,6 +92,7 @@ impl Host {
         let mut report = VolumeReport {
             usage: self.usage,
             is_corrupt: self.is_corrupt,
+            capacity_limit_bytes: self.capacity_limit_bytes,
             space_request: self.space_request,
             verification: self.verification.clone(),
             ..VolumeReport::default()

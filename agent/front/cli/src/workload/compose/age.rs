@@ -1,11 +1,10 @@
 //! Decides whether a volume or directory of a host is newer than the data of a workload. If both were written, the operator
 //! must choose.
 
-use super::ComposeArgs;
 use crate::{client::CliClient, data, error::CliError, error_json};
 use cluster_core::time::{WallTime, date_and_time};
 use holdfast_common::size::size;
-use holdfast_compose::project::{Project, Source};
+use holdfast_compose::project::{Choice, Project, Source};
 use holdfast_proto::v1::{
     ExamineProjectResponse, ExaminedSource, StoredData, StoredDataKind, StoredDataState,
 };
@@ -20,25 +19,6 @@ pub struct Target<'t> {
     /// What a deleted workload of this name has left.
     pub image: Option<StoredData>,
     pub choice: Choice,
-}
-
-/// Whose data the operator wants.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Choice {
-    #[default]
-    Newest,
-    Host,
-    Workload,
-}
-
-impl Choice {
-    pub const fn of(args: &ComposeArgs) -> Self {
-        match (args.replace_data, args.keep_data) {
-            (true, _) => Self::Host,
-            (false, true) => Self::Workload,
-            (false, false) => Self::Newest,
-        }
-    }
 }
 
 /// How a source relates to what the workload's data may have at its path.
@@ -80,16 +60,13 @@ pub fn age(
         return Ok(Age::Newer);
     }
     let runs = found.containers.iter().any(|container| container.running);
-    let is_given_back = existing.given_back_by.as_deref() == Some(name);
-    let has_rival = existing.copied_to.is_some() || (target.image.is_some() && !is_given_back);
+    let is_successor = existing.given_back_by.as_deref() == Some(name) && target.choice.is_open();
+    let has_rival = existing.copied_to.is_some() || (target.image.is_some() && !is_successor);
     match existing.copied_to.as_deref() {
         Some(other) if other != name => Err(format!(
             "was copied into the workload {other}, which has newer data; continue with --name {other}, or use the older \
              data with --replace-data"
         )),
-        _ if target.choice == Choice::Workload && is_given_back => {
-            Err(format!("was given back by {name}, so it has the newest data; leave --keep-data out"))
-        }
         _ if target.choice == Choice::Workload && has_rival && !runs => Ok(Age::Rejected),
         _ if has_rival && (runs || existing.new_files > 0) => {
             Err(choices(existing, target, &found.node, runs))

@@ -186,7 +186,7 @@ impl Draft {
             earlier: earlier.as_ref(),
             node: stored.as_ref().and_then(|stored| stored.data_node()),
             image,
-            choice: age::Choice::of(args),
+            choice: args.choice(),
         };
         let renamed = imports::renamed_sources(&translation, &target, &found);
         if !renamed.is_empty() {
@@ -202,6 +202,7 @@ impl Draft {
             imports::plan(&mut translation, &target, &found);
         translation.project.id =
             earlier.as_ref().map_or_else(request_ids::first, |earlier| earlier.id.clone());
+        translation.project.choice = earlier.as_ref().map_or(args.choice(), |earlier| earlier.choice);
         translation.project.limits = Limits::of(&self.spec);
         let value = translation.project.encode();
         if value.len() > SECRET_BYTES {

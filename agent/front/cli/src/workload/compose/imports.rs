@@ -1,11 +1,11 @@
 //! Plans which volumes and directories of a host are copied in. Newer data is never replaced by older data unasked.
 
-use super::age::{Age, Choice, Target, age};
+use super::age::{Age, Target, age};
 use crate::client::request_ids;
 use holdfast_common::size::size;
 use holdfast_compose::{
     differences,
-    project::{Import, Project, Source, anonymous_path, is_within},
+    project::{Choice, Import, Project, Source, anonymous_path, is_within},
     translate::Translation,
 };
 use holdfast_proto::v1::{ExamineProjectResponse, ExaminedContainer, ExaminedSource};
@@ -54,7 +54,7 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
     let mut planned = Planned::default();
     if let Some(earlier) = target.earlier {
         translation.project.imports.clone_from(&earlier.imports);
-        let losses = losses(earlier, &translation.project);
+        let losses = losses(earlier, &translation.project, target.choice);
         planned.replaces_data = !losses.is_empty();
         translation.refusals.extend(losses.into_iter().filter(|_| target.choice != Choice::Host));
     }
@@ -100,8 +100,10 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
         }
     }
     if target.earlier.is_none() && translation.project.imports.is_empty() && !is_adopted {
-        // The agent knows whether the project starts without the data that it had under another name.
-        planned.replaces_data = target.image.is_none();
+        // Only the cluster knows which data the project had under another name, or in the place of a host's mount.
+        let project = &translation.project;
+        planned.replaces_data =
+            target.image.is_none() || !project.host_paths.is_empty() || !project.volumes.is_empty();
         translation.notes.push(match target.image {
             Some(_) => "it continues with the data of the deleted workload".to_owned(),
             None => format!(
@@ -114,7 +116,7 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
 }
 
 /// Says where the new version would give a service older data than it has now, or none.
-fn losses(earlier: &Project, project: &Project) -> Vec<String> {
+fn losses(earlier: &Project, project: &Project, choice: Choice) -> Vec<String> {
     let outdated = differences::outdated_sources(earlier, project);
     if !outdated.is_empty() {
         let describe = |source| {
@@ -126,15 +128,22 @@ fn losses(earlier: &Project, project: &Project) -> Vec<String> {
         return outdated.iter().map(describe).collect();
     }
     let describe = |differences::MountPoint { service, target }| {
-        let source =
-            project.services[service].mounts.get(target).and_then(|mount| project.sources.get(&mount.path));
+        let path = project.services[service].mounts.get(target).map(|mount| &mount.path);
+        let source = path.and_then(|path| project.sources.get(path));
         let source = source.map_or_else(|| "another source".to_owned(), Source::to_string);
-        format!(
-            "{source} would take the place of what service {service} has written to {target}; mount the former source \
-             again, or accept that with --replace-data"
-        )
+        let was_mounted = path.is_some_and(|path| earlier.sources.contains_key(path));
+        let way_out = match was_mounted {
+            true if choice == Choice::Workload => return None,
+            true => {
+                "add --keep-data for what Holdfast last had of that source, or --replace-data for this host's files"
+            }
+            false => "mount the former source again, or accept that with --replace-data",
+        };
+        Some(format!(
+            "{source} would take the place of what service {service} has written to {target}; {way_out}"
+        ))
     };
-    differences::abandoned_mounts(earlier, project).into_iter().map(describe).collect()
+    differences::abandoned_mounts(earlier, project).into_iter().filter_map(describe).collect()
 }
 
 /// The engine's name of an anonymous volume tells a person nothing.

@@ -14,7 +14,7 @@ mod stored;
 use crate::{client::CliClient, error::CliError};
 use clap::Args;
 use draft::{Completed, Draft};
-use holdfast_compose::project::Installation;
+use holdfast_compose::project::{Choice, Installation};
 use holdfast_config::workload::{
     is_name,
     message::{from_wire, to_wire},
@@ -59,12 +59,20 @@ pub struct ComposeArgs {
     /// Use the host's volumes and directories, although Holdfast has newer data of them, which is kept; also for workload files
     #[arg(long)]
     pub replace_data: bool,
-    /// Continue with the data of the deleted workload, although this host's volumes were written, too; they are kept
+    /// Use the data that Holdfast has of the project's volumes and directories, although other data is newer, which is kept
     #[arg(long, conflicts_with = "replace_data")]
     pub keep_data: bool,
 }
 
 impl ComposeArgs {
+    const fn choice(&self) -> Choice {
+        match (self.replace_data, self.keep_data) {
+            (true, _) => Choice::Host,
+            (false, true) => Choice::Workload,
+            (false, false) => Choice::Newest,
+        }
+    }
+
     pub fn check(&self, compose_files: &[PathBuf]) -> Result<(), CliError> {
         if compose_files.is_empty()
             && *self

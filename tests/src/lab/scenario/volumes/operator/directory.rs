@@ -130,6 +130,11 @@ fn replace_host(desk: &mut Desk<'_>) -> Result<(), LabError> {
 fn restore_ledger(desk: &mut Desk<'_>) -> Result<(), LabError> {
     let file = desk.lab.directory().join(format!("{}.ledger", boot_time_ns())).display().to_string();
     desk.run(&["raft", "snapshot", "save", &file])?;
+    let is_outdated = sometimes();
+    if is_outdated {
+        toggle_copies(desk)?;
+        desk.await_service()?;
+    }
     desk.note("# all hosts lose power, and start with nothing but their images and directories");
     (0..HOSTS).try_for_each(|host| desk.lab.power_off(host))?;
     for host in 0..HOSTS {
@@ -143,7 +148,14 @@ fn restore_ledger(desk: &mut Desk<'_>) -> Result<(), LabError> {
         desk.lab.power_on(host)?;
     }
     desk.lab.until_healthy(SETTLES)?;
-    desk.run(&["raft", "snapshot", "restore", &file, "--yes"])
+    desk.run(&["raft", "snapshot", "restore", &file, "--yes"])?;
+    let name = desk.name.clone();
+    if is_outdated
+        && desk.attempt(&["workload", "show", &name])?.stdout.contains("Apply its file with data.copies")
+    {
+        apply(desk, true)?;
+    }
+    Ok(())
 }
 
 /// The service ruins its data after the snapshot, and confirms no row until the restore has undone that.

@@ -114,6 +114,9 @@ fn change(desk: &mut Desk<'_>) -> Result<(), LabError> {
 
 fn delete_and_apply(desk: &mut Desk<'_>) -> Result<(), LabError> {
     desk.delete()?;
+    if sometimes() {
+        move_directories(desk, desk.source + 1)?;
+    }
     sit_at(desk, any_host());
     apply(desk, Newest::InWorkload)?;
     interrupt(desk)
