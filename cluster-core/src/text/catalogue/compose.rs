@@ -57,7 +57,7 @@ templates! {
         has written since. To accept that, apply the earlier Compose file, which names the choices"
     6337 NO_DESTINATION "these files have no place for the data that service {0} has at {1}; use the files \
         of the present version, or apply these first"
-    6338 MOUNT_EXCHANGED "service {0} would get other data at {1} than it had before the workload was \
-        deleted. Delete the workload, and apply it with the former source; or accept that with --keep-data or \
+    6338 MOUNT_EXCHANGED "service {0} would get other data at {1} than it had before the workload was deleted. \
+        Delete the workload again. Then apply it with the former source, or accept the other data with \
         --replace-data"
 }

@@ -53,7 +53,7 @@ templates! {
     4340 NEWEST_MISSING "the newest data of {0} wasn't found, so you must choose, and the \
         other data is kept: {1}"
     4341 CHOICE "for {0} on {1} ({2}, last written {3}), run `{4}`"
-    4342 EMPTY_CHOICE "to begin without data, run `{0}`"
+    4342 EMPTY_CHOICE "to begin with the newest snapshot, or else without data, run `{0}`"
     4343 NOTHING_TO_CHOOSE "{0} isn't waiting for a choice of its data"
     4344 BEGINS_EMPTY "no host has data of {0}, so its volume begins empty"
     4345 BEGINS_WITH_DIRECTORY "the volume of {0} begins with the directory on {1}"

@@ -26,7 +26,11 @@ impl Storage {
             Adoption::GivenBack { .. } if project.choice == Choice::Workload => {
                 self.record.adoption = Adoption::None
             }
-            Adoption::GivenBack { .. } => self.record = Record { version: VERSION, ..Record::default() },
+            Adoption::GivenBack { .. } => {
+                // A restored ledger may have an earlier adoption, which must not be repeated.
+                let replaced = std::mem::take(&mut self.record.replaced);
+                self.record = Record { version: VERSION, replaced, ..Record::default() };
+            }
             Adoption::Failed { version, why } if *version == checksum(&project.encode()) => {
                 return Err(Error::AdoptionFailed(why.clone()));
             }

@@ -237,17 +237,11 @@ impl Storage {
         for path in std::mem::take(&mut self.record.copying) {
             sync(&self.root.join(path))?;
         }
-        self.record.last_use = succession::LastUse::of(project);
+        self.record.last_use = succession::LastUse::of(plan);
         if project.original.is_some() {
             self.record.adoption = Adoption::Done { id: project.id.clone() };
         }
         self.save()
-    }
-
-    /// Whether any service has run with this data.
-    #[must_use]
-    pub fn has_data(&self) -> bool {
-        !self.record.used.is_empty()
     }
 
     fn was_used(&self, path: &str) -> bool {

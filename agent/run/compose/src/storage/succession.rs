@@ -5,6 +5,7 @@
 use super::{Storage, is_empty, keep_aside};
 use crate::{
     Error,
+    plan::Plan,
     project::{Choice, MountKind, Project, Source, is_within, place_of},
 };
 use holdfast_mirror::Context as _;
@@ -30,10 +31,13 @@ struct WrittenMount {
 }
 
 impl LastUse {
-    pub fn of(project: &Project) -> Self {
+    /// The plan also has the volumes that images declare.
+    pub fn of(plan: &Plan) -> Self {
+        let project = &plan.version.project;
         let mut mounts = Vec::new();
-        for (name, service) in &project.services {
-            for (target, mount) in service.mounts.iter().filter(|(_, mount)| mount.is_written()) {
+        for (name, service) in &plan.services {
+            let all = service.mounts.iter().map(|(target, placed)| (target, &placed.mount));
+            for (target, mount) in all.filter(|(_, mount)| mount.is_written()) {
                 let source = project.sources.get(&mount.path).cloned();
                 mounts.push(WrittenMount {
                     path: mount.path.clone(),
@@ -60,7 +64,7 @@ impl WrittenMount {
 }
 
 impl Storage {
-    /// Moves the data to the paths that a new workload mounts. Fails if other data is there, unless the operator has chosen.
+    /// Moves the data to the paths that a new workload mounts. Fails if other data is there, unless that is accepted.
     pub(super) fn continue_last_use(&mut self, project: &Project) -> Result<(), Error> {
         if self.record.last_use.id == project.id || project.choice == Choice::Host {
             return Ok(());
@@ -78,13 +82,24 @@ impl Storage {
                 .is_some_and(|service| service.has_mount_at(&former.target));
             match former.path_in(project).filter(is_free) {
                 Some(path) => self.move_data(&former.path, &path)?,
-                None if has_other && project.choice.is_open() => {
+                None if has_other => {
                     return Err(Error::MountExchanged { service: former.service, target: former.target });
                 }
                 None => {}
             }
         }
         Ok(())
+    }
+
+    /// Whether the project no longer mounts a source that the services last wrote to.
+    #[must_use]
+    pub fn has_unused_source(&self, project: &Project) -> bool {
+        let paths = project.data_paths();
+        let is_unused = |former: &String| !paths.iter().any(|path| overlap(path, former));
+        if self.record.last_use == LastUse::default() {
+            return self.record.used.iter().any(is_unused);
+        }
+        self.record.last_use.mounts.iter().any(|mount| mount.source.is_some() && is_unused(&mount.path))
     }
 
     /// After a crash, the files may have been moved already.

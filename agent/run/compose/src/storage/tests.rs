@@ -229,3 +229,29 @@ fn a_deleted_project_finds_its_data_under_another_source() {
         assert_eq!(host.read("data/volumes/store/table"), "newest");
     }
 }
+
+#[test]
+fn a_restored_ledger_does_not_repeat_the_adoption_from_before_a_give_back() {
+    let host = Host::new();
+    let adopt = |id: &str| {
+        let mut plan = host.adoption();
+        plan.version.project.id = id.to_owned();
+        plan.version.project.imports.values_mut().for_each(|import| import.replaces = Some(id.to_owned()));
+        let mut storage = host.open();
+        assert_eq!(storage.pending_imports(&plan.version.project, "shop", "n1").unwrap().len(), 1);
+        storage.commit(&plan).unwrap();
+        plan.version.project
+    };
+    let first = adopt("first");
+    host.open().note_given_back(&first, "n1").unwrap();
+    adopt("second");
+    assert_eq!(host.pending(&first, "n1").unwrap(), 0);
+}
+
+#[test]
+fn only_a_source_that_is_no_longer_mounted_suggests_a_renaming() {
+    let host = Host::new();
+    host.start(&host.plan(&volume("db", "/db"))).unwrap();
+    let has_unused = |name| host.open().has_unused_source(&host.plan(&volume(name, "/db")).version.project);
+    assert!(has_unused("store") && !has_unused("db"));
+}

@@ -58,7 +58,7 @@ impl GiveBack {
         // The containers of services that the files no longer have are still there.
         let mut created = original::find(&docker, &project.name).await?;
         created.retain(|container| earlier.iter().all(|old| old.id() != container.id()));
-        for container in created {
+        for container in &created {
             let Some(service) = project.services.get(container.service()) else { continue };
             for mount in container.0.mounts.iter().flatten() {
                 let Some((target, destination)) = mount.destination.as_ref().zip(mount.source.as_ref())
@@ -98,7 +98,12 @@ impl GiveBack {
                 sources.insert(destination, source);
             }
         }
-        check_complete(&project, data, &sources)?;
+        check_complete(
+            &project,
+            data,
+            &Vec::from_iter(created.iter().map(original::Original::service)),
+            &sources,
+        )?;
         let mut definitions = [request.files.as_slice(), &request.env_files].concat();
         definitions.push(request.directory().join(".env"));
         Ok(Self {
@@ -151,9 +156,22 @@ impl GiveBack {
     }
 }
 
-/// The files may have been edited since they were applied.
-fn check_complete(project: &Project, data: &Path, sources: &BTreeMap<PathBuf, PathBuf>) -> Result<(), Error> {
+/// The files may have been edited since they were applied. `created` has the services that Compose has now.
+fn check_complete(
+    project: &Project,
+    data: &Path,
+    created: &[&str],
+    sources: &BTreeMap<PathBuf, PathBuf>,
+) -> Result<(), Error> {
     for (name, service) in project.services.iter().filter(|(_, service)| service.replicas > 0) {
+        // The project doesn't list the volumes that an image declares.
+        let anonymous = data.join(anonymous_path(name, ""));
+        if anonymous.exists() && !created.contains(&name.as_str()) {
+            return Err(Error::NoDestination {
+                service: name.clone(),
+                target: anonymous.display().to_string(),
+            });
+        }
         for (target, mount) in
             service.mounts.iter().filter(|(_, mount)| mount.kind != MountKind::ReadOnlyFiles)
         {
@@ -243,10 +261,13 @@ mod tests {
         };
         let service = Service { replicas: 1, mounts: [("/db".into(), mount)].into(), ..Service::default() };
         let project = Project { services: [("app".into(), service)].into(), ..Project::default() };
-        let check =
-            |path| check_complete(&project, data.path(), &[("/srv".into(), data.path().join(path))].into());
+        let check = |path| {
+            check_complete(&project, data.path(), &[], &[("/srv".into(), data.path().join(path))].into())
+        };
         assert!(check("db").is_ok());
         assert!(matches!(check("other"), Err(Error::NoDestination { .. })));
+        fs::create_dir_all(data.path().join(anonymous_path("app", "/cache"))).unwrap();
+        assert!(matches!(check("db"), Err(Error::NoDestination { .. })));
     }
 
     #[test]

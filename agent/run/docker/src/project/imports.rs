@@ -29,8 +29,10 @@ impl Provider {
             let directory = self.directory_of(&source).await?;
             let is_outdated = project.imports[&path].replaces.is_none()
                 && marks::copied_to(&directory).is_some_and(|copied_to| copied_to == self.settings.workload);
+            let project = project.clone();
             let copy = move |storage: &mut Storage| {
-                if is_outdated && storage.has_data() {
+                // Otherwise the data just lacks it, as after the restore of an older snapshot.
+                if is_outdated && storage.has_unused_source(&project) {
                     return Err(ProjectError::SourceRenamed(source.to_string()));
                 }
                 storage.copy_in(&path, &directory)
