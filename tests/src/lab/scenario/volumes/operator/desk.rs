@@ -215,7 +215,10 @@ impl<'l> Desk<'l> {
         let status = self.lab.status(self.asked())?;
         // A new host gets its vote a little later, and until then no other one may be lost.
         let voters = status.nodes.iter().filter(|node| node.voter && node.state == "alive").count();
-        let runs = status.running(&self.name).is_some() && voters == HOSTS;
+        // During an adoption, the rows still come from the original containers.
+        let is_healthy =
+            status.workloads.iter().any(|workload| workload.name == self.name && workload.healthy > 0);
+        let runs = is_healthy && status.running(&self.name).is_some() && voters == HOSTS;
         if is_whole && runs { Ok(None) } else { Err(format!("{shown:?}; {}", status.brief())) }
     }
 }
