@@ -48,6 +48,7 @@ struct Record {
     digests: BTreeMap<String, String>,
     adoption: Adoption,
     /// Release 0.3 has recorded none.
+    #[serde(skip_serializing_if = "succession::LastUse::is_unknown")]
     last_use: succession::LastUse,
 }
 

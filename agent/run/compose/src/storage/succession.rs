@@ -31,6 +31,10 @@ struct WrittenMount {
 }
 
 impl LastUse {
+    pub fn is_unknown(&self) -> bool {
+        *self == Self::default()
+    }
+
     /// The plan also has the volumes that images declare.
     pub fn of(plan: &Plan) -> Self {
         let project = &plan.version.project;
@@ -96,7 +100,7 @@ impl Storage {
     pub fn has_unused_source(&self, project: &Project) -> bool {
         let paths = project.data_paths();
         let is_unused = |former: &String| !paths.iter().any(|path| overlap(path, former));
-        if self.record.last_use == LastUse::default() {
+        if self.record.last_use.is_unknown() {
             return self.record.used.iter().any(is_unused);
         }
         self.record.last_use.mounts.iter().any(|mount| mount.source.is_some() && is_unused(&mount.path))
