@@ -75,6 +75,12 @@ fn of_renamed_project(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
 /// Set if the new version couldn't run on the only host with the workload's files.
 #[must_use]
 pub fn by_placement(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
+    if ledger.workloads.get(&spec.name).is_none_or(|known| known.deleted) {
+        let (lineage, host) = ledger.given_back_volume(spec)?;
+        let (_, node) = ledger.node_by_name(&host).filter(|(_, node)| node.is_there())?;
+        return (!fulfils(&spec.placement.require, node))
+            .then(|| volumes::FORMER_HOST_EXCLUDED.with(&[&spec.name, &host, &lineage.path]));
+    }
     let known = ledger
         .workloads
         .get(&spec.name)

@@ -39,8 +39,10 @@ pub fn of_data(old: &Project, new: &Project) -> Vec<String> {
             if mount.kind != MountKind::ReadOnlyFiles
                 && !new_paths.iter().any(|path| is_within(&mount.path, path))
             {
+                let unless =
+                    if after.has_mount_at(target) { "" } else { ", unless its image has a VOLUME there" };
                 lines.push(format!(
-                    "warning: service {name} no longer gets its data at {target}; that is kept in {} of the data directory",
+                    "warning: service {name} no longer gets its data at {target}{unless}; that is kept in {} of the data directory",
                     mount.path
                 ));
             }
@@ -50,16 +52,30 @@ pub fn of_data(old: &Project, new: &Project) -> Vec<String> {
             if let Some(passed) = before.list("volumes").find(|passed| passed["target"] == **target) {
                 let source = passed["source"].as_str().unwrap_or(target);
                 lines.push(format!(
-                    "warning: if this update fails, a rollback gives service {name} {source} again, without later writes"
+                    "warning: if this update fails, the project stops, because a rollback would give service {name} {source} again, \
+                     without later writes"
                 ));
             } else if !old_paths.contains(mount.path.as_str()) && !new.imports.contains_key(&mount.path) {
                 lines.push(format!(
-                    "service {name} gets a new volume at {target}, without the files that it has there now"
+                    "service {name} gets a new volume at {target}, without the files that it has there now, except those in a \
+                     VOLUME of its image"
                 ));
             }
         }
     }
     lines
+}
+
+/// Whether a service gets or loses a mount. Only its host knows whether that covers or uncovers a volume of the image.
+#[must_use]
+pub fn changes_mount_points(old: &Project, new: &Project) -> bool {
+    let has_further = |one: &Service, other: &Service| {
+        let passed = one.list("volumes").filter_map(|mount| mount["target"].as_str());
+        passed.chain(one.mounts.keys().map(String::as_str)).any(|target| !other.has_mount_at(target))
+    };
+    let mut services =
+        old.services.iter().filter_map(|(name, before)| Some((before, new.services.get(name)?)));
+    services.any(|(before, after)| has_further(before, after) || has_further(after, before))
 }
 
 /// For each path in the data that `new` no longer uses, the path that a service mounts in its place.

@@ -29,6 +29,8 @@ pub enum Error {
     MountExchanged {
         service: String,
         target: String,
+        /// The former one, unless that was an anonymous volume.
+        source_name: Option<String>,
     },
     TargetFilled {
         source_name: String,
@@ -53,7 +55,10 @@ impl ToText for Error {
                 compose::DATA_ELSEWHERE.with(&[source_name, node, workload])
             }
             Self::SourceMissing(source) => compose::SOURCE_MISSING.with(&[source]),
-            Self::MountExchanged { service, target } => compose::MOUNT_EXCHANGED.with(&[service, target]),
+            Self::MountExchanged { service, target, source_name } => {
+                let former = source_name.clone().map_or_else(|| compose::ANONYMOUS_VOLUME.text(), Text::from);
+                compose::MOUNT_EXCHANGED.with(&[service, target, &former])
+            }
             Self::SourceRenamed(source) => compose::SOURCE_RENAMED.with(&[source]),
             Self::TargetFilled { source_name, target } => {
                 compose::TARGET_FILLED.with(&[source_name, &target.display()])

@@ -148,6 +148,12 @@ impl Plan {
         Self { file: config::escaped(file), services: planned, version }
     }
 
+    /// The paths in the data that the services mount, including the volumes of their images.
+    pub fn data_paths(&self) -> impl Iterator<Item = &String> {
+        let mounts = self.services.values().flat_map(|service| service.mounts.values());
+        mounts.filter(|placed| placed.mount.kind != MountKind::ReadOnlyFiles).map(|placed| &placed.mount.path)
+    }
+
     /// The services whose containers are created or removed when `next` replaces this plan.
     #[must_use]
     pub fn changed_by(&self, next: &Self) -> BTreeSet<String> {

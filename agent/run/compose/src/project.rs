@@ -11,6 +11,8 @@ use std::{
 };
 
 pub const VERSION: u32 = 1;
+/// The directory in the data with the volumes that have no name.
+pub const ANONYMOUS: &str = "anonymous";
 
 /// A part of a Compose file that Holdfast passes on.
 pub type Definition = Map<String, Value>;
@@ -37,8 +39,16 @@ pub struct Project {
     /// Values that are masked in the output of the services.
     pub hidden: BTreeSet<String>,
     pub limits: Limits,
-    /// That of the workload's first `apply`.
-    #[serde(default, skip_serializing_if = "Choice::is_open")]
+    /// That of the last `apply` that had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decision: Option<Decision>,
+}
+
+/// An operator's choice is valid once, so that neither a later version nor a restored ledger repeats it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decision {
+    /// Random.
+    pub id: String,
     pub choice: Choice,
 }
 
@@ -310,7 +320,7 @@ pub(crate) fn decode_versioned<T: serde::de::DeserializeOwned>(
 #[must_use]
 pub fn anonymous_path(service: &str, target: &str) -> String {
     let name = target.trim_matches('/').replace('%', "%25").replace('/', "%2F");
-    format!("anonymous/{service}/{name}")
+    format!("{ANONYMOUS}/{service}/{name}")
 }
 
 /// The path in the data that has the content of `source`. A directory also has what is in it.

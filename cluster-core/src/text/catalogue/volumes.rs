@@ -107,4 +107,7 @@ templates! {
         {0} --accept-loss`"
     4372 RENAMED_ELSEWHERE "workload {0}: placement.require excludes {1}, the only host with the files that \
         {3} had in {2}. To start without them, add --replace-data"
+    4373 FORMER_HOST_EXCLUDED "workload {0}: placement.require excludes {1}, the only host with its files in \
+        {2}. First apply it without that requirement. Then add data.copies, or move it without its files with \
+        `holdfast workload migrate {0} --accept-loss`"
 }

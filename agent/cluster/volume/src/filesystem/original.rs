@@ -13,7 +13,7 @@ pub fn processes() -> io::Result<impl Iterator<Item = u32>> {
     Ok(fs::read_dir("/proc")?.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()))
 }
 
-/// Those with an open file, their working directory or a mount in `kept`. A container is named by its first process.
+/// Those with an open file, their working directory or a mount in `kept`. Of those that share a mount, only the first is named.
 pub fn users_of(kept: &Path) -> Vec<String> {
     let own_program = fs::read_link("/proc/self/exe").ok();
     let within_mount = kept.strip_prefix(mounts::point_of(kept)).unwrap_or(kept);
@@ -33,7 +33,9 @@ pub fn users_of(kept: &Path) -> Vec<String> {
     };
     let describe = |pid| {
         let program = fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
-        Some(format!("{} (process {pid})", program.trim_end()))
+        let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+        let container = container_of(&groups).map(|id| format!(" in container {id}")).unwrap_or_default();
+        Some(format!("{}{container} (process {pid})", program.trim_end()))
     };
     processes()
         .into_iter()
@@ -42,6 +44,11 @@ pub fn users_of(kept: &Path) -> Vec<String> {
         .filter_map(describe)
         .take(VolumeReport::NAMES_MAX)
         .collect()
+}
+
+/// The id as `docker ps` shows it. Docker and Podman put the whole id into the name of a container's control group.
+fn container_of(control_groups: &str) -> Option<&str> {
+    control_groups.split(|letter: char| !letter.is_ascii_hexdigit()).rfind(|word| word.len() == 64)?.get(..12)
 }
 
 /// The table has the device of each mount, and the path of its source within that device.
@@ -62,6 +69,15 @@ fn has_mount_of(process: &Path, kept: &Path, within_mount: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_container_is_recognised_by_its_control_group() {
+        let id = "0123456789abcdef".repeat(4);
+        for group in [format!("0::/system.slice/docker-{id}.scope\n"), format!("4:memory:/docker/{id}\n")] {
+            assert_eq!(container_of(&group), Some("0123456789ab"));
+        }
+        assert_eq!(container_of("0::/system.slice/nginx.service\n"), None);
+    }
 
     #[test]
     fn a_reader_is_named_until_it_exits() {

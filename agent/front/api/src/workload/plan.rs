@@ -114,12 +114,15 @@ fn note_on_volume(volume: &Volume<'_>, hosts: usize) -> Option<String> {
         volume.report_of_primary().and_then(|report| report.usage).map(|usage| usage.size_bytes);
     if volume.service()?.spec.data_directory().is_none() {
         let host = volume.copies.ledger.node_name(volume.copies.roles.primary.as_ref()?.node);
+        let require = &volume.service()?.spec.placement.require;
         if has_lineage {
+            let may_stay =
+                volume.copies.ledger.node_by_name(&host).is_some_and(|(_, node)| fulfils(require, node));
+            let host = if may_stay { &host } else { "its next host" };
             return Some(format!(
                 "its replication ends, so it stays on {host}, the only host with the files in {path}; with data.backup it could move"
             ));
         }
-        let require = &volume.service()?.spec.placement.require;
         let mut nodes = volume.copies.ledger.nodes.values();
         let can_move =
             require.is_empty() || nodes.any(|node| node.profile.name != host && fulfils(require, node));

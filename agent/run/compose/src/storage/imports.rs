@@ -3,7 +3,7 @@
 use super::{Adoption, Record, Storage, VERSION, is_empty};
 use crate::{
     Error, checksum,
-    project::{Choice, Import, Project, is_within},
+    project::{ANONYMOUS, Choice, Import, Project, Source, is_within},
 };
 use cluster_core::ledger::{DirectorySummary, FoundDirectory};
 use holdfast_common::mounts::volume::{BYTES_PER_INODE, SpaceRequests};
@@ -15,37 +15,42 @@ use std::{
 
 impl Storage {
     /// Checks that the project may start on this node. Returns what still has to be copied in.
-    pub fn pending_imports<'p>(
+    pub fn pending_imports(
         &mut self,
-        project: &'p Project,
+        project: &Project,
         workload: &str,
         node: &str,
-    ) -> Result<Vec<(&'p String, &'p Import)>, Error> {
+    ) -> Result<Vec<(String, Import)>, Error> {
         self.check_not_given_back(project, workload)?;
         match &self.record.adoption {
-            Adoption::GivenBack { .. } if project.choice == Choice::Workload => {
-                self.record.adoption = Adoption::None
+            Adoption::GivenBack { .. } if self.valid_choice(project) == Choice::Workload => {
+                self.record.adoption = Adoption::None;
+                self.record.returned.clear();
             }
             Adoption::GivenBack { .. } => {
                 // A restored ledger may have an earlier adoption, which must not be repeated.
-                let replaced = std::mem::take(&mut self.record.replaced);
-                self.record = Record { version: VERSION, replaced, ..Record::default() };
+                let Record { replaced, returned, .. } = std::mem::take(&mut self.record);
+                self.record = Record { version: VERSION, replaced, returned, ..Record::default() };
             }
             Adoption::Failed { version, why } if *version == checksum(&project.encode()) => {
                 return Err(Error::AdoptionFailed(why.clone()));
             }
             Adoption::None | Adoption::Failed { .. } | Adoption::Done { .. } => {}
         }
-        self.continue_last_use(project)?;
         let mut pending = Vec::new();
         for (path, import) in &project.imports {
             if import.replaces.as_ref().is_some_and(|id| !self.record.replaced.contains(id)) {
                 self.record.used.retain(|used| !is_within(used, path));
-                pending.push((path, import));
+                pending.push((path.clone(), import.clone()));
             } else if !self.was_used(path) {
-                pending.push((path, import));
+                pending.push((path.clone(), import.clone()));
             }
         }
+        let is_detached = |(path, import): &(String, Import)| {
+            let exists = matches!(&import.source, Source::Path(directory) if Path::new(directory).exists());
+            import.node == node && exists && !project.imports.contains_key(path)
+        };
+        pending.extend(self.record.returned.clone().into_iter().filter(is_detached));
         let original = project.original.iter().filter(|_| self.awaits_adoption(project));
         let mut places = pending
             .iter()
@@ -71,7 +76,7 @@ impl Storage {
     /// Fails if this workload has given its data back, which is therefore outdated. So are the sources on other hosts.
     pub fn check_not_given_back(&self, project: &Project, workload: &str) -> Result<(), Error> {
         let is_chosen = |node: &str| {
-            project.choice == Choice::Workload
+            self.valid_choice(project) == Choice::Workload
                 || project.imports.values().any(|import| import.node == node || import.replaces.is_some())
         };
         match &self.record.adoption {
@@ -122,8 +127,19 @@ impl Storage {
         self.save()
     }
 
-    /// From now on, this workload refuses to start with its outdated data.
-    pub fn note_given_back(&mut self, project: &Project, node: &str) -> Result<(), Error> {
+    /// From now on, this workload refuses to start with its outdated data. `destinations` are listed by their paths in the data.
+    pub fn note_given_back(
+        &mut self,
+        project: &Project,
+        node: &str,
+        destinations: &[(String, PathBuf)],
+    ) -> Result<(), Error> {
+        for (path, destination) in destinations.iter().filter(|(path, _)| is_within(path, ANONYMOUS)) {
+            let source = Source::Path(destination.display().to_string());
+            self.record
+                .returned
+                .insert(path.clone(), Import { node: node.to_owned(), source, replaces: None });
+        }
         self.record.adoption = Adoption::GivenBack { id: project.id.clone(), node: node.to_owned() };
         self.save()
     }

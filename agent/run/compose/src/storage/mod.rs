@@ -13,7 +13,7 @@ pub use imports::{keep_aside, space_for};
 use crate::{
     Error,
     plan::Plan,
-    project::{MountKind, Project, decode_versioned, is_within},
+    project::{Import, MountKind, Project, decode_versioned, is_within},
 };
 use holdfast_mirror::{Context as _, if_exists};
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ struct Record {
     version: u32,
     /// The paths that a service has had. Nothing is copied into them any more.
     used: BTreeSet<String>,
-    /// The values of `Import::replaces` that were carried out.
+    /// The values of `Import::replaces` and `Decision::id` that were carried out.
     replaced: BTreeSet<String>,
     /// The paths that have an incomplete copy.
     copying: BTreeSet<String>,
@@ -50,6 +50,9 @@ struct Record {
     /// Release 0.3 has recorded none.
     #[serde(skip_serializing_if = "succession::LastUse::is_unknown")]
     last_use: succession::LastUse,
+    /// Where a give-back has put the anonymous volumes. `docker compose down` leaves them behind without any other reference.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    returned: BTreeMap<String, Import>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -229,16 +232,15 @@ impl Storage {
 
     /// Records that the containers of the plan may write from now on. Must come before any of them starts.
     pub fn commit(&mut self, plan: &Plan) -> Result<(), Error> {
-        let mounts = plan.services.values().flat_map(|service| service.mounts.values());
-        let in_data = mounts.filter(|placed| placed.mount.kind != MountKind::ReadOnlyFiles);
-        self.record.used.extend(in_data.map(|placed| placed.mount.path.clone()));
+        self.record.used.extend(plan.data_paths().cloned());
+        self.record.returned.clear();
         let project = &plan.version.project;
         self.record.used.extend(project.imports.keys().cloned());
         self.record.replaced.extend(project.imports.values().filter_map(|import| import.replaces.clone()));
         for path in std::mem::take(&mut self.record.copying) {
             sync(&self.root.join(path))?;
         }
-        self.record.last_use = succession::LastUse::of(plan);
+        self.begin_use(plan);
         if project.original.is_some() {
             self.record.adoption = Adoption::Done { id: project.id.clone() };
         }

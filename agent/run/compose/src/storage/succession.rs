@@ -1,12 +1,13 @@
-//! Lets a project that was deleted and applied again find its data, although its files now name the sources differently.
+//! Gives each service the data that it has last written, although a version names that data differently, or refuses the version.
 //!
-//! For an existing workload, `apply` compares both versions. After a deletion, only the data knows the former one.
+//! `apply` compares two versions, too. But it doesn't know the volumes of images, nor what ran before a deletion, a rollback or
+//! a restore of the ledger. The data's own record does.
 
-use super::{Storage, is_empty, keep_aside};
+use super::{Adoption, Storage, is_empty, keep_aside};
 use crate::{
     Error,
     plan::Plan,
-    project::{Choice, MountKind, Project, Source, is_within, place_of},
+    project::{ANONYMOUS, Choice, MountKind, Project, Source, is_within, place_of},
 };
 use holdfast_mirror::Context as _;
 use serde::{Deserialize, Serialize};
@@ -25,9 +26,17 @@ pub(super) struct LastUse {
 struct WrittenMount {
     /// In the data.
     path: String,
+    /// `None` for an anonymous volume.
     source: Option<Source>,
     service: String,
+    image: String,
     target: String,
+}
+
+/// Between two paths in the data.
+struct Move {
+    from: String,
+    to: String,
 }
 
 impl LastUse {
@@ -36,7 +45,7 @@ impl LastUse {
     }
 
     /// The plan also has the volumes that images declare.
-    pub fn of(plan: &Plan) -> Self {
+    fn of(plan: &Plan) -> Self {
         let project = &plan.version.project;
         let mut mounts = Vec::new();
         for (name, service) in &plan.services {
@@ -47,6 +56,7 @@ impl LastUse {
                     path: mount.path.clone(),
                     source,
                     service: name.clone(),
+                    image: project.services[name].image.name.clone(),
                     target: target.clone(),
                 });
             }
@@ -54,45 +64,119 @@ impl LastUse {
         mounts.sort_by(|one, other| one.path.cmp(&other.path));
         Self { id: project.id.clone(), mounts }
     }
-}
 
-impl WrittenMount {
-    /// The path in the data that the project has for the same source, or else for the same place in the container.
-    fn path_in(&self, project: &Project) -> Option<String> {
-        let by_source = self.source.as_ref().and_then(|source| place_of(&project.sources, source));
-        by_source.or_else(|| {
-            let mount = project.services.get(&self.service)?.mounts.get(&self.target)?;
-            matches!(mount.kind, MountKind::Volume | MountKind::Data).then(|| mount.path.clone())
+    /// The service that had this mount. After a renaming, that is the only new service with the same image.
+    fn service_of<'p>(&self, former: &WrittenMount, project: &'p Project) -> Option<&'p String> {
+        if let Some((name, _)) = project.services.get_key_value(&former.service) {
+            return Some(name);
+        }
+        let is_new = |name: &String| self.mounts.iter().all(|mount| mount.service != *name);
+        let mut similar = project
+            .services
+            .iter()
+            .filter(|(name, service)| is_new(name) && service.image.name == former.image);
+        let (name, _) = similar.next()?;
+        similar.next().is_none().then_some(name)
+    }
+
+    /// The path in the data that the plan has for the same source, or else for the same place in the container.
+    fn successor_of(&self, former: &WrittenMount, plan: &Plan) -> Option<String> {
+        let project = &plan.version.project;
+        let by_source = former.source.as_ref().and_then(|source| place_of(&project.sources, source));
+        by_source.filter(|path| *path != former.path).or_else(|| {
+            let mount = &plan.services[self.service_of(former, project)?].mounts.get(&former.target)?.mount;
+            let is_whole =
+                matches!(mount.kind, MountKind::Volume | MountKind::Data) && mount.subpath.is_none();
+            is_whole.then(|| mount.path.clone())
         })
     }
 }
 
 impl Storage {
-    /// Moves the data to the paths that a new workload mounts. Fails if other data is there, unless that is accepted.
-    pub(super) fn continue_last_use(&mut self, project: &Project) -> Result<(), Error> {
-        if self.record.last_use.id == project.id || project.choice == Choice::Host {
-            return Ok(());
+    /// Fails if a service would get other data than it has last written, unless that is accepted. Changes nothing.
+    pub fn check_succession(&self, plan: &Plan) -> Result<(), Error> {
+        self.moves_for(plan).map(drop)
+    }
+
+    /// Does the same check, and moves the data to the paths that the plan mounts. Its former users must have stopped.
+    pub fn continue_last_use(&mut self, plan: &Plan) -> Result<(), Error> {
+        self.moves_for(plan)?.iter().try_for_each(|step| self.move_data(step, &plan.version.project))
+    }
+
+    /// Called before the containers of the plan start. An update that exchanges data as the operator has chosen can still be
+    /// rolled back, until it is confirmed.
+    pub(super) fn begin_use(&mut self, plan: &Plan) {
+        let project = &plan.version.project;
+        if self.record.last_use.id != project.id || self.valid_choice(project).is_open() {
+            self.note_use(plan);
         }
-        let paths = project.data_paths();
-        for index in 0..self.record.last_use.mounts.len() {
-            let former = self.record.last_use.mounts[index].clone();
-            if paths.iter().any(|path| overlap(path, &former.path)) {
+    }
+
+    /// Called once the services of the plan are up.
+    pub fn confirm(&mut self, plan: &Plan) -> Result<(), Error> {
+        self.note_use(plan);
+        self.save()
+    }
+
+    fn note_use(&mut self, plan: &Plan) {
+        self.record.last_use = LastUse::of(plan);
+        self.record.replaced.extend(plan.version.project.decision.iter().map(|decision| decision.id.clone()));
+    }
+
+    /// The operator's choice, unless it has been carried out.
+    pub(super) fn valid_choice(&self, project: &Project) -> Choice {
+        let decision =
+            project.decision.as_ref().filter(|decision| !self.record.replaced.contains(&decision.id));
+        decision.map_or(Choice::Newest, |decision| decision.choice)
+    }
+
+    fn moves_for(&self, plan: &Plan) -> Result<Vec<Move>, Error> {
+        let (project, last_use) = (&plan.version.project, &self.record.last_use);
+        let choice = self.valid_choice(project);
+        let is_given_back = matches!(self.record.adoption, Adoption::GivenBack { .. });
+        let mut moves: Vec<Move> = Vec::new();
+        if choice == Choice::Host || (is_given_back && choice.is_open()) {
+            return Ok(moves);
+        }
+        for former in
+            last_use.mounts.iter().filter(|former| !plan.data_paths().any(|path| overlap(path, &former.path)))
+        {
+            if moves.iter().any(|step| is_within(&former.path, &step.from)) {
                 continue;
             }
-            let is_free = |path: &String| !self.record.used.iter().any(|used| overlap(used, path));
-            let has_other = project
-                .services
-                .get(&former.service)
-                .is_some_and(|service| service.has_mount_at(&former.target));
-            match former.path_in(project).filter(is_free) {
-                Some(path) => self.move_data(&former.path, &path)?,
-                None if has_other => {
-                    return Err(Error::MountExchanged { service: former.service, target: former.target });
+            let is_taken = |path: &String| moves.iter().any(|step| overlap(&step.to, path));
+            match last_use.successor_of(former, plan) {
+                Some(to) if !is_taken(&to) && self.may_move(former, &to, project) => {
+                    moves.push(Move { from: former.path.clone(), to });
                 }
-                None => {}
+                Some(earlier)
+                    if choice == Choice::Workload && last_use.id == project.id && self.was_used(&earlier) => {
+                }
+                Some(_) | None => self.check_not_covered(former, plan)?,
             }
         }
-        Ok(())
+        Ok(moves)
+    }
+
+    fn may_move(&self, former: &WrittenMount, to: &str, project: &Project) -> bool {
+        let has_data = |used: &String| overlap(used, to) && self.root.join(used).exists();
+        let awaits_import = project.imports.keys().any(|path| overlap(path, to) && !self.was_used(path));
+        // For a new workload, `apply` has compared each import with the data. In an update, it has compared the named sources.
+        let is_update = self.record.last_use.id == project.id;
+        let is_anonymous = is_within(&former.path, ANONYMOUS) || is_within(to, ANONYMOUS);
+        !self.record.used.iter().any(has_data) && (!is_update || (is_anonymous && !awaits_import))
+    }
+
+    fn check_not_covered(&self, former: &WrittenMount, plan: &Plan) -> Result<(), Error> {
+        let WrittenMount { path, source, service, target, .. } = former;
+        let has_other_mount = plan.services.get(service).is_some_and(|planned| {
+            planned.mounts.contains_key(target) || plan.version.project.services[service].has_mount_at(target)
+        });
+        if !has_other_mount || is_empty(&self.root.join(path))? {
+            return Ok(());
+        }
+        let source_name = source.as_ref().map(Source::to_string);
+        Err(Error::MountExchanged { service: service.clone(), target: target.clone(), source_name })
     }
 
     /// Whether the project no longer mounts a source that the services last wrote to.
@@ -107,7 +191,7 @@ impl Storage {
     }
 
     /// After a crash, the files may have been moved already.
-    fn move_data(&mut self, from: &str, to: &str) -> Result<(), Error> {
+    fn move_data(&mut self, Move { from, to }: &Move, project: &Project) -> Result<(), Error> {
         let (old, new) = (self.root.join(from), self.root.join(to));
         if old.exists() {
             self.check_inside(&old).and_then(|()| self.check_inside(&new))?;
@@ -122,7 +206,9 @@ impl Storage {
         }
         let moved =
             |path: &String| if is_within(path, from) { path.replacen(from, to, 1) } else { path.clone() };
-        self.record.used = self.record.used.iter().map(moved).collect();
+        // What was copied in before must not be copied in again.
+        let imported = self.record.used.iter().filter(|used| project.imports.contains_key(*used)).cloned();
+        self.record.used = self.record.used.iter().map(moved).chain(imported).collect();
         self.record.last_use.mounts.iter_mut().for_each(|mount| mount.path = moved(&mount.path));
         self.save()
     }

@@ -144,7 +144,10 @@ impl GiveBack {
                 .map_err(io::Error::other)
                 .at("sync", destination)?;
         }
-        Storage::open(&self.data)?.note_given_back(&self.project, node)?;
+        let destinations = self.sources.iter().filter_map(|(destination, source)| {
+            Some((source.strip_prefix(&self.data).ok()?.to_str()?.to_owned(), destination.clone()))
+        });
+        Storage::open(&self.data)?.note_given_back(&self.project, node, &Vec::from_iter(destinations))?;
         Ok(kept)
     }
 

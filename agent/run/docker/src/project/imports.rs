@@ -8,26 +8,25 @@ use crate::{
 use holdfast_common::files;
 use holdfast_compose::{
     Error as ProjectError,
-    project::{Project, Source},
+    project::{Import, Project, Source},
     storage::Storage,
 };
 use holdfast_mirror::marks;
 use std::{fs, path::PathBuf};
 
 impl Provider {
-    pub(super) async fn pending_imports(&self, project: &Project) -> Result<Vec<(String, Source)>, Error> {
+    pub(super) async fn pending_imports(&self, project: &Project) -> Result<Vec<(String, Import)>, Error> {
         let (project, settings) = (project.clone(), self.settings.clone());
         self.with_storage(move |storage| {
-            let pending = storage.pending_imports(&project, &settings.workload, &settings.node)?;
-            Ok(pending.into_iter().map(|(path, import)| (path.clone(), import.source.clone())).collect())
+            storage.pending_imports(&project, &settings.workload, &settings.node)
         })
         .await
     }
 
     pub(super) async fn copy_in(&self, project: &Project) -> Result<(), Error> {
-        for (path, source) in self.pending_imports(project).await? {
+        for (path, Import { source, replaces, .. }) in self.pending_imports(project).await? {
             let directory = self.directory_of(&source).await?;
-            let is_outdated = project.imports[&path].replaces.is_none()
+            let is_outdated = replaces.is_none()
                 && marks::copied_to(&directory).is_some_and(|copied_to| copied_to == self.settings.workload);
             let project = project.clone();
             let copy = move |storage: &mut Storage| {
@@ -60,7 +59,7 @@ impl Provider {
     /// Also checks that the project may start on this host.
     pub(super) async fn make_room(&self, project: &Project) -> Result<(), Error> {
         let mut sources = Vec::new();
-        for (path, source) in self.pending_imports(project).await? {
+        for (path, Import { source, .. }) in self.pending_imports(project).await? {
             sources.push((path, self.directory_of(&source).await?));
         }
         self.with_storage(move |storage| {
@@ -71,8 +70,8 @@ impl Provider {
     }
 
     /// Marks what was just copied in, and lists all originals on this host for the agent, which watches them.
-    pub(super) async fn mark_originals(&self, project: &Project, copied: &[(String, Source)]) {
-        for (_, source) in copied {
+    pub(super) async fn mark_originals(&self, project: &Project, copied: &[(String, Import)]) {
+        for (_, Import { source, .. }) in copied {
             if let Ok(directory) = self.directory_of(source).await {
                 marks::set_copied(&directory, &self.settings.workload);
             }

@@ -95,10 +95,38 @@ impl Provider {
         self.copy_in(&plan.version.project).await
     }
 
-    /// Reads the installed version, and checks whatever can be checked before anything is stopped.
+    /// The plan of a new instance, with the data in its places.
     pub async fn plan(&self) -> Result<Arc<Plan>, Error> {
+        let plan = self.load_plan().await?;
+        self.continue_last_use(&plan).await?;
+        self.make_room(&plan.version.project).await.map(|()| plan)
+    }
+
+    /// Checks whatever can be checked before any service is stopped.
+    pub async fn plan_update(&self) -> Result<Arc<Plan>, Error> {
+        let plan = self.load_plan().await?;
+        let checked = plan.clone();
+        self.with_storage(move |storage| storage.check_succession(&checked)).await?;
+        self.make_room(&plan.version.project).await?;
+        self.check(&plan).await?;
+        self.provide_host_paths(&plan).await.map(|()| plan)
+    }
+
+    pub async fn continue_last_use(&self, plan: &Arc<Plan>) -> Result<(), Error> {
+        let plan = plan.clone();
+        self.with_storage(move |storage| storage.continue_last_use(&plan)).await
+    }
+
+    pub async fn confirm(&self, plan: &Arc<Plan>) {
+        let plan = plan.clone();
+        if let Err(error) = self.with_storage(move |storage| storage.confirm(&plan)).await {
+            say(&error.to_string());
+        }
+    }
+
+    /// Reads the installed version, and provides its images.
+    async fn load_plan(&self) -> Result<Arc<Plan>, Error> {
         let version = Version::load(&self.settings.installation)?;
-        self.make_room(&version.project).await?;
         let mut local = BTreeMap::new();
         for (name, service) in &version.project.services {
             let pinned = self.pinned(&service.image).await?;
@@ -206,7 +234,7 @@ impl Provider {
         self.with_storage(move |storage| storage.provide_mounts(&plan, &services)).await
     }
 
-    pub async fn provide_host_paths(&self, plan: &Arc<Plan>) -> Result<(), Error> {
+    async fn provide_host_paths(&self, plan: &Arc<Plan>) -> Result<(), Error> {
         let plan = plan.clone();
         self.with_storage(move |storage| storage.provide_host_paths(&plan.version.project)).await
     }
@@ -299,7 +327,7 @@ impl Provider {
     }
 
     /// The host's Compose may be older than the one that has read the project.
-    pub async fn check(&self, plan: &Plan) -> Result<(), Error> {
+    async fn check(&self, plan: &Plan) -> Result<(), Error> {
         self.compose(plan, &["config", "--quiet"]).await
     }
 

@@ -121,6 +121,7 @@ impl Supervision {
         let changed = Arc::new(Notify::new());
         let mut watcher = JoinSet::new();
         watcher.spawn(self.containers().clone().watch(changed.clone()));
+        let mut is_confirmed = false;
         loop {
             self.observe().await?;
             if std::mem::take(&mut self.lacks_container)
@@ -138,6 +139,10 @@ impl Supervision {
             self.report();
             while self.copiers.try_join_next().is_some() {}
             let is_quiet = self.supervisor.is_ready(Instant::now()) && !self.update.is_under_way();
+            if is_quiet && !is_confirmed {
+                self.provider.confirm(&self.plan).await;
+                is_confirmed = true;
+            }
             select! {
                 Some(Ok((key, started))) = self.launches.join_next() => self.launched(key, started),
                 Some(Ok(probed)) = self.probes.join_next() => self.step(probed),

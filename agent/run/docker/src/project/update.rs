@@ -58,6 +58,7 @@ impl Supervision {
                         .remove_other_files(Some(self.plan.clone()))
                         .await
                         .unwrap_or_else(|error| say(&error.to_string()));
+                    self.provider.confirm(&self.plan).await;
                     self.finish_update(Ok(()));
                 } else if waited >= limit + SETTLED_AFTER {
                     return self
@@ -75,12 +76,7 @@ impl Supervision {
             return;
         }
         let (provider, mut task) = (self.provider.clone(), JoinSet::new());
-        task.spawn(async move {
-            let plan = provider.plan().await?;
-            provider.check(&plan).await?;
-            provider.provide_host_paths(&plan).await?;
-            Ok(plan)
-        });
+        task.spawn(async move { provider.plan_update().await });
         self.update = Update { order, stage: Stage::Preparing(task) };
     }
 
@@ -88,6 +84,7 @@ impl Supervision {
         let (earlier, changed) = (self.plan.clone(), self.plan.changed_by(&next));
         if changed.is_empty() {
             self.supervisor.replace(Instant::now(), &next.version.project, &changed, &changed);
+            self.provider.confirm(&next).await;
             self.plan = next;
             self.finish_update(Ok(()));
             return Ok(());
@@ -117,6 +114,7 @@ impl Supervision {
         self.containers().remove_services(changed).await?;
         self.forget(changed);
         self.provider.remove_changed_networks(&present, &next).await?;
+        self.provider.continue_last_use(&next).await?;
         let fresh = self.provider.create(&next, changed).await?;
         self.provider.commit(&next).await?;
         self.supervisor.replace(Instant::now(), &next.version.project, changed, &fresh);

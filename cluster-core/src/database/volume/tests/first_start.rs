@@ -203,14 +203,16 @@ fn a_renamed_workload_without_data_is_recognised_by_its_command() {
 #[test]
 fn a_file_must_not_exclude_the_host_of_the_directory() {
     let mut story = Story::replicated();
-    story.order(without_copies());
-    let is_refused = |require: &str| {
-        let mut spec = singleton(SERVICE);
-        require.clone_into(&mut spec.placement.require);
-        abandoned::by_placement(&story.play.ledger, &spec).is_some()
-    };
-    assert!(is_refused("name == 'n1'"));
-    assert!(!is_refused("name == 'n2'"));
+    for body in [without_copies(), deleted()] {
+        story.order(body);
+        let is_refused = |require: &str| {
+            let mut spec = singleton(SERVICE);
+            require.clone_into(&mut spec.placement.require);
+            abandoned::by_placement(&story.play.ledger, &spec).is_some()
+        };
+        assert!(is_refused("name == 'n1'"));
+        assert!(!is_refused("name == 'n2'"));
+    }
 }
 
 #[test]

@@ -56,7 +56,9 @@ pub fn age(
     let name = target.workload;
     check_available(existing, target, &found.node)?;
     let is_mounted_now = matches!(source, Source::Path(path) if target.earlier.is_some_and(|earlier| earlier.host_paths.contains(path)));
-    if target.choice == Choice::Host || is_mounted_now {
+    // An update that has failed may have copied it in, and the earlier version hasn't run since.
+    let is_superseded = existing.copied_to.as_deref() == Some(name) && existing.new_files == 0;
+    if target.choice == Choice::Host || (is_mounted_now && !is_superseded) {
         return Ok(Age::Newer);
     }
     let runs = found.containers.iter().any(|container| container.running);

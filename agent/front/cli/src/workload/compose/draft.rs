@@ -202,8 +202,8 @@ impl Draft {
             imports::plan(&mut translation, &target, &found);
         translation.project.id =
             earlier.as_ref().map_or_else(request_ids::first, |earlier| earlier.id.clone());
-        translation.project.choice = earlier.as_ref().map_or(args.choice(), |earlier| earlier.choice);
         translation.project.limits = Limits::of(&self.spec);
+        imports::record_choice(&mut translation.project, &target);
         let value = translation.project.encode();
         if value.len() > SECRET_BYTES {
             translation.refusals.push(format!(

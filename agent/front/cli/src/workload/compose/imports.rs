@@ -5,7 +5,7 @@ use crate::client::request_ids;
 use holdfast_common::size::size;
 use holdfast_compose::{
     differences,
-    project::{Choice, Import, Project, Source, anonymous_path, is_within},
+    project::{Choice, Decision, Import, Project, Source, anonymous_path, is_within},
     translate::Translation,
 };
 use holdfast_proto::v1::{ExamineProjectResponse, ExaminedContainer, ExaminedSource};
@@ -55,7 +55,8 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
     if let Some(earlier) = target.earlier {
         translation.project.imports.clone_from(&earlier.imports);
         let losses = losses(earlier, &translation.project, target.choice);
-        planned.replaces_data = !losses.is_empty();
+        planned.replaces_data =
+            !losses.is_empty() || differences::changes_mount_points(earlier, &translation.project);
         translation.refusals.extend(losses.into_iter().filter(|_| target.choice != Choice::Host));
     }
     let mut sources = new_sources(translation, target.earlier);
@@ -113,6 +114,14 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
         });
     }
     planned
+}
+
+/// Must come last, so that a repeated command changes nothing.
+pub fn record_choice(project: &mut Project, target: &Target<'_>) {
+    project.decision = target.earlier.and_then(|earlier| earlier.decision.clone());
+    if !target.choice.is_open() && target.earlier != Some(&*project) {
+        project.decision = Some(Decision { id: request_ids::next(), choice: target.choice });
+    }
 }
 
 /// Says where the new version would give a service older data than it has now, or none.

@@ -1,8 +1,10 @@
 //! Tests that nothing which a service has written is replaced or deleted.
 
+mod succession;
+
 use super::*;
 use crate::{
-    project::{Choice, Import, Original, Source},
+    project::{Choice, Decision, Import, Original, Source},
     testing::{bind, plan, site, version, volume},
 };
 use serde_json::{Value, json};
@@ -41,6 +43,7 @@ impl Host {
     /// Returns whether the service starts without data.
     fn start(&self, plan: &Plan) -> Result<bool, Error> {
         let mut storage = self.open();
+        storage.continue_last_use(plan)?;
         let fresh = storage.provide_mounts(plan, &web())?;
         storage.commit(plan).map(|()| !fresh.is_empty())
     }
@@ -60,6 +63,10 @@ impl Host {
     fn pending(&self, project: &Project, node: &str) -> Result<usize, Error> {
         self.open().pending_imports(project, "shop", node).map(|pending| pending.len())
     }
+}
+
+fn decision(choice: Choice) -> Decision {
+    Decision { id: format!("{choice:?}"), choice }
 }
 
 fn web() -> BTreeSet<String> {
@@ -111,13 +118,13 @@ fn data_that_was_given_back_is_used_only_after_a_new_adoption() {
     let plan = host.adoption();
     host.start(&plan).unwrap();
     let mut project = plan.version.project;
-    host.open().note_given_back(&project, "n1").unwrap();
+    host.open().note_given_back(&project, "n1", &[]).unwrap();
     assert!(matches!(host.pending(&project, "n1"), Err(Error::GivenBack { .. })));
     project.id = "another".to_owned();
     assert_eq!(host.pending(&project, "n1").unwrap(), 1);
     project.imports.values_mut().for_each(|import| import.node = "n2".to_owned());
     assert!(matches!(host.pending(&project, "n2"), Err(Error::GivenBack { .. })), "n2 has older files");
-    let kept = Project { choice: Choice::Workload, original: None, ..project.clone() };
+    let kept = Project { decision: Some(decision(Choice::Workload)), original: None, ..project.clone() };
     assert_eq!(host.pending(&kept, "n2").unwrap(), 0);
     project.imports.clear();
     assert!(matches!(host.pending(&project, "n2"), Err(Error::GivenBack { .. })));
@@ -204,30 +211,28 @@ fn a_path_of_the_host_is_created_only_at_its_first_use() {
 
 #[test]
 fn a_record_of_format_1_is_read_whole_and_a_damaged_one_is_no_new_one() {
-    let (host, stored) = (Host::new(), include_str!("../../fixtures/record-1.json"));
-    host.write("data/holdfast.json", stored);
-    assert_eq!(serde_json::to_value(&host.open().record).unwrap(), stored.parse::<Value>().unwrap());
-    host.write("data/holdfast.json", &stored[..40]);
-    assert!(matches!(Storage::open(&host.path("data")), Err(Error::Format { .. })));
+    let host = Host::new();
+    for stored in [
+        include_str!("../../../fixtures/record-1.json"),
+        include_str!("../../../fixtures/record-1-with-last-use.json"),
+    ] {
+        host.write("data/holdfast.json", stored);
+        assert_eq!(serde_json::to_value(&host.open().record).unwrap(), stored.parse::<Value>().unwrap());
+        host.write("data/holdfast.json", &stored[..40]);
+        assert!(matches!(Storage::open(&host.path("data")), Err(Error::Format { .. })));
+    }
 }
 
 #[test]
-fn a_deleted_project_finds_its_data_under_another_source() {
+fn an_anonymous_volume_that_was_given_back_is_found_without_its_container() {
     let host = Host::new();
-    host.start(&host.plan(&volume("older", "/db"))).unwrap();
-    host.start(&host.plan(&volume("db", "/db"))).unwrap();
-    host.write("data/volumes/db/table", "newest");
-    let applied_again =
-        |mount: Value| Project { id: "another".to_owned(), ..host.plan(&mount).version.project };
-    for mount in [volume("older", "/db"), bind("/srv/db", "/db")] {
-        assert!(matches!(host.pending(&applied_again(mount), "n1"), Err(Error::MountExchanged { .. })));
-    }
-    let record = host.read("data/holdfast.json");
-    for _interrupted in 0..2 {
-        host.write("data/holdfast.json", &record);
-        host.pending(&applied_again(volume("store", "/db")), "n1").unwrap();
-        assert_eq!(host.read("data/volumes/store/table"), "newest");
-    }
+    let mut project = host.adoption().version.project;
+    let destinations = [("anonymous/web/files".to_owned(), host.path("detached"))];
+    host.open().note_given_back(&project, "n1", &destinations).unwrap();
+    project.id = "another".to_owned();
+    assert_eq!(host.pending(&project, "n1").unwrap(), 1, "it was pruned");
+    host.write("detached/upload", "newer");
+    assert_eq!(host.open().pending_imports(&project, "shop", "n1").unwrap()[1].0, "anonymous/web/files");
 }
 
 #[test]
@@ -243,7 +248,7 @@ fn a_restored_ledger_does_not_repeat_the_adoption_from_before_a_give_back() {
         plan.version.project
     };
     let first = adopt("first");
-    host.open().note_given_back(&first, "n1").unwrap();
+    host.open().note_given_back(&first, "n1", &[]).unwrap();
     adopt("second");
     assert_eq!(host.pending(&first, "n1").unwrap(), 0);
 }

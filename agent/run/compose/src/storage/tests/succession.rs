@@ -1,0 +1,125 @@
+//! Tests that a service continues with the data that it has last written.
+
+use super::*;
+
+const TARGET: &str = "/var/lib/db";
+
+/// The image has a `VOLUME` at `TARGET`.
+fn database(host: &Host, service: &str, mounts: &[Value]) -> Plan {
+    let services = json!({ service: { "image": "db", "volumes": mounts } });
+    plan(version(&host.path("shop"), services), &site(&host.path("data")))
+}
+
+fn with_volume(host: &Host, name: &str) -> Plan {
+    database(host, "web", &[volume(name, TARGET)])
+}
+
+fn chosen(mut plan: Plan, choice: Choice) -> Plan {
+    plan.version.project.decision = Some(decision(choice));
+    plan
+}
+
+fn after_deletion(mut plan: Plan) -> Plan {
+    plan.version.project.id = "another".to_owned();
+    plan
+}
+
+/// Starts the service, which appends a row. Returns all rows that it has then.
+fn append(host: &Host, plan: &Plan, row: &str) -> String {
+    host.start(plan).unwrap();
+    let table = plan.services.values().next().unwrap().mounts[TARGET].source.join("table");
+    let rows = fs::read_to_string(&table).unwrap_or_default() + row;
+    host.write(table.to_str().unwrap(), &rows);
+    rows
+}
+
+fn is_refused(host: &Host, plan: &Plan) -> bool {
+    matches!(host.open().check_succession(plan), Err(Error::MountExchanged { .. }))
+}
+
+#[test]
+fn a_deleted_project_finds_its_data_under_another_source_and_service() {
+    let host = Host::new();
+    host.start(&with_volume(&host, "older")).unwrap();
+    append(&host, &with_volume(&host, "db"), "1");
+    for mount in [volume("older", TARGET), bind("/srv/db", TARGET)] {
+        assert!(is_refused(&host, &after_deletion(database(&host, "web", &[mount]))));
+    }
+    let record = host.read("data/holdfast.json");
+    let renamed = after_deletion(database(&host, "store", &[volume("store", TARGET)]));
+    assert_eq!(append(&host, &renamed, "2"), "12");
+    host.write("data/holdfast.json", &record);
+    assert_eq!(append(&host, &renamed, "3"), "123", "after a crash during the move");
+}
+
+#[test]
+fn the_volume_of_an_image_keeps_its_data_through_new_names_and_rollbacks() {
+    let host = Host::new();
+    let (anonymous, named) = (database(&host, "web", &[]), with_volume(&host, "db"));
+    let renamed = database(&host, "store", &[]);
+    for (earlier_rows, plan) in [&anonymous, &named, &anonymous, &renamed, &named].into_iter().enumerate() {
+        assert_eq!(append(&host, plan, "x").len(), earlier_rows + 1);
+    }
+}
+
+#[test]
+fn files_of_the_host_cover_the_volume_of_an_image_only_if_that_is_accepted() {
+    let host = Host::new();
+    append(&host, &database(&host, "web", &[]), "1");
+    let mut imported = with_volume(&host, "db");
+    imported.version.project.imports = host.adoption().version.project.imports;
+    for plan in [imported, database(&host, "web", &[bind("/srv/db", TARGET)])] {
+        assert!(is_refused(&host, &plan));
+        assert!(is_refused(&host, &chosen(plan.clone(), Choice::Workload)));
+        assert!(!is_refused(&host, &chosen(plan, Choice::Host)));
+    }
+}
+
+#[test]
+fn an_original_is_not_copied_in_again_after_its_data_has_moved() {
+    let host = Host::new();
+    let mut plans = [with_volume(&host, "db"), database(&host, "web", &[]), with_volume(&host, "db")];
+    for (earlier_rows, plan) in plans.iter_mut().enumerate() {
+        plan.version.project.imports = host.adoption().version.project.imports;
+        if earlier_rows > 0 {
+            host.open().continue_last_use(plan).unwrap();
+            assert_eq!(host.pending(&plan.version.project, "n2").unwrap(), 0);
+        }
+        assert_eq!(append(&host, plan, "x").len(), earlier_rows + 1);
+    }
+}
+
+#[test]
+fn an_exchange_is_rolled_back_only_until_it_has_succeeded_and_a_choice_is_valid_once() {
+    let host = Host::new();
+    let (old, new) = (with_volume(&host, "old"), chosen(with_volume(&host, "new"), Choice::Host));
+    append(&host, &old, "1");
+    assert_eq!(append(&host, &new, "a"), "a");
+    assert!(!is_refused(&host, &old), "the update has failed");
+    host.open().confirm(&new).unwrap();
+    assert!(is_refused(&host, &old), "an older ledger was restored");
+
+    let back = chosen(old, Choice::Workload);
+    assert_eq!(append(&host, &back, "2"), "12");
+    host.open().confirm(&back).unwrap();
+    assert!(is_refused(&host, &new));
+}
+
+#[test]
+fn a_rollback_never_mounts_a_path_of_the_host_that_has_been_replicated_since() {
+    let host = Host::new();
+    let of_host = database(&host, "web", &[bind(host.path("shop/db").to_str().unwrap(), TARGET)]);
+    host.start(&of_host).unwrap();
+    append(&host, &database(&host, "web", &[bind("./db", TARGET)]), "1");
+    assert!(is_refused(&host, &of_host));
+}
+
+#[test]
+fn a_stored_decision_is_read() {
+    for (name, choice) in [("host", Choice::Host), ("workload", Choice::Workload)] {
+        let mut stored: Value = include_str!("../../../fixtures/project-1.json").parse().unwrap();
+        stored["decision"] = json!({ "id": "0a1b", "choice": name });
+        let project = Project::decode(stored.to_string().as_bytes()).unwrap();
+        assert_eq!(project.decision, Some(Decision { id: "0a1b".to_owned(), choice }));
+    }
+}
