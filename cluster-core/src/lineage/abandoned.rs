@@ -90,3 +90,23 @@ pub fn by_placement(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
     (!fulfils(&spec.placement.require, node))
         .then(|| volumes::DIRECTORY_EXCLUDED.with(&[&spec.name, &home.host, &home.path]))
 }
+
+/// Set if a new volume would lie above or below the path of a deleted one. Its service wouldn't find its files.
+#[must_use]
+pub fn by_nested_path(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Text> {
+    let is_new = ledger.workloads.get(&spec.name).is_none_or(|known| known.deleted);
+    let path = &spec.volume.as_ref().filter(|_| is_new && spec.compose().is_none())?.path;
+    let is_below =
+        |inner: &str, outer: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'));
+    let question = Question::of_plain(ledger, spec);
+    let mut nested = question
+        .records
+        .values()
+        .filter(|former| is_below(&former.path, path) || is_below(path, &former.path));
+    nested.find_map(|former| {
+        let hosts =
+            Question { service: "", path: &former.path, ..question.clone() }.hosts_with_current_images();
+        (!hosts.is_empty())
+            .then(|| volumes::PATH_NESTED.with(&[&spec.name, &former.path, &Text::names(&hosts)]))
+    })
+}

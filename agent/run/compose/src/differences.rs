@@ -1,6 +1,6 @@
 //! Says what a new version changes. It names keys, and never values.
 
-use crate::project::{File, Mount, MountKind, Project, Service, Source, is_within, place_of};
+use crate::project::{ANONYMOUS, File, Mount, MountKind, Project, Service, Source, is_within, place_of};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +49,8 @@ pub fn of_data(old: &Project, new: &Project) -> Vec<String> {
         }
         for (target, mount) in after.mounts.iter().filter(|(_, mount)| mount.kind != MountKind::ReadOnlyFiles)
         {
-            if let Some(passed) = before.list("volumes").find(|passed| passed["target"] == **target) {
+            let passed = before.list("volumes").find(|passed| passed["target"] == **target);
+            if let Some(passed) = passed.filter(|_| new.imports.contains_key(&mount.path)) {
                 let source = passed["source"].as_str().unwrap_or(target);
                 lines.push(format!(
                     "warning: if this update fails, the project stops, because a rollback would give service {name} {source} again, \
@@ -66,16 +67,22 @@ pub fn of_data(old: &Project, new: &Project) -> Vec<String> {
     lines
 }
 
-/// Whether a service gets or loses a mount. Only its host knows whether that covers or uncovers a volume of the image.
+/// The services of `new` that may continue this one of `old`.
+fn successors<'p>(old: &Project, name: &str, new: &'p Project) -> Vec<(&'p str, &'p Service)> {
+    let names = new.names_for(name, &old.services[name].image.name, |other| old.services.contains_key(other));
+    names.into_iter().map(|name| (name, &new.services[name])).collect()
+}
+
+/// Whether a service could lose data that only its host knows: in a volume of its image, or in a path of the host.
 #[must_use]
-pub fn changes_mount_points(old: &Project, new: &Project) -> bool {
-    let has_further = |one: &Service, other: &Service| {
-        let passed = one.list("volumes").filter_map(|mount| mount["target"].as_str());
-        passed.chain(one.mounts.keys().map(String::as_str)).any(|target| !other.has_mount_at(target))
-    };
-    let mut services =
-        old.services.iter().filter_map(|(name, before)| Some((before, new.services.get(name)?)));
-    services.any(|(before, after)| has_further(before, after) || has_further(after, before))
+pub fn may_hide_data(old: &Project, new: &Project) -> bool {
+    let passed =
+        |service: &Service| Vec::from_iter(service.list("volumes").map(|mount| mount["target"].clone()));
+    old.services.iter().any(|(former, before)| {
+        successors(old, former, new).into_iter().any(|(name, after)| {
+            name != former || !before.mounts.keys().eq(after.mounts.keys()) || passed(before) != passed(after)
+        })
+    })
 }
 
 /// For each path in the data that `new` no longer uses, the path that a service mounts in its place.
@@ -85,7 +92,10 @@ pub fn exchanged_paths<'p>(old: &'p Project, new: &'p Project) -> BTreeMap<&'p s
     let is_unused = |mount: &Mount| {
         mount.kind != MountKind::ReadOnlyFiles && !new_paths.iter().any(|path| is_within(&mount.path, path))
     };
-    let services = old.services.iter().filter_map(|(name, before)| Some((before, new.services.get(name)?)));
+    let services = old.services.iter().filter_map(|(name, before)| match successors(old, name, new)[..] {
+        [(_, after)] => Some((before, after)),
+        _ => None,
+    });
     let pairs = services.flat_map(|(before, after)| {
         before.mounts.iter().filter_map(|(target, mount)| Some((mount, after.mounts.get(target)?)))
     });
@@ -104,17 +114,20 @@ pub struct MountPoint<'p> {
 
 /// The places where `new` mounts something else instead of the data that a service writes now.
 #[must_use]
-pub fn abandoned_mounts<'p>(old: &'p Project, new: &Project) -> Vec<MountPoint<'p>> {
+pub fn abandoned_mounts<'p>(old: &'p Project, new: &'p Project) -> Vec<MountPoint<'p>> {
     let mut found = Vec::new();
-    for (service, before) in &old.services {
-        let Some(after) = new.services.get(service) else { continue };
-        for (target, mount) in &before.mounts {
-            let is_kept = after
-                .mounts
-                .values()
-                .any(|other| other.kind != MountKind::ReadOnlyFiles && is_within(&mount.path, &other.path));
-            if mount.is_written() && !is_kept && after.has_mount_at(target) {
-                found.push(MountPoint { service, target });
+    for (name, before) in &old.services {
+        let successors = successors(old, name, new);
+        // The data of an anonymous volume follows a renamed service.
+        let follows = |mount: &Mount| is_within(&mount.path, ANONYMOUS) && !new.services.contains_key(name);
+        for (target, mount) in before.mounts.iter().filter(|(_, mount)| mount.is_written() && !follows(mount))
+        {
+            let mut mounts = successors.iter().flat_map(|(_, after)| after.mounts.values());
+            if !mounts
+                .any(|other| other.kind != MountKind::ReadOnlyFiles && is_within(&mount.path, &other.path))
+            {
+                let with_other = successors.iter().filter(|(_, after)| after.has_mount_at(target));
+                found.extend(with_other.map(|(service, _)| MountPoint { service, target }));
             }
         }
     }
@@ -160,9 +173,23 @@ fn files_of<'p>(project: &'p Project, service: &'p Service) -> impl Iterator<Ite
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{bind, read_only, version, volume};
+    use crate::project::Import;
+    use crate::testing::{bind, project, read_only, version, volume};
     use serde_json::json;
     use std::fs;
+
+    #[test]
+    fn a_renamed_service_is_recognised_by_any_tag_of_its_image() {
+        let with = |name: &str, image: &str, source: &str| {
+            project(json!({ name: { "image": image, "volumes": [volume(source, "/db")] } }))
+        };
+        let old = with("app", "images:5000/db", "old");
+        let renamed = with("web", "images:5000/db:2@sha256:01", "new");
+        assert_eq!(abandoned_mounts(&old, &renamed), [MountPoint { service: "web", target: "/db" }]);
+        assert_eq!(exchanged_paths(&old, &renamed), [("volumes/old", "volumes/new")].into());
+        assert_eq!(abandoned_mounts(&old, &with("web", "images:5000/db:2", "old")), []);
+        assert_eq!(abandoned_mounts(&old, &with("web", "images:5000/cache", "new")), []);
+    }
 
     #[test]
     fn an_update_never_changes_the_data_of_a_service_in_silence() {
@@ -185,7 +212,10 @@ mod tests {
         assert_eq!(abandoned_mounts(&written, &with(bind("./certs", "/elsewhere"))), []);
         assert_eq!(abandoned_mounts(&of_host, &written), []);
         assert!(of_data(&written, &written).is_empty());
-        assert!(of_data(&of_host, &written)[0].contains("a rollback"));
+        let mut imported = written.clone();
+        let source = written.sources["project/certs"].clone();
+        imported.imports.insert("project/certs".into(), Import { node: "n1".into(), source, replaces: None });
+        assert!(of_data(&of_host, &imported)[0].contains("a rollback"));
         let lines = of_data(&written, &with(volume("certs", "/c")));
         assert!(lines[0].contains("kept in project/certs") && lines[1].contains("a new volume"), "{lines:?}");
     }

@@ -114,6 +114,13 @@ pub struct PlacedMount {
     pub source: PathBuf,
 }
 
+impl PlannedService {
+    pub fn data_paths(&self) -> impl Iterator<Item = &String> {
+        let mounts = self.mounts.values().map(|placed| &placed.mount);
+        mounts.filter(|mount| mount.kind != MountKind::ReadOnlyFiles).map(|mount| &mount.path)
+    }
+}
+
 impl Plan {
     /// `images` has each service.
     #[must_use]
@@ -150,8 +157,7 @@ impl Plan {
 
     /// The paths in the data that the services mount, including the volumes of their images.
     pub fn data_paths(&self) -> impl Iterator<Item = &String> {
-        let mounts = self.services.values().flat_map(|service| service.mounts.values());
-        mounts.filter(|placed| placed.mount.kind != MountKind::ReadOnlyFiles).map(|placed| &placed.mount.path)
+        self.services.values().flat_map(PlannedService::data_paths)
     }
 
     /// The services whose containers are created or removed when `next` replaces this plan.

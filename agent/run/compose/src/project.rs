@@ -42,6 +42,9 @@ pub struct Project {
     /// That of the last `apply` that had one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decision: Option<Decision>,
+    /// The node on which the first `apply` has looked for the project's containers and data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub applied_on: Option<String>,
 }
 
 /// An operator's choice is valid once, so that neither a later version nor a restored ledger repeats it.
@@ -227,6 +230,14 @@ impl Service {
         self.mounts.contains_key(target) || self.list("volumes").any(|passed| passed["target"] == target)
     }
 
+    /// The paths of the host that it may write, by their paths in the container.
+    #[must_use]
+    pub fn written_host_paths(&self) -> BTreeMap<&str, &str> {
+        let binds =
+            self.list("volumes").filter(|mount| mount["type"] == "bind" && mount["read_only"] != true);
+        binds.filter_map(|mount| mount["target"].as_str().zip(mount["source"].as_str())).collect()
+    }
+
     /// The entries of a list in `definition`, such as `ports`.
     pub fn list(&self, key: &str) -> impl Iterator<Item = &Value> {
         self.definition.get(key).and_then(Value::as_array).into_iter().flatten()
@@ -258,6 +269,16 @@ impl Project {
     pub fn writes(&self, path: &str) -> bool {
         let mut mounts = self.services.values().flat_map(|service| service.mounts.values());
         mounts.any(|mount| !mount.read_only && (is_within(path, &mount.path) || is_within(&mount.path, path)))
+    }
+
+    /// What a service of an earlier version may be called now: the same, or else like a new service with any tag of its image.
+    pub fn names_for(&self, service: &str, image: &str, existed: impl Fn(&str) -> bool) -> Vec<&str> {
+        if let Some((name, _)) = self.services.get_key_value(service) {
+            return vec![name];
+        }
+        let similar =
+            self.services.iter().filter(|(_, other)| repository(&other.image.name) == repository(image));
+        similar.map(|(name, _)| name.as_str()).filter(|name| !existed(name)).collect()
     }
 
     /// These services, and those that must be replaced with them.
@@ -296,6 +317,12 @@ impl Project {
                 || network.get("ipam").is_some_and(|ipam| ipam["config"].is_array())
         })
     }
+}
+
+/// The name of an image without its tag and digest. A colon may also come before a registry's port.
+fn repository(image: &str) -> &str {
+    let name = image.split_once('@').map_or(image, |(name, _)| name);
+    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
 }
 
 /// The messages of the parser aren't quoted, because they may contain values.

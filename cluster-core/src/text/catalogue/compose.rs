@@ -57,8 +57,8 @@ templates! {
         has written since. To accept that, apply the earlier Compose file, which names the choices"
     6337 NO_DESTINATION "these files have no place for the data that service {0} has at {1}; use the files \
         of the present version, or apply these first"
-    6338 MOUNT_EXCHANGED "service {0} would get other data at {1} than it has last written, which is in the replica \
-        of {2}. Apply the file that had that mount, or accept the other data with --replace-data. If the \
-        project doesn't run, delete the workload first; its data is kept"
+    6338 MOUNT_EXCHANGED "service {0} would get other data at {1} than it has last written with {2}. Apply the file \
+        that had that mount; if the project doesn't run, delete the workload first. To accept the other data, add \
+        --replace-data, or --keep-data for Holdfast's data of an earlier mount"
     6339 ANONYMOUS_VOLUME "an anonymous volume"
 }

@@ -35,7 +35,8 @@ templates! {
     4328 NOT_MOUNTED "its volume isn't mounted on this host"
     4329 LOST "its volume has failed or was unmounted"
     4330 MOVED_DURING_ADOPTION "{0} has moved to another host while its directory was being copied"
-    4331 OTHER_SOURCE "workload {0}: data.from names {1}, but the service has last run on {2}"
+    4331 OTHER_SOURCE "workload {0}: data.from names {1}, but the service has last run on {2}; apply \
+        the file without data.from"
     4332 NO_ROOM_FOR_RESTORE "the volume of {0} has no room for a snapshot beside its present files; raise \
         data.size first"
     4333 NO_COPY_FITS "{0} may not run on any host that has its data"
@@ -110,4 +111,7 @@ templates! {
     4373 FORMER_HOST_EXCLUDED "workload {0}: placement.require excludes {1}, the only host with its files in \
         {2}. First apply it without that requirement. Then add data.copies, or move it without its files with \
         `holdfast workload migrate {0} --accept-loss`"
+    4374 PATH_NESTED "workload {0}: data.path overlaps {1}, whose files are in the images of a deleted volume, on \
+        {2}. First apply it with that path. Then remove data.copies to get a plain directory, and add it again \
+        with the new path. To start without those files, delete the images that `holdfast data list` shows"
 }

@@ -105,7 +105,9 @@ pub async fn accept_loss(api: &Api, call: &Call, name: &str, part: u64) -> Resul
 
 /// Refuses files that would leave the newest data behind, and a `--replace-data` without effect.
 pub fn check_apply(ledger: &Ledger, specs: &[WorkloadSpec], replaces_data: bool) -> Result<(), Status> {
-    if let Some(why) = specs.iter().find_map(|spec| abandoned::by_placement(ledger, spec)) {
+    let obstacle =
+        |spec| abandoned::by_placement(ledger, spec).or_else(|| abandoned::by_nested_path(ledger, spec));
+    if let Some(why) = specs.iter().find_map(obstacle) {
         return Err(refusal("NOT_SAVED", why));
     }
     // Only the client knows what it replaces in a known Compose project, or by what it copies in.

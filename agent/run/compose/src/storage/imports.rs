@@ -39,7 +39,7 @@ impl Storage {
         }
         let mut pending = Vec::new();
         for (path, import) in &project.imports {
-            if import.replaces.as_ref().is_some_and(|id| !self.record.replaced.contains(id)) {
+            if self.replaces(import) {
                 self.record.used.retain(|used| !is_within(used, path));
                 pending.push((path.clone(), import.clone()));
             } else if !self.was_used(path) {
@@ -47,8 +47,10 @@ impl Storage {
             }
         }
         let is_detached = |(path, import): &(String, Import)| {
-            let exists = matches!(&import.source, Source::Path(directory) if Path::new(directory).exists());
-            import.node == node && exists && !project.imports.contains_key(path)
+            // Only its node can tell whether it was pruned.
+            (import.node != node || exists(&import.source))
+                && project.applied_on.as_ref() == Some(&import.node)
+                && !project.imports.contains_key(path)
         };
         pending.extend(self.record.returned.clone().into_iter().filter(is_detached));
         let original = project.original.iter().filter(|_| self.awaits_adoption(project));
@@ -62,6 +64,20 @@ impl Storage {
             }
             None => Ok(pending),
         }
+    }
+
+    /// Whether this import is newer than the data, and hasn't been carried out.
+    pub(super) fn replaces(&self, import: &Import) -> bool {
+        import.replaces.as_ref().is_some_and(|id| !self.record.replaced.contains(id))
+    }
+
+    /// Whether all that was given back is in anonymous volumes, which this host still has.
+    fn has_only_detached_volumes(&self) -> bool {
+        let (mounts, returned) = (&self.record.last_use.mounts, &self.record.returned);
+        !mounts.is_empty()
+            && mounts
+                .iter()
+                .all(|mount| returned.get(&mount.path).is_some_and(|import| exists(&import.source)))
     }
 
     /// Whether the original containers still have to be stopped.
@@ -78,6 +94,7 @@ impl Storage {
         let is_chosen = |node: &str| {
             self.valid_choice(project) == Choice::Workload
                 || project.imports.values().any(|import| import.node == node || import.replaces.is_some())
+                || (project.applied_on.as_deref() == Some(node) && self.has_only_detached_volumes())
         };
         match &self.record.adoption {
             Adoption::GivenBack { id, node } if *id == project.id || !is_chosen(node) => {
@@ -143,6 +160,10 @@ impl Storage {
         self.record.adoption = Adoption::GivenBack { id: project.id.clone(), node: node.to_owned() };
         self.save()
     }
+}
+
+fn exists(source: &Source) -> bool {
+    matches!(source, Source::Path(directory) if Path::new(directory).exists())
 }
 
 /// The space that these files need in a volume.

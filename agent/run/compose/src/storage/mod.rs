@@ -4,6 +4,7 @@
 
 mod files;
 mod imports;
+mod last_use;
 mod succession;
 #[cfg(test)]
 mod tests;
@@ -48,8 +49,8 @@ struct Record {
     digests: BTreeMap<String, String>,
     adoption: Adoption,
     /// Release 0.3 has recorded none.
-    #[serde(skip_serializing_if = "succession::LastUse::is_unknown")]
-    last_use: succession::LastUse,
+    #[serde(skip_serializing_if = "last_use::LastUse::is_unknown")]
+    last_use: last_use::LastUse,
     /// Where a give-back has put the anonymous volumes. `docker compose down` leaves them behind without any other reference.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     returned: BTreeMap<String, Import>,

@@ -3,93 +3,23 @@
 //! `apply` compares two versions, too. But it doesn't know the volumes of images, nor what ran before a deletion, a rollback or
 //! a restore of the ledger. The data's own record does.
 
-use super::{Adoption, Storage, is_empty, keep_aside};
+use super::{
+    Adoption, Storage, is_empty, keep_aside,
+    last_use::{LastUse, WrittenMount},
+};
 use crate::{
     Error,
     plan::Plan,
-    project::{ANONYMOUS, Choice, MountKind, Project, Source, is_within, place_of},
+    project::{ANONYMOUS, Choice, Project, Source, is_within},
 };
-use holdfast_mirror::Context as _;
-use serde::{Deserialize, Serialize};
-use std::{fs, io};
-
-/// What the services could write when they last ran.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct LastUse {
-    /// `Project::id`.
-    id: String,
-    /// A directory comes before what is in it.
-    mounts: Vec<WrittenMount>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct WrittenMount {
-    /// In the data.
-    path: String,
-    /// `None` for an anonymous volume.
-    source: Option<Source>,
-    service: String,
-    image: String,
-    target: String,
-}
+use cluster_core::ledger::FoundDirectory;
+use holdfast_mirror::{Context as _, marks};
+use std::{fs, io, path::Path};
 
 /// Between two paths in the data.
 struct Move {
     from: String,
     to: String,
-}
-
-impl LastUse {
-    pub fn is_unknown(&self) -> bool {
-        *self == Self::default()
-    }
-
-    /// The plan also has the volumes that images declare.
-    fn of(plan: &Plan) -> Self {
-        let project = &plan.version.project;
-        let mut mounts = Vec::new();
-        for (name, service) in &plan.services {
-            let all = service.mounts.iter().map(|(target, placed)| (target, &placed.mount));
-            for (target, mount) in all.filter(|(_, mount)| mount.is_written()) {
-                let source = project.sources.get(&mount.path).cloned();
-                mounts.push(WrittenMount {
-                    path: mount.path.clone(),
-                    source,
-                    service: name.clone(),
-                    image: project.services[name].image.name.clone(),
-                    target: target.clone(),
-                });
-            }
-        }
-        mounts.sort_by(|one, other| one.path.cmp(&other.path));
-        Self { id: project.id.clone(), mounts }
-    }
-
-    /// The service that had this mount. After a renaming, that is the only new service with the same image.
-    fn service_of<'p>(&self, former: &WrittenMount, project: &'p Project) -> Option<&'p String> {
-        if let Some((name, _)) = project.services.get_key_value(&former.service) {
-            return Some(name);
-        }
-        let is_new = |name: &String| self.mounts.iter().all(|mount| mount.service != *name);
-        let mut similar = project
-            .services
-            .iter()
-            .filter(|(name, service)| is_new(name) && service.image.name == former.image);
-        let (name, _) = similar.next()?;
-        similar.next().is_none().then_some(name)
-    }
-
-    /// The path in the data that the plan has for the same source, or else for the same place in the container.
-    fn successor_of(&self, former: &WrittenMount, plan: &Plan) -> Option<String> {
-        let project = &plan.version.project;
-        let by_source = former.source.as_ref().and_then(|source| place_of(&project.sources, source));
-        by_source.filter(|path| *path != former.path).or_else(|| {
-            let mount = &plan.services[self.service_of(former, project)?].mounts.get(&former.target)?.mount;
-            let is_whole =
-                matches!(mount.kind, MountKind::Volume | MountKind::Data) && mount.subpath.is_none();
-            is_whole.then(|| mount.path.clone())
-        })
-    }
 }
 
 impl Storage {
@@ -138,15 +68,21 @@ impl Storage {
         if choice == Choice::Host || (is_given_back && choice.is_open()) {
             return Ok(moves);
         }
-        for former in
-            last_use.mounts.iter().filter(|former| !plan.data_paths().any(|path| overlap(path, &former.path)))
-        {
-            if moves.iter().any(|step| is_within(&former.path, &step.from)) {
+        for former in &last_use.host_mounts {
+            self.check_host_path(former, plan)?;
+        }
+        for former in &last_use.mounts {
+            let is_former = |path: &String| overlap(path, &former.path);
+            let keeps_it = |name: &str| plan.services[name].data_paths().any(is_former);
+            if last_use.services_of(former, project).into_iter().any(keeps_it)
+                || moves.iter().any(|step| is_within(&former.path, &step.from))
+            {
                 continue;
             }
+            let is_shared = plan.data_paths().any(is_former);
             let is_taken = |path: &String| moves.iter().any(|step| overlap(&step.to, path));
             match last_use.successor_of(former, plan) {
-                Some(to) if !is_taken(&to) && self.may_move(former, &to, project) => {
+                Some(to) if !is_shared && !is_taken(&to) && self.may_move(former, &to, project) => {
                     moves.push(Move { from: former.path.clone(), to });
                 }
                 Some(earlier)
@@ -168,15 +104,35 @@ impl Storage {
     }
 
     fn check_not_covered(&self, former: &WrittenMount, plan: &Plan) -> Result<(), Error> {
-        let WrittenMount { path, source, service, target, .. } = former;
-        let has_other_mount = plan.services.get(service).is_some_and(|planned| {
-            planned.mounts.contains_key(target) || plan.version.project.services[service].has_mount_at(target)
+        let (project, target) = (&plan.version.project, &former.target);
+        let has_other_mount = |name: &&str| {
+            plan.services[*name].mounts.contains_key(target) || project.services[*name].has_mount_at(target)
+        };
+        match self.record.last_use.services_of(former, project).into_iter().find(has_other_mount) {
+            Some(service) if !is_empty(&self.root.join(&former.path))? => Err(exchanged(service, former)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails if replicated data would take the place of a path of the host, without the files that are there.
+    fn check_host_path(&self, former: &WrittenMount, plan: &Plan) -> Result<(), Error> {
+        let project = &plan.version.project;
+        let gets_replica = |name: &&str| {
+            plan.services[*name].mounts.get(&former.target).is_some_and(|placed| placed.mount.is_written())
+                && !project.services[*name].list("volumes").any(|mount| mount["source"] == former.path)
+        };
+        let service = self.record.last_use.services_of(former, project).into_iter().find(gets_replica);
+        let Some(service) = service.filter(|_| Path::new(&former.path).exists()) else { return Ok(()) };
+        let is_copied_in = project.imports.iter().any(|(path, import)| {
+            matches!(&import.source, Source::Path(source) if is_within(&former.path, source))
+                && (self.replaces(import) || !self.was_used(path))
         });
-        if !has_other_mount || is_empty(&self.root.join(path))? {
+        if is_copied_in || self.valid_choice(project) == Choice::Workload {
             return Ok(());
         }
-        let source_name = source.as_ref().map(Source::to_string);
-        Err(Error::MountExchanged { service: service.clone(), target: target.clone(), source_name })
+        let mut found = FoundDirectory::default();
+        marks::survey(Path::new(&former.path), &mut found)?;
+        if found.new_files == 0 { Ok(()) } else { Err(exchanged(service, former)) }
     }
 
     /// Whether the project no longer mounts a source that the services last wrote to.
@@ -216,4 +172,9 @@ impl Storage {
 
 fn overlap(one: &str, other: &str) -> bool {
     is_within(one, other) || is_within(other, one)
+}
+
+fn exchanged(service: &str, former: &WrittenMount) -> Error {
+    let source_name = former.source.as_ref().map(Source::to_string);
+    Error::MountExchanged { service: service.to_owned(), target: former.target.clone(), source_name }
 }

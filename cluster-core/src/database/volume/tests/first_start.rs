@@ -240,3 +240,17 @@ fn an_accepted_loss_covers_only_one_move() {
     story.order(Body::NodeDraining { node });
     assert_eq!(story.service_node(), Some(node));
 }
+
+#[test]
+fn the_images_of_a_deleted_volume_are_not_mounted_above_or_below_their_path() {
+    let mut story = Story::replicated();
+    let mut spec = WorkloadSpec::clone(&story.play.ledger.workloads[SERVICE].spec);
+    let former = spec.data_directory().unwrap().to_owned();
+    story.order(deleted());
+    let mut is_refused = |path: &str| {
+        path.clone_into(&mut spec.volume.as_mut().unwrap().path);
+        abandoned::by_nested_path(&story.play.ledger, &spec).is_some()
+    };
+    assert!(is_refused(&format!("{former}/tables")) && is_refused(former.rsplit_once('/').unwrap().0));
+    assert!(!is_refused(&former) && !is_refused(&format!("{former}2")));
+}

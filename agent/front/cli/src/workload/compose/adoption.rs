@@ -1,6 +1,6 @@
 //! Finds what a project already has on a host, and adopts its containers.
 
-use super::{images, imports::new_sources, mismatch};
+use super::{age::Target, images, imports::new_sources, mismatch};
 use crate::{client::CliClient, error::CliError, error_json};
 use holdfast_compose::{
     config::Request,
@@ -88,14 +88,12 @@ impl Site {
     }
 
     /// Sets the project's original, and refuses containers that it couldn't replace.
-    pub fn adopt(
-        &self,
-        translation: &mut Translation,
-        earlier: Option<&Project>,
-        found: &ExamineProjectResponse,
-    ) {
+    pub fn adopt(&self, translation: &mut Translation, target: &Target<'_>, found: &ExamineProjectResponse) {
+        let earlier = target.earlier;
         let (node, containers) = (&self.node, &found.containers);
         translation.project.original = earlier.and_then(|earlier| earlier.original.clone());
+        translation.project.applied_on = earlier
+            .map_or_else(|| self.is_source.then(|| node.clone()), |earlier| earlier.applied_on.clone());
         if containers.is_empty() {
             return;
         }
@@ -108,10 +106,17 @@ impl Site {
         }
         let refusals: BTreeSet<String> =
             containers.iter().filter_map(|one| mismatch::find(translation, one)).collect();
-        translation.refusals.extend(refusals);
+        let runs = containers.iter().any(|container| container.running);
+        if target.image.is_some() && !runs && !refusals.is_empty() {
+            translation.refusals.push(format!(
+                "the stopped containers of the project on {node} have other mounts than these files. If Holdfast has run the \
+                 project since, remove them with `docker compose down`; otherwise name the files that they were started with"
+            ));
+        } else {
+            translation.refusals.extend(refusals);
+        }
         let hostnames =
             containers.iter().map(|container| (container.service.clone(), container.hostname.clone()));
-        let runs = containers.iter().any(|container| container.running);
         translation.project.original =
             Some(Original { node: node.clone(), runs, hostnames: hostnames.collect() });
         if runs {

@@ -21,6 +21,14 @@ pub struct Target<'t> {
     pub choice: Choice,
 }
 
+impl Target<'_> {
+    /// Whether the present version has this source as a path of its host.
+    pub fn mounts_from_host(&self, source: &Source) -> bool {
+        let Source::Path(path) = source else { return false };
+        self.earlier.is_some_and(|earlier| earlier.host_paths.contains(path))
+    }
+}
+
 /// How a source relates to what the workload's data may have at its path.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Age {
@@ -55,10 +63,9 @@ pub fn age(
 ) -> Result<Age, String> {
     let name = target.workload;
     check_available(existing, target, &found.node)?;
-    let is_mounted_now = matches!(source, Source::Path(path) if target.earlier.is_some_and(|earlier| earlier.host_paths.contains(path)));
     // An update that has failed may have copied it in, and the earlier version hasn't run since.
     let is_superseded = existing.copied_to.as_deref() == Some(name) && existing.new_files == 0;
-    if target.choice == Choice::Host || (is_mounted_now && !is_superseded) {
+    if target.choice == Choice::Host || (target.mounts_from_host(source) && !is_superseded) {
         return Ok(Age::Newer);
     }
     let runs = found.containers.iter().any(|container| container.running);

@@ -197,7 +197,7 @@ impl Draft {
                 .extend(renamed.values().map(|source| format!("{source} was renamed, and keeps its data")));
         }
         images::pin(&mut translation, earlier.as_ref(), args.pull, &found);
-        site.adopt(&mut translation, earlier.as_ref(), &found);
+        site.adopt(&mut translation, &target, &found);
         let imports::Planned { bytes: imported_bytes, replaces_data } =
             imports::plan(&mut translation, &target, &found);
         translation.project.id =
@@ -214,7 +214,8 @@ impl Draft {
             ));
         }
         self.check_refusals(&translation, dry_run)?;
-        self.plan_volume(stored.as_ref(), &translation.project, imported_bytes);
+        let origin = imports::origin(&translation.project, &target, &self.spec);
+        self.plan_volume(stored.as_ref(), origin, imported_bytes);
         let (source, new_secret) = match secret.filter(|_| earlier.as_ref() == Some(&translation.project)) {
             Some(unchanged) => (FileSource::Secret(unchanged), None),
             // The hosts would miss a secret that isn't stored.
@@ -267,13 +268,7 @@ impl Draft {
     }
 
     /// A new volume begins on the host that has the data, with room for it.
-    fn plan_volume(&mut self, stored: Option<&Stored>, project: &Project, imported_bytes: u64) {
-        let origin = project
-            .original
-            .iter()
-            .map(|original| &original.node)
-            .chain(project.imports.values().map(|import| &import.node))
-            .next();
+    fn plan_volume(&mut self, stored: Option<&Stored>, origin: Option<String>, imported_bytes: u64) {
         let present = stored.and_then(|stored| stored.workload.spec.as_ref()?.data.as_ref());
         let Some(volume) = &mut self.spec.volume else { return };
         match present {
@@ -282,7 +277,7 @@ impl Draft {
                 volume.expected_bytes = present.expected_bytes();
             }
             None => {
-                volume.from = origin.cloned().or(volume.from.take());
+                volume.from = origin.or(volume.from.take());
                 volume.expected_bytes = imported_bytes;
             }
         }

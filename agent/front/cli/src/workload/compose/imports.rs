@@ -2,6 +2,7 @@
 
 use super::age::{Age, Target, age};
 use crate::client::request_ids;
+use cluster_core::ledger::WorkloadSpec;
 use holdfast_common::size::size;
 use holdfast_compose::{
     differences,
@@ -56,7 +57,7 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
         translation.project.imports.clone_from(&earlier.imports);
         let losses = losses(earlier, &translation.project, target.choice);
         planned.replaces_data =
-            !losses.is_empty() || differences::changes_mount_points(earlier, &translation.project);
+            !losses.is_empty() || differences::may_hide_data(earlier, &translation.project);
         translation.refusals.extend(losses.into_iter().filter(|_| target.choice != Choice::Host));
     }
     let mut sources = new_sources(translation, target.earlier);
@@ -64,6 +65,13 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
     for (path, source) in sources {
         // The version has the content of a small file, unless a container may still write it.
         if translation.project.files.contains_key(&path) && !is_adopted {
+            continue;
+        }
+        if let Some(host) = target.node.filter(|host| host != node && target.mounts_from_host(&source)) {
+            let name = target.workload;
+            translation
+                .refusals
+                .push(format!("{name} uses {source} of {host}, so run this command on {host}"));
             continue;
         }
         let has_files = |existing: &&ExaminedSource| existing.bytes > 0 || existing.remote || is_adopted;
@@ -114,6 +122,18 @@ pub fn plan(translation: &mut Translation, target: &Target<'_>, found: &ExamineP
         });
     }
     planned
+}
+
+/// The node that has the data with which a new project begins.
+pub fn origin(project: &Project, target: &Target<'_>, spec: &WorkloadSpec) -> Option<String> {
+    let written = project.services.values().flat_map(|service| service.written_host_paths().into_values());
+    let mut host_paths = written.filter(|path| project.host_paths.contains(*path));
+    let begins_here = target.image.is_none()
+        && spec.placement.require.is_empty()
+        && host_paths.any(|path| has_files_here(&Source::Path(path.to_owned())));
+    let adopted = project.original.iter().map(|original| &original.node);
+    let imported = project.imports.values().map(|import| &import.node);
+    adopted.chain(imported).chain(project.applied_on.iter().filter(|_| begins_here)).next().cloned()
 }
 
 /// Must come last, so that a repeated command changes nothing.

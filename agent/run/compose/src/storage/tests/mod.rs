@@ -230,6 +230,7 @@ fn an_anonymous_volume_that_was_given_back_is_found_without_its_container() {
     let destinations = [("anonymous/web/files".to_owned(), host.path("detached"))];
     host.open().note_given_back(&project, "n1", &destinations).unwrap();
     project.id = "another".to_owned();
+    project.applied_on = Some("n1".to_owned());
     assert_eq!(host.pending(&project, "n1").unwrap(), 1, "it was pruned");
     host.write("detached/upload", "newer");
     assert_eq!(host.open().pending_imports(&project, "shop", "n1").unwrap()[1].0, "anonymous/web/files");

@@ -115,6 +115,46 @@ fn a_rollback_never_mounts_a_path_of_the_host_that_has_been_replicated_since() {
 }
 
 #[test]
+fn a_path_of_the_host_with_files_is_replaced_only_by_its_own_copy() {
+    let host = Host::new();
+    let path = host.path("shop/db").display().to_string();
+    host.start(&database(&host, "web", &[bind(&path, TARGET)])).unwrap();
+    host.write("shop/db/table", "1");
+    let mut relative = database(&host, "web", &[bind("./db", TARGET)]);
+    for plan in [&relative, &with_volume(&host, "db"), &database(&host, "store", &[])] {
+        assert!(is_refused(&host, plan));
+    }
+    let import = Import { node: "n1".to_owned(), source: Source::Path(path), replaces: None };
+    relative.version.project.imports.insert("project/db".to_owned(), import);
+    assert!(!is_refused(&host, &relative));
+}
+
+#[test]
+fn neither_a_new_name_nor_another_user_of_the_volume_hides_an_exchange() {
+    let host = Host::new();
+    append(&host, &with_volume(&host, "db"), "1");
+    assert!(is_refused(&host, &database(&host, "store", &[volume("other", TARGET)])));
+    let services = json!({ "web": { "image": "db" }, "backup": { "volumes": [volume("db", "/source")] } });
+    assert!(is_refused(&host, &plan(version(&host.path("shop"), services), &site(&host.path("data")))));
+}
+
+#[test]
+fn a_project_with_only_anonymous_volumes_is_adopted_again_where_it_was_given_back() {
+    let host = Host::new();
+    let first = database(&host, "web", &[]);
+    append(&host, &first, "1");
+    let destinations = [(first.data_paths().next().unwrap().clone(), host.path("detached"))];
+    host.open().note_given_back(&first.version.project, "n1", &destinations).unwrap();
+    let mut project = after_deletion(first).version.project;
+    project.applied_on = Some("n1".to_owned());
+    assert!(matches!(host.pending(&project, "n1"), Err(Error::GivenBack { .. })), "it was pruned");
+    host.write("detached/table", "12");
+    assert_eq!(host.pending(&project, "n1").unwrap(), 1);
+    project.applied_on = Some("n2".to_owned());
+    assert!(matches!(host.pending(&project, "n1"), Err(Error::GivenBack { .. })), "its containers may run");
+}
+
+#[test]
 fn a_stored_decision_is_read() {
     for (name, choice) in [("host", Choice::Host), ("workload", Choice::Workload)] {
         let mut stored: Value = include_str!("../../../fixtures/project-1.json").parse().unwrap();

@@ -1,0 +1,84 @@
+//! Records what the services could write when they last ran, and finds the same places in another version.
+
+use crate::{
+    plan::Plan,
+    project::{MountKind, Project, Source, place_of},
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LastUse {
+    /// `Project::id`.
+    pub id: String,
+    /// The name of each service's image.
+    images: BTreeMap<String, String>,
+    /// Those in the data. A directory comes before what is in it.
+    pub mounts: Vec<WrittenMount>,
+    pub host_mounts: Vec<WrittenMount>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct WrittenMount {
+    /// In the data, or on the host.
+    pub path: String,
+    /// `None` for an anonymous volume.
+    pub source: Option<Source>,
+    pub service: String,
+    pub target: String,
+}
+
+impl LastUse {
+    pub fn is_unknown(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The plan also has the volumes that images declare.
+    pub fn of(plan: &Plan) -> Self {
+        let project = &plan.version.project;
+        let mut found = Self { id: project.id.clone(), ..Self::default() };
+        for (name, service) in &project.services {
+            found.images.insert(name.clone(), service.image.name.clone());
+            let written = |target: &str, path: &str, source| WrittenMount {
+                path: path.to_owned(),
+                source,
+                service: name.clone(),
+                target: target.to_owned(),
+            };
+            for (target, placed) in
+                plan.services[name].mounts.iter().filter(|(_, placed)| placed.mount.is_written())
+            {
+                let path = &placed.mount.path;
+                found.mounts.push(written(target, path, project.sources.get(path).cloned()));
+            }
+            for (target, path) in service.written_host_paths() {
+                if project.host_paths.contains(path) {
+                    found.host_mounts.push(written(target, path, Some(Source::Path(path.to_owned()))));
+                }
+            }
+        }
+        found.mounts.sort_by(|one, other| one.path.cmp(&other.path));
+        found
+    }
+
+    /// The services that may continue the one that had this mount.
+    pub fn services_of<'p>(&self, former: &WrittenMount, project: &'p Project) -> Vec<&'p str> {
+        let image = self.images.get(&former.service).map_or("", String::as_str);
+        project.names_for(&former.service, image, |name| self.images.contains_key(name))
+    }
+
+    /// The path in the data that the plan has for the same source, or else for the same place in the container.
+    pub fn successor_of(&self, former: &WrittenMount, plan: &Plan) -> Option<String> {
+        let by_source =
+            former.source.as_ref().and_then(|source| place_of(&plan.version.project.sources, source));
+        by_source.filter(|path| *path != former.path).or_else(|| {
+            let services = self.services_of(former, &plan.version.project);
+            let mut placed =
+                services.iter().filter_map(|name| plan.services[*name].mounts.get(&former.target));
+            let mount = &placed.next()?.mount;
+            let is_whole =
+                matches!(mount.kind, MountKind::Volume | MountKind::Data) && mount.subpath.is_none();
+            (is_whole && placed.all(|other| other.mount.path == mount.path)).then(|| mount.path.clone())
+        })
+    }
+}
