@@ -28,6 +28,8 @@ pub(crate) const FORMAT: &str = "format";
 const AFTER_CRASH: &str = "after-crash";
 /// The placement whose data this snapshot became again. What was written before that placement is older.
 const RESTORED: &str = "restored";
+/// An id that the snapshot had before a restore. restic itself remembers only the first one.
+const FORMER_ID: &str = "former-id";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
@@ -47,9 +49,9 @@ pub struct Snapshot {
     pub(crate) sparse: bool,
     #[serde(skip)]
     pub(crate) content: Box<Content>,
-    /// The id before the tags were changed.
+    /// The ids before the tags were changed.
     #[serde(skip)]
-    original: Option<String>,
+    former_ids: Vec<String>,
     #[serde(skip)]
     index: Option<u32>,
     /// The index and the generation of data that a move left behind.
@@ -134,7 +136,7 @@ impl Snapshot {
 
     /// Whether it had this id, which may be shortened, before or after its tags were changed.
     pub(crate) fn was_written_as(&self, id: &str) -> bool {
-        self.id.starts_with(id) || self.original.as_ref().is_some_and(|first| first.starts_with(id))
+        self.id.starts_with(id) || self.former_ids.iter().any(|former| former.starts_with(id))
     }
 
     /// Whether the cluster knows this snapshot as that one. The id changes with the tags, and the time doesn't.
@@ -162,10 +164,11 @@ pub(crate) fn parse(json: &[u8], cluster: ClusterId) -> Result<Vec<Snapshot>, se
 impl Listed {
     fn read(self) -> Snapshot {
         let tags = self.tags.unwrap_or_default();
-        let value = |name: &str| tags.iter().find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='));
-        let number = |name: &str| value(name).and_then(|text| text.parse::<u64>().ok());
-        let restored =
-            tags.iter().filter_map(|tag| tag.strip_prefix(RESTORED)?.strip_prefix('=')?.parse().ok());
+        let values =
+            |name: &'static str| tags.iter().filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('='));
+        let value = |name| values(name).next();
+        let number = |name| value(name).and_then(|text| text.parse::<u64>().ok());
+        let restored = values(RESTORED).filter_map(|text| text.parse().ok());
         let generation = restored.chain(number("generation")).max();
         let time = self.time.parse::<jiff::Timestamp>().unwrap_or_default();
         let has = |name: &str| tags.iter().any(|tag| tag == name);
@@ -193,7 +196,7 @@ impl Listed {
                 access: value(ACCESS).and_then(Access::parse),
             }),
             node: self.hostname,
-            original: self.original,
+            former_ids: values(FORMER_ID).map(str::to_owned).chain(self.original).collect(),
             id: self.id,
         }
     }
@@ -212,6 +215,7 @@ pub(crate) fn mark_restored(
 ) -> Result<(), DataError> {
     restic.wait_for_lock(LOCKED_FOR, || {
         let mut args = vec!["tag".into(), format!("--add={RESTORED}={generation}").into()];
+        args.push(format!("--add={FORMER_ID}={}", snapshot.id).into());
         // Data that was left behind belongs to the instance again.
         if let Some((index, left)) = snapshot.left {
             args.push(format!("--add=index={index}").into());
@@ -232,6 +236,14 @@ pub(crate) fn find(all: Vec<Snapshot>, id: &str, repository: &Text) -> Result<Sn
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_snapshot_is_found_by_each_id_that_it_has_had() {
+        let json = br#"[{"id":"dd04","original":"aa01","time":"2026-01-03T00:00:00Z",
+            "tags":["former-id=bb02","former-id=cc03"]}]"#;
+        let is_found = |id| find(parse(json, ClusterId(1)).unwrap(), id, &Text::default()).is_ok();
+        assert_eq!(["aa", "bb", "cc03", "dd", "ee"].map(is_found), [true, true, true, true, false]);
+    }
 
     #[test]
     fn generations_count_before_times_and_this_cluster_before_others() {
