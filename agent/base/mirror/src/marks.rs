@@ -15,6 +15,8 @@ const COPIED_TO: &str = "trusted.holdfast.copied-to";
 /// In nanoseconds since 1970, as a decimal number.
 const COPIED_AT: &str = "trusted.holdfast.copied-at";
 const GIVEN_BACK_BY: &str = "trusted.holdfast.given-back-by";
+/// On the root of a project's data, which only its owner can reach.
+const CARRIED_OUT: &str = "user.holdfast.carried-out";
 
 pub fn set_copied(source: &Path, workload: &str) {
     let _has_none = removexattr(source, GIVEN_BACK_BY);
@@ -27,6 +29,16 @@ pub fn set_given_back(source: &Path, workload: &str) {
         let _has_none = removexattr(source, attribute);
     }
     set(source, GIVEN_BACK_BY, workload);
+}
+
+pub fn set_carried_out(data: &Path, checksum: &str) {
+    set(data, CARRIED_OUT, checksum);
+}
+
+/// The checksum of the imports that this data has got.
+#[must_use]
+pub fn carried_out(data: &Path) -> Option<String> {
+    get(data, CARRIED_OUT)
 }
 
 /// The workload that has copied the source in.

@@ -67,6 +67,7 @@ impl Version {
 pub struct Site {
     /// Compose reuses what has the same name, so this has the instance's id.
     pub name: String,
+    pub node: String,
     pub labels: BTreeMap<String, String>,
     pub cgroup_parent: Option<String>,
     pub data: PathBuf,
@@ -92,6 +93,7 @@ pub struct LocalImage {
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     pub version: Version,
+    pub node: String,
     pub services: BTreeMap<String, PlannedService>,
     /// The input of `docker compose create`.
     pub file: Value,
@@ -152,7 +154,7 @@ impl Plan {
         });
         let networks: Value = networks.collect();
         let file = json!({ "name": site.name, "services": definitions, "networks": networks, "volumes": project.volumes });
-        Self { file: config::escaped(file), services: planned, version }
+        Self { file: config::escaped(file), services: planned, version, node: site.node.clone() }
     }
 
     /// The paths in the data that the services mount, including the volumes of their images.

@@ -80,6 +80,7 @@ pub fn volume(source: &str, target: &str) -> Value {
 pub fn site(data: &Path) -> Site {
     Site {
         name: "holdfast-shop-9".to_owned(),
+        node: "n1".to_owned(),
         labels: [("holdfast.workload".to_owned(), "shop".to_owned())].into(),
         cgroup_parent: Some("/holdfast/9".to_owned()),
         data: data.to_owned(),

@@ -16,6 +16,8 @@ pub(super) struct LastUse {
     /// Those in the data. A directory comes before what is in it.
     pub mounts: Vec<WrittenMount>,
     pub host_mounts: Vec<WrittenMount>,
+    /// The node of `host_mounts`. Empty without any, so that a failover needn't write the record.
+    pub node: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +28,14 @@ pub(super) struct WrittenMount {
     pub source: Option<Source>,
     pub service: String,
     pub target: String,
+}
+
+impl WrittenMount {
+    /// As a Compose file has it. `None` for an anonymous volume.
+    pub fn source_name(&self) -> Option<String> {
+        let relative = self.path.strip_prefix("project/").map(|path| format!("./{path}"));
+        relative.or_else(|| self.source.as_ref().map(Source::to_string))
+    }
 }
 
 impl LastUse {
@@ -53,6 +63,7 @@ impl LastUse {
             }
             for (target, path) in service.written_host_paths() {
                 if project.host_paths.contains(path) {
+                    found.node.clone_from(&plan.node);
                     found.host_mounts.push(written(target, path, Some(Source::Path(path.to_owned()))));
                 }
             }

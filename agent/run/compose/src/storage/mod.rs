@@ -5,6 +5,7 @@
 mod files;
 mod imports;
 mod last_use;
+mod restored;
 mod succession;
 #[cfg(test)]
 mod tests;
@@ -54,6 +55,9 @@ struct Record {
     /// Where a give-back has put the anonymous volumes. `docker compose down` leaves them behind without any other reference.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     returned: BTreeMap<String, Import>,
+    /// A checksum of the imports and the choice of the last version whose services were up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    carried_out: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -30,6 +30,7 @@ impl Storage {
 
     /// Does the same check, and moves the data to the paths that the plan mounts. Its former users must have stopped.
     pub fn continue_last_use(&mut self, plan: &Plan) -> Result<(), Error> {
+        self.notice_restore(&plan.version.project);
         self.moves_for(plan)?.iter().try_for_each(|step| self.move_data(step, &plan.version.project))
     }
 
@@ -45,7 +46,7 @@ impl Storage {
     /// Called once the services of the plan are up.
     pub fn confirm(&mut self, plan: &Plan) -> Result<(), Error> {
         self.note_use(plan);
-        self.save()
+        self.save_as_carried_out(&plan.version.project)
     }
 
     fn note_use(&mut self, plan: &Plan) {
@@ -109,7 +110,9 @@ impl Storage {
             plan.services[*name].mounts.contains_key(target) || project.services[*name].has_mount_at(target)
         };
         match self.record.last_use.services_of(former, project).into_iter().find(has_other_mount) {
-            Some(service) if !is_empty(&self.root.join(&former.path))? => Err(exchanged(service, former)),
+            Some(service) if !is_empty(&self.root.join(&former.path))? => {
+                Err(exchanged(service, former, former.source_name()))
+            }
             _ => Ok(()),
         }
     }
@@ -122,17 +125,22 @@ impl Storage {
                 && !project.services[*name].list("volumes").any(|mount| mount["source"] == former.path)
         };
         let service = self.record.last_use.services_of(former, project).into_iter().find(gets_replica);
-        let Some(service) = service.filter(|_| Path::new(&former.path).exists()) else { return Ok(()) };
-        let is_copied_in = project.imports.iter().any(|(path, import)| {
-            matches!(&import.source, Source::Path(source) if is_within(&former.path, source))
-                && (self.replaces(import) || !self.was_used(path))
-        });
-        if is_copied_in || self.valid_choice(project) == Choice::Workload {
+        let Some(service) = service else { return Ok(()) };
+        let replica = &plan.services[service].mounts[&former.target].mount.path;
+        if self.valid_choice(project) == Choice::Workload && self.was_used(replica) {
             return Ok(());
         }
-        let mut found = FoundDirectory::default();
-        marks::survey(Path::new(&former.path), &mut found)?;
-        if found.new_files == 0 { Ok(()) } else { Err(exchanged(service, former)) }
+        let is_copied_in = project.imports.iter().any(|(path, import)| {
+            matches!(&import.source, Source::Path(source) if is_within(&former.path, source))
+                && import.node == plan.node
+                && (self.replaces(import) || !self.was_used(path))
+        });
+        // Another host can't tell what is there.
+        let node = &self.record.last_use.node;
+        if *node == plan.node && (is_copied_in || !has_new_files(Path::new(&former.path))?) {
+            return Ok(());
+        }
+        Err(exchanged(service, former, Some(format!("{node}:{}", former.path))))
     }
 
     /// Whether the project no longer mounts a source that the services last wrote to.
@@ -174,7 +182,15 @@ fn overlap(one: &str, other: &str) -> bool {
     is_within(one, other) || is_within(other, one)
 }
 
-fn exchanged(service: &str, former: &WrittenMount) -> Error {
-    let source_name = former.source.as_ref().map(Source::to_string);
+/// Whether it has files that were never copied in.
+fn has_new_files(path: &Path) -> Result<bool, Error> {
+    let mut found = FoundDirectory::default();
+    if path.exists() {
+        marks::survey(path, &mut found)?;
+    }
+    Ok(found.new_files > 0)
+}
+
+fn exchanged(service: &str, former: &WrittenMount, source_name: Option<String>) -> Error {
     Error::MountExchanged { service: service.to_owned(), target: former.target.clone(), source_name }
 }

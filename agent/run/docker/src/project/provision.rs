@@ -57,6 +57,7 @@ impl Provider {
         ]);
         let site = Site {
             name: client.name.clone(),
+            node: settings.node.clone(),
             labels,
             cgroup_parent: client.cgroup_parent.clone(),
             data: storage.root().to_owned(),

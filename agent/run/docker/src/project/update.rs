@@ -102,7 +102,7 @@ impl Supervision {
         let changed =
             earlier.changed_by(&self.plan).into_iter().chain(self.plan.changed_by(&earlier)).collect();
         let switched = self.switch_to(earlier, &changed).await;
-        self.finish_update(Err(compose::UPDATE_UNDONE.with(&[&why])));
+        self.finish_update(Err(if switched.is_ok() { compose::UPDATE_UNDONE.with(&[&why]) } else { why }));
         switched
     }
 

@@ -122,11 +122,35 @@ fn a_path_of_the_host_with_files_is_replaced_only_by_its_own_copy() {
     host.write("shop/db/table", "1");
     let mut relative = database(&host, "web", &[bind("./db", TARGET)]);
     for plan in [&relative, &with_volume(&host, "db"), &database(&host, "store", &[])] {
-        assert!(is_refused(&host, plan));
+        assert!(is_refused(&host, plan) && is_refused(&host, &chosen(plan.clone(), Choice::Workload)));
     }
     let import = Import { node: "n1".to_owned(), source: Source::Path(path), replaces: None };
     relative.version.project.imports.insert("project/db".to_owned(), import);
     assert!(!is_refused(&host, &relative));
+    fs::remove_dir_all(host.path("shop/db")).unwrap();
+    assert!(is_refused(&host, &Plan { node: "n2".to_owned(), ..relative }));
+}
+
+#[test]
+fn a_restored_snapshot_is_not_replaced_by_an_import_that_came_after_it() {
+    for former in ["db", "other"] {
+        let host = Host::new();
+        append(&host, &with_volume(&host, former), "1");
+        let record = host.read("data/holdfast.json");
+        let mut later = chosen(with_volume(&host, "db"), Choice::Host);
+        later.version.project.imports = host.adoption().version.project.imports;
+        later.version.project.imports.values_mut().for_each(|import| import.replaces = Some("1".to_owned()));
+        append(&host, &later, "2");
+        host.open().confirm(&later).unwrap();
+
+        fs::remove_dir_all(host.path("data/volumes")).unwrap();
+        host.write(&format!("data/volumes/{former}/table"), "1");
+        host.write("data/holdfast.json", &record);
+        let mut storage = host.open();
+        storage.continue_last_use(&later).unwrap();
+        assert_eq!(storage.pending_imports(&later.version.project, "shop", "n2").unwrap(), []);
+        assert_eq!(append(&host, &later, "3"), "13");
+    }
 }
 
 #[test]
