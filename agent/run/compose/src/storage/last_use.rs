@@ -18,6 +18,8 @@ pub(super) struct LastUse {
     pub host_mounts: Vec<WrittenMount>,
     /// The node of `host_mounts`. Empty without any, so that a failover needn't write the record.
     pub node: String,
+    /// It comes from a snapshot that is older than the present version's imports or choice.
+    pub is_restored: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -30,8 +30,7 @@ impl Storage {
         self.record.replaced.extend(project.decision.iter().map(|decision| decision.id.clone()));
         self.record.adoption = Adoption::Done { id: project.id.clone() };
         self.record.returned.clear();
-        // As after a deletion, each mount gets the data that was last written at its place.
-        self.record.last_use.id.clear();
+        self.record.last_use.is_restored = !self.record.last_use.is_unknown();
     }
 }
 

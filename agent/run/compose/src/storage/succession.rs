@@ -87,7 +87,7 @@ impl Storage {
                     moves.push(Move { from: former.path.clone(), to });
                 }
                 Some(earlier)
-                    if choice == Choice::Workload && last_use.id == project.id && self.was_used(&earlier) => {
+                    if choice == Choice::Workload && last_use.id == project.id && self.has_data(&earlier) => {
                 }
                 Some(_) | None => self.check_not_covered(former, plan)?,
             }
@@ -95,13 +95,24 @@ impl Storage {
         Ok(moves)
     }
 
+    /// A path whose data has moved may still count as used.
+    fn has_data(&self, path: &str) -> bool {
+        self.record.used.iter().any(|used| overlap(used, path) && self.root.join(used).exists())
+    }
+
     fn may_move(&self, former: &WrittenMount, to: &str, project: &Project) -> bool {
-        let has_data = |used: &String| overlap(used, to) && self.root.join(used).exists();
-        let awaits_import = project.imports.keys().any(|path| overlap(path, to) && !self.was_used(path));
+        let last_use = &self.record.last_use;
+        if last_use.is_restored {
+            // Older data at that path is set aside.
+            return !last_use.mounts.iter().any(|mount| overlap(&mount.path, to));
+        }
         // For a new workload, `apply` has compared each import with the data. In an update, it has compared the named sources.
-        let is_update = self.record.last_use.id == project.id;
+        let is_update = last_use.id == project.id;
         let is_anonymous = is_within(&former.path, ANONYMOUS) || is_within(to, ANONYMOUS);
-        !self.record.used.iter().any(has_data) && (!is_update || (is_anonymous && !awaits_import))
+        // A used path without data is one that the data has left.
+        let follows = is_anonymous || self.was_used(to) || self.valid_choice(project) == Choice::Workload;
+        let awaits_import = project.imports.keys().any(|path| overlap(path, to) && !self.was_used(path));
+        !self.has_data(to) && (!is_update || (follows && !awaits_import))
     }
 
     fn check_not_covered(&self, former: &WrittenMount, plan: &Plan) -> Result<(), Error> {
@@ -127,7 +138,7 @@ impl Storage {
         let service = self.record.last_use.services_of(former, project).into_iter().find(gets_replica);
         let Some(service) = service else { return Ok(()) };
         let replica = &plan.services[service].mounts[&former.target].mount.path;
-        if self.valid_choice(project) == Choice::Workload && self.was_used(replica) {
+        if self.valid_choice(project) == Choice::Workload && self.has_data(replica) {
             return Ok(());
         }
         let is_copied_in = project.imports.iter().any(|(path, import)| {

@@ -150,6 +150,7 @@ fn a_restored_snapshot_is_not_replaced_by_an_import_that_came_after_it() {
         storage.continue_last_use(&later).unwrap();
         assert_eq!(storage.pending_imports(&later.version.project, "shop", "n2").unwrap(), []);
         assert_eq!(append(&host, &later, "3"), "13");
+        assert_eq!(append(&host, &chosen(with_volume(&host, former), Choice::Workload), "4"), "134");
     }
 }
 
@@ -176,6 +177,21 @@ fn a_project_with_only_anonymous_volumes_is_adopted_again_where_it_was_given_bac
     assert_eq!(host.pending(&project, "n1").unwrap(), 1);
     project.applied_on = Some("n2".to_owned());
     assert!(matches!(host.pending(&project, "n1"), Err(Error::GivenBack { .. })), "its containers may run");
+}
+
+#[test]
+fn a_snapshot_with_two_sources_gives_the_service_the_one_that_it_wrote_then() {
+    let host = Host::new();
+    let new = chosen(with_volume(&host, "new"), Choice::Host);
+    let back = chosen(with_volume(&host, "old"), Choice::Workload);
+    append(&host, &with_volume(&host, "old"), "1");
+    append(&host, &new, "a");
+    host.open().confirm(&new).unwrap();
+    let record = host.read("data/holdfast.json");
+    host.open().confirm(&back).unwrap();
+    host.write("data/holdfast.json", &record);
+    assert_eq!(append(&host, &back, "b"), "ab");
+    assert_eq!(host.read("data/volumes/old.kept-1/table"), "1");
 }
 
 #[test]
