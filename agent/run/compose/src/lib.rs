@@ -33,3 +33,15 @@ pub fn plain_name(text: &str, bytes_max: usize) -> String {
     let name: String = text.chars().map(plain).skip_while(|c| *c == '-').take(bytes_max).collect();
     name.trim_end_matches('-').to_owned()
 }
+
+/// An image's name without its tag, and the digest or tag. Without a tag, an engine would download all of them.
+#[must_use]
+pub fn image_reference(image: &str) -> (&str, &str) {
+    let (name, digest) = image.split_once('@').map_or((image, None), |(name, digest)| (name, Some(digest)));
+    // A colon before a slash belongs to the registry's port.
+    let (name, tag) = match name.rsplit_once(':') {
+        Some((name, tag)) if !tag.contains('/') => (name, tag),
+        _ => (name, "latest"),
+    };
+    (name, digest.unwrap_or(tag))
+}

@@ -1,6 +1,6 @@
 //! One version of a project, as the cluster stores it in a secret. Every later release must read this format.
 
-use crate::Error;
+use crate::{Error, image_reference};
 use cluster_core::ledger::{PinnedImage, WorkloadSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -39,7 +39,7 @@ pub struct Project {
     /// Values that are masked in the output of the services.
     pub hidden: BTreeSet<String>,
     pub limits: Limits,
-    /// That of the last `apply` that had one.
+    /// The last `--replace-data` or `--keep-data` that the operator has given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decision: Option<Decision>,
     /// The node on which the first `apply` has looked for the project's containers and data.
@@ -271,13 +271,15 @@ impl Project {
         mounts.any(|mount| !mount.read_only && (is_within(path, &mount.path) || is_within(&mount.path, path)))
     }
 
-    /// What a service of an earlier version may be called now: the same, or else like a new service with any tag of its image.
+    /// The names that a service of an earlier version may have now. If its own name is gone, it may have been renamed to any
+    /// new service that has the same image, whatever the tag.
     pub fn names_for(&self, service: &str, image: &str, existed: impl Fn(&str) -> bool) -> Vec<&str> {
         if let Some((name, _)) = self.services.get_key_value(service) {
             return vec![name];
         }
+        let (repository, _) = image_reference(image);
         let similar =
-            self.services.iter().filter(|(_, other)| repository(&other.image.name) == repository(image));
+            self.services.iter().filter(|(_, other)| image_reference(&other.image.name).0 == repository);
         similar.map(|(name, _)| name.as_str()).filter(|name| !existed(name)).collect()
     }
 
@@ -317,12 +319,6 @@ impl Project {
                 || network.get("ipam").is_some_and(|ipam| ipam["config"].is_array())
         })
     }
-}
-
-/// The name of an image without its tag and digest. A colon may also come before a registry's port.
-fn repository(image: &str) -> &str {
-    let name = image.split_once('@').map_or(image, |(name, _)| name);
-    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
 }
 
 /// The messages of the parser aren't quoted, because they may contain values.

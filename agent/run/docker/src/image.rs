@@ -1,5 +1,7 @@
 //! Provides the image of a container, by the pull policy.
 
+pub use holdfast_compose::image_reference as reference;
+
 use crate::{
     error::{Error, has_status, reason},
     output::say,
@@ -124,17 +126,6 @@ pub fn encode_for_urls(mut request: BollardRequest) -> BollardRequest {
         }
     }
     request
-}
-
-/// The name without its tag, and the digest or tag. Without a tag, an engine would download all of them.
-pub fn reference(image: &str) -> (&str, &str) {
-    let (name, digest) = image.split_once('@').map_or((image, None), |(name, digest)| (name, Some(digest)));
-    // A colon before a slash belongs to the registry's port.
-    let (name, tag) = match name.rsplit_once(':') {
-        Some((name, tag)) if !tag.contains('/') => (name, tag),
-        _ => (name, "latest"),
-    };
-    (name, digest.unwrap_or(tag))
 }
 
 fn failed(image: &str, why: Text) -> Error {

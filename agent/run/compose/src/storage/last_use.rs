@@ -13,7 +13,7 @@ pub(super) struct LastUse {
     pub id: String,
     /// The name of each service's image.
     images: BTreeMap<String, String>,
-    /// Those in the data. A directory comes before what is in it.
+    /// The mounts from the project's data. A directory comes before what is in it.
     pub mounts: Vec<WrittenMount>,
     pub host_mounts: Vec<WrittenMount>,
     /// The node of `host_mounts`. Empty without any, so that a failover needn't write the record.

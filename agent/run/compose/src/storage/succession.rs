@@ -95,7 +95,7 @@ impl Storage {
         Ok(moves)
     }
 
-    /// A path whose data has moved may still count as used.
+    /// Whether data of a service is at this path now. `was_used` may stay true after that data has moved elsewhere.
     fn has_data(&self, path: &str) -> bool {
         self.record.used.iter().any(|used| overlap(used, path) && self.root.join(used).exists())
     }
@@ -109,7 +109,7 @@ impl Storage {
         // For a new workload, `apply` has compared each import with the data. In an update, it has compared the named sources.
         let is_update = last_use.id == project.id;
         let is_anonymous = is_within(&former.path, ANONYMOUS) || is_within(to, ANONYMOUS);
-        // A used path without data is one that the data has left.
+        // If `to` was used but has no data, its data was moved away earlier, and may move back.
         let follows = is_anonymous || self.was_used(to) || self.valid_choice(project) == Choice::Workload;
         let awaits_import = project.imports.keys().any(|path| overlap(path, to) && !self.was_used(path));
         !self.has_data(to) && (!is_update || (follows && !awaits_import))
@@ -146,7 +146,7 @@ impl Storage {
                 && import.node == plan.node
                 && (self.replaces(import) || !self.was_used(path))
         });
-        // Another host can't tell what is there.
+        // Only the node on which the service last ran can examine these files, so all other nodes refuse.
         let node = &self.record.last_use.node;
         if *node == plan.node && (is_copied_in || !has_new_files(Path::new(&former.path))?) {
             return Ok(());
