@@ -168,7 +168,7 @@ impl Storage {
     /// After a crash, the files may have been moved already.
     fn move_data(&mut self, Move { from, to }: &Move, project: &Project) -> Result<(), Error> {
         let (old, new) = (self.root.join(from), self.root.join(to));
-        if old.exists() {
+        if old.try_exists().at("examine", &old)? {
             self.check_inside(&old).and_then(|()| self.check_inside(&new))?;
             if !is_empty(&new)? {
                 keep_aside(&new)?;
@@ -196,7 +196,7 @@ fn overlap(one: &str, other: &str) -> bool {
 /// Whether it has files that were never copied in.
 fn has_new_files(path: &Path) -> Result<bool, Error> {
     let mut found = FoundDirectory::default();
-    if path.exists() {
+    if path.try_exists().at("examine", path)? {
         marks::survey(path, &mut found)?;
     }
     Ok(found.new_files > 0)
