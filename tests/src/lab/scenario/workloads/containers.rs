@@ -30,6 +30,10 @@ const SEVERAL_STAMPS: Duration = Duration::from_millis(200);
 const OUTAGE: Duration = Duration::from_secs(3);
 
 pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
+    (0..count).try_for_each(|_| life(report))
+}
+
+fn life(report: &mut Report) -> Result<(), LabError> {
     in_empty_lab(of(HOSTS).without_tls(), |lab| {
         let mut engines = Vec::new();
         for host in 0..HOSTS {
@@ -51,14 +55,13 @@ pub fn run(report: &mut Report, count: usize) -> Result<(), LabError> {
         wait_until("the first stamp", SETTLES, || {
             Stamps::read(&lab.stamps(NAME)).map_err(|e| e.to_string())
         })?;
-        for _ in 0..count {
-            report.add(adopted(lab)?);
-            report.add(moved(lab)?);
-            report.add(paused(lab, &engines)?);
-            for fault in ["the engine stopped", "the guard stopped", "a start queued in the engine"] {
-                report.add(cut_off(lab, &engines, fault)?);
-            }
+        report.add(adopted(lab)?);
+        report.add(moved(lab)?);
+        for fault in ["the engine stopped", "the guard stopped", "a start queued in the engine"] {
+            report.add(cut_off(lab, &engines, fault)?);
         }
+        // It comes last. A host that is partitioned right after an outage counts as half connected, and returns 30 s later.
+        report.add(paused(lab, &engines)?);
         restart_agents(lab)
     })
 }
