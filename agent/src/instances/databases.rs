@@ -12,6 +12,7 @@ use holdfast_workload::{
     backups::Data,
     data::{self, Here},
     databases::{Databases, Download, ServerNews},
+    debian_clusters::DebianClusters,
     drivers,
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -25,6 +26,7 @@ const KEEPS_ADDRESSES: Duration = STAYS_DOWN.saturating_sub(Duration::from_milli
 
 pub(super) struct Servers {
     links: Databases,
+    debian_clusters: DebianClusters,
     pub pauses: PrimaryPauses,
     reviewed_at: Option<Instant>,
     /// The servers that write snapshots, each with the time of an operator's order.
@@ -47,6 +49,7 @@ impl Servers {
     pub fn new(links: Databases) -> Self {
         Self {
             links,
+            debian_clusters: DebianClusters::default(),
             pauses: PrimaryPauses::default(),
             reviewed_at: None,
             snapshots: BTreeMap::new(),
@@ -104,6 +107,9 @@ impl Instances {
         self.servers.reports.retain(|instance, _| self.pids.contains_key(instance));
         self.servers.former_primaries.retain(|instance, _| self.pids.contains_key(instance));
         self.servers.snapshots.clear();
+        let is_here =
+            |database: Database<'_>| database.spec.volume.is_none() && database.workload.has_copy_on(me);
+        self.servers.debian_clusters.watch(Database::all(ledger).any(is_here));
         let role_of = |instance: &InstanceId| {
             let database = Database::named(ledger, &self.of_instance.get(instance)?.0)?;
             let (primary, _) = database.leading().filter(|_| database.volume().is_none())?;

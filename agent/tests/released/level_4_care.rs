@@ -111,7 +111,7 @@ fn report(generation: Generation, order: u64) -> ServerReport {
     }
 }
 
-fn spec(version: u32) -> WorkloadSpec {
+pub fn spec(version: u32) -> WorkloadSpec {
     const DAY_MS: u64 = 86_400_000;
     let (to, password) = ("/mnt/backup".to_owned(), Some(Secret::File("/etc/archive".to_owned())));
     let mut spec = WorkloadSpec::new(NAME, Kind::Replicas, &[]);

@@ -1,13 +1,14 @@
-//! The commands in log-5.bin: a host reports its data, and a volume continues with an image.
+//! The commands in log-5.bin: a host reports its data, a volume continues with an image, and a restore is cancelled.
 
 use crate::level_3::command;
 use cluster_core::{
-    ids::{BootId, ClusterId, Generation, Incarnation, NodeId, SessionId},
+    ids::{BootId, ClusterId, Generation, Incarnation, InstanceId, LeaseEpoch, NodeId, SessionId},
     ledger::{
-        Body, Command, DataSource, DirectorySummary, FoundDirectory, FoundImage, ImageContent, ImageRank,
-        Inventory, Kind, Lineage, Loss, NodeProfile, ProgramId, RoleChange, Settings, VolumeEnd, VolumeSpec,
-        WorkloadSpec,
+        ArchiveOrder, Body, Command, DataSource, DirectorySummary, FoundDirectory, FoundImage, ImageContent,
+        ImageRank, Inventory, Kind, Lineage, Loss, NodeProfile, ProgramId, Report, RestorePoint,
+        RestoredState, RoleChange, ServerReport, Settings, VolumeEnd, VolumeSpec, WorkloadSpec,
     },
+    time::WallTime,
 };
 
 const NAME: &str = "files";
@@ -41,7 +42,46 @@ pub fn commands() -> Vec<Command> {
         change(RoleChange::SourceFound { search: SEARCH, source }),
         change(RoleChange::VerificationDue { last: 0 }),
     ];
-    (1..).zip(bodies).map(|(request, body)| command(5, request, request * 10, body)).collect()
+    let restore = cancelled_restore(bodies.len() as u64 + 1);
+    (1..)
+        .zip(bodies.into_iter().chain(restore))
+        .map(|(request, body)| command(5, request, request * 10, body))
+        .collect()
+}
+
+/// `version` is the index of the first of these entries.
+fn cancelled_restore(version: u64) -> [Body; 6] {
+    let spec = crate::level_4_care::spec(15);
+    let name = spec.name.clone();
+    let change = |change| Body::RoleChanged { name: name.clone(), change };
+    let reported = |report| Body::InstanceReported {
+        node: NODE,
+        workload: name.clone(),
+        index: 0,
+        generation: GENERATION.next(),
+        instance: InstanceId(1),
+        report,
+    };
+    let restored =
+        RestoredState { last_transaction_at: Some(WallTime(5)), invalid_databases: "old".to_owned() };
+    [
+        Body::WorkloadsApplied { specs: vec![spec], if_version: None },
+        Body::Placed {
+            workload: name.clone(),
+            index: 0,
+            version,
+            node: NODE,
+            epoch: LeaseEpoch::NONE,
+            restore: false,
+        },
+        reported(Report::Running { pid: 40, started_at: WallTime(5), unconfined: false }),
+        reported(Report::Server(Box::new(ServerReport {
+            restored: Some(Box::new(restored)),
+            ..ServerReport::default()
+        }))),
+        change(RoleChange::ArchiveOrdered(ArchiveOrder::Restore(RestorePoint::Latest))),
+        change(RoleChange::RestoreCancelled),
+    ]
 }
 
 fn inventory(spec: &WorkloadSpec) -> Inventory {

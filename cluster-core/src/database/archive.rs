@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 
 /// A test restore that has failed is repeated after this time at the latest.
 const TEST_AGAIN_MS: u64 = 3_600_000;
+/// The same once there is a newer base backup.
+const TEST_NEW_BACKUP_MS: u64 = 60_000;
 
 /// A part of `Orders`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +36,10 @@ pub struct ArchiveOrders {
     pub test: Option<TestOrder>,
     /// The round of the last test, if it has failed. It may have found a gap that the primary can repair.
     pub failed_test: Option<u64>,
+    /// When a test has failed for a cause that may be in the backups. The next backup must not depend on them.
+    pub doubted_at: Option<WallTime>,
+    /// No primary reads the repository, so this server reports what it has.
+    pub looks_for_backups: bool,
 }
 
 /// The history that a primary continues. A repository may have others, which an earlier restore or another cluster has left.
@@ -79,10 +85,22 @@ impl<'l> Database<'l> {
         self.server(self.primary()?.node)?.report()?.archiving.as_deref()
     }
 
-    /// Why the archive doesn't work now.
+    /// Whether the repository may have the only data of this database, as in a new cluster.
     #[must_use]
-    pub fn archive_problem(&self) -> Option<&'l str> {
-        self.archive_report().map(|report| report.problem.as_str()).filter(|problem| !problem.is_empty())
+    pub fn looks_for_backups(&self) -> bool {
+        self.leading().is_none() && (self.roles.system.is_none() || self.archive_content().is_none())
+    }
+
+    /// Why the archive doesn't work now. A problem of the primary is most likely that of the other servers, too.
+    #[must_use]
+    pub fn archive_problem(&self) -> Option<String> {
+        if let Some(report) = self.archive_report().filter(|report| !report.problem.is_empty()) {
+            return Some(report.problem.clone());
+        }
+        self.servers().find_map(|server| {
+            let problem = &server.report()?.archiving.as_ref()?.problem;
+            (!problem.is_empty()).then(|| format!("{}: {problem}", self.ledger.node_name(server.node)))
+        })
     }
 
     /// The servers that may test the backup, the best first: it takes disk time from their commits.
@@ -105,7 +123,12 @@ impl<'l> Database<'l> {
         }
         let due_ms = match (&status.failed_test, &status.last_passed_test) {
             _ if status.is_test_ordered => 0,
-            (Some(failed), _) => failed.finished_at.0.saturating_add(every_ms.min(TEST_AGAIN_MS)),
+            (Some(failed), _) => {
+                let has_new_backup =
+                    self.newest_base_backup().is_some_and(|backup| backup.finished_at > failed.finished_at);
+                let pause_ms = if has_new_backup { TEST_NEW_BACKUP_MS } else { TEST_AGAIN_MS };
+                failed.finished_at.0.saturating_add(every_ms.min(pause_ms))
+            }
             (None, Some(passed)) => passed.finished_at.0.saturating_add(every_ms),
             (None, None) => 0,
         };
@@ -115,10 +138,10 @@ impl<'l> Database<'l> {
     /// The database whose archive this one is about to read, and the time that it needs of it.
     fn wanted_time(&self) -> Option<(&'l str, WallTime)> {
         if let Some(restore) = self.roles.restore.as_ref().filter(|restore| restore.download.is_none()) {
-            return Some((self.name(), restore.point?.time()?));
+            return Some((self.name(), restore.point?.time().or(restore.ordered_at)?));
         }
         let origin = self.spec.origin.as_ref().filter(|_| self.roles.system.is_none())?;
-        Some((&origin.workload, origin.at?))
+        Some((&origin.workload, origin.at.unwrap_or(self.workload.created_at)))
     }
 
     fn is_still_to_archive(&self, time: WallTime) -> bool {
@@ -148,10 +171,13 @@ impl<'l> Database<'l> {
             .restore
             .as_ref()
             .filter(|restore| restore.node == me && !matches!(restore.download, Some(Err(_))));
+        let failed_test = self.roles.archiving.failed_test.as_ref();
         ArchiveOrders {
             had_backups: self.newest_base_backup().is_some(),
             backup: self.roles.archiving.backup_order,
-            failed_test: self.roles.archiving.failed_test.as_ref().map(|test| test.round),
+            failed_test: failed_test.map(|test| test.round),
+            doubted_at: failed_test.filter(|test| !test.lacks_room).map(|test| test.finished_at),
+            looks_for_backups: self.looks_for_backups(),
             reach: wanted_times
                 .filter(|(of, _)| *of == self.name())
                 .map(|(_, time)| time)

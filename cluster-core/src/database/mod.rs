@@ -22,7 +22,7 @@ pub mod volume;
 use crate::{
     ids::{Generation, NodeId},
     ledger::{
-        Confirming, DatabaseSpec, InstanceState, Leading, Ledger, Mark, Placement, Primary, Roles,
+        Confirming, DatabaseSpec, Feature, InstanceState, Leading, Ledger, Mark, Placement, Primary, Roles,
         ServerReport, ServerState, Workload,
     },
     recovery::placement::is_candidate,
@@ -157,7 +157,11 @@ impl<'l> Database<'l> {
     #[must_use]
     pub fn restoring_server(&self) -> Option<NodeId> {
         let runs = |server: &Server<'_>| server.report().is_some() && self.ledger.is_back(server.node);
-        self.backup_server().or_else(|| self.servers().find(runs).map(|server| server.node))
+        // A server reports no software while something keeps it from its directory.
+        let is_blocked =
+            |node: &NodeId| self.ledger.has(Feature::ProvenRestores) && !self.knows_level_4(*node);
+        self.backup_server()
+            .or_else(|| self.servers().filter(runs).map(|server| server.node).min_by_key(is_blocked))
     }
 
     /// Whether the database can't go on without the data on this node, or not at once.

@@ -59,7 +59,13 @@ impl Database<'_> {
         }
         let Some((primary, leading)) = self.leading() else {
             let down = Trouble { kind: Kind::Down, node: None, text: self.why_down() };
-            return [down].into_iter().chain(self.failing()).chain(self.outdated_copies()).collect();
+            let of_archive = self.archive_troubles().into_iter().filter(|_| self.looks_for_backups());
+            return [down]
+                .into_iter()
+                .chain(of_archive)
+                .chain(self.failing())
+                .chain(self.outdated_copies())
+                .collect();
         };
         let (name, on) = (self.name(), self.ledger.node_name(primary.node));
         let has_standby = match self.spec.lose {
@@ -176,6 +182,11 @@ impl Database<'_> {
         let named = |node: NodeId| self.ledger.node_name(node);
         if self.upgrade_forbids_promotion() {
             return databases::CHANGES_VERSION.with(&[&name]);
+        }
+        let is_empty = held.iter().all(|held| !self.has_data(held));
+        let has_only_backups = self.roles.system.is_none() && is_empty && self.newest_base_backup().is_some();
+        if has_only_backups && self.roles.ready_restore().is_none() {
+            return databases::AWAITS_RESTORE.with(&[&name]);
         }
         let next = self.primary().map(|primary| primary.node);
         if let Some(next) = next.or_else(|| self.successors().first().map(|(held, _)| held.server.node)) {

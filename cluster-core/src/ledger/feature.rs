@@ -158,6 +158,9 @@ features! {
         LastingRestores,
         /// Hosts report their images and directories, and the first start of a volume is decided from these reports.
         Lineage,
+        /// The restore of a database knows the time of its order, and reports what it has reached. The repository is read
+        /// before the database has a primary.
+        ProvenRestores,
         /// A copy of a volume leaves its host only after its replacement is up to date.
         ReplacedCopies,
         /// A volume without `size` grows for a restore or an import.

@@ -60,7 +60,8 @@ pub use data::{
 pub use databases::{
     archive::{
         ArchiveContent, ArchiveOrder, ArchiveReport, ArchiveSpec, ArchiveStatus, BackupOrder, BackupResult,
-        BaseBackup, DatabaseOrigin, RestorableSpan, RestorePoint, RestoreTest, SPANS_MAX,
+        BaseBackup, COPY_SETTINGS, DatabaseOrigin, RestorableSpan, RestorePoint, RestoreTest, RestoredState,
+        SPANS_MAX,
     },
     state::*,
     upgrade::{DataRoles, Upgrade, UpgradeReport, UpgradeResult, UpgradeStage, VersionPlace},

@@ -173,6 +173,7 @@ impl RoleChange {
             Self::SourceFound { .. }
             | Self::SourceChosen(_)
             | Self::RemountBegun { .. }
+            | Self::RestoreCancelled
             | Self::CopyAdded
             | Self::CopyRetired { .. }
             | Self::VerificationDue { .. } => 5,

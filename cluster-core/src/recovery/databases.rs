@@ -41,6 +41,7 @@ const fn identify(change: &RoleChange) -> (u8, u64) {
         | RoleChange::VerificationOrdered
         | RoleChange::ArchiveOrdered(_)
         | RoleChange::RotationOrdered
+        | RoleChange::RestoreCancelled
         | RoleChange::UpgradeFinished
         | RoleChange::UpgradeUndoOrdered
         | RoleChange::SourceChosen(_) => (6, 0),

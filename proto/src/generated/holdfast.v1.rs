@@ -892,6 +892,21 @@ pub struct Database {
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "14")]
     pub warnings_facts: ::prost::alloc::vec::Vec<Fact>,
+    /// Identifies the restore of `restoring_on` or `restore_error`.
+    #[prost(uint64, optional, tag = "15")]
+    pub restore_id: ::core::option::Option<u64>,
+    /// What the last recovery from an archive on the primary's host has reached. Unset after a restart of that server.
+    #[prost(message, optional, tag = "16")]
+    pub restored: ::core::option::Option<RestoredState>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoredState {
+    /// Unset if no transaction followed the base backup.
+    #[prost(message, optional, tag = "1")]
+    pub last_transaction_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// The databases whose removal had begun by then, separated by commas.
+    #[prost(string, optional, tag = "2")]
+    pub invalid_databases: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DatabaseServer {
@@ -3361,6 +3376,8 @@ pub enum DatabaseTask {
     FinishUpgrade = 3,
     /// Returns to that data, without the writes since the upgrade.
     UndoUpgrade = 4,
+    /// Ends a restore that hasn't replaced any data yet.
+    CancelRestore = 5,
 }
 impl DatabaseTask {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -3374,6 +3391,7 @@ impl DatabaseTask {
             Self::RotatePassword => "DATABASE_TASK_ROTATE_PASSWORD",
             Self::FinishUpgrade => "DATABASE_TASK_FINISH_UPGRADE",
             Self::UndoUpgrade => "DATABASE_TASK_UNDO_UPGRADE",
+            Self::CancelRestore => "DATABASE_TASK_CANCEL_RESTORE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3384,6 +3402,7 @@ impl DatabaseTask {
             "DATABASE_TASK_ROTATE_PASSWORD" => Some(Self::RotatePassword),
             "DATABASE_TASK_FINISH_UPGRADE" => Some(Self::FinishUpgrade),
             "DATABASE_TASK_UNDO_UPGRADE" => Some(Self::UndoUpgrade),
+            "DATABASE_TASK_CANCEL_RESTORE" => Some(Self::CancelRestore),
             _ => None,
         }
     }

@@ -26,6 +26,7 @@ mod fencing;
 pub mod help;
 mod hidden_token;
 mod input_files;
+mod interruption;
 mod maintenance;
 mod man_pages;
 mod node;

@@ -4,7 +4,7 @@ use crate::protocol::Message;
 use cluster_core::{
     database::duty::{Lead, Source},
     ids::{CopyId, Generation},
-    ledger::{ArchiveReport, DataMark, Leading, ServerSoftware, UpgradeReport},
+    ledger::{ArchiveReport, DataMark, Leading, RestoredState, ServerSoftware, UpgradeReport},
 };
 use std::path::PathBuf;
 
@@ -70,6 +70,7 @@ pub struct Condition {
     pub problems: Vec<String>,
     /// The order of a restore whose data the engine has prepared itself, and how that has ended.
     pub download: Option<(u64, Result<(), String>)>,
+    pub restored: Option<RestoredState>,
     pub archiving: Option<ArchiveReport>,
     pub upgrade: Option<UpgradeReport>,
     pub software: Option<ServerSoftware>,

@@ -5,6 +5,7 @@
 //! provides that. docs/internals/adr/0020-databases.md has the design.
 
 mod background;
+mod confinement;
 mod disk;
 mod engine;
 pub mod link;
@@ -102,7 +103,7 @@ fn wait_until_way_is_clear(settings: &Settings, link: &Link) -> Option<Message> 
         if obstacle.as_ref().is_some_and(|obstacle| !obstacle.may_be_gone(message)) {
             continue;
         }
-        let Err(error) = Postgresql::make_way(&settings.following(&message.orders), &message.orders) else {
+        let Err(error) = Postgresql::make_way(&settings.following(&message.orders), message) else {
             return newest;
         };
         let trouble = error.to_string();

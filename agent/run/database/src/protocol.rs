@@ -2,7 +2,13 @@
 //!
 //! On its socket, each line from the agent is a `Message` as JSON, and each line to the agent a `ServerReport`.
 
-use cluster_core::{database::duty::Orders, ledger::DatabaseSpec};
+use crate::postgresql::ARCHIVE_VARIABLES;
+use cluster_core::{
+    database::duty::Orders,
+    ledger::{DatabaseSpec, Secret},
+};
+use holdfast_common::private::secret_directory;
+use holdfast_guard::guard::read_secret;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -114,6 +120,19 @@ pub struct RepositoryAccess {
     pub password: Option<Result<String, String>>,
     /// Those of the agent's environment that S3 needs.
     pub variables: BTreeMap<String, String>,
+}
+
+impl RepositoryAccess {
+    /// Only the agent can read it. Blocks on the disk.
+    #[must_use]
+    pub fn read(to: &str, password: Option<&Secret>) -> Self {
+        let needed = ARCHIVE_VARIABLES.into_iter().filter(|_| !to.starts_with('/'));
+        Self {
+            password: password
+                .map(|secret| read_secret(&secret_directory::resolved(secret)).map_err(String::from)),
+            variables: needed.filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?))).collect(),
+        }
+    }
 }
 
 impl Message {

@@ -19,7 +19,11 @@ use holdfast_docker::project::{HostState, examine_host};
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    time::{Duration, Instant},
 };
+
+const SECRETS_ARRIVE_WITHIN: Duration = Duration::from_secs(3);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
@@ -33,6 +37,7 @@ pub struct Problem {
 /// # Errors
 /// Why the host couldn't be examined.
 pub async fn find(specs: Vec<WorkloadSpec>, node: String) -> Result<Vec<Problem>, String> {
+    await_secrets_of_databases(&specs).await;
     let of_engine = futures::future::join_all(specs.iter().map(problem_of_engine)).await;
     // A directory service or a file system may hang.
     thread::run(move || {
@@ -46,6 +51,18 @@ pub async fn find(specs: Vec<WorkloadSpec>, node: String) -> Result<Vec<Problem>
             .collect()
     })
     .await
+}
+
+/// A problem can make `apply` refuse a database, and a script may have set its secrets only a moment ago.
+async fn await_secrets_of_databases(specs: &[WorkloadSpec]) {
+    let is_ready = |spec: &WorkloadSpec| {
+        spec.database.is_none()
+            || spec.secret_names().all(|name| Path::new(&secret_directory::file_of(name)).exists())
+    };
+    let began = Instant::now();
+    while !specs.iter().all(is_ready) && began.elapsed() < SECRETS_ARRIVE_WITHIN {
+        tokio::time::sleep(LOOK_AGAIN).await;
+    }
 }
 
 /// Images are pulled later, and the node's abilities say whether it has an engine at all.

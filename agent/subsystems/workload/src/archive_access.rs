@@ -1,28 +1,13 @@
-//! What the server of a database can't do for its archive, because it doesn't run as root: read the password and the
-//! agent's credentials, and create its directory in the repository.
+//! Creates the directory of a database in its repository. The server can't, because it doesn't run as root.
 
-use cluster_core::{database::duty::Orders, ledger::Secret};
-use holdfast_common::{mounts, private::secret_directory, user::User};
-use holdfast_database::{
-    postgresql::{ARCHIVE_VARIABLES, archive_directory},
-    protocol::{DOWNLOAD_OWNER, RepositoryAccess},
-};
-use holdfast_guard::guard::read_secret;
+use cluster_core::database::duty::Orders;
+use holdfast_common::{mounts, user::User};
+use holdfast_database::{postgresql::archive_directory, protocol::DOWNLOAD_OWNER};
 use std::{
     fs, io,
     os::unix::fs::{DirBuilderExt as _, chown},
     path::{Path, PathBuf},
 };
-
-/// Blocks on the disk.
-pub fn read(to: &str, password: Option<&Secret>) -> RepositoryAccess {
-    let needed = ARCHIVE_VARIABLES.into_iter().filter(|_| !to.starts_with('/'));
-    RepositoryAccess {
-        password: password
-            .map(|secret| read_secret(&secret_directory::resolved(secret)).map_err(String::from)),
-        variables: needed.filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?))).collect(),
-    }
-}
 
 /// The directory to create. One that has had backups isn't created again, because its disk may only be unmounted.
 pub fn missing_directory(workload: &str, orders: &Orders) -> Option<PathBuf> {

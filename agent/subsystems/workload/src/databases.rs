@@ -77,11 +77,11 @@ impl Secrets {
             archive: spec
                 .archive
                 .as_ref()
-                .map(|archive| archive_access::read(&archive.to, archive.password.as_ref())),
+                .map(|archive| RepositoryAccess::read(&archive.to, archive.password.as_ref())),
             origin: spec
                 .origin
                 .as_ref()
-                .map(|origin| archive_access::read(&origin.to, origin.password.as_ref())),
+                .map(|origin| RepositoryAccess::read(&origin.to, origin.password.as_ref())),
         }
     }
 }

@@ -10,6 +10,7 @@ pub mod backups;
 mod child;
 pub mod data;
 pub mod databases;
+pub mod debian_clusters;
 pub mod deleted_logs;
 pub mod drivers;
 pub mod exec_check;

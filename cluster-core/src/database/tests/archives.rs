@@ -119,3 +119,42 @@ fn hosts_with_different_software_are_named() {
     assert!(matches!(&differences[..], [only] if only.contains("(n1: 15.8, n2: 15.9)")), "{differences:?}");
     assert_eq!(story.database().troubles(), []);
 }
+
+fn restore_of_latest() -> Story {
+    let mut story = Story::archived();
+    story.0.ok(change(RoleChange::ArchiveOrdered(ArchiveOrder::Restore(RestorePoint::Latest))));
+    story
+}
+
+#[test]
+fn latest_includes_the_commits_up_to_the_order() {
+    let story = restore_of_latest();
+    assert_eq!(story.archive_orders("n1").reach, story.database().ledger.clock);
+    assert!(story.archive_orders("n3").awaits_primary);
+}
+
+#[test]
+fn a_cancelled_restore_replaces_nothing_although_its_download_ends() {
+    let mut story = restore_of_latest();
+    let order = story.archive_orders("n3").restore.unwrap().order;
+    story.0.ok(change(RoleChange::RestoreCancelled));
+    story.amends("n3", |report| report.download = Some((order, Ok(()))));
+    assert_eq!(story.archive_orders("n3").restore, None);
+    assert!(matches!(story.duty("n1"), Duty::Lead(lead) if lead.restores.is_none()));
+}
+
+#[test]
+fn a_failed_test_puts_the_backups_in_doubt_until_one_passes() {
+    let mut story = Story::archived();
+    story.tests("n3", Some("damaged"));
+    assert_eq!(story.archive_orders("n1").doubted_at, Some(WallTime(1_000)));
+    story.tests("n3", None);
+    assert_eq!(story.archive_orders("n1").doubted_at, None);
+}
+
+#[test]
+fn a_standby_without_the_repository_is_named() {
+    let mut story = Story::archived();
+    story.archives("n2", |report| report.problem = "not shared".to_owned());
+    assert!(story.trouble(Kind::ArchiveFails).ends_with("n2: not shared"));
+}

@@ -6,7 +6,7 @@ use crate::{
     database::Database,
     ids::NodeId,
     ledger::{
-        EventType, Ledger, Rejection, RejectionReason, Roles, Secret,
+        EventType, Feature, Ledger, Rejection, RejectionReason, Roles, Secret,
         apply::{Entry, reject},
         is_default,
     },
@@ -65,6 +65,17 @@ impl ArchiveSpec {
     }
 }
 
+/// A copy from an archive runs beside its original. It must not consume that one's subscriptions, run its jobs, write its
+/// files, or take its memory. Only the copy's own `settings` change these.
+pub const COPY_SETTINGS: [(&str, &str); 6] = [
+    ("max_logical_replication_workers", "0"),
+    ("max_worker_processes", "0"),
+    ("archive_mode", "off"),
+    ("logging_collector", "off"),
+    ("shared_buffers", "128MB"),
+    ("huge_pages", "try"),
+];
+
 /// A new database begins with the data that another one had at some time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseOrigin {
@@ -97,6 +108,15 @@ impl RestorePoint {
             Self::At(time) => Some(time),
         }
     }
+}
+
+/// What a recovery has found in its result.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredState {
+    /// `None` if it has replayed no transaction after the base backup.
+    pub last_transaction_at: Option<WallTime>,
+    /// Those whose `DROP DATABASE` had begun by then. Separated by commas.
+    pub invalid_databases: String,
 }
 
 /// The times to which the database can be restored, without a gap.
@@ -139,7 +159,7 @@ pub struct ArchiveContent {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ArchiveReport {
-    /// `None`: this server isn't the primary, or can't read the repository.
+    /// `None`: this server doesn't read the repository, or can't.
     pub content: Option<ArchiveContent>,
     /// Why archiving or base backups fail. Empty if they work.
     pub problem: String,
@@ -262,6 +282,7 @@ pub(super) fn ordered(
                 snapshot: None,
                 download: None,
                 point: Some(point),
+                ordered_at: database.ledger.has(Feature::ProvenRestores).then_some(entry.now),
             });
             Ok(match point {
                 RestorePoint::Latest | RestorePoint::BeforeGap => {
@@ -271,6 +292,20 @@ pub(super) fn ordered(
             })
         }
     }
+}
+
+/// Also for the restore of a snapshot. Returns the text of the event.
+pub(super) fn restore_cancelled(database: &Database<'_>, roles: &mut Roles) -> Result<Text, Rejection> {
+    let name = database.name();
+    // The end of the download makes the primary step down, so one that doesn't was promoted with the restored data.
+    if roles.ready_restore().is_some() && roles.primary.as_ref().is_some_and(|primary| !primary.steps_down) {
+        return Err(reject(RejectionReason::NotWanted, databases::CANCELLED_TOO_LATE.with(&[&name])));
+    }
+    let restore = roles.restore.as_mut().filter(|restore| !matches!(restore.download, Some(Err(_))));
+    let restore =
+        restore.ok_or_else(|| reject(RejectionReason::NotWanted, databases::NO_RESTORE.with(&[&name])))?;
+    restore.download = Some(Err("the restore was cancelled".to_owned()));
+    Ok(databases::RESTORE_CANCELLED.with(&[&name]))
 }
 
 impl Ledger {
@@ -286,13 +321,14 @@ impl Ledger {
             return;
         };
         let is_primary = database.primary().is_some_and(|primary| primary.node == node);
+        let is_reader = is_primary || (self.has(Feature::ProvenRestores) && database.looks_for_backups());
         let others_have_room = database.testing_servers().iter().any(|other| *other != node);
         let Some(roles) = self.roles_mut(name) else { return };
         if is_primary {
             roles.archive.timeline = roles.archive.timeline.max(report.highest_timeline);
         }
         let status = &mut roles.archiving;
-        if is_primary && report.content.is_some() {
+        if is_reader && report.content.is_some() {
             let repository =
                 |content: &Option<ArchiveContent>| content.as_ref().map(|content| content.to.clone());
             // A test proves nothing about another repository.

@@ -50,7 +50,7 @@ impl Ledger {
         let Some(database) = Database::named(self, name) else {
             return Err(reject(RejectionReason::Invalid, rejections::NOT_A_DATABASE.with(&[&name])));
         };
-        if database.workload.stopped && !change.is_of_leader() {
+        if database.workload.stopped && !change.is_of_leader() && *change != RoleChange::RestoreCancelled {
             return Err(is_stopped(name));
         }
         let mut roles = database.roles.clone();
@@ -139,6 +139,7 @@ impl Ledger {
             RoleChange::CopyAdded => return self.copy_added(entry, name),
             RoleChange::CopyRetired { index } => return self.copy_retired(entry, name, index),
             RoleChange::ArchiveOrdered(order) => Some(archive::ordered(&database, entry, order, &mut roles)?),
+            RoleChange::RestoreCancelled => Some(archive::restore_cancelled(&database, &mut roles)?),
             RoleChange::RotationOrdered => Some(rotation_ordered(&database, &mut roles)?),
             RoleChange::UpgradeAdvanced { stage } => return self.upgrade_advanced(entry, name, stage),
             RoleChange::UpgradeFinished => Some(upgrade::finished(&database, &mut roles)?),

@@ -111,7 +111,14 @@ impl Ledger {
             Some(id) => events::RESTORE_ORDERED.with(&[&name, &id]),
             None => events::NEWEST_RESTORE_ORDERED.with(&[&name]),
         };
-        let restore = DatabaseRestore { order: entry.id, node, snapshot, download: None, point: None };
+        let restore = DatabaseRestore {
+            order: entry.id,
+            node,
+            snapshot,
+            download: None,
+            point: None,
+            ordered_at: None,
+        };
         self.roles_mut(name).into_iter().for_each(|roles| roles.restore = Some(restore.clone()));
         self.operator_event(entry, name, summary);
         Ok(Reply::Done)

@@ -2,7 +2,9 @@
 //! report. From feature level 3 on. The rules are in `crate::database`.
 
 use super::{
-    archive::{ArchiveOrder, ArchiveReport, ArchiveSpec, ArchiveStatus, DatabaseOrigin, RestorePoint},
+    archive::{
+        ArchiveOrder, ArchiveReport, ArchiveSpec, ArchiveStatus, DatabaseOrigin, RestorePoint, RestoredState,
+    },
     upgrade::{Upgrade, UpgradeReport, UpgradeResult, UpgradeStage},
 };
 use crate::{
@@ -235,6 +237,9 @@ pub struct DatabaseRestore {
     /// Set if the data comes from the archive instead of a snapshot. From level 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub point: Option<RestorePoint>,
+    /// Only for a restore from the archive. From level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ordered_at: Option<WallTime>,
 }
 
 /// The times without a primary, other than planned ones.
@@ -383,6 +388,9 @@ pub struct ServerReport {
     /// Servers of release 0.2 report none, and know no key of level 4.
     #[serde(default, skip_serializing_if = "is_default")]
     pub software: Option<Box<ServerSoftware>>,
+    /// What its last recovery from an archive has reached. From level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restored: Option<Box<RestoredState>>,
 }
 
 impl ServerReport {
@@ -410,6 +418,10 @@ impl ServerReport {
             software.missing_extensions = clip(&software.missing_extensions, SENTENCE_BYTES);
         }
         stored.volume.iter_mut().for_each(|volume| volume.limit(ledger.level));
+        stored.restored.take_if(|_| !ledger.has(Feature::ProvenRestores));
+        if let Some(restored) = &mut stored.restored {
+            restored.invalid_databases = clip(&restored.invalid_databases, SENTENCE_BYTES);
+        }
         if !ledger.has(Feature::DatabaseCopies) {
             stored.remove_fields_of_level_4();
         }
@@ -589,6 +601,8 @@ pub enum RoleChange {
     RemountBegun {
         generation: Generation,
     },
+    /// The database keeps its data, if no server has been promoted with the restored data yet.
+    RestoreCancelled,
 }
 
 impl RoleChange {
@@ -603,6 +617,7 @@ impl RoleChange {
                 | Self::VerificationOrdered
                 | Self::ArchiveOrdered(_)
                 | Self::RotationOrdered
+                | Self::RestoreCancelled
                 | Self::UpgradeFinished
                 | Self::UpgradeUndoOrdered
                 | Self::SourceChosen(_)

@@ -302,6 +302,8 @@ impl Ledger {
                 (old.version, &old.path) == (new.version, &new.path),
                 "the version and the path of a database can't change; apply a new one under another name",
             ),
+            // The file of an adopted database also recovers it on other hosts.
+            None if new.archive.is_some() && self.has(Feature::ProvenRestores) => Ok(()),
             None => require(
                 new.from.as_ref().is_none_or(|from| self.node_by_name(from).is_some()),
                 "`from` names no node",

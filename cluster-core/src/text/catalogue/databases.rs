@@ -41,4 +41,10 @@ templates! {
     6531 COLLATIONS_DIFFER "the hosts of {0} sort texts with different libraries ({1}), so after a failover \
         indexes on text may need REINDEX"
     6532 EXTENSIONS_MISSING "{0} uses extensions that {1} lacks: {2}; install them before a failover needs them"
+    6533 RESTORE_CANCELLED "the restore of {0} was cancelled"
+    6534 NO_RESTORE "no restore is about to replace the data of {0}"
+    6535 CANCELLED_TOO_LATE "the restore has begun to replace the data of {0}; each server keeps the replaced data \
+        beside its directory"
+    6536 AWAITS_RESTORE "{0} has no data, and its repository has backups; `holdfast backup restore {0} --at latest` \
+        continues with them"
 }

@@ -28,6 +28,8 @@ impl ApiView<'_> {
             servers: database.nodes().map(|node| server(&database, node)).collect(),
             restoring_on: restore.filter(|_| restore_error.is_none()).map(|restore| name(restore.node)),
             restore_error,
+            restore_id: restore.map(|restore| restore.order),
+            restored: restored(&database),
             settled: database.is_settled(),
             problems: facts::sentences(&problems),
             problems_facts: facts::of_each(&problems),
@@ -91,6 +93,14 @@ impl ApiView<'_> {
     }
 }
 
+fn restored(database: &Database<'_>) -> Option<v1::RestoredState> {
+    let restored = database.server(database.primary()?.node)?.report()?.restored.as_ref()?;
+    Some(v1::RestoredState {
+        last_transaction_at: restored.last_transaction_at.map(timestamp),
+        invalid_databases: Some(restored.invalid_databases.clone()).filter(|names| !names.is_empty()),
+    })
+}
+
 fn archive(database: &Database<'_>) -> Option<v1::Archive> {
     database.spec.archive.as_ref()?;
     let status = &database.roles.archiving;
@@ -116,7 +126,7 @@ fn archive(database: &Database<'_>) -> Option<v1::Archive> {
             size_bytes: backup.bytes,
             ..v1::Backup::default()
         }),
-        problem: database.archive_problem().map(str::to_owned),
+        problem: database.archive_problem(),
         backup_ordered: status.backup_order.is_some(),
         backup_error: status.backup_error.clone(),
         test_ordered: status.is_test_ordered,

@@ -1,9 +1,9 @@
-//! Backups and restores of a database that has an archive.
+//! Backups, restores and changes of a database that has an archive.
 
 use crate::errors;
 use cluster_core::{
     database::Database,
-    ledger::{ArchiveOrder, Body, Ledger, RestorePoint, RoleChange, SPANS_MAX},
+    ledger::{ArchiveOrder, Body, Ledger, RestorePoint, RoleChange, SPANS_MAX, WorkloadSpec},
     text::catalogue::databases,
     time::{WallTime, date_and_time},
 };
@@ -19,6 +19,24 @@ fn ordered(name: &str, order: ArchiveOrder) -> Body {
 pub fn has_only_archive(ledger: &Ledger, name: &str) -> bool {
     Database::named(ledger, name)
         .is_some_and(|database| database.spec.archive.is_some() && database.spec.backup.is_none())
+}
+
+/// A repository is encrypted from its beginning, or never. A change that repairs a failing archive passes.
+pub fn check_encryption(ledger: &Ledger, spec: &WorkloadSpec) -> Result<(), Status> {
+    let changes_it = || {
+        let known = Database::named(ledger, &spec.name)?;
+        let (old, new) = (known.spec.archive.as_ref()?, spec.database.as_ref()?.archive.as_ref()?);
+        let works = known.archive_content().is_some() && known.archive_problem().is_none();
+        Some(works && old.to == new.to && old.password.is_some() != new.password.is_some())
+    };
+    if changes_it() != Some(true) {
+        return Ok(());
+    }
+    let text = format!(
+        "workload {}: the `password` of an archive can't be added or removed; apply that together with a new `to`",
+        spec.name
+    );
+    Err(errors::invalid("INVALID", text))
 }
 
 /// `None` if the workload has no archive.

@@ -96,6 +96,7 @@ pub async fn maintain(api: &Api, call: &Call, message: &v1::MaintainDatabaseRequ
     let change = match message.task() {
         v1::DatabaseTask::Unspecified => return Err(errors::invalid("NO_TASK", "name the task")),
         v1::DatabaseTask::TestRestore => RoleChange::ArchiveOrdered(ArchiveOrder::Test),
+        v1::DatabaseTask::CancelRestore => RoleChange::RestoreCancelled,
         v1::DatabaseTask::RotatePassword => RoleChange::RotationOrdered,
         v1::DatabaseTask::FinishUpgrade => RoleChange::UpgradeFinished,
         v1::DatabaseTask::UndoUpgrade if message.accept_loss => RoleChange::UpgradeUndoOrdered,

@@ -497,6 +497,9 @@ impl WorkloadApi {
                 specs::check_units(ledger, &specs)
             })
         };
+        self.0
+            .backend
+            .read(|ledger| specs.iter().try_for_each(|spec| archives::check_encryption(ledger, spec)))?;
         if message.dry_run {
             self.0.confirm(call).await?;
             check()?;

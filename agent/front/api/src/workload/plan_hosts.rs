@@ -25,8 +25,8 @@ use tonic::{Code, Status, transport::Channel};
 /// The most nodes that are asked about one workload.
 const NODES_ASKED: usize = 16;
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-/// The examination for an adoption starts a server.
-const ADOPTION_WITHIN: Duration = Duration::from_secs(30);
+/// The examination for a database may start a server, and read a repository.
+const DATABASE_WITHIN: Duration = Duration::from_secs(30);
 
 /// The problems that a node has found, or why it hasn't answered.
 type Answer = Result<Vec<v1::StartProblem>, String>;
@@ -43,7 +43,7 @@ pub async fn examine(api: &Api, specs: Vec<WorkloadSpec>) -> Result<Vec<v1::Star
 }
 
 fn time_for(specs: &[WorkloadSpec]) -> Duration {
-    if specs.iter().any(|spec| adopted_from(spec).is_some()) { ADOPTION_WITHIN } else { ANSWER_WITHIN }
+    if specs.iter().any(|spec| spec.database.is_some()) { DATABASE_WITHIN } else { ANSWER_WITHIN }
 }
 
 fn adopted_from(spec: &WorkloadSpec) -> Option<&str> {
@@ -96,14 +96,15 @@ pub async fn check_adoptions(
     }
 }
 
-/// Fails if a host of a database lacks what a new archive or a later version needs, or has an archive of its own.
+/// Fails if a host of a database lacks what a new archive or a later version needs, or can't use new login rules.
 /// A host that doesn't answer in time makes the same checks later.
 pub async fn check_programs(api: &Api, call: &Call, specs: &[WorkloadSpec]) -> Result<(), Status> {
     for spec in specs {
-        let (spec, nodes) =
-            api.backend.read(|ledger| (without_past_adoption(ledger, spec), nodes_to_check(ledger, spec)));
-        let Some((nodes, needs_all)) = nodes.filter(|_| adopted_from(&spec).is_none()) else { continue };
-        let limit = ANSWER_WITHIN.min(call.remaining() / 2);
+        let Some(Check { spec, nodes, needs_all }) = api.backend.read(|ledger| Check::of(ledger, spec))
+        else {
+            continue;
+        };
+        let limit = DATABASE_WITHIN.min(call.remaining() / 2);
         let refusal = async |node: NodeId| {
             let problems =
                 timeout(limit, ask(api, call, node, vec![without_values(&spec)])).await.ok()?.ok()?;
@@ -123,19 +124,42 @@ pub async fn check_programs(api: &Api, call: &Call, specs: &[WorkloadSpec]) -> R
     Ok(())
 }
 
-/// The nodes for `check_programs`, and whether each of them has a server. `None`: the change needs no new program.
-fn nodes_to_check(ledger: &Ledger, spec: &WorkloadSpec) -> Option<(Vec<NodeId>, bool)> {
-    let new = spec.database.as_ref()?;
-    match Database::named(ledger, &spec.name) {
-        Some(known) => {
-            let has_new_archive = new
+/// What `check_programs` asks for one database.
+struct Check {
+    spec: WorkloadSpec,
+    nodes: Vec<NodeId>,
+    /// Otherwise the change is refused only if it works on none of the nodes.
+    needs_all: bool,
+}
+
+impl Check {
+    /// `None`: the change needs nothing new, or is an adoption.
+    fn of(ledger: &Ledger, spec: &WorkloadSpec) -> Option<Self> {
+        let mut spec = without_past_adoption(ledger, spec);
+        let new = spec.database.as_mut().filter(|new| new.from.is_none())?;
+        let Some(known) = Database::named(ledger, &spec.name) else {
+            let has_needs = new.archive.is_some() || new.origin.is_some() || !new.logins.is_empty();
+            let nodes = nodes_for(ledger, &spec, &v1::PlannedChange::default());
+            return has_needs.then_some(Self { spec, nodes, needs_all: false });
+        };
+        let has_new_archive = new.archive.as_ref().is_some_and(|archive| {
+            known
+                .spec
                 .archive
                 .as_ref()
-                .is_some_and(|archive| known.spec.archive.as_ref().is_none_or(|old| old.to != archive.to));
-            (new.version > known.spec.version || has_new_archive).then(|| (known.nodes().collect(), true))
+                .is_none_or(|old| old.to != archive.to || old.password != archive.password)
+        });
+        let needs_all = new.version > known.spec.version || has_new_archive;
+        // A repository that is away must not prevent a change of the rules.
+        new.archive.take_if(|_| !needs_all);
+        if new.logins == known.spec.logins {
+            new.logins.clear();
         }
-        None => (new.archive.is_some() || new.origin.is_some())
-            .then(|| (nodes_for(ledger, spec, &v1::PlannedChange::default()), false)),
+        (needs_all || !new.logins.is_empty()).then(|| Self {
+            spec,
+            nodes: known.nodes().collect(),
+            needs_all,
+        })
     }
 }
 
@@ -173,6 +197,13 @@ async fn add_problems_within(
     for (change, (nodes, needed)) in planned.iter_mut().zip(asked) {
         let named = |node: &NodeId| (api.with_view(|view| view.name(*node)), &answers[node]);
         add_answers(change, &nodes.iter().map(named).collect(), needed);
+        if let Some(from) =
+            needed.filter(|from| api.backend.read(|ledger| ledger.node_by_name(from).is_none()))
+        {
+            change.notes.push(format!(
+                "warning: `from` names no node ({from}), so only a restore can give the database its data"
+            ));
+        }
     }
 }
 

@@ -3,12 +3,18 @@
 use crate::{
     client::CliClient,
     error::CliError,
+    interruption,
     session::Session,
     table::Table,
     text::{NOTHING, RenderContext, absolute, absolute_and_ago, or_dash, span},
+    workload::database_care::order,
 };
 use holdfast_common::size::size;
-use holdfast_proto::v1::{Archive, Backup, DatabaseTask, MaintainDatabaseRequest, Workload};
+use holdfast_proto::v1::{Archive, Backup, Database, DatabaseTask, GetWorkloadRequest, Workload};
+use std::time::{Duration, Instant};
+
+/// How long a command waits for the servers of a new database to read its repository.
+const READ_WITHIN: Duration = Duration::from_secs(60);
 
 pub fn of(workload: &Workload) -> Option<&Archive> {
     workload.database.as_ref()?.archive.as_ref()
@@ -17,6 +23,39 @@ pub fn of(workload: &Workload) -> Option<&Archive> {
 /// Whether the workload is a database that writes snapshots.
 pub fn has_snapshots(workload: &Workload) -> bool {
     workload.spec.as_ref().and_then(|spec| spec.postgresql.as_ref()).is_some_and(|spec| spec.backup.is_some())
+}
+
+/// Gets a workload. Right after `workload apply` in a new cluster, this waits until its backups are known.
+pub async fn once_read(client: &CliClient, name: String) -> Result<Workload, CliError> {
+    let is_unread = |database: &Database| {
+        let is_unknown = |archive: &Archive| archive.newest.is_none() && archive.problem.is_none();
+        database.primary.is_none() && database.archive.as_ref().is_some_and(is_unknown)
+    };
+    let began = Instant::now();
+    let mut workload = client.get_workload(GetWorkloadRequest { name }).await?.workload.unwrap_or_default();
+    while workload.database.as_ref().is_some_and(is_unread)
+        && !workload.stopped
+        && began.elapsed() < READ_WITHIN
+    {
+        tokio::time::sleep(super::POLL).await;
+        workload = client.follow_workload(&workload.name).await?;
+    }
+    Ok(workload)
+}
+
+/// What the recovery has found in the data that the workload runs with now.
+pub fn restored(workload: &Workload) -> String {
+    let state = workload.database.as_ref().and_then(|database| database.restored.clone()).unwrap_or_default();
+    let last = state
+        .last_transaction_at
+        .map(|time| format!("The last restored transaction ended at {}.\n", absolute(&time)));
+    let invalid = state.invalid_databases.map(|names| {
+        format!(
+            "Warning: DROP DATABASE had begun by then for {}. Only an earlier time has that data.\n",
+            or_dash(&names)
+        )
+    });
+    last.into_iter().chain(invalid).collect()
 }
 
 /// The times that can be restored, and the state of the backup.
@@ -107,12 +146,8 @@ pub fn written(backup: &Backup) -> String {
 }
 
 pub async fn test(session: &Session, client: &CliClient, name: String) -> Result<(), CliError> {
-    let request = MaintainDatabaseRequest {
-        name: name.clone(),
-        task: DatabaseTask::TestRestore.into(),
-        accept_loss: false,
-    };
-    let ordered = client.maintain_database(request).await?.workload.unwrap_or_default();
+    let ordered = order(client, &name, DatabaseTask::TestRestore).await?;
+    interruption::announce(format!("The test restore of {} continues. It changes no data.", or_dash(&name)));
     let (name, archive) = (or_dash(&name), wait(client, ordered, |archive| archive.test_ordered).await?);
     if let Some(test) = archive.failed_test {
         let why = or_dash(&test.error.unwrap_or_default());

@@ -3,10 +3,11 @@
 use crate::{
     client::CliClient,
     error::CliError,
+    interruption,
     session::Session,
     text::{absolute, millis, or_dash},
 };
-use cluster_core::ledger::DATABASE_PORT;
+use cluster_core::ledger::{COPY_SETTINGS, DATABASE_PORT};
 use holdfast_proto::v1::{
     ApplyWorkloadsRequest, DatabaseOrigin, ListWorkloadsRequest, PlacementSpec, PostgresqlSpec, Workload,
     WorkloadSpec,
@@ -14,9 +15,6 @@ use holdfast_proto::v1::{
 use prost_types::Timestamp;
 use std::collections::BTreeSet;
 
-/// The copy shares its host with the database that serves, and must take no changes from that one's publishers.
-const MODEST: [(&str, &str); 3] =
-    [("shared_buffers", "128MB"), ("huge_pages", "try"), ("max_logical_replication_workers", "0")];
 /// Debian gives the ports after 5432 to further versions.
 const FIRST_PORT: u32 = 5_440;
 
@@ -40,8 +38,11 @@ pub async fn restore(
     let port = spec.ports[DATABASE_PORT];
     let request =
         ApplyWorkloadsRequest { specs: vec![spec], if_version: Some(0), ..ApplyWorkloadsRequest::default() };
-    client.apply_workloads(request).await?;
     let shown = or_dash(name);
+    interruption::announce(format!(
+        "The restore into {shown} continues. To end it, run `holdfast workload delete {shown}`."
+    ));
+    client.apply_workloads(request).await?;
     let workload = loop {
         let workload = client.follow_workload(name).await?;
         let database = workload.database.clone().unwrap_or_default();
@@ -78,9 +79,10 @@ pub async fn restore(
             None => format!("will run on port {port}"),
         };
         format!(
-            "{shown} {place} with the data of {} at {state}.\n\
+            "{shown} {place} with the data of {} at {state}.\n{}\
              When you are done, run `holdfast workload delete {shown}`, and remove {path} on that host.\n",
-            or_dash(&source.name)
+            or_dash(&source.name),
+            super::archive::restored(workload)
         )
     })
 }
@@ -118,7 +120,7 @@ fn copy_of(
         .find(|port| !used_ports.contains(port))
         .expect("there are more numbers than workloads");
     let mut settings = database.settings;
-    settings.extend(MODEST.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    settings.extend(COPY_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let copy = PostgresqlSpec {
         version: span.version,
         // A deleted copy of the same name has left its data, which must not pass for this restore.

@@ -2,6 +2,7 @@
 
 pub(super) mod archive;
 mod beside;
+mod in_place;
 pub(super) mod left;
 mod point;
 mod restore;
@@ -13,7 +14,7 @@ use super::{
     table::{Cell, Table},
     text::{NOTHING, RenderContext, Tone, absolute_and_ago, or_dash},
 };
-use crate::{client::CliClient, json};
+use crate::{client::CliClient, interruption, json};
 use clap::Subcommand;
 use holdfast_common::size::size;
 use holdfast_proto::v1::{
@@ -51,6 +52,8 @@ pub enum BackupCommand {
     /// Put a snapshot in the place of a workload's data, or return a database to a point in time
     #[command(after_help = "The replaced data is kept beside the directory.")]
     Restore(RestoreArgs),
+    /// End the restore of a database, if it hasn't replaced any data yet
+    Cancel { workload: String },
     /// Restore the newest backup of a database's archive on one host, start it, check it, and remove it again
     Test { workload: String },
     /// Data that a workload went on without, because its host was lost
@@ -85,6 +88,7 @@ pub async fn run(session: &Session, command: BackupCommand) -> Result<u8, CliErr
         BackupCommand::List { workload, index } => {
             list(session, &client, workload, index).await?;
         }
+        BackupCommand::Cancel { workload } => in_place::cancel(session, &client, &workload).await?,
         BackupCommand::Test { workload } => archive::test(session, &client, workload).await?,
         BackupCommand::Now { workload, index, start_over, no_wait } => {
             let request = BackupWorkloadRequest { name: workload, index, start_over };
@@ -94,6 +98,7 @@ pub async fn run(session: &Session, command: BackupCommand) -> Result<u8, CliErr
                 session.answer(&ordered, text)?;
                 return Ok(0);
             }
+            interruption::announce(format!("The backup of {} continues.", or_dash(&ordered.name)));
             if archive::of(&ordered).is_some() {
                 let written = archive::await_backup(&client, ordered.clone()).await?;
                 if !archive::has_snapshots(&ordered) {
@@ -129,7 +134,7 @@ pub async fn run(session: &Session, command: BackupCommand) -> Result<u8, CliErr
 
 async fn list(session: &Session, client: &CliClient, name: String, index: u32) -> Result<(), CliError> {
     let listed = client.list_backups(ListBackupsRequest { name: name.clone(), index }).await?.backups;
-    let workload = client.get_workload(GetWorkloadRequest { name }).await?.workload.unwrap_or_default();
+    let workload = archive::once_read(client, name).await?;
     let Some(found) = archive::of(&workload) else {
         return session.answer_list("backups", &listed, |backups| table(backups, session.view));
     };

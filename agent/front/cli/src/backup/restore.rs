@@ -1,6 +1,10 @@
 //! `holdfast backup restore`: says what a snapshot replaces, and waits until the instance runs with it.
 
-use super::{archive, beside, point};
+use super::{
+    archive, beside,
+    in_place::{self, Source},
+    point,
+};
 use crate::{
     client::CliClient,
     confirm,
@@ -11,8 +15,7 @@ use crate::{
 };
 use clap::Args;
 use holdfast_proto::v1::{
-    ArchivePoint, Backup, GetWorkloadRequest, Instance, InstanceState, ListBackupsRequest,
-    RestoreWorkloadRequest, Workload,
+    ArchivePoint, Backup, Instance, InstanceState, ListBackupsRequest, RestoreWorkloadRequest, Workload,
 };
 use prost_types::Timestamp;
 use std::time::{Duration, Instant};
@@ -48,11 +51,7 @@ pub struct RestoreArgs {
 }
 
 pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -> Result<u8, CliError> {
-    let found = client
-        .get_workload(GetWorkloadRequest { name: args.workload.clone() })
-        .await?
-        .workload
-        .unwrap_or_default();
+    let found = archive::once_read(client, args.workload.clone()).await?;
     let has_only_archive = archive::of(&found).is_some() && !archive::has_snapshots(&found);
     if args.at.is_some() || args.beside.is_some() || (has_only_archive && args.snapshot.is_none()) {
         return restore_archive(session, client, &found, args).await.map(|()| 0);
@@ -73,7 +72,7 @@ pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -
         }
     }
     let request = RestoreWorkloadRequest { name, index, snapshot: snapshot.clone(), point: None };
-    let mut workload = client.restore_workload(request).await?.workload.unwrap_or_default();
+    let mut workload = in_place::begin(client, &found, request).await?;
     let name = or_dash(&workload.name);
     let which = snapshot.map_or("the newest snapshot".to_owned(), |id| format!("snapshot {}", or_dash(&id)));
     if no_wait || workload.stopped {
@@ -86,9 +85,7 @@ pub async fn restore(session: &Session, client: &CliClient, args: RestoreArgs) -
         return Ok(0);
     }
     if workload.database.is_some() {
-        return crate::workload::database::await_restore(session, client, &workload.name, &which)
-            .await
-            .map(|()| 0);
+        return in_place::finish(session, client, &workload, &which, Source::Snapshot).await.map(|()| 0);
     }
     let (before, ordered_at) = (generation(&workload, index), Instant::now());
     let mut has_begun = false;
@@ -153,12 +150,12 @@ async fn restore_archive(
         point: Some(ArchivePoint { at, accept_loss: args.accept_loss }),
         ..Default::default()
     };
-    let ordered = client.restore_workload(request).await?.workload.unwrap_or_default();
+    let ordered = in_place::begin(client, workload, request).await?;
     if args.no_wait {
         return session
             .answer(&ordered, |_| format!("{name} serves on until one server has restored {which}.\n"));
     }
-    crate::workload::database::await_restore(session, client, &workload.name, &which).await
+    in_place::finish(session, client, &ordered, &which, Source::Archive).await
 }
 
 /// The snapshot that will be restored, with its time.

@@ -109,21 +109,6 @@ pub async fn promote(session: &Session, client: &CliClient, args: PromoteArgs) -
     session.changed(&done, PlanAction::Update, |workload| has_primary(workload) + kept)
 }
 
-pub async fn await_restore(
-    session: &Session,
-    client: &CliClient,
-    name: &str,
-    which: &str,
-) -> Result<(), CliError> {
-    let done = wait(client, name, |now| now.restoring_on.is_none()).await?;
-    if let Some(why) = done.database.as_ref().and_then(|database| database.restore_error.as_ref()) {
-        return Err(CliError::Failed(format!("{} keeps its data: {}", or_dash(name), or_dash(why))));
-    }
-    let rest =
-        format!("It has the data of {which}. Each server keeps the replaced data beside its directory.\n");
-    session.answer(&done, |workload| has_primary(workload) + &rest)
-}
-
 /// Waits until the servers have carried out a change of the file, with their restarts.
 pub async fn await_settings(client: &CliClient, name: &str, version: u64) -> Result<(), CliError> {
     let are_copied = |now: &Database| {
@@ -170,7 +155,7 @@ pub fn roles(workload: &Workload) -> Option<&Database> {
     workload.database.as_ref().or_else(|| workload.volume.as_ref()?.copies.as_ref())
 }
 
-fn has_primary(workload: &Workload) -> String {
+pub fn has_primary(workload: &Workload) -> String {
     let primary = roles(workload).and_then(|database| database.primary.as_deref()).unwrap_or_default();
     format!("{} accepts writes on {}.\n", or_dash(&workload.name), or_dash(primary))
 }

@@ -1,12 +1,12 @@
 //! `holdfast workload rotate-password`, `finish-upgrade` and `rollback --accept-loss`.
 
 use super::database::wait;
-use crate::{client::CliClient, error::CliError, session::Session, text::or_dash};
+use crate::{client::CliClient, error::CliError, interruption, session::Session, text::or_dash};
 use holdfast_proto::v1::{
     DatabaseTask, DatabaseUpgrade, MaintainDatabaseRequest, PlanAction, UpgradeStage, Workload,
 };
 
-async fn order(client: &CliClient, name: &str, task: DatabaseTask) -> Result<Workload, CliError> {
+pub async fn order(client: &CliClient, name: &str, task: DatabaseTask) -> Result<Workload, CliError> {
     let request = MaintainDatabaseRequest {
         name: name.to_owned(),
         task: task.into(),
@@ -31,6 +31,7 @@ pub async fn finish_upgrade(session: &Session, client: &CliClient, name: &str) -
 
 pub async fn undo_upgrade(session: &Session, client: &CliClient, name: &str) -> Result<(), CliError> {
     order(client, name, DatabaseTask::UndoUpgrade).await?;
+    interruption::announce(format!("The rollback of {} continues.", or_dash(name)));
     let workload = wait(client, name, |now| now.upgrade.is_none() && now.primary.is_some()).await?;
     session.changed(&workload, PlanAction::Update, |workload| {
         let version = workload.spec.as_ref().and_then(|spec| spec.postgresql.as_ref()).map_or(0, |spec| spec.version);

@@ -5,7 +5,7 @@ mod apply;
 mod changes;
 mod compose;
 pub(super) mod database;
-mod database_care;
+pub(super) mod database_care;
 mod exec;
 mod files;
 mod logs;

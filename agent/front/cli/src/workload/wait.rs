@@ -48,6 +48,7 @@ enum End {
 /// `was_started`: the workload is known not to have been stopped when the wait began.
 async fn follow(client: &CliClient, change: &PlannedChange, mut was_started: bool) -> Result<End, CliError> {
     let name = or_dash(&change.workload);
+    crate::interruption::announce(format!("The change continues; see `holdfast workload show {name}`."));
     // An earlier change may still be under way.
     let mut waited = change.action() != PlanAction::Unchanged;
     let mut progress = Progress::new(&change.workload);

@@ -27,6 +27,10 @@ pub const LIMITS: [Limit; 5] = [
 /// Values of `LIMITS`, by their names.
 pub type Limits = BTreeMap<&'static str, u64>;
 
+pub fn exceeds(limits: &Limits, others: &Limits) -> bool {
+    limits.iter().any(|(name, value)| others.get(name).is_some_and(|other| value > other))
+}
+
 pub struct Control {
     pub system: u64,
     /// A primary has stopped in order, so the checkpoint is its last record.

@@ -4,7 +4,8 @@ use super::{
     config::parse::Reader,
     control::LockFile,
     error::{Error, Result},
-    files::GENERATION,
+    files::{GENERATION, has_version},
+    host::SOCKETS,
     rpm_units,
 };
 use crate::{protocol::Settings, say};
@@ -17,6 +18,9 @@ use std::{
 };
 
 const CLUSTERS: &str = "/etc/postgresql";
+const MAIN_FILE: &str = "postgresql.conf";
+/// Debian's tools know no cluster whose main file has this name.
+const UNLISTED_FILE: &str = "postgresql.conf.before-holdfast";
 const USUAL_PORT: u16 = 5432;
 /// Objects that users have created have this number or a higher one.
 const FIRST_OF_USERS: u32 = 16_384;
@@ -41,19 +45,25 @@ enum Package {
 
 impl Cluster {
     fn all() -> impl Iterator<Item = Self> {
-        let dirs = entries(Path::new(CLUSTERS)).into_iter().flat_map(|version| entries(&version));
-        dirs.filter_map(Self::of_debian).chain(rpm_units::all(Path::new("/")).into_iter().map(Self::of_rpm))
+        Self::all_of_debian().chain(rpm_units::all(Path::new("/")).into_iter().map(Self::of_rpm))
+    }
+
+    fn all_of_debian() -> impl Iterator<Item = Self> {
+        entries(Path::new(CLUSTERS))
+            .into_iter()
+            .flat_map(|version| entries(&version))
+            .filter_map(Self::of_debian)
     }
 
     fn of_debian(dir: PathBuf) -> Option<Self> {
-        let values = Reader::default().settings(&dir.join("postgresql.conf"));
+        let values = Reader::default().settings(&main_file_in(&dir));
         let port = values.get("port").and_then(|port| port.parse().ok()).or(Some(USUAL_PORT));
         Some(Self { dir, data: values.get("data_directory")?.into(), port, package: Package::Debian })
     }
 
     fn of_rpm(unit: rpm_units::Unit) -> Self {
         let dir = unit.data.clone();
-        let file = dir.join("postgresql.conf");
+        let file = dir.join(MAIN_FILE);
         let mut values = Reader::default().settings(&file);
         let data = values.get("data_directory").map_or_else(|| dir.clone(), PathBuf::from);
         values.extend(Reader::default().settings(&data.join("postgresql.auto.conf")));
@@ -72,7 +82,21 @@ impl Cluster {
     }
 
     pub fn main_file(&self) -> PathBuf {
-        self.dir.join("postgresql.conf")
+        main_file_in(&self.dir)
+    }
+
+    /// Only for Debian, where the directory above the settings is named after the version.
+    fn update_listing(&self) -> Result<()> {
+        let version = self.dir.parent().and_then(|dir| dir.file_name()?.to_str()?.parse().ok());
+        let is_debians = version.is_some_and(|version| has_version(&self.data, version));
+        let (listed, unlisted) = (self.dir.join(MAIN_FILE), self.dir.join(UNLISTED_FILE));
+        let (from, to) = match (listed.exists(), is_debians) {
+            (false, true) => (unlisted, listed),
+            (true, false) if self.data.join(GENERATION).exists() && !self.is_active()? => (listed, unlisted),
+            _ => return Ok(()),
+        };
+        fs::rename(from, &to).map_err(Error::file(&to))?;
+        Ok(holdfast_common::files::sync_parent(&to)?)
     }
 
     fn unit(&self) -> String {
@@ -114,7 +138,9 @@ impl Cluster {
     }
 
     fn is_active(&self) -> Result<bool> {
-        Ok(is_auto(&self.start_mode()?) || LockFile::read(&self.data).is_live())
+        let command_line = fs::read_to_string(self.data.join("postmaster.opts")).unwrap_or_default();
+        let is_of_holdfast = command_line.contains(&format!("--config-file={SOCKETS}/"));
+        Ok(is_auto(&self.start_mode()?) || (LockFile::read(&self.data).is_live() && !is_of_holdfast))
     }
 
     pub fn start(&self) {
@@ -128,6 +154,20 @@ impl Cluster {
         command.args([verb, &self.unit()]).env("SYSTEMCTL_FORCE_BUS", "1").env("SYSTEMD_IGNORE_CHROOT", "1");
         let _checked_later = command.status();
     }
+}
+
+fn main_file_in(dir: &Path) -> PathBuf {
+    let (listed, unlisted) = (dir.join(MAIN_FILE), dir.join(UNLISTED_FILE));
+    if !listed.exists() && unlisted.exists() { unlisted } else { listed }
+}
+
+/// Hides the clusters whose data Holdfast has upgraded from Debian's tools, and shows them again after a rollback.
+///
+/// Those tools would list such a cluster as an old one, and `pg_dropcluster` would remove its data. Before an upgrade it
+/// stays listed, because `pg_dump` and `apt autoremove` take the version from that list. Returns what has failed.
+#[must_use]
+pub fn update_listing() -> Vec<String> {
+    Cluster::all_of_debian().filter_map(|cluster| Some(cluster.update_listing().err()?.to_string())).collect()
 }
 
 /// The servers that have the directory or the port. Fails if one of them has data that isn't this workload's.
@@ -173,7 +213,7 @@ pub(super) fn entries(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Whether nobody has created a database or a table since the installation.
-fn is_untouched(data: &Path) -> bool {
+pub(super) fn is_untouched(data: &Path) -> bool {
     let is_of_user = |path: &PathBuf| {
         let number = path.file_name().and_then(|name| name.to_str()?.parse::<u32>().ok());
         number.is_some_and(|number| number >= FIRST_OF_USERS)
@@ -185,6 +225,23 @@ fn is_untouched(data: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn debian_lists_a_cluster_only_while_its_data_is_not_upgraded() {
+        let root = tempfile::tempdir().unwrap();
+        let (dir, data) = (root.path().join("15/main"), root.path().to_owned());
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join(MAIN_FILE), format!("data_directory = '{}'", data.display())).unwrap();
+        fs::write(dir.join("start.conf"), DISABLED).unwrap();
+        let is_listed = |version: &str| {
+            fs::write(data.join("PG_VERSION"), version).unwrap();
+            Cluster::of_debian(dir.clone()).unwrap().update_listing().unwrap();
+            dir.join(MAIN_FILE).exists()
+        };
+        assert!(is_listed("18"), "Holdfast has never run this data");
+        fs::write(data.join(GENERATION), "7").unwrap();
+        assert_eq!(["15", "18", "18", "15"].map(is_listed), [true, false, false, true]);
+    }
 
     #[test]
     fn a_table_or_a_database_of_a_user_is_data() {

@@ -53,6 +53,11 @@ pub enum Error {
     NotInImage(String, u32),
     #[error("the files of the image {0} can't be used: {1}")]
     Image(String, io::Error),
+    #[error(
+        "the programs of the image can't run, because {0} is on a file system that is mounted noexec: mount one without \
+         that option there"
+    )]
+    NoExec(PathBuf),
     #[error("the port {0} can't be opened: {1}")]
     Port(u16, io::Error),
 

@@ -11,6 +11,7 @@ use crate::{disk, engine::Keep, protocol::DOWNLOAD, say};
 use cluster_core::{
     ids::{CopyId, Generation},
     ledger::DataMark,
+    time::WallTime,
 };
 use holdfast_common::{clock, files};
 use std::{
@@ -275,8 +276,33 @@ pub fn refuse_other_server(data: &Path) -> Result<()> {
     if LockFile::read(data).is_live() { Err(Error::OtherServer(data.to_owned())) } else { Ok(()) }
 }
 
+pub fn has_version(data: &Path, version: u32) -> bool {
+    fs::read_to_string(data.join("PG_VERSION")).is_ok_and(|found| found.trim() == version.to_string())
+}
+
+/// The target doesn't exist, or is empty.
+pub fn move_directory(from: &Path, to: &Path) -> Result<()> {
+    refuse_other_server(from)?;
+    fs::rename(from, to).map_err(Error::file(to))?;
+    files::sync_parent(from)?;
+    Ok(files::sync_parent(to)?)
+}
+
+/// Moves a data directory into `aside`, where it is never removed.
+pub fn keep_directory(dir: &Path, aside: &Path) -> Result<()> {
+    let kept = aside.join(format!("{KEPT}{}", clock::wall().0));
+    say(&format!("the data of {} is kept in {}", dir.display(), kept.display()));
+    move_directory(dir, &kept)
+}
+
 pub fn has_tablespaces(data: &Path) -> bool {
     names_in(&data.join("pg_tblspc")).is_ok_and(|names| !names.is_empty())
+}
+
+/// Or when this copy of the data was made. `None` if the clock was set back since.
+pub fn tablespaces_changed_at(data: &Path) -> Option<WallTime> {
+    let seconds = u64::try_from(data.join("pg_tblspc").metadata().ok()?.mtime()).ok()?;
+    Some(WallTime(seconds.saturating_mul(1_000))).filter(|at| *at <= clock::host_wall())
 }
 
 /// Fails unless this much can be written without filling the disk.

@@ -156,8 +156,13 @@ impl Host {
     }
 }
 
+/// Creates a private directory for the database's user, as root.
+pub fn create_directory(dir: &Path) -> Result<()> {
+    create_for(&User::find(USER).ok_or(Error::NoUser)?, dir, 0o700).map_err(Error::file(dir))
+}
+
 /// Creates a directory of the user. One that exists changes its owner only if it is empty.
-pub fn create_for(user: &User, dir: &Path, mode: u32) -> io::Result<()> {
+fn create_for(user: &User, dir: &Path, mode: u32) -> io::Result<()> {
     for parent in
         dir.ancestors().skip(1).collect::<Vec<_>>().into_iter().rev().filter(|parent| !parent.exists())
     {

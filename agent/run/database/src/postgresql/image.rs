@@ -34,6 +34,10 @@ fn engine(socket: Option<&Path>, arguments: &[&str]) -> Command {
 /// Unpacks the image, unless its files are there. A database that has run before also starts without the engine.
 pub fn fetch(settings: &Settings) -> Result<()> {
     let Some((image, dir)) = &settings.image else { return Ok(()) };
+    let mount = dir.ancestors().find_map(|dir| rustix::fs::statvfs(dir).ok());
+    if mount.is_some_and(|mount| mount.f_flag.contains(rustix::fs::StatVfsMountFlags::NOEXEC)) {
+        return Err(Error::NoExec(dir.parent().unwrap_or(dir).to_owned()));
+    }
     let ask = |arguments: &[&str]| output(&mut engine(settings.engine.as_deref(), arguments));
     let known = fs::read_to_string(dir.join(ID)).unwrap_or_default();
     let inspect = || ask(&["image", "inspect", "--format={{.Id}}", image]);

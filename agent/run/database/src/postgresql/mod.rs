@@ -33,6 +33,7 @@ mod wal;
 mod work;
 
 pub use adoption::{Findings, examine};
+pub use distribution::update_listing;
 pub use host::lacks;
 pub use pgbackrest::location::{VARIABLES as ARCHIVE_VARIABLES, directory as archive_directory};
 
@@ -45,9 +46,10 @@ use crate::{
     say,
 };
 use cluster_core::{
-    database::duty::{Lead, Orders, Source},
+    database::duty::{Lead, Source},
     ids::{CopyId, Generation, NodeId},
     ledger::{ArchiveReport, DataMark, Leading},
+    time::WallTime,
 };
 use config::{Config, Part};
 use copy_file::CopyFile;
@@ -71,6 +73,7 @@ pub struct Postgresql {
     dir: DataDir,
     dir_checked_at: Option<Instant>,
     has_tablespaces: bool,
+    without_tablespaces_since: Option<WallTime>,
     disk: StallWatch,
     config: Config,
     /// The newest orders.
@@ -82,13 +85,15 @@ pub struct Postgresql {
     primary: Option<Primary>,
     job: Option<transfer::Job>,
     restores: pgbackrest::restores::Restores,
+    lookout: pgbackrest::lookout::Lookout,
     upgrade: upgrade::State,
     software: software::Software,
 }
 
 impl Postgresql {
     /// Clears the way for the server, as root. After an error it may be called again.
-    pub(crate) fn make_way(settings: &Settings, orders: &Orders) -> Result<()> {
+    pub(crate) fn make_way(settings: &Settings, message: &Message) -> Result<()> {
+        let orders = &message.orders;
         host::check_host(settings.image.is_none().then_some(settings.version))?;
         mount::check(settings)?;
         if let Some(upgrade) = &orders.upgrade {
@@ -99,11 +104,7 @@ impl Postgresql {
             return Err(Error::OtherWorkload(settings.path.clone(), owner));
         }
         image::fetch(settings)?;
-        if orders.takes_over && adoption::is_pending(&settings.path) {
-            adoption::adopt(settings, orders)?;
-        }
-        distribution::make_way(settings, orders.takes_over)?;
-        files::refuse_other_server(&settings.path)?;
+        adoption::take_directory(settings, message)?;
         if let Err(error) = mount::remember(settings) {
             say(&format!("the mount point of the data can't be recorded: {error}"));
         }
@@ -121,8 +122,9 @@ impl Postgresql {
             dir: DataDir::open(&host)?,
             dir_checked_at: None,
             has_tablespaces: false,
+            without_tablespaces_since: None,
             disk: StallWatch::new(host.aside.join("probe")),
-            config: Config::open(&host),
+            config: Config::open(&host, &message.orders.spec),
             host,
             message: message.clone(),
             server: None,
@@ -131,6 +133,7 @@ impl Postgresql {
             primary: None,
             job: None,
             restores: pgbackrest::restores::Restores::default(),
+            lookout: pgbackrest::lookout::Lookout::default(),
             upgrade: upgrade::State::default(),
             software: software::Software::default(),
         })
@@ -138,8 +141,8 @@ impl Postgresql {
 
     fn archive_report(&self) -> Option<ArchiveReport> {
         self.message.orders.spec.archive.as_ref()?;
-        let mut report = self.primary.as_ref().and_then(Primary::archive_report).unwrap_or_default();
-        report.content = report.content.or_else(|| self.restores.found.clone());
+        let of_primary = self.primary.as_ref().and_then(Primary::archive_report);
+        let mut report = of_primary.unwrap_or_else(|| self.lookout.report.clone());
         report.test.clone_from(&self.restores.last_test);
         Some(report)
     }
@@ -172,6 +175,10 @@ impl Engine for Postgresql {
         self.reap()?;
         self.check_primary_is_alive()?;
         self.advance_restores();
+        match self.primary {
+            Some(_) => self.lookout = pgbackrest::lookout::Lookout::default(),
+            None => self.lookout.step(&self.host, &self.message),
+        }
         self.advance_upgrade()?;
         if self.server.as_ref().is_some_and(|server| server.is_current) {
             self.software.step(&self.host);
@@ -180,6 +187,8 @@ impl Engine for Postgresql {
             self.dir_checked_at = Some(Instant::now());
             self.dir.look_for_kept_data();
             self.has_tablespaces = files::has_tablespaces(&self.host.path);
+            self.without_tablespaces_since =
+                files::tablespaces_changed_at(&self.host.path).filter(|_| !self.has_tablespaces);
             if self.server.is_none() {
                 self.dir.verify()?;
             }
@@ -281,6 +290,7 @@ impl Engine for Postgresql {
             kept: self.dir.newest_kept.clone(),
             problems,
             download: self.restores.download.clone(),
+            restored: self.restores.reached.clone(),
             archiving: self.archive_report(),
             upgrade: self.upgrade.report.clone(),
             software: Some(self.software.known.clone()),

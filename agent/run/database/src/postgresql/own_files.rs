@@ -16,8 +16,21 @@ use holdfast_common::files;
 use std::{
     collections::BTreeSet,
     fs,
-    path::{Component, Path},
+    path::{Component, Path, PathBuf},
 };
+
+/// The beginnings of the names in a data directory that describe one copy of the data, or one run of a server.
+const OF_SERVER: [&str; 9] = [
+    "postmaster.",
+    "holdfast-",
+    "backup_label",
+    "backup_manifest",
+    "tablespace_map",
+    "standby.signal",
+    "recovery.",
+    "current_logfiles",
+    "PG_VERSION",
+];
 
 /// Moves the files into the directory `shelter`. One that can't be moved, such as a mount point, stays.
 pub fn set_aside(data: &Path, spec: &DatabaseSpec, shelter: &Path) {
@@ -72,6 +85,31 @@ pub fn copy_links(data: &Path, spec: &DatabaseSpec, copy: &Path) -> Result<()> {
     names.iter().try_for_each(|name| copy_tree(&data.join(name), &copy.join(name)))
 }
 
+/// Gives the data of a new version all other files that aren't PostgreSQL's, such as logs and scripts. They are linked, which
+/// takes neither time nor space.
+pub fn link_other_files(old: &Path, new: &Path) -> Result<()> {
+    let mut names = names_in(old)?;
+    names.retain(|name| {
+        entry_of(old, &old.join(name)).is_some() && !OF_SERVER.iter().any(|start| name.starts_with(start))
+    });
+    names.iter().try_for_each(|name| link_tree(&old.join(name), &new.join(name)))
+}
+
+/// A file that exists stays.
+fn link_tree(from: &Path, to: &Path) -> Result<()> {
+    if from.is_dir() && !from.is_symlink() {
+        files::create_dir(to)?;
+        names_in(from)?.iter().try_for_each(|name| link_tree(&from.join(name), &to.join(name)))?;
+        return fs::File::open(to).and_then(|dir| dir.sync_all()).map_err(Error::file(to));
+    }
+    if to.symlink_metadata().is_ok() {
+        return Ok(());
+    }
+    // The kernel may refuse a link to another user's file.
+    fs::hard_link(from, to)
+        .or_else(|_| fs::File::open(from).map_err(Error::file(from)).and_then(|_| copy_tree(from, to)))
+}
+
 fn copy_tree(from: &Path, to: &Path) -> Result<()> {
     if let Ok(target) = from.read_link() {
         return std::os::unix::fs::symlink(target, to).map_err(Error::file(to));
@@ -85,6 +123,11 @@ fn copy_tree(from: &Path, to: &Path) -> Result<()> {
 
 /// The entries of the data directory that are settings, login rules or certificates, or that contain them.
 fn configuration(data: &Path, choice: &Choice) -> BTreeSet<String> {
+    configuration_paths(data, choice).iter().filter_map(|path| entry_of(data, path)).collect()
+}
+
+/// The files and directories with settings, login rules or certificates, wherever they are.
+pub fn configuration_paths(data: &Path, choice: &Choice) -> Vec<PathBuf> {
     let mut reader = Reader::default();
     reader.settings(&data.join("postgresql.conf"));
     for name in ["pg_hba.conf", "pg_ident.conf"] {
@@ -93,7 +136,7 @@ fn configuration(data: &Path, choice: &Choice) -> BTreeSet<String> {
     let mut paths = [reader.files, reader.directories].concat();
     paths.push(data.join(altered::NAME));
     paths.extend(choice.tls_files(data).into_iter().map(|(_, file)| file));
-    paths.iter().filter_map(|path| entry_of(data, path)).collect()
+    paths
 }
 
 /// `None` if there is no such entry in the data, or if it may be a directory of the database itself.
@@ -112,6 +155,21 @@ mod tests {
     fn write(data: &Path, name: &str, text: &str) {
         fs::create_dir_all(data.join(name).parent().unwrap()).unwrap();
         fs::write(data.join(name), text).unwrap();
+    }
+
+    #[test]
+    fn a_new_version_gets_the_files_that_are_not_of_the_server() {
+        let (old, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        for name in
+            ["log/monday", "archive.sh", "base/1/2", "pg_xact/0000", "standby.signal", "holdfast-copy"]
+        {
+            write(old.path(), name, name);
+        }
+        link_other_files(old.path(), new.path()).unwrap();
+        assert_eq!(names_in(new.path()).unwrap().len(), 2);
+        for name in ["log/monday", "archive.sh"] {
+            assert_eq!(fs::read_to_string(new.path().join(name)).unwrap(), name);
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::{
     Postgresql,
     config::{self, Part},
-    control::{Control, LIMITS, Limits, LockFile, Phase},
+    control::{Control, LIMITS, Limits, LockFile, Phase, exceeds},
     error::{Error, Exit, Result},
     files::refuse_other_server,
     locales::Locales,
@@ -364,8 +364,4 @@ impl Postgresql {
         self.dir.note_stop(&Control::read(&self.host).ok()?);
         self.dir.clean_stop.map(|stop| stop.last_record)
     }
-}
-
-fn exceeds(limits: &Limits, others: &Limits) -> bool {
-    limits.iter().any(|(name, value)| others.get(name).is_some_and(|other| value > other))
 }

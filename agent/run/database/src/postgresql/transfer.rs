@@ -161,6 +161,7 @@ impl Postgresql {
             Kind::Copy(keep) => {
                 exit.into_result().inspect_err(|_| self.dir.discard_copy())?;
                 own_files::copy_links(&self.host.path, &self.message.orders.spec, &self.dir.copy())?;
+                self.carry_own_files()?;
                 self.dir.replace(job.generation, *keep)
             }
             Kind::Rewind { before, kept } if Fingerprint::of(&self.host.path)? == *before => {

@@ -8,6 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub const USUAL_SEGMENT_BYTES: u64 = 16 << 20;
 /// The header of the first page of a segment, and that of the other pages.
 const LONG_HEADER_BYTES: u64 = 40;
 const SHORT_HEADER_BYTES: u64 = 24;

@@ -48,6 +48,10 @@ pub struct Role<E, L> {
     switched_at: Option<Instant>,
     /// The last restore that it has carried out.
     restored: Option<u64>,
+    /// The restore from the archive that this server is to carry out.
+    ordered_restore: Option<u64>,
+    /// The restore for which it no longer tries to start its present data.
+    gave_up_for: Option<u64>,
     /// The version of the workload in the newest orders.
     version: u64,
     /// The newest generation whose end this server has reported.
@@ -67,6 +71,8 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> io::Result<bool>> Role<E, L> {
             duty: None,
             switched_at: None,
             restored: None,
+            ordered_restore: None,
+            gave_up_for: None,
             version: 0,
             ended: Generation(0),
             leads: None,
@@ -94,6 +100,7 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> io::Result<bool>> Role<E, L> {
         }
         self.engine.configure(&message);
         self.version = message.orders.version;
+        self.ordered_restore = message.orders.archive.restore.map(|restore| restore.order);
         self.report.passwords = message.checksum();
         self.note_download(message.download);
         self.duty = Some(message.orders.duty);
@@ -168,6 +175,7 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> io::Result<bool>> Role<E, L> {
         self.report.is_impaired = condition.is_impaired;
         self.report.kept = condition.kept.map(|dir| dir.display().to_string()).unwrap_or_default();
         self.report.archiving = condition.archiving.map(Box::new);
+        self.report.restored = condition.restored.map(Box::new);
         self.report.upgrade = condition.upgrade;
         self.report.software = condition.software.map(Box::new);
         self.note_download(condition.download);
@@ -223,13 +231,27 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> io::Result<bool>> Role<E, L> {
 
     fn hold(&mut self, after: Generation) -> Outcome<ServerState, E> {
         self.ended = self.ended.max(after);
-        let held = if self.has_own_data() { self.engine.hold()? } else { Some(Position::Exactly(0)) };
+        let held = if self.has_own_data() { self.position()? } else { Some(Position::Exactly(0)) };
         self.report.may_have_more = matches!(held, Some(Position::AtLeast(_)));
         let Some(Position::Exactly(position) | Position::AtLeast(position)) = held else {
             self.is_changing = true;
             return Ok(ServerState::Starting);
         };
         Ok(ServerState::Holds { after, position })
+    }
+
+    /// Data that doesn't start must not hold up the restore that replaces it.
+    fn position(&mut self) -> Outcome<Option<Position>, E> {
+        let ready = self.ordered_restore.filter(|order| self.report.download == Some((*order, Ok(()))));
+        if ready.is_none() || self.gave_up_for != ready {
+            let held = self.engine.hold();
+            if held.is_ok() || ready.is_none() {
+                return Ok(held?);
+            }
+            self.engine.stop();
+            self.gave_up_for = ready;
+        }
+        Ok(Some(Position::AtLeast(0)))
     }
 
     fn lead(&mut self, lead: &Lead) -> Outcome<ServerState, E> {

@@ -1,22 +1,27 @@
 //! Adopts a database that was there before Holdfast.
 //!
-//! 1. Everything is checked while the old server runs (`checks`).
+//! 1. Everything is checked while the old server runs (`checks`). A repository with other or newer data takes precedence.
 //! 2. The old server is stopped and disabled.
 //! 3. Its configuration (`existing`) is put into the data directory, and the server is started once without clients.
 //! 4. If that fails, the files are put back, and the old server is started again.
 
 mod checks;
 mod existing;
+mod repository;
 pub mod steps;
 
 use super::{
     control::LockFile,
     distribution::{self, Cluster},
     error::{Error, Result},
-    files::{GENERATION, refuse_other_server},
+    files::{GENERATION, has_version, keep_directory, refuse_other_server},
     host, pgbackrest,
 };
-use crate::{mount, protocol::Settings, say};
+use crate::{
+    mount,
+    protocol::{Message, RepositoryAccess, Settings},
+    say,
+};
 use cluster_core::database::duty::Orders;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::Path};
@@ -30,6 +35,16 @@ pub struct Findings {
     pub warnings: Vec<String>,
     /// As in `Existing`.
     carried: BTreeMap<String, String>,
+    /// Set if the repository was read.
+    beginning: Option<Beginning>,
+}
+
+/// Where a database with `from` gets its first data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Beginning {
+    Adoption,
+    /// The repository has backups, and the host has at most the empty database of its package.
+    Restore,
 }
 
 impl Findings {
@@ -51,29 +66,79 @@ pub fn is_pending(data: &Path) -> bool {
 #[must_use]
 pub fn examine(settings: &Settings, orders: &Orders) -> Findings {
     let examined = || {
-        host::check_host(settings.image.is_none().then_some(settings.version))?;
-        if orders.spec.archive.is_some() || orders.spec.origin.is_some() {
-            pgbackrest::program::check_installed(settings.version)?;
+        check_host(settings, orders)?;
+        let Some(archive) = &orders.spec.archive else { return examine_data(settings, orders) };
+        pgbackrest::location::check(&archive.to)?;
+        let access = RepositoryAccess::read(&archive.to, archive.password.as_ref());
+        let mut findings = steps::run(settings, orders, &Step::ReadRepository(Some(access)))?;
+        match findings.beginning {
+            Some(Beginning::Restore) => {
+                distribution::in_the_way(settings, false)?;
+                findings.warn(format!(
+                    "nothing is adopted, because the repository has backups: run `holdfast backup restore {} --at latest`",
+                    settings.workload
+                ));
+            }
+            None if orders.takes_over || !findings.refusals.is_empty() => {}
+            None | Some(Beginning::Adoption) => return examine_data(settings, orders),
         }
-        orders.spec.archive.iter().try_for_each(|archive| pgbackrest::location::check(&archive.to))?;
-        mount::check(settings)?;
-        if orders.takes_over && !settings.path.join("PG_VERSION").exists() {
-            return Err(Error::NoDatabase(settings.path.clone()));
-        }
-        distribution::in_the_way(settings, orders.takes_over)?;
-        steps::run(settings, orders, &Step::Examine)
+        Ok(findings)
     };
     examined().unwrap_or_else(|error| Findings { refusals: vec![error.to_string()], ..Findings::default() })
 }
 
-pub fn adopt(settings: &Settings, orders: &Orders) -> Result<()> {
+fn check_host(settings: &Settings, orders: &Orders) -> Result<()> {
+    host::check_host(settings.image.is_none().then_some(settings.version))?;
+    if orders.spec.archive.is_some() || orders.spec.origin.is_some() {
+        pgbackrest::program::check_installed(settings.version)?;
+    }
+    Ok(mount::check(settings)?)
+}
+
+fn examine_data(settings: &Settings, orders: &Orders) -> Result<Findings> {
+    if orders.takes_over && !settings.path.join("PG_VERSION").exists() {
+        return Err(Error::NoDatabase(settings.path.clone()));
+    }
+    distribution::in_the_way(settings, orders.takes_over)?;
+    steps::run(settings, orders, &Step::Examine)
+}
+
+/// Stops the server that has the directory or the port, and adopts its database if the orders say so.
+pub fn take_directory(settings: &Settings, message: &Message) -> Result<()> {
+    let (data, orders) = (&settings.path, &message.orders);
+    let beginning =
+        (orders.takes_over && is_pending(data)).then(|| beginning(settings, message)).transpose()?;
+    if beginning == Some(Beginning::Adoption) {
+        adopt(settings, orders)?;
+    }
+    distribution::make_way(settings, orders.takes_over)?;
+    refuse_other_server(data)?;
+    // After an upgrade, `path` may be where the package of the old version creates its database.
+    let is_unusable =
+        is_pending(data) && !has_version(data, settings.version) && distribution::is_untouched(data);
+    if is_unusable || beginning == Some(Beginning::Restore) {
+        host::create_directory(&settings.aside())?;
+        keep_directory(data, &settings.aside())?;
+    }
+    Ok(())
+}
+
+fn beginning(settings: &Settings, message: &Message) -> Result<Beginning> {
+    if message.orders.spec.archive.is_none() {
+        return Ok(Beginning::Adoption);
+    }
+    let findings = steps::run(settings, &message.orders, &Step::ReadRepository(message.archive.clone()))?;
+    findings.beginning.ok_or_else(|| Error::AdoptionRefused([findings.refusals, findings.warnings].concat()))
+}
+
+fn adopt(settings: &Settings, orders: &Orders) -> Result<()> {
     let data = &settings.path;
     let cluster = Cluster::with_data(data);
     if cluster.is_none() {
         // Holdfast doesn't know what would start this server again.
         refuse_other_server(data)?;
     }
-    let findings = examine(settings, orders);
+    let findings = examine_data(settings, orders)?;
     if !findings.refusals.is_empty() {
         return Err(Error::AdoptionRefused(findings.refusals));
     }

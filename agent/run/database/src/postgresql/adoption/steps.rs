@@ -5,17 +5,17 @@ use super::{
     Findings,
     checks::{self, Catalogue},
     existing::{Existing, OPTIONS},
-    is_pending,
+    is_pending, repository,
 };
 use crate::{
     postgresql::{
-        config::{self, altered, choice::Choice, trial::Trial},
+        config::{self, altered, choice::Choice, logins, trial::Trial},
         error::{Error, Result},
         host::{self, Host},
         pgbackrest::Fault,
         process,
     },
-    protocol::{ADOPTION_COMMAND, Settings, VARIABLE},
+    protocol::{ADOPTION_COMMAND, RepositoryAccess, Settings, VARIABLE},
 };
 use cluster_core::database::duty::Orders;
 use holdfast_common::{files, user};
@@ -35,6 +35,8 @@ const ORIGINAL: &str = "before-holdfast";
 pub enum Step {
     /// Changes nothing.
     Examine,
+    /// Changes nothing.
+    ReadRepository(Option<RepositoryAccess>),
     /// Writes these files into the data directory of the stopped server, and starts it once. After a refusal the files
     /// are as they were.
     Prepare(BTreeMap<String, String>),
@@ -62,6 +64,9 @@ pub fn main(settings: &Settings) -> serde_json::Result<()> {
     let mut findings = Findings::default();
     let done = match step {
         Step::Examine => examine(settings, &orders, &mut findings),
+        Step::ReadRepository(access) => host::become_user().and_then(|user| {
+            visit(settings, user, |host| repository::compare(host, &orders, access.as_ref(), &mut findings))
+        }),
         Step::Prepare(carried) => prepare(settings, &orders, &carried, &mut findings),
     };
     findings.refusals.extend(done.err().map(|error| error.to_string()));
@@ -89,18 +94,30 @@ fn examine(settings: &Settings, orders: &Orders, findings: &mut Findings) -> Res
     if !findings.refusals.is_empty() || settings.image.is_some() {
         return Ok(());
     }
+    visit(settings, user, |host| {
+        let mut trial = Trial::new(host, orders);
+        if adopts {
+            let failure = trial.check(&choice).err();
+            findings
+                .refusals
+                .extend(failure.map(|cause| format!("the server wouldn't work after a restart: {cause}")));
+        } else {
+            let failure = trial.check_values(&choice).err();
+            findings.warnings.extend(failure.map(|cause| format!("a setting wouldn't be used: {cause}")));
+        }
+        let only_logins = Choice { workload_logins: logins::of_workload(&orders.spec), ..Choice::default() };
+        if !orders.spec.logins.is_empty()
+            && let Err(cause) = trial.check(&only_logins)
+            && trial.check(&Choice::default()).is_ok()
+        {
+            findings.refuse(format!("PostgreSQL refuses the rules in `logins`: {cause}"));
+        }
+    })
+}
+
+fn visit(settings: &Settings, user: user::User, examine: impl FnOnce(&Host)) -> Result<()> {
     let host = Host::visit(settings, user)?;
-    let mut trial = Trial::new(&host, orders);
-    if adopts {
-        let failure = trial.check(&choice).err();
-        findings
-            .refusals
-            .extend(failure.map(|cause| format!("the server wouldn't work after a restart: {cause}")));
-    } else {
-        let failure = trial.check_values(&choice).err();
-        findings.warnings.extend(failure.map(|cause| format!("a setting wouldn't be used: {cause}")));
-    }
-    drop(trial);
+    examine(&host);
     fs::remove_dir_all(&host.run).map_err(Error::file(&host.run))
 }
 

@@ -8,7 +8,7 @@ use crate::postgresql::{
     control::{LIMITS, Limits},
     host::SOCKETS,
 };
-use cluster_core::ledger::{ClientTls, DatabaseSpec, Lose, OWN_SETTINGS};
+use cluster_core::ledger::{COPY_SETTINGS, ClientTls, DatabaseSpec, Lose, OWN_SETTINGS};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
@@ -47,11 +47,15 @@ pub struct Choice {
     /// The login rules in the workload's file.
     #[serde(default)]
     pub workload_logins: String,
+    /// The networks in the workload's `allow`. They change in one step with its rules, which may take their place.
+    #[serde(default)]
+    pub allowed_networks: Vec<String>,
 }
 
 /// Whether a setting of the administrator's files has no effect, because the roles or confirmed commits depend on it.
 pub fn is_overruled(spec: &DatabaseSpec, name: &str, value: &str) -> bool {
     match name {
+        _ if spec.origin.is_some() && COPY_SETTINGS.iter().any(|(own, _)| *own == name) => true,
         "fsync" | "full_page_writes" => !is_on(value),
         "synchronous_commit" => {
             spec.lose == Lose::Nothing && !is_on(value) && !value.eq_ignore_ascii_case("remote_apply")
@@ -103,12 +107,20 @@ impl Choice {
         let mut altered = altered::read(data);
         altered.retain(|name, value| !is_overruled(spec, name, value));
         let adopted_logins = logins::read(&mut Reader::default(), &data.join(ADOPTED));
-        let workload = spec.settings.clone();
-        let workload_logins = spec.logins.iter().flat_map(|rule| [rule, "\n"]).collect();
-        (
-            Self { files, workload, altered, logins, user_maps, is_adopted, adopted_logins, workload_logins },
-            faults,
-        )
+        let of_copy = COPY_SETTINGS.iter().filter(|_| spec.origin.is_some());
+        let of_copy = of_copy.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let choice = Self {
+            files,
+            workload: of_copy.chain(spec.settings.clone()).collect(),
+            altered,
+            logins,
+            user_maps,
+            is_adopted,
+            adopted_logins,
+            workload_logins: logins::of_workload(spec),
+            allowed_networks: spec.allow.clone(),
+        };
+        (choice, faults)
     }
 
     /// The setting by which the administrator archives the WAL.
@@ -123,7 +135,15 @@ impl Choice {
 
     /// What is used while nothing is known to work.
     pub fn minimal(&self) -> Self {
-        Self { logins: logins::REJECT_ALL.to_owned(), is_adopted: self.is_adopted, ..Self::default() }
+        // Whoever writes rules doesn't want the default, even while those rules have a mistake.
+        let workload_logins = if self.workload_logins.is_empty() { "" } else { logins::NO_RULES }.to_owned();
+        Self {
+            logins: logins::REJECT_ALL.to_owned(),
+            workload_logins,
+            allowed_networks: self.allowed_networks.clone(),
+            is_adopted: self.is_adopted,
+            ..Self::default()
+        }
     }
 
     pub fn get(&self, name: &str) -> Option<&str> {
@@ -152,9 +172,10 @@ impl Choice {
 
     /// The absolute path of each file that TLS needs, by the name of its setting.
     pub fn tls_files(&self, data: &Path) -> Vec<(&'static str, PathBuf)> {
-        let named = TLS_FILES.into_iter().map(|(name, default)| (name, self.get(name).unwrap_or(default)));
-        named
-            .filter(|(_, file)| self.is_on("ssl") && !file.is_empty())
+        // Those without a default are also used beside Holdfast's certificate.
+        let used = TLS_FILES.into_iter().filter(|(_, default)| self.is_on("ssl") || default.is_empty());
+        used.map(|(name, default)| (name, self.get(name).unwrap_or(default)))
+            .filter(|(_, file)| !file.is_empty())
             .map(|(name, file)| (name, data.join(file)))
             .collect()
     }

@@ -7,7 +7,7 @@ use super::{
 use crate::postgresql::host::USER;
 use cluster_core::{
     database::duty::Orders,
-    ledger::{ClientTls, REPLICATION_USER},
+    ledger::{ClientTls, DatabaseSpec, REPLICATION_USER},
 };
 use std::{
     net::{IpAddr, SocketAddr},
@@ -16,6 +16,12 @@ use std::{
 
 /// Stands for rules that can't be used, if no earlier ones are known.
 pub const REJECT_ALL: &str = "host all all all reject\n";
+/// The same for the rules of the workload, which `allow` follows.
+pub const NO_RULES: &str = "# The rules in `logins` aren't used.\n";
+
+pub fn of_workload(spec: &DatabaseSpec) -> String {
+    spec.logins.iter().flat_map(|rule| [rule, "\n"]).collect()
+}
 
 /// The rules of `pg_hba.conf` or `pg_ident.conf`, one in each line, without comments and references to other files.
 pub fn read(reader: &mut Reader, file: &Path) -> String {
@@ -189,7 +195,7 @@ pub fn render(choice: &Choice, orders: &Orders) -> String {
     networks.extend(
         hosts.iter().flatten().map(|host| format!("{}/{}", host.ip(), if host.is_ipv4() { 32 } else { 128 })),
     );
-    networks.extend(orders.spec.allow.iter().cloned());
+    networks.extend(choice.allowed_networks.iter().cloned());
     // The address of a host that is known by its name may change.
     let of_standbys = if hosts.contains(&None) { &["all".to_owned()] } else { &networks[..] };
 
@@ -205,9 +211,8 @@ pub fn render(choice: &Choice, orders: &Orders) -> String {
     text += &rules(&format!("replication,postgres {REPLICATION_USER}"), of_standbys);
     text += &choice.logins;
     text += &choice.workload_logins;
-    // Whoever writes rules wants no others, even while those rules have a mistake.
-    if !orders.spec.logins.is_empty() {
-        return text + &rules("all all", &orders.spec.allow);
+    if !choice.workload_logins.is_empty() {
+        return text + &rules("all all", &choice.allowed_networks);
     }
     if !choice.is_adopted {
         return text + &rules("all all", &networks);
@@ -217,13 +222,13 @@ pub fn render(choice: &Choice, orders: &Orders) -> String {
     for user in orders.spec.users.keys().filter(needs_rule) {
         text += &rules(&format!("all \"{}\"", user.replace('"', "\"\"")), &networks);
     }
-    text + &rules("all all", &orders.spec.allow)
+    text + &rules("all all", &choice.allowed_networks)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster_core::ledger::{DatabaseSpec, Secret};
+    use cluster_core::ledger::Secret;
     use std::fs;
 
     #[test]
@@ -276,6 +281,17 @@ mod tests {
             by_tcp,
             ["hostnossl all,replication all all reject", of_standbys, "host all all all trust", rule]
         );
+    }
+
+    #[test]
+    fn the_present_rules_stay_until_the_new_ones_have_passed_their_trial() {
+        let in_use = Choice { allowed_networks: vec!["10.1.0.0/16".to_owned()], ..Choice::default() };
+        let spec = DatabaseSpec { logins: vec!["host a b all md5".to_owned()], ..DatabaseSpec::default() };
+        let first = Choice { workload_logins: of_workload(&spec), ..Choice::default() }.minimal();
+        let orders = Orders::preview(spec, 1);
+        let present = "host all all samenet scram-sha-256\nhost all all 10.1.0.0/16 scram-sha-256\n";
+        assert!(render(&in_use, &orders).ends_with(present));
+        assert!(render(&first, &orders).ends_with(NO_RULES), "a new server has no present rules");
     }
 
     #[test]

@@ -58,10 +58,12 @@ pub struct Config {
     socket_directories: Vec<String>,
     /// What is wrong with the administrator's files.
     file_problems: Vec<String>,
-    /// The file of `ALTER SYSTEM` was changed since the last `write`.
-    has_cleaned: bool,
+    /// The file of `ALTER SYSTEM` or a certificate has changed since the last `write`.
+    needs_reload: bool,
     /// As in the files that were written last.
     tls: ServerTls,
+    /// This run of the server has read the files beside Holdfast's certificate, and keeps them if they become unusable.
+    has_read_tls_files: bool,
 }
 
 pub struct Update {
@@ -69,17 +71,23 @@ pub struct Update {
 }
 
 impl Config {
-    pub fn open(host: &Host) -> Self {
+    pub fn open(host: &Host, spec: &DatabaseSpec) -> Self {
+        let mut good = verdict::load_good(host);
+        // Release 0.3 has used these networks without a trial, and hasn't saved them.
+        if let Some(good) = good.as_mut().filter(|good| good.allowed_networks.is_empty()) {
+            good.allowed_networks.clone_from(&spec.allow);
+        }
         Self {
             host: host.clone(),
-            good: verdict::load_good(host),
+            good,
             in_use: Choice::default(),
             standing: Standing::Unknown,
             trial: Task::default(),
             socket_directories: Vec::new(),
             file_problems: Vec::new(),
-            has_cleaned: false,
+            needs_reload: false,
             tls: ServerTls::Off,
+            has_read_tls_files: false,
         }
     }
 
@@ -109,6 +117,7 @@ impl Config {
             }
         }
         self.review(orders)?;
+        self.has_read_tls_files = false;
         self.socket_directories = self.in_use.socket_directories();
         Ok(())
     }
@@ -135,11 +144,12 @@ impl Config {
             self.take(verdict, orders)?;
         }
         let data = &self.host.path;
-        self.has_cleaned |= altered::clean(data, &orders.spec, &[])?.has_changed;
+        self.needs_reload |= altered::clean(data, &orders.spec, &[])?.has_changed;
         let (wanted, faults) = Choice::read(data, &orders.spec, self.good.as_ref());
         self.file_problems =
             faults.iter().map(|fault| format!("{fault}, so changes of that file aren't used")).collect();
         self.file_problems.extend(altered::problems(data));
+        self.file_problems.extend(tls::problem(data, &orders.spec, &self.in_use));
         let is_known = match &self.standing {
             Standing::Probation => wanted == self.in_use,
             Standing::Judged(verdict) => verdict.is_valid_for(&self.host, &wanted),
@@ -164,13 +174,16 @@ impl Config {
                 reversals.push(Reversal { name, earlier, reason: &refusal.text });
             }
         }
-        self.has_cleaned |= altered::clean(&self.host.path, &orders.spec, &reversals)?.has_changed;
+        self.needs_reload |= altered::clean(&self.host.path, &orders.spec, &reversals)?.has_changed;
         // From now on the comments in that file report these refusals.
         let reversed: Vec<Change> = reversals.iter().map(|reversal| Change::of(reversal.name)).collect();
         verdict.refusals.retain(|refusal| !reversed.contains(&refusal.change));
         self.in_use = verdict.accepted.clone();
         if verdict.restart_failure.is_none() {
             self.good = Some(verdict.accepted.clone());
+            let has_own_files = !self.in_use.tls_files(&self.host.path).is_empty();
+            self.needs_reload |=
+                has_own_files && self.verdict().is_none_or(|last| !last.has_same_files(&verdict));
         }
         self.standing = Standing::Judged(Box::new(verdict));
         Ok(())
@@ -189,7 +202,11 @@ impl Config {
                 .filter(|(name, value)| !choice::is_overruled(&orders.spec, name, value)),
         );
         let (tls, of_tls) = tls::choose(host, message, in_use);
-        chosen.extend(of_tls);
+        let begins_tls = !of_tls.is_empty() && !self.has_read_tls_files;
+        let turned_off =
+            if begins_tls { tls::without_unusable_files(&host.path, in_use) } else { parse::Values::new() };
+        let reads_tls_files = !of_tls.is_empty() && turned_off.is_empty();
+        chosen.extend(of_tls.into_iter().chain(turned_off));
         if self.manages_archive(&orders.spec) {
             chosen.extend(pgbackrest::archive_settings(host));
         }
@@ -202,8 +219,9 @@ impl Config {
             (host.run.join("pg_ident.conf"), in_use.user_maps.clone()),
             (host.config_file(), [HEADER, &parse::lines(&chosen), &of_role].concat()),
         ]))?;
-        update.has_changed |= std::mem::take(&mut self.has_cleaned);
+        update.has_changed |= std::mem::take(&mut self.needs_reload);
         self.tls = tls;
+        self.has_read_tls_files = reads_tls_files;
         Ok(update)
     }
 

@@ -32,6 +32,7 @@ impl Change {
         }
         if *self == Self::WorkloadLogins {
             to.workload_logins.clone_from(&wanted.workload_logins);
+            to.allowed_networks.clone_from(&wanted.allowed_networks);
         }
         for (from, to) in [
             (&wanted.files, &mut to.files),
@@ -71,7 +72,8 @@ fn changes(good: &Choice, wanted: &Choice) -> Vec<Change> {
     if (&good.logins, &good.user_maps) != (&wanted.logins, &wanted.user_maps) {
         changes.insert(Change::Logins);
     }
-    if good.workload_logins != wanted.workload_logins {
+    if (&good.workload_logins, &good.allowed_networks) != (&wanted.workload_logins, &wanted.allowed_networks)
+    {
         changes.insert(Change::WorkloadLogins);
     }
     changes.into_iter().collect()

@@ -8,7 +8,7 @@ use super::{
     choice::Choice,
     logins, needs,
     parse::{line, lines},
-    render, update_files,
+    render, tls, update_files,
 };
 use crate::background::Streak;
 use crate::postgresql::{
@@ -18,6 +18,7 @@ use crate::postgresql::{
     host::Host,
     process::{self, Messages, Process},
     session::{self, Session, SessionError},
+    wal::USUAL_SEGMENT_BYTES,
 };
 use cluster_core::database::duty::Orders;
 use postgres_protocol::escape::escape_literal;
@@ -175,7 +176,9 @@ impl<'t> Trial<'t> {
 
     fn write(&self, choice: &Choice) -> Result<()> {
         empty_directory(self.run.clone())?;
-        let mut text = lines(&render::chosen(self.host, &self.orders.spec, choice)) + &lines(&choice.altered);
+        let mut text = lines(&render::chosen(self.host, &self.orders.spec, choice));
+        text += &lines(&tls::for_trial(self.host, &self.orders.spec, choice));
+        text += &lines(&choice.altered);
         text.extend(choice.tls_files(&self.host.path).iter().map(|(name, file)| line(name, file.display())));
         let files = [
             ("postgresql.conf", text),
@@ -204,7 +207,8 @@ impl<'t> Trial<'t> {
     fn create_scratch(&self) -> Result<()> {
         let dir = empty_directory(self.scratch_dir())?;
         // The valid values of some settings depend on it.
-        let segment_bytes = Control::read(self.host)?.layout.segment_bytes;
+        let segment_bytes =
+            Control::read(self.host).map_or(USUAL_SEGMENT_BYTES, |control| control.layout.segment_bytes);
         check_space(&dir, EMPTY_DATABASE_BYTES + segment_bytes)?;
         let mut initdb = self.host.command("initdb");
         initdb.arg(format!("--wal-segsize={}", segment_bytes >> 20));

@@ -75,6 +75,10 @@ impl Verdict {
         verdict
     }
 
+    pub fn has_same_files(&self, other: &Self) -> bool {
+        self.stamps == other.stamps
+    }
+
     pub fn is_valid_for(&self, host: &Host, wanted: &Choice) -> bool {
         let has_failure = self.restart_failure.is_some() || !self.refusals.is_empty();
         self.wanted == *wanted

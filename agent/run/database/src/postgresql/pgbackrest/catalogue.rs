@@ -3,19 +3,18 @@
 use super::{Fault, Repository, STANZA, program};
 use crate::postgresql::{
     error::{Error, Result},
-    wal::{Layout, Lsn, Segment},
+    wal::{Layout, Lsn, Segment, USUAL_SEGMENT_BYTES},
     work::Runner,
 };
 use cluster_core::time::WallTime;
 use serde::Deserialize;
 use std::{collections::BTreeMap, time::Duration};
 
-const DIRECTORY_ANSWERS_WITHIN: Duration = Duration::from_secs(20);
 const INFO_WITHIN: Duration = Duration::from_secs(90);
 const LISTED_WITHIN: Duration = Duration::from_secs(900);
 /// The codes of a stanza that works, doesn't exist, has no backup, or is only partly created.
-const READABLE: [u32; 4] = [0, 1, 2, 3];
-const USUAL_SEGMENT_BYTES: u64 = 16 << 20;
+const READABLE: [u32; 4] = [0, 1, 2, NO_INDEX];
+const NO_INDEX: u32 = 3;
 const QUOTED_CHARACTERS: usize = 300;
 
 #[derive(Debug, Default)]
@@ -182,10 +181,16 @@ impl Catalogue {
     pub fn read(repository: &Repository, segment_bytes: Option<u64>, runner: &Runner) -> Result<Self> {
         program::check_installed(repository.host.version)?;
         repository.write_config()?;
-        repository.check_directory(&runner.within(DIRECTORY_ANSWERS_WITHIN))?;
+        repository.check_directory(runner)?;
         let mut info = parse_info(
             &runner.within(INFO_WITHIN).run(&mut repository.command(&["--output=json", "info"]))?,
         )?;
+        if info.repo.iter().any(|repository| repository.status.code == NO_INDEX) {
+            let mut list = repository.command(&["--filter=F$", "repo-ls", &format!("backup/{STANZA}")]);
+            if !runner.within(INFO_WITHIN).run(&mut list)?.trim().is_empty() {
+                return Err(Fault::NoIndex.into());
+            }
+        }
         info.db.sort_by_key(|database| database.id);
         let mut archives = Vec::new();
         for database in &info.db {
@@ -210,6 +215,13 @@ impl Catalogue {
 
     pub fn last_write(&self) -> Option<WallTime> {
         self.archives.iter().flat_map(|archive| archive.segments.values().copied()).max()
+    }
+
+    /// Whether data of this system that has reached this segment has all that the repository has.
+    pub fn is_continued_by(&self, system: u64, reached: Segment) -> bool {
+        let is_past =
+            |segment: &Segment| (segment.timeline, segment.start) <= (reached.timeline, reached.start);
+        self.archives.last().is_none_or(|last| last.system == system && last.segments.keys().all(is_past))
     }
 
     pub fn newest_backup(&self) -> Option<&Backup> {

@@ -1,12 +1,16 @@
 //! The continuous backup, by the program pgBackRest. docs/internals/adr/0025-database-care.md has the design.
 //!
 //! `catalogue` reads what a repository has, `routes` finds the times that it can restore, `recovery` restores one of them
-//! into a directory, and `restores` does that for the server. The primary's part is `primary::backups`.
+//! into a directory with the help of `replay`, and `restores` does that for the server. The primary's part is
+//! `primary::backups`, and that of the other servers is `lookout`.
 
 pub mod catalogue;
+mod last_transaction;
 pub mod location;
+pub mod lookout;
 pub mod program;
 mod recovery;
+mod replay;
 pub mod restores;
 pub mod routes;
 
@@ -16,23 +20,29 @@ use super::{
     host::{Host, SOCKETS},
     work::Runner,
 };
-use crate::protocol::{Message, RepositoryAccess};
+use crate::{
+    confinement,
+    protocol::{Message, RepositoryAccess},
+};
+use cluster_core::ledger::ArchiveSpec;
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
     process::Command,
+    time::Duration,
 };
 
 /// Each database has a repository of its own, so the name is the same for all.
 const STANZA: &str = "main";
 const DAY_MS: u64 = 86_400_000;
 /// A command that hangs on a network file system is killed after this many seconds, and the server repeats it.
-const SEGMENT_WITHIN_S: u32 = 120;
+const SEGMENT_WITHIN_S: u64 = 120;
 /// The exit code of `archive-get` for a file that isn't in the repository.
-const NOT_FOUND: u8 = 1;
-/// PostgreSQL takes a lower code of `restore_command` for the end of the archive, and would promote too early.
-const ABORTS_RECOVERY: u8 = 200;
+const NOT_FOUND: i32 = 1;
+const DIRECTORY_ANSWERS_WITHIN: Duration = Duration::from_secs(20);
+/// In `Host::run`.
+const LOCKS: &str = "pgbackrest-locks";
 
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
@@ -59,7 +69,7 @@ pub enum Fault {
     )]
     Unreadable(String),
     #[error(
-        "the repository no longer has its backups: mount it, or if they are gone for good, run `holdfast backup now {0} --start-over`"
+        "the repository no longer has its backups: mount the directory that all hosts share, or if they are gone for good, run `holdfast backup now {0} --start-over`"
     )]
     Vanished(String),
     #[error(
@@ -81,7 +91,7 @@ pub enum Fault {
     )]
     NoBackup(u32),
     #[error(
-        "the recovery hasn't reached its target. If the archive has no later commit, restore with `--at latest`. PostgreSQL says: {0}"
+        "the recovery hasn't reached its target; `holdfast backup list` shows what the archive covers. PostgreSQL says: {0}"
     )]
     NotReached(String),
     #[error(
@@ -89,8 +99,45 @@ pub enum Fault {
          earlier time, or restore up to the gap with `--at latest --accept-loss`"
     )]
     Gap(String),
+    #[error("this host finds no backups in {0}. All hosts must share that directory: mount it here")]
+    NotShared(PathBuf),
+    #[error("the repository has backups, but its files backup.info and backup.info.copy are missing")]
+    NoIndex,
+    #[error(
+        "the repository has backups of other or newer data than {0}, so that isn't adopted. To restore them, stop its server and \
+         move the directory away. To adopt it, choose another `to`"
+    )]
+    NotTheArchivedData(PathBuf),
+    #[error(
+        "the newest data in the archive is of PostgreSQL {0}. Delete the workload, and apply its file with version = {0}"
+    )]
+    OtherVersion(u32),
+    #[error(
+        "the primary hasn't archived its newest commits within a minute; see `holdfast backup list`. Try again when the \
+         archive works, or restore without them with `--at latest --accept-loss`"
+    )]
+    NotArchived,
+    #[error("the recovery has ended at the position {0}, before its target; the WAL there may be damaged")]
+    EndedEarly(String),
+    #[error("the backup {0} can't be restored: {1}")]
+    Backup(String, String),
+    #[error("the restored database {0} doesn't open: {1}")]
+    NotOpened(String, String),
+    #[error(
+        "the backup has tablespaces, which are outside the directory that a recovery may write to. Restore it with \
+         pgBackRest on another host"
+    )]
+    Tablespaces,
+    #[error("the recovery can't be confined to its directory: {0}")]
+    NotConfined(std::io::Error),
     #[error("the check of the checksums has failed: {0}")]
     Checksums(String),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fetched {
+    File,
+    Nothing,
 }
 
 /// One repository, as this host reaches it.
@@ -105,13 +152,15 @@ pub struct Repository {
 impl Repository {
     /// That of the section `archive`.
     pub fn own(host: &Host, message: &Message) -> Option<Result<Self>> {
-        let archive = message.orders.spec.archive.as_ref()?;
+        Some(Self::of_archive(host, message.orders.spec.archive.as_ref()?, message.archive.as_ref()))
+    }
+
+    pub fn of_archive(host: &Host, archive: &ArchiveSpec, access: Option<&RepositoryAccess>) -> Result<Self> {
         let retention = [
             ("repo1-retention-full-type", "time".to_owned()),
             ("repo1-retention-full", archive.keep_ms.div_ceil(DAY_MS).to_string()),
         ];
-        let access = message.archive.as_ref();
-        Some(Self::new(host, own_config_file(host), (&archive.to, &host.workload), access, &retention))
+        Self::new(host, own_config_file(host), (&archive.to, &host.workload), access, &retention)
     }
 
     /// That of the database whose data a new one begins with.
@@ -135,7 +184,9 @@ impl Repository {
             options.push(("repo1-cipher-pass", password.map_err(Fault::Password)?));
         }
         options.extend_from_slice(more);
-        options.push(("lock-path", host.run.join("pgbackrest-locks").display().to_string()));
+        options.push(("lock-path", host.run.join(LOCKS).display().to_string()));
+        // A restore empties it, and the default may belong to the administrator's own pgBackRest.
+        options.push(("spool-path", host.run.join("pgbackrest-spool").display().to_string()));
         if options.iter().any(|(_, value)| value.trim().is_empty() || value.contains(char::is_control)) {
             return Err(Fault::NotOneLine.into());
         }
@@ -156,9 +207,7 @@ impl Repository {
     fn check_directory(&self, runner: &Runner) -> Result<()> {
         let Some(root) = self.directory.as_deref().and_then(Path::parent) else { return Ok(()) };
         let unusable = |why: String| Error::from(Fault::Directory(root.to_owned(), why));
-        // A child can be killed while it waits for a network file system.
-        let mut list = self.host.command("/bin/ls");
-        match runner.run(list.arg("-d").arg(root.join("."))) {
+        match self.look_at(&root.join("."), runner) {
             Err(Error::Exited(exit)) => return Err(unusable(exit.last_lines)),
             other => other?,
         };
@@ -166,6 +215,23 @@ impl Repository {
             Some(point) => Err(unusable(format!("{} is in /etc/fstab, but isn't mounted", point.display()))),
             None => Ok(()),
         }
+    }
+
+    /// Fails if the repository is a directory in which this host sees no backups.
+    fn check_shared(&self, runner: &Runner) -> Result<()> {
+        let Some(directory) = &self.directory else { return Ok(()) };
+        match self.look_at(&directory.join("backup").join(STANZA), runner) {
+            Err(Error::Exited(_)) => Err(Fault::NotShared(directory.clone()).into()),
+            other => other,
+        }
+    }
+
+    /// A child can be killed while it waits for a network file system.
+    fn look_at(&self, path: &Path, runner: &Runner) -> Result<()> {
+        runner
+            .within(DIRECTORY_ANSWERS_WITHIN)
+            .run(self.host.command("/bin/ls").arg("-d").arg(path))
+            .map(drop)
     }
 
     pub fn command(&self, arguments: &[&str]) -> Command {
@@ -203,12 +269,23 @@ impl Repository {
         Ok(())
     }
 
-    /// PostgreSQL runs it in the data directory.
-    fn restore_command(&self) -> String {
-        format!(
-            "{} --pg1-path=\"$PWD\" archive-get %f \"%p\" || {{ test $? = {NOT_FOUND} && exit {NOT_FOUND}; exit {ABORTS_RECOVERY}; }}",
-            shell_words(&self.config_file)
-        )
+    /// A command that can write only to this data directory.
+    fn command_in(&self, data: &Path, arguments: &[&str]) -> Result<Command> {
+        let locks = self.host.run.join(LOCKS);
+        holdfast_common::files::create_dir(&locks)?;
+        let mut command = self.command(&[&format!("--pg1-path={}", data.display())]);
+        confinement::limit_writes(command.args(arguments), &[data, &locks]).map_err(Fault::NotConfined)?;
+        Ok(command)
+    }
+
+    /// Gets a segment or a history for this data. `file` is in the data directory.
+    fn fetch(&self, data: &Path, name: &str, file: &Path, runner: &Runner) -> Result<Fetched> {
+        let mut command = self.command_in(data, &["archive-get", name])?;
+        let (exit, _) = runner.within(Duration::from_secs(SEGMENT_WITHIN_S)).finish(command.arg(file))?;
+        match exit.status.code() {
+            Some(NOT_FOUND) => Ok(Fetched::Nothing),
+            _ => exit.into_result().map(|()| Fetched::File),
+        }
     }
 }
 
@@ -216,19 +293,15 @@ fn own_config_file(host: &Host) -> PathBuf {
     host.run.join("pgbackrest.conf")
 }
 
-/// The paths are Holdfast's own, and need no quotes.
-fn shell_words(config_file: &Path) -> String {
-    format!(
-        "timeout -s KILL {SEGMENT_WITHIN_S} {} --config={} --stanza={STANZA}",
-        program::path().display(),
-        config_file.display()
-    )
-}
-
 /// The settings with which a server archives its WAL.
 pub fn archive_settings(host: &Host) -> BTreeMap<String, String> {
     // PostgreSQL restarts its archiver without counting a failure if the command was killed.
-    let command = format!("{} archive-push \"%p\" || exit 1", shell_words(&own_config_file(host)));
+    // The paths are Holdfast's own, and need no quotes.
+    let command = format!(
+        "timeout -s KILL {SEGMENT_WITHIN_S} {} --config={} --stanza={STANZA} archive-push \"%p\" || exit 1",
+        program::path().display(),
+        own_config_file(host).display()
+    );
     let settings = [
         ("archive_mode", "on".to_owned()),
         ("archive_command", command),

@@ -1,28 +1,33 @@
-//! Restores a backup into a directory, and replays the archive with a private server. The result is a database that has
-//! started, was checked, and has stopped in order.
+//! Restores a backup into a directory, and replays the archive. The result is a database that has started, was compared
+//! with the request, and has stopped in order.
 
-use super::{Fault, Repository, catalogue::Catalogue, routes::Route};
-use crate::postgresql::{
-    config::{altered, parse::lines, update_files},
-    control::{Control, LockFile, Phase},
-    error::{Error, Result},
-    files::{check_space, empty_directory},
-    host::Host,
-    primary::timelines,
-    process::{Messages, Process},
-    session::{self, Session},
-    work::Runner,
+use super::{
+    Fault, Repository, STANZA,
+    catalogue::Catalogue,
+    last_transaction,
+    replay::{Replay, Replayed, Stop},
+    routes::Route,
+};
+use crate::{
+    postgresql::{
+        config::altered,
+        control::Control,
+        error::{Error, Result},
+        files::{check_space, empty_directory},
+        host::Host,
+        primary::timelines,
+        work::Runner,
+    },
+    say,
 };
 use cluster_core::{
     database::archive::Branch,
-    ledger::RestorePoint,
-    time::{WallTime, date_and_time},
+    ledger::{RestorePoint, RestoredState},
+    time::WallTime,
 };
-use holdfast_common::clock;
+use holdfast_common::{clock, files};
 use std::{
-    collections::BTreeMap,
     fs,
-    path::Path,
     time::{Duration, Instant},
 };
 
@@ -32,24 +37,7 @@ const ROUTES_TRIED: usize = 2;
 const GAP_CLOSES_WITHIN: Duration = Duration::from_secs(15);
 /// A primary with changes archives more often than this.
 const SILENT_FOR: Duration = Duration::from_secs(45);
-const STOPS_WITHIN: Duration = Duration::from_secs(3_600);
 const ALTERED_ASIDE: &str = "postgresql.auto.conf.holdfast";
-
-/// The server has no clients, starts no worker of an extension, and archives nothing: its timeline would mislead the
-/// next restore. It logs only the cause of a failure.
-const PRIVATE: [(&str, &str); 11] = [
-    ("listen_addresses", ""),
-    ("archive_mode", "off"),
-    ("hot_standby", "off"),
-    ("wal_log_hints", "on"),
-    ("autovacuum", "off"),
-    ("max_logical_replication_workers", "0"),
-    ("max_wal_size", "256MB"),
-    ("huge_pages", "off"),
-    ("log_min_messages", "fatal"),
-    ("log_line_prefix", ""),
-    ("cluster_name", "holdfast-recovery"),
-];
 
 pub struct Recovery {
     pub repository: Repository,
@@ -59,11 +47,15 @@ pub struct Recovery {
     pub target: Host,
     pub point: RestorePoint,
     pub present: Option<Branch>,
+    /// Some host has seen backups in the repository.
+    pub expects_backups: bool,
+    /// How many older backups are tried if the best one is damaged.
+    pub substitutes: usize,
 }
 
 impl Recovery {
     /// After an error, nothing is left of it.
-    pub fn run(&self, runner: &Runner) -> Result<()> {
+    pub fn run(&self, runner: &Runner) -> Result<RestoredState> {
         let outcome = self.try_routes(runner);
         let _absent = fs::remove_dir_all(&self.target.run);
         outcome.inspect_err(|_| drop(fs::remove_dir_all(&self.target.path)))
@@ -87,18 +79,22 @@ impl Recovery {
         let began = Instant::now();
         loop {
             let catalogue = Catalogue::read(&self.repository, self.segment_bytes, runner)?;
-            let best = catalogue.routes_to(None, self.target.version, self.present).first().copied();
-            match best.filter(|route| self.point == RestorePoint::Latest && route.ends_at_gap(self.present)) {
-                None => return Ok(catalogue),
-                Some(route) if began.elapsed() >= GAP_CLOSES_WITHIN => {
-                    return Err(Fault::Gap(date_and_time(route.to)).into());
+            if self.expects_backups && catalogue.archives.is_empty() {
+                self.repository.check_shared(runner)?;
+            }
+            match (self.point, catalogue.check_end_is_reached(self.target.version, self.present)) {
+                (RestorePoint::At(_), _) | (_, Ok(())) | (RestorePoint::BeforeGap, Err(Fault::Gap(_))) => {
+                    return Ok(catalogue);
                 }
-                Some(_) => runner.sleep(GAP_CLOSES_WITHIN / 3)?,
+                (_, Err(Fault::Gap(_))) if began.elapsed() < GAP_CLOSES_WITHIN => {
+                    runner.sleep(GAP_CLOSES_WITHIN / 3)?
+                }
+                (_, Err(fault)) => return Err(fault.into()),
             }
         }
     }
 
-    fn try_routes(&self, runner: &Runner) -> Result<()> {
+    fn try_routes(&self, runner: &Runner) -> Result<RestoredState> {
         let catalogue = self.read_catalogue(runner)?;
         // An earlier state isn't the end of the archive.
         let tried = if self.point.time().is_some() { ROUTES_TRIED } else { 1 };
@@ -106,7 +102,7 @@ impl Recovery {
         for route in
             catalogue.routes_to(self.point.time(), self.target.version, self.present).iter().take(tried)
         {
-            match self.follow(route, &runner.filling(&self.target.aside)) {
+            match self.try_backups(&catalogue, route, &runner.filling(&self.target.aside)) {
                 Err(Error::Archive(failure @ Fault::NotReached(_))) => {
                     first_failure = first_failure.or(Some(failure));
                 }
@@ -116,87 +112,108 @@ impl Recovery {
         Err(first_failure.unwrap_or(Fault::NoBackup(self.target.version)).into())
     }
 
-    fn follow(&self, route: &Route<'_>, runner: &Runner) -> Result<()> {
-        let data = &empty_directory(self.target.path.clone())?;
-        check_space(data, route.backup.bytes.saturating_add(WAL_BYTES))?;
-        let (set, path) = (format!("--set={}", route.backup.label), format!("--pg1-path={}", data.display()));
-        runner.run(&mut self.repository.command(&[&set, &path, "--type=none", "restore"]))?;
-        timelines::reserve(data, route.timeline, route.archive.highest_timeline())?;
-        for (file, is_wanted) in [("recovery.signal", true), ("standby.signal", false)] {
-            let file = data.join(file);
-            let done = if is_wanted { fs::write(&file, "") } else { fs::remove_file(&file).or(Ok(())) };
-            done.map_err(Error::file(&file))?;
+    fn try_backups(
+        &self,
+        catalogue: &Catalogue,
+        route: &Route<'_>,
+        runner: &Runner,
+    ) -> Result<RestoredState> {
+        let mut outcome = self.follow(catalogue, route, runner);
+        for older in catalogue.substitutes_for(route).iter().take(self.substitutes) {
+            let Err(Error::Archive(fault @ (Fault::Backup(..) | Fault::NotOpened(..)))) = &outcome else {
+                break;
+            };
+            say(&format!("{fault}; the older backup {} is tried", older.backup.label));
+            outcome = self.follow(catalogue, older, runner);
         }
-        // ALTER SYSTEM would override the private settings.
-        let (altered, aside) = (data.join(altered::NAME), data.join(ALTERED_ASIDE));
-        let has_altered = fs::rename(&altered, &aside).is_ok();
-        self.replay(route, runner)?;
-        if has_altered {
-            fs::rename(&aside, &altered).map_err(Error::file(&altered))?;
-        }
-        Ok(holdfast_common::files::sync_parent(&altered)?)
+        outcome
     }
 
-    fn replay(&self, route: &Route<'_>, runner: &Runner) -> Result<()> {
-        let target = &self.target;
-        let mut command = target.command("postgres");
-        command
-            .arg("-D")
-            .arg(&target.path)
-            .arg(format!("--config-file={}", self.write_settings(route)?.display()));
-        let mut server = Process::start(&mut command, Messages::OnlyQuoted)?;
-        let mut wait = || {
-            while LockFile::read(&target.path).phase() != Phase::Ready {
-                match server.exit() {
-                    Some(exit) if self.point.time().is_some() => {
-                        return Err(Fault::NotReached(exit.last_lines).into());
-                    }
-                    Some(exit) => return Err(exit.into()),
-                    None => runner.pause()?,
-                }
+    fn follow(&self, catalogue: &Catalogue, route: &Route<'_>, runner: &Runner) -> Result<RestoredState> {
+        let replay = Replay { repository: &self.repository, target: &self.target, route, runner };
+        self.unpack(route, runner)?;
+        let replayed = match self.point {
+            RestorePoint::At(time) => {
+                let replayed = self.replay_to_time(catalogue, &replay, time)?;
+                self.without_later_removal(&replay, replayed)?
             }
-            read_catalogues(&session::socket_in(&target.run, target.port))
+            RestorePoint::Latest => replay_whole(&replay)?,
+            RestorePoint::BeforeGap => replay.run(Stop::EndOfArchive)?,
         };
-        let outcome = wait();
-        if server.exit().is_none() {
-            server.stop(if outcome.is_ok() { STOPS_WITHIN } else { Duration::ZERO });
+        if let Some(fault) = replayed.failure {
+            return Err(fault.into());
         }
-        outcome?;
-        if Control::read(target)?.is_shut_down { Ok(()) } else { Err(Error::NoCleanStop) }
+        self.rename_if_there(ALTERED_ASIDE, altered::NAME)?;
+        Ok(RestoredState {
+            last_transaction_at: replayed.last_transaction_at,
+            invalid_databases: replayed.invalid_databases.join(", "),
+        })
     }
 
-    fn write_settings(&self, route: &Route<'_>) -> Result<std::path::PathBuf> {
-        let target = &self.target;
-        let run = empty_directory(target.run.clone())?;
-        let [config, logins, maps] =
-            ["postgresql.conf", "pg_hba.conf", "pg_ident.conf"].map(|name| run.join(name));
-        let mut settings: BTreeMap<String, String> =
-            PRIVATE.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        let mut set = |name: &str, value: String| settings.insert(name.to_owned(), value);
-        for (name, value) in Control::read(target)?.limits {
-            set(name, value.to_string());
+    fn unpack(&self, route: &Route<'_>, runner: &Runner) -> Result<()> {
+        let (data, label) = (&empty_directory(self.target.path.clone())?, &route.backup.label);
+        self.check_no_tablespaces(label, runner)?;
+        check_space(data, route.backup.bytes.saturating_add(WAL_BYTES))?;
+        let mut restore =
+            self.repository.command_in(data, &[&format!("--set={label}"), "--type=none", "restore"])?;
+        match runner.run(&mut restore) {
+            Err(Error::Exited(exit)) => return Err(Fault::Backup(label.clone(), exit.last_lines).into()),
+            other => other?,
+        };
+        timelines::reserve(data, route.timeline, route.archive.highest_timeline())?;
+        files::replace(&data.join("recovery.signal"), &[])?;
+        files::remove(&data.join("standby.signal"))?;
+        // ALTER SYSTEM would override the private settings.
+        self.rename_if_there(altered::NAME, ALTERED_ASIDE)
+    }
+
+    /// pgBackRest would restore them to the directories that the running database uses.
+    fn check_no_tablespaces(&self, label: &str, runner: &Runner) -> Result<()> {
+        let mut get =
+            self.repository.command(&["repo-get", &format!("backup/{STANZA}/{label}/backup.manifest")]);
+        // The restore itself reports a manifest that can't be read.
+        let (_, manifest) = runner.finish(&mut get)?;
+        let has_tablespaces = manifest.lines().any(|line| line.starts_with("pg_tblspc/"));
+        if has_tablespaces { Err(Fault::Tablespaces.into()) } else { Ok(()) }
+    }
+
+    fn rename_if_there(&self, from: &str, to: &str) -> Result<()> {
+        let [from, to] = [from, to].map(|name| self.target.path.join(name));
+        if from.exists() {
+            fs::rename(from, &to).map_err(Error::file(&to))?;
         }
-        set("hba_file", logins.display().to_string());
-        set("ident_file", maps.display().to_string());
-        set("unix_socket_directories", run.display().to_string());
-        set("port", target.port.to_string());
-        set("restore_command", self.repository.restore_command());
-        // The archive lacks the history of a timeline that began before it.
-        let is_of_backup = route.timeline == route.backup.timeline;
-        set(
-            "recovery_target_timeline",
-            if is_of_backup { "current".to_owned() } else { route.timeline.to_string() },
+        Ok(files::sync_parent(&to)?)
+    }
+
+    /// PostgreSQL reaches a time only if it finds a later transaction, which the end of a history lacks.
+    fn replay_to_time(&self, catalogue: &Catalogue, replay: &Replay<'_>, time: WallTime) -> Result<Replayed> {
+        match replay.run(Stop::Time(time)) {
+            Err(Error::Archive(fault @ Fault::NotReached(_)))
+                if catalogue.is_closed_after(replay.route, time, self.present) =>
+            {
+                let replayed = replay_whole(replay)?;
+                if replayed.last_transaction_at <= Some(time) { Ok(replayed) } else { Err(fault.into()) }
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// A replay to a time includes the beginning of the next transaction, and `DROP DATABASE` acts before its commit. If a
+    /// database is affected, a second replay stops right after the last transaction that is wanted.
+    fn without_later_removal(&self, replay: &Replay<'_>, first: Replayed) -> Result<Replayed> {
+        if first.invalid_databases.is_empty() && first.failure.is_none() {
+            return Ok(first);
+        }
+        say(
+            "a restored database doesn't open, so the recovery is repeated up to the last wanted transaction",
         );
-        if let Some(time) = self.point.time() {
-            set("recovery_target_time", timestamp(time));
-            set("recovery_target_action", "promote".to_owned());
+        let stop = last_transaction::stop_before(first.position, replay)?;
+        self.unpack(replay.route, replay.runner)?;
+        let second = replay.run(stop)?;
+        if second.last_transaction_at < first.last_transaction_at {
+            return Err(Fault::EndedEarly(second.position.to_string()).into());
         }
-        update_files([
-            (config.clone(), lines(&settings)),
-            (logins, "local all all peer\n".to_owned()),
-            (maps, String::new()),
-        ])?;
-        Ok(config)
+        Ok(second)
     }
 
     /// Reads each page of the result, if the database has checksums.
@@ -211,15 +228,12 @@ impl Recovery {
     }
 }
 
-fn read_catalogues(socket: &Path) -> Result<()> {
-    for name in Session::for_work(socket)?.databases()? {
-        Session::in_database(socket, &name)?
-            .value::<u64>("(select count(*) from pg_class join pg_attribute on attrelid = pg_class.oid)")?;
+/// PostgreSQL takes a damaged record for the end of the WAL.
+fn replay_whole(replay: &Replay<'_>) -> Result<Replayed> {
+    let replayed = replay.run(Stop::EndOfArchive)?;
+    let last_segment = replay.route.end - replay.route.archive.layout.segment_bytes;
+    if replayed.position.0 <= last_segment {
+        return Err(Fault::EndedEarly(replayed.position.to_string()).into());
     }
-    Ok(())
-}
-
-fn timestamp(time: WallTime) -> String {
-    let time = jiff::Timestamp::from_millisecond(time.0.cast_signed()).unwrap_or(jiff::Timestamp::MAX);
-    time.strftime("%Y-%m-%d %H:%M:%S%.3f+00").to_string()
+    Ok(replayed)
 }

@@ -17,11 +17,12 @@ use crate::{
 };
 use cluster_core::{
     ids::Generation,
-    ledger::{ArchiveContent, DatabaseSpec, RestorePoint, RestoreTest},
+    ledger::{DatabaseSpec, RestorePoint, RestoreTest, RestoredState},
 };
 use holdfast_common::clock;
 use std::{
     fs,
+    path::Path,
     time::{Duration, Instant},
 };
 
@@ -29,21 +30,22 @@ use std::{
 const PRIMARY_AWAITED_FOR: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 const RECOVER_AGAIN: Duration = Duration::from_secs(60);
+const OLDER_BACKUPS_TRIED: usize = 4;
 const TEST_DIRECTORY: &str = "restore-test";
 const ORIGIN_DIRECTORY: &str = "origin";
 
 /// How a new database gets its first data.
 enum Beginning {
     Empty,
-    Recovered,
+    Recovered(RestoredState),
     /// An empty database would hide that there is data.
-    Refused(ArchiveContent),
+    Refused,
 }
 
 #[derive(Default)]
 pub struct Restores {
     awaits_primary_since: Option<Instant>,
-    restore: Work<(u64, Result<()>)>,
+    restore: Work<(u64, Result<RestoredState>)>,
     restoring: Option<u64>,
     /// The order of the last restore that has ended, and how.
     pub download: Option<(u64, Result<(), String>)>,
@@ -52,8 +54,7 @@ pub struct Restores {
     beginning: Work<Result<Beginning>>,
     /// Why a new database has no data yet.
     obstacle: Option<String>,
-    /// What the repository of a database has that may not begin empty.
-    pub found: Option<ArchiveContent>,
+    pub reached: Option<RestoredState>,
 }
 
 impl Restores {
@@ -74,7 +75,11 @@ pub fn remove_leftovers(host: &Host, spec: &DatabaseSpec) {
     // The download of a snapshot belongs to the agent.
     let names =
         [TEST_DIRECTORY, ORIGIN_DIRECTORY].into_iter().chain(spec.backup.is_none().then_some(DOWNLOAD));
-    for dir in names.map(|name| host.aside.join(name)).filter(|dir| dir.exists()) {
+    names.for_each(|name| remove_in_background(&host.aside.join(name)));
+}
+
+fn remove_in_background(dir: &Path) {
+    if dir.exists() {
         let removed = dir.with_added_extension("removed");
         let _left = fs::rename(dir, &removed);
         std::thread::spawn(move || fs::remove_dir_all(removed));
@@ -92,8 +97,21 @@ impl Postgresql {
         target.path = self.host.aside.join(directory);
         target.run = self.host.run.join(directory);
         let segment_bytes = self.dir.layout().ok().map(|layout| layout.segment_bytes);
-        let present = self.message.orders.archive.present;
-        Ok(Recovery { repository: repository?, segment_bytes, target, point, present })
+        let orders = &self.message.orders.archive;
+        let is_test = directory == TEST_DIRECTORY;
+        if point == RestorePoint::Latest && orders.awaits_primary && !is_test {
+            return Err(Fault::NotArchived.into());
+        }
+        Ok(Recovery {
+            repository: repository?,
+            segment_bytes,
+            target,
+            point,
+            present: orders.present,
+            expects_backups: orders.had_backups || directory == ORIGIN_DIRECTORY,
+            // A test is to find a damaged backup.
+            substitutes: if is_test { 0 } else { OLDER_BACKUPS_TRIED },
+        })
     }
 
     pub(in crate::postgresql) fn advance_restores(&mut self) {
@@ -101,7 +119,6 @@ impl Postgresql {
         self.advance_test();
         if self.dir.mark().is_some() {
             self.restores.obstacle = None;
-            self.restores.found = None;
         }
     }
 
@@ -109,7 +126,8 @@ impl Postgresql {
         let orders = &self.message.orders.archive;
         let (wanted, state) = (orders.restore, &mut self.restores);
         if let Some((order, outcome)) = state.restore.result() {
-            state.download = Some((order, outcome.map_err(|error| error.to_string())));
+            state.reached = outcome.as_ref().ok().cloned();
+            state.download = Some((order, outcome.map(drop).map_err(|error| error.to_string())));
         }
         if state.restore.is_running() {
             if state.restoring != wanted.map(|wanted| wanted.order) {
@@ -117,6 +135,11 @@ impl Postgresql {
             }
             return;
         }
+        // A cancelled restore may have been complete. The download of a snapshot belongs to the agent.
+        if wanted.is_none() && state.restoring.take().is_some() && self.message.orders.spec.backup.is_none() {
+            remove_in_background(&self.host.aside.join(DOWNLOAD));
+        }
+        state.awaits_primary_since.take_if(|_| !orders.awaits_primary);
         let Some(wanted) = wanted.filter(|wanted| state.restoring != Some(wanted.order)) else { return };
         if self.dir.has_restored(wanted.order) {
             state.restoring = Some(wanted.order);
@@ -130,7 +153,8 @@ impl Postgresql {
         say("this server restores the database from its archive");
         let recovery = self.recovery(repository, DOWNLOAD, wanted.point);
         self.restores.restoring = Some(wanted.order);
-        let is_new_cluster = orders.present.is_none() && self.dir.mark().is_none();
+        let is_new_cluster =
+            orders.present.is_none() && self.dir.mark().is_none_or(|mark| mark.generation == Generation(0));
         let restore = move |runner: &Runner| {
             let recovery = recovery?;
             if is_new_cluster {
@@ -184,13 +208,13 @@ impl Postgresql {
         };
         match beginning {
             Ok(Beginning::Empty) => return self.create_database().map(|()| true),
-            Ok(Beginning::Recovered) => {
+            Ok(Beginning::Recovered(reached)) => {
+                self.restores.reached = Some(reached);
                 self.take_configuration_of_origin()?;
                 self.dir.take_prepared(&self.host.aside.join(ORIGIN_DIRECTORY))?;
                 return self.dir.replace(Generation(0), Keep::ForGood).map(|()| true);
             }
-            Ok(Beginning::Refused(content)) => {
-                self.restores.found = Some(content);
+            Ok(Beginning::Refused) => {
                 self.restores.obstacle = Some(Fault::OtherDatabase(self.host.workload.clone()).to_string());
             }
             Err(error) => self.restores.obstacle = Some(format!("it has no data yet: {error}")),
@@ -223,26 +247,22 @@ impl Postgresql {
                     ORIGIN_DIRECTORY,
                     origin.at.map_or(RestorePoint::Latest, RestorePoint::At),
                 );
-                self.restores
-                    .beginning
-                    .start(move |runner| recovery?.run(&runner).map(|()| Beginning::Recovered));
+                self.restores.beginning.start(move |runner| recovery?.run(&runner).map(Beginning::Recovered));
             }
         } else if state.beginning.is_due(LOOK_AGAIN)
-            && let Some((archive, repository)) =
-                orders.spec.archive.as_ref().zip(Repository::own(&self.host, &self.message))
+            && let Some(repository) = Repository::own(&self.host, &self.message)
         {
-            let to = archive.to.clone();
             state.beginning.start(move |runner| {
                 let catalogue = Catalogue::read(&repository?, None, &runner)?;
                 let has_backup = catalogue.newest_backup().is_some();
-                Ok(if has_backup { Beginning::Refused(catalogue.content(to, &[])) } else { Beginning::Empty })
+                Ok(if has_backup { Beginning::Refused } else { Beginning::Empty })
             });
         }
     }
 }
 
 fn test(recovery: &Recovery, runner: &Runner) -> Result<()> {
-    let outcome = recovery.run(runner).and_then(|()| recovery.check_pages(runner));
+    let outcome = recovery.run(runner).and_then(|_| recovery.check_pages(runner));
     let _absent = fs::remove_dir_all(&recovery.target.path);
     outcome
 }

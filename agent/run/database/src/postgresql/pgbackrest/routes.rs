@@ -4,12 +4,15 @@
 //! database had at those times. So the newest timeline isn't always the right one. It may also be that of another cluster,
 //! which has restored this repository.
 
-use super::catalogue::{Archive, Backup, Catalogue};
+use super::{
+    Fault,
+    catalogue::{Archive, Backup, Catalogue},
+};
 use crate::postgresql::wal::Segment;
 use cluster_core::{
     database::archive::Branch,
     ledger::{ArchiveContent, BaseBackup, RestorableSpan},
-    time::WallTime,
+    time::{WallTime, date_and_time},
 };
 use std::cmp::Reverse;
 
@@ -33,6 +36,14 @@ pub struct Route<'c> {
 impl Route<'_> {
     fn is_on(&self, branch: Option<Branch>) -> bool {
         branch == Some(Branch { system: self.archive.system, timeline: self.timeline })
+    }
+
+    fn has_history_of(&self, other: &Self) -> bool {
+        std::ptr::eq(self.archive, other.archive) && self.timeline == other.timeline
+    }
+
+    pub fn segment_at(&self, start: u64) -> Segment {
+        self.archive.segment_on_the_way_to(self.timeline, start)
     }
 
     /// Whether the archive has WAL that the database has written after this route's, and that the route doesn't reach.
@@ -80,6 +91,13 @@ impl Archive {
         timelines
     }
 
+    /// The segment with a fork belongs to the later timeline.
+    fn segment_on_the_way_to(&self, timeline: u32, start: u64) -> Segment {
+        let mut forks = self.histories.get(&timeline).into_iter().flat_map(|history| &history.ancestors);
+        let left_later = forks.find(|(_, fork)| start < self.layout.segment_start(*fork));
+        Segment { start, timeline: left_later.map_or(timeline, |(ancestor, _)| *ancestor) }
+    }
+
     /// `None` if the timeline doesn't descend from the backup, or if the backup's own WAL is missing.
     pub fn route<'c>(&'c self, backup: &'c Backup, timeline: u32) -> Option<Route<'c>> {
         let ancestors = self.histories.get(&timeline).map_or(&[][..], |history| &history.ancestors);
@@ -91,13 +109,8 @@ impl Archive {
             None if timeline == backup.timeline => &[],
             None => return None,
         };
-        // The segment with a fork belongs to the later timeline.
-        let timeline_at = |start: u64| {
-            let left_later = forks.iter().find(|(_, fork)| start < self.layout.segment_start(*fork));
-            left_later.map_or(timeline, |(ancestor, _)| *ancestor)
-        };
         let (mut end, mut to) = (self.layout.segment_start(backup.start), backup.finished_at);
-        while let Some(archived_at) = self.segments.get(&Segment { start: end, timeline: timeline_at(end) }) {
+        while let Some(archived_at) = self.segments.get(&self.segment_on_the_way_to(timeline, end)) {
             to = to.max(WallTime(archived_at.0 + ROUNDING_MS));
             end += self.layout.segment_bytes;
         }
@@ -135,8 +148,6 @@ impl Catalogue {
     }
 
     /// The routes to try for this time, the best first. `None`: for the end of the archive.
-    ///
-    /// A recovery succeeds only if it finds a later commit, so a route that seems to end too early does no harm.
     pub fn routes_to(&self, time: Option<WallTime>, version: u32, present: Option<Branch>) -> Vec<Route<'_>> {
         let mut routes = self.routes();
         routes.retain(|route| route.archive.version == version && time.is_none_or(|time| route.from <= time));
@@ -157,6 +168,46 @@ impl Catalogue {
             timelines.push(route.timeline);
             is_new
         });
+        routes
+    }
+
+    /// Fails unless a route of this version leads to the newest commits of any version and timeline.
+    pub fn check_end_is_reached(&self, version: u32, present: Option<Branch>) -> Result<(), Fault> {
+        let Some((newest, last_write)) = self.archives.last().zip(self.last_write()) else {
+            return Err(Fault::NoBackup(version));
+        };
+        if newest.version != version && !newest.backups.is_empty() && present.is_none() {
+            return Err(Fault::OtherVersion(newest.version));
+        }
+        match self.routes_to(None, version, present).first() {
+            Some(best) if self.is_newest(best, present) => Ok(()),
+            best => Err(Fault::Gap(date_and_time(best.map_or(last_write, |best| best.to)))),
+        }
+    }
+
+    fn is_newest(&self, route: &Route<'_>, present: Option<Branch>) -> bool {
+        self.archives.last().is_some_and(|newest| std::ptr::eq(newest, route.archive))
+            && (present.is_none() || route.is_on(present))
+            && !route.ends_at_gap(present)
+    }
+
+    /// Whether the end of the route is the state at this time, if the route has no later commit. It isn't if a primary may
+    /// still have WAL of that time, or if another timeline had begun by then.
+    pub fn is_closed_after(&self, route: &Route<'_>, time: WallTime, present: Option<Branch>) -> bool {
+        let is_continued = present.is_some() && self.is_newest(route, present);
+        let succeeds_it = |other: &Route<'_>| {
+            std::ptr::eq(other.archive, route.archive) && other.timeline > route.timeline && time <= other.to
+        };
+        let others = self.routes_to(Some(time), route.archive.version, present);
+        time <= route.to && !is_continued && !others.iter().any(succeeds_it)
+    }
+
+    /// The routes from older full backups that lead as far, the newest first.
+    pub fn substitutes_for<'c>(&'c self, route: &Route<'c>) -> Vec<Route<'c>> {
+        let mut routes = self.routes();
+        routes.retain(|other| other.has_history_of(route) && other.end == route.end);
+        routes.retain(|other| other.backup.is_full && other.backup.start < route.backup.start);
+        routes.sort_by_key(|other| Reverse(other.backup.start));
         routes
     }
 
@@ -317,6 +368,46 @@ mod tests {
         let story = Story::new().backup(1, 1, 1).wal(1, 1..=5, 0).fork(2, &[(1, 4)], 4).wal(2, 4..=9, 0);
         let after_failover = story.fork(3, &[(1, 6)], 6).wal(3, 6..=7, 0).0;
         assert_eq!(after_failover.last_foreign_write(3), Some(minute(9)));
+    }
+
+    #[test]
+    fn latest_is_the_end_of_the_newest_version() {
+        let old = || Story::new().backup(1, 1, 1).wal(1, 1..=3, 0).0;
+        let upgraded =
+            |new: Story| Catalogue { archives: vec![old(), Archive { system: 2, version: 16, ..new.0 }] };
+        let catalogue = upgraded(Story::new().backup(1, 5, 5).wal(1, 5..=6, 0));
+        catalogue.check_end_is_reached(16, None).unwrap();
+        assert!(matches!(catalogue.check_end_is_reached(15, None), Err(Fault::OtherVersion(16))));
+        let without_backup = upgraded(Story::new());
+        assert!(matches!(without_backup.check_end_is_reached(15, None), Err(Fault::Gap(_))));
+    }
+
+    #[test]
+    fn only_a_history_that_nobody_continues_may_end_before_the_time() {
+        let catalogue = Story::new().backup(1, 1, 1).wal(1, 1..=3, 0).catalogue();
+        let is_closed = |at, system: Option<u64>| {
+            let present = system.map(|system| Branch { system, timeline: 1 });
+            catalogue.is_closed_after(&catalogue.routes()[0], minute(at), present)
+        };
+        assert!(is_closed(3, None) && is_closed(3, Some(2)));
+        assert!(!is_closed(3, Some(1)) && !is_closed(4, None));
+    }
+
+    #[test]
+    fn an_older_backup_substitutes_only_without_a_gap() {
+        let story = Story::new().backup(1, 1, 1).wal(1, 1..=2, 0).wal(1, 4..=9, 0);
+        let catalogue = story.backup(1, 4, 4).backup(1, 6, 6).backup(1, 8, 8).catalogue();
+        let substitutes = catalogue.substitutes_for(&catalogue.routes_to(None, 15, None)[0]);
+        assert_eq!(Vec::from_iter(substitutes.iter().map(|route| &route.backup.label)), ["6", "4"]);
+    }
+
+    #[test]
+    fn older_or_other_data_does_not_continue_a_repository() {
+        let catalogue = Story::new().backup(1, 1, 1).wal(1, 1..=3, 0).wal(2, 4..=5, 0).catalogue();
+        let continues = |(system, timeline, number): (u64, u32, u64)| {
+            catalogue.is_continued_by(system, Segment { start: number * SEGMENT, timeline })
+        };
+        assert_eq!([(1, 2, 6), (1, 2, 4), (1, 1, 9), (7, 2, 6)].map(continues), [true, false, false, false]);
     }
 
     #[test]

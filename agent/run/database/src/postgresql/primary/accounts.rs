@@ -3,6 +3,7 @@
 //! Only what the file says is set, and nothing is ever dropped. The server gets verifiers instead of passwords, because
 //! extensions and logs record statements.
 
+use super::verifier::is_scram_of;
 use crate::{
     background::Task,
     postgresql::{
@@ -132,13 +133,18 @@ impl Wanted {
     }
 }
 
-/// Without a password, an existing user keeps the one that it has.
+/// Without a password, an existing user keeps the one that it has. A verifier that matches stays, because connection poolers
+/// may have a copy of it.
 fn set_user(session: &mut Session, name: &str, password: Option<&str>) -> Result<(), SessionError> {
     let role = escape_identifier(name);
-    let exists: bool =
-        session.value(&format!("exists (select from pg_roles where rolname = {})", escape_literal(name)))?;
-    let verifier = password.map(|password| escape_literal(&scram_sha_256(password.as_bytes())));
-    match (exists, verifier) {
+    let present: Option<String> = session.value(&format!(
+        "(select coalesce(rolpassword, '') from pg_authid where rolname = {})",
+        escape_literal(name)
+    ))?;
+    let is_new = |password: &&str| present.as_ref().is_none_or(|present| !is_scram_of(present, password));
+    let verifier =
+        password.filter(is_new).map(|password| escape_literal(&scram_sha_256(password.as_bytes())));
+    match (present.is_some(), verifier) {
         (true, None) => Ok(()),
         (true, Some(verifier)) => session.execute(&format!("alter role {role} password {verifier}")),
         (false, None) => session.execute(&format!("create role {role} login")),

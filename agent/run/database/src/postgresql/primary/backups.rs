@@ -39,10 +39,15 @@ const OTHER_WRITER_FOR_MS: u64 = 3_600_000;
 #[derive(Clone, Copy)]
 pub struct Archiver {
     pub system: u64,
+    /// This server has restored the data from the repository, perhaps from before an upgrade.
+    pub is_restored: bool,
+    /// A recovery can't pass a tablespace, so it needs a backup from after this time.
+    pub without_tablespaces_since: Option<WallTime>,
     pub layout: Layout,
     pub state: ArchiveState,
     /// It archives, and has sent what the last primary had left.
     pub works: bool,
+    pub fails: bool,
     /// Increases when WAL is given up.
     pub losses: u32,
 }
@@ -81,6 +86,10 @@ pub struct Backups {
     /// The order that the running backup carries out.
     carries_out: Option<u64>,
     backup_failure: Option<String>,
+    /// Since tests began to fail, a full backup was begun. If they still fail, more of them would only fill the repository.
+    has_renewed: bool,
+    /// The section `archive` has changed, and perhaps its `keep`.
+    is_reconfigured: bool,
     last_result: Option<BackupResult>,
     mark: Task<Result<(WallTime, Lsn), SessionError>>,
     /// A time, and the position up to which the archive must reach for a commit after that time.
@@ -104,6 +113,7 @@ impl Backups {
         if self.repository.as_ref().is_none_or(|known| !known.has_same_config(&repository)) {
             *self = Self {
                 repository: Some(repository.clone()),
+                is_reconfigured: self.repository.is_some(),
                 last_result: self.last_result.take(),
                 ..Self::default()
             };
@@ -117,6 +127,7 @@ impl Backups {
         };
         self.needs_survey |= self.seen.replace(seen).is_some_and(|last| last != seen);
         self.take_results(orders);
+        self.has_renewed &= orders.doubted_at.is_some() && self.backup_failure.is_none();
         self.mark_time(host, orders.reach, archiver.state);
 
         let is_unknown = self.findings.is_none() || self.failure.is_some();
@@ -125,7 +136,11 @@ impl Backups {
             return;
         }
         if std::mem::take(&mut self.needs_survey) || self.survey.is_due(pause) || (is_ordered && is_unknown) {
+            // After a failed test, the oldest backup may be the only good one.
+            let may_be_full =
+                (archiver.fails || self.backup_failure.is_some()) && orders.doubted_at.is_none();
             let survey = Survey {
+                frees_space: std::mem::take(&mut self.is_reconfigured) || may_be_full,
                 repository,
                 host: host.clone(),
                 to: spec.to.clone(),
@@ -188,15 +203,23 @@ impl Backups {
         let is_older =
             |at: Option<WallTime>, age_ms| at.is_none_or(|at| clock::host_wall().since_ms(at) >= age_ms);
         let pause = if self.backup_failure.is_some() { BACKUP_AGAIN } else { SURVEY_AGAIN };
-        let is_due =
-            is_older(findings.usable_at, spec.every_ms) && archiver.works && self.backup.is_due(pause);
+        // Each differential backup needs the files of the last full one.
+        let is_doubted =
+            orders.doubted_at.is_some_and(|at| !self.has_renewed || findings.full_at <= Some(at));
+        let is_needed = is_older(findings.usable_at, spec.every_ms)
+            || (is_doubted && !self.has_renewed)
+            || findings.usable_at < archiver.without_tablespaces_since;
+        let is_due = is_needed && archiver.works && self.backup.is_due(pause);
         let order = self.open_order(orders);
         // Without `complete_before`, the server still waits for the restart that turns archiving on.
         if archiver.state.complete_before.is_none() || !(is_due || order.is_some()) {
             return;
         }
-        let is_full =
-            findings.usable_at.is_none() || is_older(findings.full_at, FULL_EVERY_MS.min(spec.keep_ms));
+        let is_full = findings.usable_at.is_none()
+            || is_doubted
+            || orders.backup.is_some_and(|order| order.starts_over)
+            || is_older(findings.full_at, FULL_EVERY_MS.min(spec.keep_ms));
+        self.has_renewed |= is_doubted;
         say(match findings.has_gap {
             true => "the archive has a gap, so this server takes a new base backup",
             false => "this server takes a base backup",
@@ -264,6 +287,8 @@ struct Survey {
     to: String,
     orders: ArchiveOrders,
     archiver: Archiver,
+    /// What `keep` no longer covers is removed now. Otherwise that follows the next backup, which needs room first.
+    frees_space: bool,
 }
 
 impl Survey {
@@ -278,6 +303,11 @@ impl Survey {
                 self.repository.remove_unfinished_stanza(self.archiver.system, &runner)?;
             }
             runner.run(&mut self.repository.command(&[command]))?;
+            catalogue = read()?;
+        } else if self.frees_space {
+            if let Err(error) = runner.within(SURVEY_EVERY).run(&mut self.repository.command(&["expire"])) {
+                say(&format!("old backups can't be removed: {error}"));
+            }
             catalogue = read()?;
         }
         if let Some((archive, text)) = catalogue.archives.last_mut().zip(unsent_history) {
@@ -317,11 +347,13 @@ impl Survey {
     fn preparation(&self, catalogue: &Catalogue) -> Result<Option<&'static str>, Fault> {
         let (name, has_backups) = (self.host.workload.clone(), catalogue.newest_backup().is_some());
         let starts_over = self.orders.backup.is_some_and(|order| order.starts_over);
+        let returns = self.archiver.is_restored
+            && catalogue.archives.iter().any(|archive| archive.system == self.archiver.system);
         match catalogue.archives.last().map(|archive| archive.system) {
             _ if self.orders.had_backups && !has_backups && !starts_over => Err(Fault::Vanished(name)),
             None => Ok(Some("stanza-create")),
             Some(system) if system == self.archiver.system => Ok(None),
-            Some(system) if self.orders.other_system == Some(system) || !has_backups => {
+            Some(system) if self.orders.other_system == Some(system) || !has_backups || returns => {
                 Ok(Some("stanza-upgrade"))
             }
             Some(_) => Err(Fault::OtherDatabase(name)),

@@ -8,6 +8,7 @@ mod confirmation;
 mod health;
 mod standbys;
 pub mod timelines;
+mod verifier;
 
 use super::{
     Postgresql,
@@ -255,9 +256,12 @@ impl Postgresql {
             archive.protect_disk(&host, layout);
             let archiver = Archiver {
                 system: data.system,
+                without_tablespaces_since: self.without_tablespaces_since,
+                is_restored: self.restores.reached.is_some(),
                 layout,
                 state: archive.state(),
                 works: archive.works(),
+                fails: archive.fails(),
                 losses: archive.losses(),
             };
             primary.backups.get_or_insert_default().step(&host, &self.message, archiver);

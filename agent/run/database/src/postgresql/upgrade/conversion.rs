@@ -2,7 +2,7 @@
 //!
 //! The old data is cloned or copied, never linked. So it stays usable whatever happens to the new version.
 
-use super::{Fault, directories};
+use super::{Fault, directories, losses};
 use crate::postgresql::{
     config::{
         choice::{ADOPTED, Choice},
@@ -93,11 +93,15 @@ impl Conversion {
 
     fn prepare(&self) -> Result<()> {
         self.check_paths()?;
+        losses::check(&self.old)?;
         if self.orders.spec.archive.is_some() {
             pgbackrest::program::check_installed(self.new.version)?;
         }
         let template: Template = Session::for_work(&self.old.socket())?.row(TEMPLATE)?;
+        // Finds a file that can't be carried over. The next step empties this directory again.
+        own_files::link_other_files(&self.old.path, &empty_directory(self.new.path.clone())?)?;
         self.create_empty(&template)?;
+        self.check_old_path_is_not_named()?;
         let is_cloned = self.upgrade.is_converter && self.can_clone();
         check_space(&self.old.aside, if is_cloned { 0 } else { template.bytes })?;
         let trial = Trial::new(&self.new, &self.orders);
@@ -133,6 +137,21 @@ impl Conversion {
         match [old, new].into_iter().find(|path| path.is_symlink() || device(path) != device(&self.old.aside))
         {
             Some(path) => Err(Fault::OtherDisk(path.to_owned()).into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Such a setting works during the checks, and fails once the data has moved.
+    fn check_old_path_is_not_named(&self) -> Result<()> {
+        if self.upgrade.from.path == self.upgrade.to.path {
+            return Ok(());
+        }
+        let files = own_files::configuration_paths(&self.new.path, &self.choice);
+        let mut settings = render::chosen(&self.old, &self.orders.spec, &self.choice);
+        settings.extend(self.choice.altered.clone());
+        let mut texts = files.iter().map(|file| file.display().to_string()).chain(settings.into_values());
+        match texts.find(|text| text.contains(&format!("{}/", self.upgrade.from.path))) {
+            Some(text) => Err(Fault::NamesOldPath(text).into()),
             None => Ok(()),
         }
     }
@@ -181,6 +200,7 @@ impl Conversion {
         let arguments = [jobs.as_str(), "--clone"];
         self.pg_upgrade(&arguments[..if self.can_clone() { 2 } else { 1 }])?;
         self.copy_own_files()?;
+        own_files::link_other_files(&self.old.path, &self.new.path)?;
         let copy = CopyFile::new(&self.old.workload);
         copy.write(&self.new.path)?;
         let system = Control::read(&self.new)?.system;

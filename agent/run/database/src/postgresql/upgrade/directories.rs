@@ -2,20 +2,17 @@
 //! and a repetition after a crash continues with the next one.
 
 use super::{Fault, NEEDS_STATISTICS};
-use crate::{
-    postgresql::{
-        copy_file::CopyFile,
-        error::{Error, Result},
-        files::{GENERATION, KEPT, UNFINISHED, refuse_other_server},
-        host::{USER, create_for},
-    },
-    say,
+use crate::postgresql::{
+    copy_file::CopyFile,
+    error::Result,
+    files::{GENERATION, UNFINISHED, has_version, keep_directory, move_directory},
+    host::create_directory,
 };
 use cluster_core::{
     database::upgrade::UpgradeOrders,
     ledger::{UpgradeStage, VersionPlace},
 };
-use holdfast_common::{clock, files, user::User};
+use holdfast_common::files;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -36,8 +33,7 @@ pub fn needless(orders: &UpgradeOrders) -> PathBuf {
 }
 
 fn has_its_version(place: &VersionPlace) -> bool {
-    let version = fs::read_to_string(Path::new(&place.path).join("PG_VERSION"));
-    version.is_ok_and(|version| version.trim() == place.version.to_string())
+    has_version(Path::new(&place.path), place.version)
 }
 
 /// Another database may have got the old path after the upgrade.
@@ -50,31 +46,15 @@ pub fn is_empty(dir: &Path) -> bool {
     !dir.exists() || dir.read_dir().is_ok_and(|mut entries| entries.next().is_none())
 }
 
-/// The target doesn't exist, or is empty.
-fn rename(from: &Path, to: &Path) -> Result<()> {
-    refuse_other_server(from)?;
-    fs::rename(from, to).map_err(Error::file(to))?;
-    files::sync_parent(from)?;
-    Ok(files::sync_parent(to)?)
-}
-
 fn keep_for_good(dir: &Path, orders: &UpgradeOrders) -> Result<()> {
-    if is_empty(dir) {
-        return Ok(());
-    }
-    let kept = aside(&orders.from).join(format!("{KEPT}{}", clock::wall().0));
-    say(&format!("the data of {} is kept in {}", dir.display(), kept.display()));
-    rename(dir, &kept)
+    if is_empty(dir) { Ok(()) } else { keep_directory(dir, &aside(&orders.from)) }
 }
 
 pub fn arrange(workload: &str, orders: &UpgradeOrders) -> Result<()> {
-    let create = |dir: &Path| {
-        create_for(&User::find(USER).ok_or(Error::NoUser)?, dir, 0o700).map_err(Error::file(dir))
-    };
     match orders.stage {
         UpgradeStage::Checking | UpgradeStage::Converting => Ok(()),
         UpgradeStage::Converted | UpgradeStage::Returning | UpgradeStage::Finished => {
-            go_forward(workload, orders, create)
+            go_forward(workload, orders, create_directory)
         }
         UpgradeStage::Abandoned => go_back(workload, orders),
     }
@@ -83,16 +63,18 @@ pub fn arrange(workload: &str, orders: &UpgradeOrders) -> Result<()> {
 fn go_forward(workload: &str, orders: &UpgradeOrders, create: impl Fn(&Path) -> Result<()>) -> Result<()> {
     let (old, new, way_back) =
         (Path::new(&orders.from.path), Path::new(&orders.to.path), PathBuf::from(orders.from.way_back()));
-    if has_data_of(workload, &orders.from)? || (old == new && has_its_version(&orders.from)) {
+    // A new host may have a database of its own there, which must not be removed with the way back.
+    let is_former_copy = old == new && has_its_version(&orders.from) && aside(&orders.from).exists();
+    if has_data_of(workload, &orders.from)? || is_former_copy {
         keep_for_good(&way_back, orders)?;
-        rename(old, &way_back)?;
+        move_directory(old, &way_back)?;
     }
     let converted = staging(orders);
     if orders.is_converter && converted.join(GENERATION).exists() && is_empty(new) {
         create(new)?;
         create(&aside(&orders.to))?;
         files::replace(&aside(&orders.to).join(NEEDS_STATISTICS), &[])?;
-        rename(&converted, new)?;
+        move_directory(&converted, new)?;
     }
     Ok(())
 }
@@ -108,13 +90,13 @@ fn go_back(workload: &str, orders: &UpgradeOrders) -> Result<()> {
     keep_for_good(Path::new(&orders.to.path), orders)?;
     let _absent = fs::remove_dir_all(aside(&orders.to).join("copy"));
     files::remove(&aside(&orders.to).join(UNFINISHED))?;
-    rename(&way_back, old)
+    move_directory(&way_back, old)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::postgresql::wal::names_in;
+    use crate::postgresql::{error::Error, files::KEPT, wal::names_in};
 
     fn create(dir: &Path) -> Result<()> {
         fs::create_dir_all(dir).map_err(Error::file(dir))

@@ -1,14 +1,17 @@
 //! A server's part in a major upgrade. docs/internals/adr/0025-database-care.md has the design.
 //!
 //! `conversion` checks the host and runs `pg_upgrade`, and `directories` puts the data of the right version in its place.
+//! `losses` finds what can't be carried over.
 
 mod conversion;
 pub mod directories;
+mod losses;
 
 use super::{
     Postgresql,
     error::{Error, Result},
     host::SOCKETS,
+    own_files,
     primary::Primary,
     process,
     work::Work,
@@ -38,6 +41,12 @@ pub enum Fault {
     OldPathInUse(PathBuf),
     #[error("{0} is a symbolic link, or isn't on the file system of the present data; choose another `path`")]
     OtherDisk(PathBuf),
+    #[error("it would lose {}", .0.join(". It would also lose "))]
+    Losses(Vec<String>),
+    #[error(
+        "the settings name {0}, which moves with the data. Write that path relative to the data directory, or keep `path`"
+    )]
+    NamesOldPath(String),
     #[error("pg_upgrade says: {0}")]
     Refused(String),
 }
@@ -81,7 +90,9 @@ impl Postgresql {
                 orders.is_converter && self.server.is_none() && self.dir.clean_stop.is_some()
             }
             UpgradeStage::Converted | UpgradeStage::Returning => false,
-            UpgradeStage::Finished | UpgradeStage::Abandoned => true,
+            // The first copy of the new version gets this host's own files from the old data.
+            UpgradeStage::Finished => self.dir.mark().is_some(),
+            UpgradeStage::Abandoned => true,
         };
         if !is_ready {
             return Ok(());
@@ -107,6 +118,18 @@ impl Postgresql {
             }
         });
         Ok(())
+    }
+
+    /// Gives a standby's first copy of the new version the files that this host had in the old one.
+    pub(super) fn carry_own_files(&self) -> Result<()> {
+        let Some(upgrade) = &self.message.orders.upgrade else { return Ok(()) };
+        let mut old = self.host.clone();
+        old.path = upgrade.from.way_back().into();
+        if self.dir.mark().is_some() || upgrade.to.version != self.host.version || !old.path.exists() {
+            return Ok(());
+        }
+        own_files::copy_configuration(&old, &self.message.orders.spec, &self.dir.copy())?;
+        own_files::link_other_files(&old.path, &self.dir.copy())
     }
 
     /// `pg_upgrade` keeps no statistics before version 18, and not all of them since.

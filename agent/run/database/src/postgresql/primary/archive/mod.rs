@@ -95,6 +95,10 @@ impl Archive {
         self.losses
     }
 
+    pub const fn fails(&self) -> bool {
+        self.fails_at.is_some()
+    }
+
     /// Whether the archiver has no failure, and nothing is left of the last primary.
     pub fn works(&self) -> bool {
         let has_inherited =

@@ -1,0 +1,69 @@
+//! Waits for the restore that replaces the data of a database, or cancels it.
+
+use super::archive;
+use crate::{
+    client::CliClient,
+    error::CliError,
+    interruption,
+    session::Session,
+    text::or_dash,
+    workload::{
+        database::{has_primary, wait},
+        database_care::order,
+    },
+};
+use holdfast_proto::v1::{DatabaseTask, PlanAction, RestoreWorkloadRequest, Workload};
+
+/// Also for a workload that is no database. Returns it with the order.
+pub async fn begin(
+    client: &CliClient,
+    workload: &Workload,
+    request: RestoreWorkloadRequest,
+) -> Result<Workload, CliError> {
+    let name = or_dash(&workload.name);
+    let advice = match workload.database {
+        Some(_) => format!("To keep the present data, run `holdfast backup cancel {name}` now"),
+        None => "The replaced data is kept".to_owned(),
+    };
+    interruption::announce(format!("The restore continues, and will replace the data of {name}. {advice}."));
+    Ok(client.restore_workload(request).await?.workload.unwrap_or_default())
+}
+
+/// `which` describes the data for people.
+pub async fn finish(
+    session: &Session,
+    client: &CliClient,
+    ordered: &Workload,
+    which: &str,
+    source: Source,
+) -> Result<(), CliError> {
+    let name = or_dash(&ordered.name);
+    let id = ordered.database.as_ref().and_then(|database| database.restore_id);
+    let done = wait(client, &ordered.name, |now| now.restoring_on.is_none() || now.restore_id != id).await?;
+    let now = done.database.clone().unwrap_or_default();
+    if now.restore_id.is_some() && now.restore_id != id {
+        return Err(CliError::Failed(format!("another restore of {name} has taken the place of this one")));
+    }
+    if let Some(why) = now.restore_error {
+        return Err(CliError::Failed(format!("{name} wasn't restored, and is unchanged: {}", or_dash(&why))));
+    }
+    let findings = if source == Source::Archive { archive::restored(&done) } else { String::new() };
+    let rest = format!(
+        "It has the data of {which}. Later commits are only in the replaced data, which each server keeps beside its \
+         directory.\n"
+    );
+    session.answer(&done, |workload| has_primary(workload) + &rest + &findings)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    Archive,
+    Snapshot,
+}
+
+pub async fn cancel(session: &Session, client: &CliClient, name: &str) -> Result<(), CliError> {
+    let workload = order(client, name, DatabaseTask::CancelRestore).await?;
+    session.changed(&workload, PlanAction::Update, |_| {
+        format!("The restore is cancelled. {} keeps its data.\n", or_dash(name))
+    })
+}
