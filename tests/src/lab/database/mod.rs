@@ -26,6 +26,7 @@ const PROGRAMS: &str = "/usr/lib/postgresql";
 /// Names another installation than the distribution's: the directory that has `bin`.
 const HOME_VARIABLE: &str = "LAB_POSTGRESQL";
 const LATER_HOME: &str = "/opt/holdfast-tests/postgresql";
+const EARLIER_HOME: &str = "/opt/holdfast-tests/postgresql-14";
 const TRUST: &str = "host lab lab samenet trust\n";
 
 /// The directory with the programs, and their major version.
@@ -38,6 +39,11 @@ pub fn installation() -> Result<(PathBuf, u32), LabError> {
 /// The same of a later major version. `.ci/install` puts one there, where the database's user can reach it.
 pub fn later_installation() -> Result<(PathBuf, u32), LabError> {
     with_version(LATER_HOME.into())
+}
+
+/// The same of an earlier one, for upgrades with an archive: the distribution's pgBackRest may know no later version.
+pub fn earlier_installation() -> Result<(PathBuf, u32), LabError> {
+    with_version(EARLIER_HOME.into())
 }
 
 fn with_version(home: PathBuf) -> Result<(PathBuf, u32), LabError> {

@@ -6,6 +6,7 @@ mod disks;
 pub mod faults;
 pub mod image;
 pub mod lessons;
+pub mod operator;
 pub mod times;
 pub mod tuned;
 pub mod upgrade;
