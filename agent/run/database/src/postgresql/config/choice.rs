@@ -135,7 +135,7 @@ impl Choice {
 
     /// What is used while nothing is known to work.
     pub fn minimal(&self) -> Self {
-        // Whoever writes rules doesn't want the default, even while those rules have a mistake.
+        // If `logins` is set but invalid, the default rules must not apply, because they may admit more clients.
         let workload_logins = if self.workload_logins.is_empty() { "" } else { logins::NO_RULES }.to_owned();
         Self {
             logins: logins::REJECT_ALL.to_owned(),

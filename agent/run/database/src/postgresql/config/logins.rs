@@ -16,7 +16,7 @@ use std::{
 
 /// Stands for rules that can't be used, if no earlier ones are known.
 pub const REJECT_ALL: &str = "host all all all reject\n";
-/// The same for the rules of the workload, which `allow` follows.
+/// Replaces invalid rules in `logins`. Unlike `REJECT_ALL`, it leaves the rules for `allow` in effect.
 pub const NO_RULES: &str = "# The rules in `logins` aren't used.\n";
 
 pub fn of_workload(spec: &DatabaseSpec) -> String {

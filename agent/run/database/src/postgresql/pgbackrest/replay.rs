@@ -78,7 +78,7 @@ pub enum Stop {
 pub struct Replayed {
     pub position: Lsn,
     pub last_transaction_at: Option<WallTime>,
-    /// `DROP DATABASE` has marked them.
+    /// Databases that an unfinished `DROP DATABASE` has marked as invalid.
     pub invalid_databases: Vec<String>,
     /// Why one of the other databases doesn't open.
     #[serde(skip)]

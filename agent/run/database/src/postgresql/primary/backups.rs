@@ -41,7 +41,7 @@ pub struct Archiver {
     pub system: u64,
     /// This server has restored the data from the repository, perhaps from before an upgrade.
     pub is_restored: bool,
-    /// A recovery can't pass a tablespace, so it needs a backup from after this time.
+    /// A recovery can't replay `CREATE TABLESPACE`, so it needs a backup from after this time.
     pub without_tablespaces_since: Option<WallTime>,
     pub layout: Layout,
     pub state: ArchiveState,
