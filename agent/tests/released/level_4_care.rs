@@ -84,6 +84,7 @@ fn report(generation: Generation, order: u64) -> ServerReport {
         newest: Some(BaseBackup { label: "20231114-221320F".to_owned(), finished_at: TIME, bytes: 1 << 30 }),
     };
     let archiving = ArchiveReport {
+        caught_up: None,
         highest_timeline: 7,
         content: Some(content),
         problem: "it is slow".to_owned(),

@@ -4,9 +4,9 @@ use crate::level_3::command;
 use cluster_core::{
     ids::{BootId, ClusterId, Generation, Incarnation, InstanceId, LeaseEpoch, NodeId, SessionId},
     ledger::{
-        ArchiveOrder, Body, Command, DataSource, DirectorySummary, FoundDirectory, FoundImage, ImageContent,
-        ImageRank, Inventory, Kind, Lineage, Loss, NodeProfile, ProgramId, Report, RestorePoint,
-        RestoredState, RoleChange, ServerReport, Settings, VolumeEnd, VolumeSpec, WorkloadSpec,
+        ArchiveOrder, ArchiveReport, Body, Command, DataSource, DirectorySummary, FoundDirectory, FoundImage,
+        ImageContent, ImageRank, Inventory, Kind, Lineage, Loss, NodeProfile, ProgramId, Report,
+        RestorePoint, RestoredState, RoleChange, ServerReport, Settings, VolumeEnd, VolumeSpec, WorkloadSpec,
     },
     time::WallTime,
 };
@@ -77,6 +77,7 @@ fn cancelled_restore(version: u64) -> [Body; 6] {
         reported(Report::Running { pid: 40, started_at: WallTime(5), unconfined: false }),
         reported(Report::Server(Box::new(ServerReport {
             restored: Some(Box::new(restored)),
+            archiving: Some(Box::new(ArchiveReport { caught_up: Some(1), ..ArchiveReport::default() })),
             ..ServerReport::default()
         }))),
         change(RoleChange::ArchiveOrdered(ArchiveOrder::Restore(RestorePoint::Latest))),

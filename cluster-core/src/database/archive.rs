@@ -2,11 +2,12 @@
 
 use super::{
     Database,
+    restore::RestoreOrder,
     troubles::{Kind, Trouble},
 };
 use crate::{
     ids::NodeId,
-    ledger::{ArchiveContent, ArchiveReport, BackupOrder, BaseBackup, RestorePoint},
+    ledger::{ArchiveContent, ArchiveReport, BackupOrder, BaseBackup},
     text::{Text, catalogue::databases},
     time::{WallTime, date_and_time},
 };
@@ -47,12 +48,6 @@ pub struct ArchiveOrders {
 pub struct Branch {
     pub system: u64,
     pub timeline: u32,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestoreOrder {
-    pub order: u64,
-    pub point: RestorePoint,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -166,11 +161,6 @@ impl<'l> Database<'l> {
             return ArchiveOrders::default();
         }
         let wanted_times = Database::all(self.ledger).filter_map(|database| database.wanted_time());
-        let restore = self
-            .roles
-            .restore
-            .as_ref()
-            .filter(|restore| restore.node == me && !matches!(restore.download, Some(Err(_))));
         let failed_test = self.roles.archiving.failed_test.as_ref();
         ArchiveOrders {
             had_backups: self.newest_base_backup().is_some(),
@@ -184,8 +174,7 @@ impl<'l> Database<'l> {
                 .max()
                 .unwrap_or_default(),
             other_system: self.roles.upgrade.as_ref().and_then(|upgrade| upgrade.other.as_ref()?.system),
-            restore: restore
-                .and_then(|restore| Some(RestoreOrder { order: restore.order, point: restore.point? })),
+            restore: self.restore_order(me),
             awaits_primary: self.wanted_time().is_some_and(|(of, time)| {
                 Database::named(self.ledger, of).is_some_and(|source| source.is_still_to_archive(time))
             }),

@@ -3,13 +3,15 @@
 //!
 //! Everything here is computed from the ledger. `duty` says what each server does, `succession` who may be promoted,
 //! `copies` whether a host still has the data that the ledger relies on, `standbys` which standby is best, `steps` what
-//! the leader writes next, and `troubles` what people are told. `archive` schedules the continuous backup, and
-//! `upgrade` a change of the major version. `volume` applies the same roles to replicated data directories.
+//! the leader writes next, and `troubles` what people are told. `archive` schedules the continuous backup, `restore` a
+//! restore in place, and `upgrade` a change of the major version. `volume` applies the same roles to replicated data
+//! directories.
 
 pub mod archive;
 pub mod copies;
 mod differences;
 pub mod duty;
+pub mod restore;
 mod standbys;
 pub mod steps;
 pub mod succession;
@@ -22,7 +24,7 @@ pub mod volume;
 use crate::{
     ids::{Generation, NodeId},
     ledger::{
-        Confirming, DatabaseSpec, Feature, InstanceState, Leading, Ledger, Mark, Placement, Primary, Roles,
+        Confirming, DatabaseSpec, InstanceState, Leading, Ledger, Mark, Placement, Primary, Roles,
         ServerReport, ServerState, Workload,
     },
     recovery::placement::is_candidate,
@@ -153,22 +155,11 @@ impl<'l> Database<'l> {
         Some(standbys.min_by_key(|node| self.roles.confirming.node() == Some(*node)).unwrap_or(primary.node))
     }
 
-    /// The server that downloads a snapshot for a restore.
-    #[must_use]
-    pub fn restoring_server(&self) -> Option<NodeId> {
-        let runs = |server: &Server<'_>| server.report().is_some() && self.ledger.is_back(server.node);
-        // A server reports no software while something keeps it from its directory.
-        let is_blocked =
-            |node: &NodeId| self.ledger.has(Feature::ProvenRestores) && !self.knows_level_4(*node);
-        self.backup_server()
-            .or_else(|| self.servers().filter(runs).map(|server| server.node).min_by_key(is_blocked))
-    }
-
     /// Whether the database can't go on without the data on this node, or not at once.
     #[must_use]
     pub fn needs(&self, node: NodeId) -> bool {
         self.roles.primary.as_ref().is_some_and(|primary| primary.node == node)
-            || self.roles.ready_restore().is_some_and(|restore| restore.node == node)
+            || self.roles.finishing_restore().is_some_and(|restore| restore.node == node)
             || self.roles.volume.source().is_some_and(|source| source.node() == Some(node))
             || (self.primary().is_none() && self.roles.confirming == Confirming::Standby(node))
     }

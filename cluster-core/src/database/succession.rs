@@ -76,6 +76,9 @@ impl<'l> Database<'l> {
                 .map(|one| (one, Loss::Accepted))
                 .collect();
         }
+        if self.roles.finishing_restore().is_some() {
+            return Vec::new();
+        }
         let mut successors = Vec::new();
         for candidate in &held {
             let loss = self.known_loss(candidate, &held).or_else(|| self.accepted_loss(candidate));

@@ -163,7 +163,10 @@ impl Database<'_> {
 
     /// The hosts that should have every commit, and have returned with other data.
     fn outdated_copies(&self) -> Vec<Trouble> {
-        if self.primary().is_some() || self.roles.ready_restore().is_some() || !self.successors().is_empty() {
+        if self.primary().is_some()
+            || self.roles.finishing_restore().is_some()
+            || !self.successors().is_empty()
+        {
             return Vec::new();
         }
         let complete = self.nodes_with_every_commit();
@@ -197,7 +200,7 @@ impl Database<'_> {
             };
             return why.with(&[&name, &named(next)]);
         }
-        if let Some(restore) = self.roles.ready_restore() {
+        if let Some(restore) = self.roles.finishing_restore() {
             return alerts::PROMOTING.with(&[&name, &named(restore.node)]);
         }
         let has_copy = held.iter().any(|held| self.has_data(held));

@@ -63,6 +63,8 @@ pub use databases::{
         BaseBackup, COPY_SETTINGS, DatabaseOrigin, RestorableSpan, RestorePoint, RestoreTest, RestoredState,
         SPANS_MAX,
     },
+    report::*,
+    spec::*,
     state::*,
     upgrade::{DataRoles, Upgrade, UpgradeReport, UpgradeResult, UpgradeStage, VersionPlace},
     validate_spec::{ARCHIVE_SETTINGS, DATABASE_VERSIONS, OWN_SETTINGS, REPLICATION_USER, SERVERS_MAX},

@@ -54,7 +54,7 @@ pub struct Download {
 struct Latest {
     orders: Option<Orders>,
     certificate: Option<Certificate>,
-    /// The order of the last download, and how that has ended.
+    /// The order of the restore that is wanted now, and how its download has ended.
     download: Option<(u64, Result<(), String>)>,
 }
 
@@ -135,6 +135,7 @@ impl Databases {
                     ))),
                 )
             };
+            link.latest.send_modify(|known| known.download = None);
             link.download = download.map(start);
         }
     }

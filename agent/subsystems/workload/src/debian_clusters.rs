@@ -1,4 +1,4 @@
-//! Keeps Debian's tools for PostgreSQL away from the upgraded databases on this host.
+//! Keeps Debian's tools for PostgreSQL away from the databases on this host.
 //!
 //! The agent does it, because a server doesn't run as root, and may have been started by an earlier release.
 

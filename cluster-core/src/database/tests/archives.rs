@@ -1,6 +1,7 @@
 //! The orders for the continuous backup, and what is said of it.
 
 use super::*;
+use crate::database::restore::LastCommits;
 use crate::ledger::{
     ArchiveContent, ArchiveOrder, ArchiveReport, ArchiveSpec, BaseBackup, RestorableSpan, RestorePoint,
     RestoreTest, ServerSoftware,
@@ -131,6 +132,45 @@ fn latest_includes_the_commits_up_to_the_order() {
     let story = restore_of_latest();
     assert_eq!(story.archive_orders("n1").reach, story.database().ledger.clock);
     assert!(story.archive_orders("n3").awaits_primary);
+}
+
+#[test]
+fn latest_stops_the_primary_for_its_last_commits_and_a_failure_lets_it_continue() {
+    for outcome in [Ok(()), Err("it lacks commits".to_owned())] {
+        let mut story = restore_of_latest();
+        let restore = |story: &Story| story.archive_orders("n3").restore.unwrap();
+        let (order, generation) = (restore(&story).order, story.database().generation());
+        assert_eq!(restore(&story).last_commits, LastCommits::StillWritten);
+        story.archives("n3", |report| report.caught_up = Some(order));
+        assert_eq!(story.duty("n1"), Duty::StepDown { generation });
+        assert_eq!(restore(&story).last_commits, LastCommits::Ending);
+
+        story.says("n1", Some(generation), ServerState::SteppedDown { generation, stopped_at: Some(900) });
+        NODES.into_iter().for_each(|node| story.holds(node, Some(generation), 1_000));
+        assert!(matches!(restore(&story).last_commits, LastCommits::EndAt { position: 900, .. }));
+        assert_eq!(story.steps(), [], "a new primary would confirm commits that the restore lacks");
+
+        story.amends("n3", |report| report.download = Some((order, outcome.clone())));
+        story.decide();
+        let primary = story.primary().unwrap();
+        assert!(
+            matches!(story.duty(&primary), Duty::Lead(lead) if lead.restores.is_some() == outcome.is_ok())
+        );
+    }
+}
+
+#[test]
+fn after_a_crash_latest_must_reach_the_furthest_server() {
+    let mut story = restore_of_latest();
+    let restore = |story: &Story| story.archive_orders("n3").restore.unwrap();
+    let (order, generation) = (restore(&story).order, story.database().generation());
+    story.archives("n3", |report| report.caught_up = Some(order));
+    story.crashes("n1");
+    for (node, position) in [("n3", 700), ("n2", 800), ("n1", 750)] {
+        assert_eq!(restore(&story).last_commits, LastCommits::Ending);
+        story.holds(node, Some(generation), position);
+    }
+    assert!(matches!(restore(&story).last_commits, LastCommits::EndAt { position: 800, .. }));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The continuous backup of a database: what its file asks for, what its servers report, and the operators' orders. From
 //! feature level 4 on.
 
-use super::state::{DatabaseRestore, ServerReport};
+use super::{report::ServerReport, state::DatabaseRestore};
 use crate::{
     database::Database,
     ids::NodeId,
@@ -171,6 +171,9 @@ pub struct ArchiveReport {
     /// The highest timeline in the repository. It is above the primary's if another cluster has written there.
     #[serde(skip_serializing_if = "is_default")]
     pub highest_timeline: u32,
+    /// The order of a restore that has replayed the whole archive, and waits for the last commits. From level 5 on.
+    #[serde(skip_serializing_if = "is_default")]
+    pub caught_up: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -283,6 +286,7 @@ pub(super) fn ordered(
                 download: None,
                 point: Some(point),
                 ordered_at: database.ledger.has(Feature::ProvenRestores).then_some(entry.now),
+                has_caught_up: false,
             });
             Ok(match point {
                 RestorePoint::Latest | RestorePoint::BeforeGap => {

@@ -3,7 +3,8 @@
 
 use super::{
     archive,
-    state::{Confirming, Consent, Fork, Lose, Loss, Primary, RoleChange, Roles, Switch},
+    spec::Lose,
+    state::{Confirming, Consent, Fork, Loss, Primary, RoleChange, Roles, Switch},
     upgrade,
 };
 use crate::{

@@ -1,8 +1,9 @@
 //! Applies what the servers of a database report, and what the loss of nodes and the life of its workload mean for it.
 
 use super::{
+    report::{ServerReport, ServerState},
     roles::stale,
-    state::{Confirming, DatabaseRestore, Roles, ServerReport, ServerState},
+    state::{Confirming, DatabaseRestore, Roles},
 };
 use crate::{
     database::Database,
@@ -118,6 +119,7 @@ impl Ledger {
             download: None,
             point: None,
             ordered_at: None,
+            has_caught_up: false,
         };
         self.roles_mut(name).into_iter().for_each(|roles| roles.restore = Some(restore.clone()));
         self.operator_event(entry, name, summary);
@@ -176,12 +178,7 @@ impl Ledger {
         let secret =
             if let ServerState::Leads { leading, .. } = &report.state { leading.secret.as_str() } else { "" };
         let mut report = stored;
-        if let Some((restore, (order, ended))) = roles.restore.as_mut().zip(report.download.as_ref())
-            && (restore.order, restore.node, &restore.download) == (*order, node, &None)
-        {
-            restore.download = Some(ended.clone());
-            roles.primary.iter_mut().for_each(|primary| primary.steps_down |= ended.is_ok());
-        }
+        note_restore(roles, node, &report);
         roles.rebuilds.retain(|of, order| nodes.contains(of) && (*of != node || *order != report.rebuilt));
         let own = roles
             .primary
@@ -290,5 +287,22 @@ impl Ledger {
             self.roles_mut(name).into_iter().for_each(|roles| roles.is_in_doubt = true);
         }
         doubted.into_iter().filter_map(|(_, primary)| primary).collect()
+    }
+}
+
+/// The primary serves until the restored data is complete, or lacks only the primary's last commits.
+fn note_restore(roles: &mut Roles, node: NodeId, report: &ServerReport) {
+    let is_running_there =
+        |restore: &&mut DatabaseRestore| restore.node == node && restore.download.is_none();
+    let Some(restore) = roles.restore.as_mut().filter(is_running_there) else { return };
+    let ended = report.download.as_ref().filter(|(order, _)| *order == restore.order);
+    restore.download = ended.map(|(_, outcome)| outcome.clone());
+    restore.has_caught_up |=
+        report.archiving.as_ref().is_some_and(|archiving| archiving.caught_up == Some(restore.order));
+    let is_ready = roles.ready_restore().is_some();
+    if roles.finishing_restore().is_some()
+        && let Some(primary) = &mut roles.primary
+    {
+        primary.steps_down |= is_ready || !primary.has_ended;
     }
 }

@@ -1,140 +1,17 @@
-//! Databases with standbys in the replicated state: what a file asks for, who has which role, and what the servers
-//! report. From feature level 3 on. The rules are in `crate::database`.
+//! Which server of a database has which role. From feature level 3 on. The rules are in `crate::database`.
 
 use super::{
-    archive::{
-        ArchiveOrder, ArchiveReport, ArchiveSpec, ArchiveStatus, DatabaseOrigin, RestorePoint, RestoredState,
-    },
-    upgrade::{Upgrade, UpgradeReport, UpgradeResult, UpgradeStage},
+    archive::{ArchiveOrder, ArchiveStatus, RestorePoint},
+    report::Leading,
+    upgrade::{Upgrade, UpgradeStage},
 };
 use crate::{
     ids::{CopyId, Generation, InstanceId, LeaseEpoch, NodeId},
-    ledger::{
-        BackupSpec, BackupStatus, DataSource, Feature, Ledger, Secret, VOLUME_ABILITY, VolumeReport,
-        VolumeRoles, VolumeSpec, is_default,
-    },
-    limits::{NAME_BYTES, SENTENCE_BYTES, clip},
+    ledger::{BackupStatus, DataSource, VolumeRoles, is_default},
     time::WallTime,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// The name of a database's port in `WorkloadSpec::ports`.
-pub const DATABASE_PORT: &str = "postgresql";
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DatabaseSpec {
-    /// The major version.
-    pub version: u32,
-    pub lose: Lose,
-    /// Commits wait while no standby confirms them.
-    pub strict: bool,
-    /// The data directory on each host.
-    pub path: String,
-    /// The node whose existing database is taken over.
-    pub from: Option<String>,
-    /// The password of each user.
-    pub users: BTreeMap<String, Secret>,
-    /// The owner of each database.
-    pub databases: BTreeMap<String, String>,
-    /// Networks from which users may log in, beside the subnets of the hosts.
-    pub allow: Vec<String>,
-    /// Settings of the server, by their own names.
-    pub settings: BTreeMap<String, String>,
-    /// The container image with the programs. `None`: they are installed.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub image: Option<String>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub backup: Option<BackupSpec>,
-    /// Set if the servers are those of a volume. Only `strict`, `path` and `from` apply then. From level 4 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub volume: Option<VolumeSpec>,
-    /// The continuous backup. This field and the following ones are from level 4 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub archive: Option<ArchiveSpec>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub origin: Option<DatabaseOrigin>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub tls: ClientTls,
-    /// Lines of `pg_hba.conf`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub logins: Vec<String>,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ClientTls {
-    #[default]
-    Allowed,
-    /// Connections by TCP without TLS are refused.
-    Required,
-}
-
-/// The certificate that a server shows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ServerTls {
-    #[default]
-    Off,
-    /// It is the administrator's, or self-signed.
-    Unverifiable,
-    /// The cluster's authority has signed it.
-    OfCluster,
-}
-
-/// The name by which standbys verify their primary. It is never looked up.
-#[must_use]
-pub fn replication_name(workload: &str) -> String {
-    format!("{}.holdfast.invalid", workload.to_ascii_lowercase())
-}
-
-/// What must be the same on all hosts of a database.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServerSoftware {
-    /// Such as `15.18`.
-    pub release: String,
-    /// The library that sorts texts, such as `glibc 2.36`.
-    pub collation: String,
-    /// The extensions that a database uses, and this host lacks. Separated by commas.
-    pub missing_extensions: String,
-}
-
-impl DatabaseSpec {
-    /// Whether it uses a key that feature level 3 and its servers don't know.
-    #[must_use]
-    pub fn needs_level_4(&self) -> bool {
-        self.archive.is_some()
-            || self.origin.is_some()
-            || self.tls == ClientTls::Required
-            || !self.logins.is_empty()
-    }
-
-    /// Those of the archive that it writes, and of the one that it begins with.
-    pub fn archive_passwords(&self) -> impl Iterator<Item = &Secret> {
-        let own = self.archive.iter().map(|archive| &archive.password);
-        own.chain(self.origin.iter().map(|origin| &origin.password)).flatten()
-    }
-
-    /// The keys in `NodeProfile::lacks` of a node that can't run it.
-    #[must_use]
-    pub fn needs(&self) -> Vec<String> {
-        if self.volume.is_some() {
-            return vec![VOLUME_ABILITY.to_owned()];
-        }
-        let programs = match self.image {
-            Some(_) => ["postgresql:image".to_owned(), "docker".to_owned()],
-            None => [format!("postgresql:{}", self.version), "postgresql".to_owned()],
-        };
-        programs.into_iter().chain(self.backup.iter().map(|_| "backup".to_owned())).collect()
-    }
-}
-
-/// What the loss of the primary's host may cost.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Lose {
-    #[default]
-    Nothing,
-    /// Commits wait for no standby.
-    Seconds,
-}
 
 /// The roles of a database's servers. A server's data stays with its node, so servers are named by their nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -223,6 +100,14 @@ impl Roles {
     pub fn ready_restore(&self) -> Option<&DatabaseRestore> {
         self.restore.as_ref().filter(|restore| restore.download == Some(Ok(())))
     }
+
+    /// The restore that is ready, or replays the last commits. The present data accepts no writes meanwhile.
+    #[must_use]
+    pub fn finishing_restore(&self) -> Option<&DatabaseRestore> {
+        let replays_last_commits =
+            |restore: &&DatabaseRestore| restore.has_caught_up && restore.download.is_none();
+        self.ready_restore().or(self.restore.as_ref().filter(replays_last_commits))
+    }
 }
 
 /// An operator's order to go on with a snapshot. The database serves until one server has downloaded that.
@@ -240,6 +125,9 @@ pub struct DatabaseRestore {
     /// Only for a restore from the archive. From level 5 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ordered_at: Option<WallTime>,
+    /// It has replayed the archive, and only the last commits are left. From level 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_caught_up: bool,
 }
 
 /// The times without a primary, other than planned ones.
@@ -341,192 +229,6 @@ pub struct Switch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Consent {
     pub to: NodeId,
-}
-
-/// What a server says of itself. It is reported when it changes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServerReport {
-    pub state: ServerState,
-    /// `None`: its directory is empty.
-    pub data: Option<DataMark>,
-    /// A setting waits for a restart.
-    pub needs_restart: bool,
-    /// The last order for a new copy that it has carried out.
-    pub rebuilt: u64,
-    /// Why it can't do what it should. Empty if it can.
-    pub trouble: String,
-    /// The newest version of the workload that it has carried out, except for a restart.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub version: u64,
-    /// A checksum of the users' passwords on its host. It is too short to find them by.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub passwords: Option<u16>,
-    /// The newest directory with replaced data that may have commits. Empty if there is none.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub kept: String,
-    /// The order of a restore whose download has ended on its host, and how.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub download: Option<(u64, Result<(), String>)>,
-    /// Identifies its data. This field and the following ones are stored from level 4 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub copy: Option<CopyId>,
-    /// The position of `ServerState::Holds` is only a lower bound, because the server can't be asked.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub may_have_more: bool,
-    /// Writes to its disk don't complete.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub is_stalled: bool,
-    /// As the primary it would fail its clients. `trouble` says why.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub is_impaired: bool,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub volume: Option<VolumeReport>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub archiving: Option<Box<ArchiveReport>>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub upgrade: Option<UpgradeReport>,
-    /// Servers of release 0.2 report none, and know no key of level 4.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub software: Option<Box<ServerSoftware>>,
-    /// What its last recovery from an archive has reached. From level 5 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub restored: Option<Box<RestoredState>>,
-}
-
-impl ServerReport {
-    /// As this ledger stores it with its placement.
-    #[must_use]
-    pub fn as_stored_in(&self, ledger: &Ledger) -> Self {
-        let mut stored = Self {
-            trouble: clip(&self.trouble, SENTENCE_BYTES),
-            kept: clip(&self.kept, SENTENCE_BYTES),
-            ..self.clone()
-        };
-        if let Some((_, Err(why))) = &mut stored.download {
-            *why = clip(why, SENTENCE_BYTES);
-        }
-        if let ServerState::Leads { leading, .. } = &mut stored.state {
-            leading.secret.clear();
-        }
-        stored.archiving.iter_mut().for_each(|archiving| archiving.clip());
-        if let Some(UpgradeReport { result: UpgradeResult::Failed(why), .. }) = &mut stored.upgrade {
-            *why = clip(why, SENTENCE_BYTES);
-        }
-        if let Some(software) = &mut stored.software {
-            software.release = clip(&software.release, NAME_BYTES);
-            software.collation = clip(&software.collation, NAME_BYTES);
-            software.missing_extensions = clip(&software.missing_extensions, SENTENCE_BYTES);
-        }
-        stored.volume.iter_mut().for_each(|volume| volume.limit(ledger.level));
-        stored.restored.take_if(|_| !ledger.has(Feature::ProvenRestores));
-        if let Some(restored) = &mut stored.restored {
-            restored.invalid_databases = clip(&restored.invalid_databases, SENTENCE_BYTES);
-        }
-        if !ledger.has(Feature::DatabaseCopies) {
-            stored.remove_fields_of_level_4();
-        }
-        stored
-    }
-
-    fn remove_fields_of_level_4(&mut self) {
-        self.copy = None;
-        self.may_have_more = false;
-        self.is_stalled = false;
-        self.is_impaired = false;
-        self.volume = None;
-        self.archiving = None;
-        self.upgrade = None;
-        self.software = None;
-        if let ServerState::Leads { leading, .. } = &mut self.state {
-            leading.reached = 0;
-            leading.tls = ServerTls::Off;
-            leading.archive = ArchiveState::default();
-            for standby in leading.standbys.values_mut() {
-                standby.receive_lag_ms = None;
-                standby.has_backlog = false;
-            }
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DataMark {
-    pub system: u64,
-    /// The newest generation of which it may have records. Zero: Holdfast hasn't run this data.
-    pub generation: Generation,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ServerState {
-    #[default]
-    Starting,
-    /// It runs as a standby, and knows of no primary that it could follow.
-    Waits,
-    /// It receives nothing more from the primary of generation `after`, and its records end at `position`.
-    Holds {
-        after: Generation,
-        position: u64,
-    },
-    Copies {
-        percent: u32,
-    },
-    /// It takes back records that the primary doesn't have.
-    Rewinds,
-    Follows {
-        generation: Generation,
-        streams: bool,
-    },
-    Leads {
-        generation: Generation,
-        leading: Leading,
-    },
-    /// It was the primary of this generation, and has stopped.
-    SteppedDown {
-        generation: Generation,
-        stopped_at: Option<u64>,
-    },
-}
-
-/// What a primary says of its role.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Leading {
-    /// The newest round that is in force, and whose standby has every commit.
-    pub round: u64,
-    /// Other servers can be rewound from it.
-    pub is_source: bool,
-    /// It has written a checkpoint for the switch that is ordered, and can stop quickly.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub is_prepared: bool,
-    pub standbys: BTreeMap<NodeId, Standby>,
-    /// Set only while the ledger has none.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub secret: String,
-    /// A recent position that the primary has stored, and the confirming standby, too. From level 4 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub reached: u64,
-    /// From level 4 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub archive: ArchiveState,
-    /// From level 4 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub tls: ServerTls,
-}
-
-/// A standby, as its primary sees it. The numbers are rounded, and zero while they are small.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standby {
-    /// It has caught up, and stores what it is sent.
-    pub streams: bool,
-    /// How long ago the oldest commit was that its readers don't see yet.
-    pub lag_ms: u64,
-    /// The records that the primary keeps for it.
-    pub kept_bytes: u64,
-    /// How long it takes to store a commit, whether or not it has replayed it. From level 4 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub receive_lag_ms: Option<u64>,
-    /// It has so much to replay that clients would wait for its promotion. From level 4 on.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub has_backlog: bool,
 }
 
 /// A change of a database's roles.

@@ -4,7 +4,8 @@
 use super::{
     archive::BackupOrder,
     roles::stale,
-    state::{ArchiveState, Confirming, DatabaseSpec, Fork, Lose, Primary, Roles},
+    spec::{DatabaseSpec, Lose},
+    state::{ArchiveState, Confirming, Fork, Primary, Roles},
 };
 use crate::{
     database::{Database, upgrade::Advance},

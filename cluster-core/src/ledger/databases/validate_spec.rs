@@ -2,7 +2,7 @@
 
 use super::{
     archive::ArchiveSpec,
-    state::{ClientTls, DATABASE_PORT, DatabaseSpec, Lose},
+    spec::{ClientTls, DATABASE_PORT, DatabaseSpec, Lose},
     upgrade,
 };
 use crate::{

@@ -49,8 +49,7 @@ pub async fn finish(
     }
     let findings = if source == Source::Archive { archive::restored(&done) } else { String::new() };
     let rest = format!(
-        "It has the data of {which}. Later commits are only in the replaced data, which each server keeps beside its \
-         directory.\n"
+        "It has the data of {which}. Each server keeps the replaced data, with any later commits, beside its directory.\n"
     );
     session.answer(&done, |workload| has_primary(workload) + &rest + &findings)
 }

@@ -36,7 +36,7 @@ pub struct RestoreArgs {
     /// Restore the archive into a new database of this name, beside the running one
     #[arg(long = "as", value_name = "NAME", conflicts_with = "snapshot")]
     pub beside: Option<String>,
-    /// With --at latest: if the archive has a gap, restore what precedes the gap instead of failing
+    /// With --at latest: restore only the archive, up to its first gap, and accept the loss of later commits
     #[arg(long, conflicts_with_all = ["snapshot", "beside"])]
     pub accept_loss: bool,
     /// The index of the instance
@@ -124,16 +124,18 @@ async fn restore_archive(
     if let Some(copy) = &args.beside {
         return beside::restore(session, client, workload, (copy, at), args.no_wait).await;
     }
-    let end =
-        if args.accept_loss { "the first gap in its archive, or its end" } else { "the end of its archive" };
     let last_write = archive::of(workload).and_then(|archive| archive.spans.last()?.to);
-    let end = last_write.map_or(end.to_owned(), |time| format!("{end}, last written at {}", absolute(&time)));
+    let archive = last_write.map_or("its archive".to_owned(), |time| {
+        format!("its archive (last written at {})", absolute(&time))
+    });
+    let end = match args.accept_loss {
+        true => format!("the first gap in {archive}, or its end"),
+        false => format!("the last commit in {archive} or on its servers"),
+    };
     let which = at.as_ref().map_or(end, absolute);
     if !args.yes {
         if confirm::has_terminal() {
-            eprintln!(
-                "All databases of {name} will return to {which}. What was written since then will be missing."
-            );
+            eprintln!("All databases of {name} will return to {which}. Any later commit will be missing.");
         }
         match confirm::yes_or_no("Restore it?").await? {
             Some(true) => {}

@@ -12,7 +12,7 @@ use crate::{protocol::Settings, say};
 use std::{
     fs,
     io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown},
     path::{Path, PathBuf},
     process::Command,
 };
@@ -99,12 +99,32 @@ impl Cluster {
         Ok(holdfast_common::files::sync_parent(&to)?)
     }
 
-    fn unit(&self) -> String {
-        if let Package::Rpm(unit) = &self.package {
-            return unit.name.clone();
+    /// Debian's tools take a cluster without a PID file for stopped, and `pg_dropcluster` then removes it without a
+    /// question. With an empty file, they ask the server's socket.
+    fn create_pid_file(&self, sockets: &Path) -> Result<()> {
+        let Ok(owner) = self.data.join(GENERATION).metadata() else { return Ok(()) };
+        let file = sockets.join(format!("{}.pid", self.debian_name()));
+        match fs::File::create_new(&file) {
+            Err(error) if matches!(error.kind(), io::ErrorKind::AlreadyExists | io::ErrorKind::NotFound) => {
+                Ok(())
+            }
+            // Debian's own server writes to it, once the database is given back.
+            created => created
+                .and_then(|created| fchown(created, Some(owner.uid()), Some(owner.gid())))
+                .map_err(Error::file(&file)),
         }
-        let name = self.dir.strip_prefix(CLUSTERS).unwrap_or(&self.dir).to_string_lossy().replace('/', "-");
-        format!("postgresql@{name}")
+    }
+
+    /// Such as `15-main`.
+    fn debian_name(&self) -> String {
+        self.dir.strip_prefix(CLUSTERS).unwrap_or(&self.dir).to_string_lossy().replace('/', "-")
+    }
+
+    fn unit(&self) -> String {
+        match &self.package {
+            Package::Rpm(unit) => unit.name.clone(),
+            Package::Debian => format!("postgresql@{}", self.debian_name()),
+        }
     }
 
     /// The directory belongs to the database's user, so a link isn't followed.
@@ -164,10 +184,13 @@ fn main_file_in(dir: &Path) -> PathBuf {
 /// Hides the clusters whose data Holdfast has upgraded from Debian's tools, and shows them again after a rollback.
 ///
 /// Those tools would list such a cluster as an old one, and `pg_dropcluster` would remove its data. Before an upgrade it
-/// stays listed, because `pg_dump` and `apt autoremove` take the version from that list. Returns what has failed.
+/// is listed as online, because `pg_dump` and `apt autoremove` take the version from that list. Returns what has failed.
 #[must_use]
 pub fn update_listing() -> Vec<String> {
-    Cluster::all_of_debian().filter_map(|cluster| Some(cluster.update_listing().err()?.to_string())).collect()
+    let update = |cluster: Cluster| {
+        cluster.update_listing().and_then(|()| cluster.create_pid_file(Path::new(SOCKETS)))
+    };
+    Cluster::all_of_debian().filter_map(|cluster| Some(update(cluster).err()?.to_string())).collect()
 }
 
 /// The servers that have the directory or the port. Fails if one of them has data that isn't this workload's.
@@ -241,6 +264,20 @@ mod tests {
         assert!(is_listed("18"), "Holdfast has never run this data");
         fs::write(data.join(GENERATION), "7").unwrap();
         assert_eq!(["15", "18", "18", "15"].map(is_listed), [true, false, false, true]);
+    }
+
+    #[test]
+    fn only_a_cluster_that_holdfast_runs_gets_an_empty_pid_file() {
+        let root = tempfile::tempdir().unwrap();
+        let (dir, file) = (Path::new(CLUSTERS).join("15/main"), root.path().join("15-main.pid"));
+        let cluster = Cluster { dir, data: root.path().to_owned(), port: None, package: Package::Debian };
+        let pid_file =
+            || cluster.create_pid_file(root.path()).map(|()| fs::read_to_string(&file).ok()).unwrap();
+        assert_eq!(pid_file(), None);
+        fs::write(root.path().join(GENERATION), "7").unwrap();
+        assert_eq!(pid_file().as_deref(), Some(""));
+        fs::write(&file, "4711").unwrap();
+        assert_eq!(pid_file().as_deref(), Some("4711"));
     }
 
     #[test]

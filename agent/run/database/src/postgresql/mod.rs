@@ -144,6 +144,7 @@ impl Postgresql {
         let of_primary = self.primary.as_ref().and_then(Primary::archive_report);
         let mut report = of_primary.unwrap_or_else(|| self.lookout.report.clone());
         report.test.clone_from(&self.restores.last_test);
+        report.caught_up = self.restores.caught_up();
         Some(report)
     }
 

@@ -48,7 +48,7 @@ pub struct Role<E, L> {
     switched_at: Option<Instant>,
     /// The last restore that it has carried out.
     restored: Option<u64>,
-    /// The restore from the archive that this server is to carry out.
+    /// The restore that this server is to carry out.
     ordered_restore: Option<u64>,
     /// The restore for which it no longer tries to start its present data.
     gave_up_for: Option<u64>,
@@ -100,7 +100,8 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> io::Result<bool>> Role<E, L> {
         }
         self.engine.configure(&message);
         self.version = message.orders.version;
-        self.ordered_restore = message.orders.archive.restore.map(|restore| restore.order);
+        let of_snapshot = message.download.as_ref().map(|(order, _)| *order);
+        self.ordered_restore = message.orders.archive.restore.map(|restore| restore.order).or(of_snapshot);
         self.report.passwords = message.checksum();
         self.note_download(message.download);
         self.duty = Some(message.orders.duty);
@@ -243,10 +244,12 @@ impl<E: Engine, L: FnMut(LeaseEpoch) -> io::Result<bool>> Role<E, L> {
     /// Data that doesn't start must not hold up the restore that replaces it.
     fn position(&mut self) -> Outcome<Option<Position>, E> {
         let ready = self.ordered_restore.filter(|order| self.report.download == Some((*order, Ok(()))));
-        if ready.is_none() || self.gave_up_for != ready {
-            let held = self.engine.hold();
-            if held.is_ok() || ready.is_none() {
-                return Ok(held?);
+        if ready.is_none() {
+            return Ok(self.engine.hold()?);
+        }
+        if self.gave_up_for != ready {
+            if let Ok(position) = self.engine.hold() {
+                return Ok(position);
             }
             self.engine.stop();
             self.gave_up_for = ready;

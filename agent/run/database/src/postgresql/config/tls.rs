@@ -81,12 +81,19 @@ pub fn for_trial(host: &Host, spec: &DatabaseSpec, choice: &Choice) -> Values {
 }
 
 fn unusable_file(data: &Path, choice: &Choice) -> Option<(&'static str, PathBuf)> {
-    let is_pem = |file: &Path| {
-        fs::read(file).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains("-----BEGIN"))
-    };
+    let is_pem =
+        |file: &Path| fs::read(file).is_ok_and(|bytes| is_whole_pem(&String::from_utf8_lossy(&bytes)));
     let is_usable =
         |name: &str, file: &Path| if name == "ssl_crl_dir" { file.is_dir() } else { is_pem(file) };
     choice.tls_files(data).into_iter().find(|(name, file)| !is_usable(name, file))
+}
+
+/// A file that was written only in part lacks the end of its last section.
+fn is_whole_pem(text: &str) -> bool {
+    let count = |start| {
+        text.lines().filter(|line| line.contains(start) && line.trim_end().ends_with("-----")).count()
+    };
+    count("-----BEGIN ") > 0 && count("-----BEGIN ") == count("-----END ")
 }
 
 /// Names a setting that has no effect beside Holdfast's certificate.
@@ -119,7 +126,10 @@ mod tests {
         };
         let found = || problem(data.path(), &DatabaseSpec::default(), &choice);
         assert!(found().unwrap().starts_with("ssl_ca_file is unusable"));
-        fs::write(data.path().join("ca.pem"), "-----BEGIN CERTIFICATE-----").unwrap();
+        let whole = "-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n";
+        fs::write(data.path().join("ca.pem"), [whole, &whole[..50]].concat()).unwrap();
+        assert!(found().is_some(), "its second certificate is cut off");
+        fs::write(data.path().join("ca.pem"), whole).unwrap();
         assert_eq!(found(), None);
     }
 

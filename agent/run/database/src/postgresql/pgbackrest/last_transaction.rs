@@ -12,7 +12,7 @@ const ENDS: [&str; 3] = ["COMMIT", "ABORT", "PREPARE"];
 
 /// Reads the archive backwards. The data directory of the replay is of no use afterwards.
 pub fn stop_before(position: Lsn, replay: &Replay<'_>) -> Result<Stop> {
-    let Replay { repository, target, route, runner } = replay;
+    let Replay { repository, target, route, runner, .. } = replay;
     let layout = route.archive.layout;
     let dir = empty_directory(target.path.join("holdfast-wal"))?;
     // `pg_waldump` reads the files of one timeline.

@@ -1,7 +1,7 @@
 //! The continuous backup, by the program pgBackRest. docs/internals/adr/0025-database-care.md has the design.
 //!
 //! `catalogue` reads what a repository has, `routes` finds the times that it can restore, `recovery` restores one of them
-//! into a directory with the help of `replay`, and `restores` does that for the server. The primary's part is
+//! into a directory with the help of `replay` and `tail`, and `restores` does that for the server. The primary's part is
 //! `primary::backups`, and that of the other servers is `lookout`.
 
 pub mod catalogue;
@@ -13,6 +13,7 @@ mod recovery;
 mod replay;
 pub mod restores;
 pub mod routes;
+mod tail;
 
 use super::{
     config::update_files,
@@ -117,6 +118,11 @@ pub enum Fault {
          archive works, or restore without them with `--at latest --accept-loss`"
     )]
     NotArchived,
+    #[error(
+        "the restored data would lack the database's last commits, because {0}. Try again, or restore without them with \
+         `--at latest --accept-loss`"
+    )]
+    LacksLastCommits(&'static str),
     #[error("the recovery has ended at the position {0}, before its target; the WAL there may be damaged")]
     EndedEarly(String),
     #[error("the backup {0} can't be restored: {1}")]

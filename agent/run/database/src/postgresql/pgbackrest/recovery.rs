@@ -7,6 +7,7 @@ use super::{
     last_transaction,
     replay::{Replay, Replayed, Stop},
     routes::Route,
+    tail::Tail,
 };
 use crate::{
     postgresql::{
@@ -51,6 +52,8 @@ pub struct Recovery {
     pub expects_backups: bool,
     /// How many older backups are tried if the best one is damaged.
     pub substitutes: usize,
+    /// Set if the result must have the commits that follow the end of the archive.
+    pub tail: Option<Tail>,
 }
 
 impl Recovery {
@@ -130,7 +133,13 @@ impl Recovery {
     }
 
     fn follow(&self, catalogue: &Catalogue, route: &Route<'_>, runner: &Runner) -> Result<RestoredState> {
-        let replay = Replay { repository: &self.repository, target: &self.target, route, runner };
+        let replay = Replay {
+            repository: &self.repository,
+            target: &self.target,
+            route,
+            tail: self.tail.as_ref(),
+            runner,
+        };
         self.unpack(route, runner)?;
         let replayed = match self.point {
             RestorePoint::At(time) => {
@@ -234,6 +243,9 @@ fn replay_whole(replay: &Replay<'_>) -> Result<Replayed> {
     let last_segment = replay.route.end - replay.route.archive.layout.segment_bytes;
     if replayed.position.0 <= last_segment {
         return Err(Fault::EndedEarly(replayed.position.to_string()).into());
+    }
+    if let Some(tail) = replay.tail {
+        tail.check_is_reached(replay.route, replayed.position)?;
     }
     Ok(replayed)
 }

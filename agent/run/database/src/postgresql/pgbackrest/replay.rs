@@ -3,7 +3,7 @@
 //! The server is confined to its directories, and can open no connection. So its `restore_command` asks this process for
 //! each file, through two named pipes.
 
-use super::{Fault, Fetched, Repository, routes::Route};
+use super::{Fault, Fetched, Repository, routes::Route, tail::Tail};
 use crate::{
     confinement,
     postgresql::{
@@ -89,6 +89,7 @@ pub struct Replay<'r> {
     pub repository: &'r Repository,
     pub target: &'r Host,
     pub route: &'r Route<'r>,
+    pub tail: Option<&'r Tail>,
     pub runner: &'r Runner,
 }
 
@@ -141,12 +142,30 @@ impl Replay<'_> {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return self.runner.pause(),
             other => other.map_err(Error::file(&self.target.run))?,
         };
-        let (data, name) = (&self.target.path, String::from_utf8_lossy(&request[..length]));
-        let answer = match self.repository.fetch(data, name.trim(), &data.join(FETCHED), self.runner)? {
+        let answer = match self.fetch(String::from_utf8_lossy(&request[..length]).trim())? {
             Fetched::File => "found\n",
             Fetched::Nothing => "missing\n",
         };
         answers.write_all(answer.as_bytes()).map_err(Error::file(&self.target.run))
+    }
+
+    fn fetch(&self, name: &str) -> Result<Fetched> {
+        let (route, file) = (self.route, self.target.path.join(FETCHED));
+        let from_archive = || self.repository.fetch(&self.target.path, name, &file, self.runner);
+        // The server also asks for histories, and for the segments of other timelines.
+        let segment = route.archive.layout.parse(name);
+        let later =
+            segment.filter(|segment| segment.timeline == route.timeline && segment.start >= route.end);
+        match (from_archive()?, self.tail.zip(later)) {
+            (Fetched::Nothing, Some((tail, segment))) => {
+                tail.await_end(self.runner)?;
+                match from_archive()? {
+                    Fetched::Nothing => tail.fetch(route, segment, &file),
+                    Fetched::File => Ok(Fetched::File),
+                }
+            }
+            (fetched, _) => Ok(fetched),
+        }
     }
 
     fn write_settings(&self, stop: Stop, limits: &Limits) -> Result<PathBuf> {

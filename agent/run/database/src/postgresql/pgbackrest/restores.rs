@@ -1,7 +1,7 @@
 //! The recoveries that a server runs beside its role: for a restore, for the first data of a new database, and to test
 //! the backup.
 
-use super::{Fault, Repository, catalogue::Catalogue, recovery::Recovery};
+use super::{Fault, Repository, catalogue::Catalogue, recovery::Recovery, tail::Tail};
 use crate::{
     background::is_over,
     engine::Keep,
@@ -16,6 +16,7 @@ use crate::{
     say,
 };
 use cluster_core::{
+    database::restore::LastCommits,
     ids::Generation,
     ledger::{DatabaseSpec, RestorePoint, RestoreTest, RestoredState},
 };
@@ -34,6 +35,23 @@ const OLDER_BACKUPS_TRIED: usize = 4;
 const TEST_DIRECTORY: &str = "restore-test";
 const ORIGIN_DIRECTORY: &str = "origin";
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Restore,
+    Test,
+    FirstData,
+}
+
+impl Purpose {
+    const fn directory(self) -> &'static str {
+        match self {
+            Self::Restore => DOWNLOAD,
+            Self::Test => TEST_DIRECTORY,
+            Self::FirstData => ORIGIN_DIRECTORY,
+        }
+    }
+}
+
 /// How a new database gets its first data.
 enum Beginning {
     Empty,
@@ -47,6 +65,8 @@ pub struct Restores {
     awaits_primary_since: Option<Instant>,
     restore: Work<(u64, Result<RestoredState>)>,
     restoring: Option<u64>,
+    /// Of the restore that runs.
+    tail: Option<Tail>,
     /// The order of the last restore that has ended, and how.
     pub download: Option<(u64, Result<(), String>)>,
     test: Work<Option<RestoreTest>>,
@@ -60,6 +80,11 @@ pub struct Restores {
 impl Restores {
     pub fn problem(&self) -> Option<String> {
         self.obstacle.clone()
+    }
+
+    /// The order of the restore that waits for the last commits, or replays them.
+    pub fn caught_up(&self) -> Option<u64> {
+        self.restoring.filter(|_| self.tail.as_ref().is_some_and(Tail::is_awaited))
     }
 
     fn may_begin(&mut self, awaits_primary: bool) -> bool {
@@ -90,15 +115,15 @@ impl Postgresql {
     fn recovery(
         &self,
         repository: Result<Repository>,
-        directory: &str,
+        purpose: Purpose,
         point: RestorePoint,
     ) -> Result<Recovery> {
         let mut target = self.host.clone();
-        target.path = self.host.aside.join(directory);
-        target.run = self.host.run.join(directory);
+        target.path = self.host.aside.join(purpose.directory());
+        target.run = self.host.run.join(purpose.directory());
         let segment_bytes = self.dir.layout().ok().map(|layout| layout.segment_bytes);
         let orders = &self.message.orders.archive;
-        let is_test = directory == TEST_DIRECTORY;
+        let is_test = purpose == Purpose::Test;
         if point == RestorePoint::Latest && orders.awaits_primary && !is_test {
             return Err(Fault::NotArchived.into());
         }
@@ -108,9 +133,10 @@ impl Postgresql {
             target,
             point,
             present: orders.present,
-            expects_backups: orders.had_backups || directory == ORIGIN_DIRECTORY,
+            expects_backups: orders.had_backups || purpose == Purpose::FirstData,
             // A test is to find a damaged backup.
             substitutes: if is_test { 0 } else { OLDER_BACKUPS_TRIED },
+            tail: self.restores.tail.clone().filter(|_| purpose == Purpose::Restore),
         })
     }
 
@@ -126,12 +152,14 @@ impl Postgresql {
         let orders = &self.message.orders.archive;
         let (wanted, state) = (orders.restore, &mut self.restores);
         if let Some((order, outcome)) = state.restore.result() {
+            state.tail = None;
             state.reached = outcome.as_ref().ok().cloned();
             state.download = Some((order, outcome.map(drop).map_err(|error| error.to_string())));
         }
         if state.restore.is_running() {
-            if state.restoring != wanted.map(|wanted| wanted.order) {
-                state.restore.cancel();
+            match wanted.filter(|wanted| state.restoring == Some(wanted.order)) {
+                Some(wanted) => state.tail.iter().for_each(|tail| tail.order(wanted.last_commits)),
+                None => state.restore.cancel(),
             }
             return;
         }
@@ -151,7 +179,17 @@ impl Postgresql {
             return;
         }
         say("this server restores the database from its archive");
-        let recovery = self.recovery(repository, DOWNLOAD, wanted.point);
+        let recovery = match wanted.last_commits {
+            LastCommits::Unwanted => self.recovery(repository, Purpose::Restore, wanted.point),
+            LastCommits::StillWritten | LastCommits::Replayed => {
+                state.tail = Some(Tail::new(self.host.path.clone(), wanted.last_commits));
+                self.recovery(repository, Purpose::Restore, wanted.point)
+            }
+            // The database would be down for as long as a whole recovery takes.
+            LastCommits::Ending | LastCommits::EndAt { .. } => {
+                Err(Fault::LacksLastCommits("the restoring server has restarted").into())
+            }
+        };
         self.restores.restoring = Some(wanted.order);
         let is_new_cluster =
             orders.present.is_none() && self.dir.mark().is_none_or(|mark| mark.generation == Generation(0));
@@ -180,7 +218,7 @@ impl Postgresql {
         else {
             return;
         };
-        let (node, recovery) = (orders.me, self.recovery(repository, TEST_DIRECTORY, RestorePoint::Latest));
+        let (node, recovery) = (orders.me, self.recovery(repository, Purpose::Test, RestorePoint::Latest));
         self.restores.test.start(move |runner| {
             let began = Instant::now();
             let error = recovery.and_then(|recovery| test(&recovery, &runner)).err();
@@ -244,7 +282,7 @@ impl Postgresql {
                 say(&format!("this server restores the archive of {}", origin.workload));
                 let recovery = self.recovery(
                     repository,
-                    ORIGIN_DIRECTORY,
+                    Purpose::FirstData,
                     origin.at.map_or(RestorePoint::Latest, RestorePoint::At),
                 );
                 self.restores.beginning.start(move |runner| recovery?.run(&runner).map(Beginning::Recovered));

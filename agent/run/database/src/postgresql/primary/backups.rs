@@ -64,6 +64,26 @@ struct Findings {
     foreign_write_at: Option<WallTime>,
 }
 
+impl Findings {
+    fn needs_backup(&self, spec: &ArchiveSpec, archiver: Archiver) -> bool {
+        is_older(self.usable_at, spec.every_ms) || self.usable_at < archiver.without_tablespaces_since
+    }
+
+    /// Each differential backup needs the files of the last full one.
+    fn needs_full_backup(&self, spec: &ArchiveSpec, orders: &ArchiveOrders) -> bool {
+        let is_doubted = orders.doubted_at.is_some_and(|at| self.full_at <= Some(at));
+        let starts_over = orders.backup.is_some_and(|order| order.starts_over);
+        self.usable_at.is_none()
+            || is_doubted
+            || starts_over
+            || is_older(self.full_at, FULL_EVERY_MS.min(spec.keep_ms))
+    }
+}
+
+fn is_older(at: Option<WallTime>, age_ms: u64) -> bool {
+    at.is_none_or(|at| clock::host_wall().since_ms(at) >= age_ms)
+}
+
 /// When one of these changes, the findings may be outdated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Occasions {
@@ -88,8 +108,9 @@ pub struct Backups {
     backup_failure: Option<String>,
     /// Since tests began to fail, a full backup was begun. If they still fail, more of them would only fill the repository.
     has_renewed: bool,
-    /// The section `archive` has changed, and perhaps its `keep`.
-    is_reconfigured: bool,
+    keep_ms: u64,
+    /// `keep` was lowered, and the backups that it no longer covers aren't removed yet.
+    keeps_less: bool,
     last_result: Option<BackupResult>,
     mark: Task<Result<(WallTime, Lsn), SessionError>>,
     /// A time, and the position up to which the archive must reach for a commit after that time.
@@ -113,7 +134,8 @@ impl Backups {
         if self.repository.as_ref().is_none_or(|known| !known.has_same_config(&repository)) {
             *self = Self {
                 repository: Some(repository.clone()),
-                is_reconfigured: self.repository.is_some(),
+                keep_ms: spec.keep_ms,
+                keeps_less: self.keeps_less || spec.keep_ms < self.keep_ms,
                 last_result: self.last_result.take(),
                 ..Self::default()
             };
@@ -140,7 +162,7 @@ impl Backups {
             let may_be_full =
                 (archiver.fails || self.backup_failure.is_some()) && orders.doubted_at.is_none();
             let survey = Survey {
-                frees_space: std::mem::take(&mut self.is_reconfigured) || may_be_full,
+                frees_space: std::mem::take(&mut self.keeps_less) || may_be_full,
                 repository,
                 host: host.clone(),
                 to: spec.to.clone(),
@@ -200,26 +222,17 @@ impl Backups {
         archiver: Archiver,
     ) {
         let Some(findings) = &self.findings else { return };
-        let is_older =
-            |at: Option<WallTime>, age_ms| at.is_none_or(|at| clock::host_wall().since_ms(at) >= age_ms);
         let pause = if self.backup_failure.is_some() { BACKUP_AGAIN } else { SURVEY_AGAIN };
-        // Each differential backup needs the files of the last full one.
-        let is_doubted =
-            orders.doubted_at.is_some_and(|at| !self.has_renewed || findings.full_at <= Some(at));
-        let is_needed = is_older(findings.usable_at, spec.every_ms)
-            || (is_doubted && !self.has_renewed)
-            || findings.usable_at < archiver.without_tablespaces_since;
+        let needs_renewal = orders.doubted_at.is_some() && !self.has_renewed;
+        let is_needed = needs_renewal || findings.needs_backup(spec, archiver);
         let is_due = is_needed && archiver.works && self.backup.is_due(pause);
         let order = self.open_order(orders);
         // Without `complete_before`, the server still waits for the restart that turns archiving on.
         if archiver.state.complete_before.is_none() || !(is_due || order.is_some()) {
             return;
         }
-        let is_full = findings.usable_at.is_none()
-            || is_doubted
-            || orders.backup.is_some_and(|order| order.starts_over)
-            || is_older(findings.full_at, FULL_EVERY_MS.min(spec.keep_ms));
-        self.has_renewed |= is_doubted;
+        let is_full = needs_renewal || findings.needs_full_backup(spec, orders);
+        self.has_renewed |= needs_renewal;
         say(match findings.has_gap {
             true => "the archive has a gap, so this server takes a new base backup",
             false => "this server takes a base backup",
@@ -275,6 +288,7 @@ impl Backups {
             backup: self.last_result.clone(),
             reaches: self.reaches,
             test: None,
+            caught_up: None,
             highest_timeline: self.findings.as_ref().map_or(0, |findings| findings.highest_timeline),
         }
     }

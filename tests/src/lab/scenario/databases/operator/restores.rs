@@ -49,9 +49,9 @@ pub fn in_place(site: &mut Site<'_>) -> Result<(), LabError> {
     site.back_up()
 }
 
-/// The last row is in a segment that isn't archived yet.
+/// The last rows are committed while the archive is replayed.
 pub fn latest(site: &mut Site<'_>) -> Result<(), LabError> {
-    site.run(&["backup", "restore", "db", "--at", "latest", "--yes"])?;
+    site.under_writes(|site| site.run(&["backup", "restore", "db", "--at", "latest", "--yes"]))?;
     site.back_up()
 }
 
@@ -102,9 +102,8 @@ pub fn damaged_backup(site: &mut Site<'_>) -> Result<(), LabError> {
     examine_copy(site, &site.last_moment(), "lab")
 }
 
-/// No server starts with its data any more.
+/// No server starts with its data any more. The last row is in a segment that isn't archived.
 pub fn damaged_data(site: &mut Site<'_>) -> Result<(), LabError> {
-    site.back_up()?;
     let hosts = 0..site.lab.hosts.len();
     hosts.clone().try_for_each(|host| site.lab.power_off(host))?;
     for host in hosts {

@@ -1,0 +1,95 @@
+//! The WAL that follows the end of the archive. A restore of the latest state takes it from the data that it replaces.
+//!
+//! `cluster_core::database::restore` has the order of events.
+
+use super::{Fault, Fetched, routes::Route};
+use crate::postgresql::{
+    error::{Error, Result},
+    wal::{self, Lsn, Segment},
+    work::Runner,
+};
+use cluster_core::database::{archive::Branch, restore::LastCommits};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+/// A primary that doesn't stop is killed within this time.
+const ENDS_WITHIN: Duration = Duration::from_secs(90);
+
+/// The server's loop and the recovery's thread each have a clone.
+#[derive(Clone)]
+pub struct Tail {
+    /// The data directory of this server.
+    data: PathBuf,
+    shared: Arc<Mutex<Shared>>,
+}
+
+struct Shared {
+    ordered: LastCommits,
+    is_awaited: bool,
+}
+
+impl Tail {
+    pub fn new(data: PathBuf, ordered: LastCommits) -> Self {
+        Self { data, shared: Arc::new(Mutex::new(Shared { ordered, is_awaited: false })) }
+    }
+
+    fn shared(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn order(&self, ordered: LastCommits) {
+        let mut shared = self.shared();
+        // The end is final, also if a server restarts and looks for its position again.
+        if !matches!(shared.ordered, LastCommits::EndAt { .. }) {
+            shared.ordered = ordered;
+        }
+    }
+
+    /// Whether the recovery has replayed the whole archive.
+    pub fn is_awaited(&self) -> bool {
+        self.shared().is_awaited
+    }
+
+    /// Has the primary stop, and returns once no further commit is possible.
+    pub fn await_end(&self, runner: &Runner) -> Result<()> {
+        self.shared().is_awaited = true;
+        let began = Instant::now();
+        while !matches!(self.shared().ordered, LastCommits::EndAt { .. } | LastCommits::Replayed) {
+            if began.elapsed() > ENDS_WITHIN {
+                return Err(
+                    Fault::LacksLastCommits("the servers haven't reported where their WAL ends").into()
+                );
+            }
+            runner.pause()?;
+        }
+        Ok(())
+    }
+
+    /// PostgreSQL checks that the segment belongs to this database, and continues the last record.
+    pub fn fetch(&self, route: &Route<'_>, segment: Segment, to: &Path) -> Result<Fetched> {
+        let (layout, dir) = (route.archive.layout, wal::directory(&self.data));
+        let file = dir.join(layout.name(segment));
+        if !file.try_exists().map_err(Error::file(&file))? || layout.is_spare(&dir, segment) {
+            return Ok(Fetched::Nothing);
+        }
+        fs::copy(&file, to).map_err(Error::file(&file))?;
+        Ok(Fetched::File)
+    }
+
+    pub fn check_is_reached(&self, route: &Route<'_>, reached: Lsn) -> Result<(), Fault> {
+        let replayed = Branch { system: route.archive.system, timeline: route.timeline };
+        let cause = match self.shared().ordered {
+            LastCommits::EndAt { position: 0, .. } | LastCommits::Replayed => return Ok(()),
+            LastCommits::EndAt { branch: Some(branch), .. } if branch != replayed => {
+                "a new primary has made them"
+            }
+            LastCommits::EndAt { position, .. } if reached.0 >= position => return Ok(()),
+            _ => "neither the archive nor the restoring server has their WAL",
+        };
+        Err(Fault::LacksLastCommits(cause))
+    }
+}
