@@ -3,7 +3,7 @@
 //! The primary serves while that server replays the archive. Then the primary stops, the server replays the rest, and
 //! proves that it has reached the primary's last record. If it hasn't, the database continues with its present data.
 
-use super::{Database, Server, archive::Branch};
+use super::{Database, Server, archive::Branch, succession::Held};
 use crate::{
     ids::NodeId,
     ledger::{DatabaseRestore, Feature, Primary, RestorePoint},
@@ -29,10 +29,20 @@ pub enum LastCommits {
     StillWritten,
     /// The primary stops, or the servers look for the end of their WAL.
     Ending,
-    /// The restore must reach this position. The branch is unknown if the last primary has never served.
-    EndAt { position: u64, branch: Option<Branch> },
+    EndAt(End),
+    /// Only a host that is away, or a server that doesn't start, may have them.
+    OutOfReach,
     /// The restore has reached them. A server that restarts now repeats it, with the same WAL.
     Replayed,
+}
+
+/// What a restore must reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct End {
+    pub position: u64,
+    pub branch: Option<Branch>,
+    /// No server can say where the WAL ends, so `position` is a lower bound. The restoring server's own WAL has the rest.
+    pub needs_own_wal: bool,
 }
 
 impl Database<'_> {
@@ -85,27 +95,45 @@ impl Database<'_> {
         if !restore.has_caught_up {
             return LastCommits::StillWritten;
         }
-        let branch =
-            primary.leading.as_ref().map(|leading| Branch { system, timeline: leading.archive.timeline });
-        self.last_position(primary)
-            .map_or(LastCommits::Ending, |position| LastCommits::EndAt { position, branch })
+        if self.primary().is_some() || !self.has_no_writer() {
+            return LastCommits::Ending;
+        }
+        let timeline =
+            primary.leading.as_ref().map_or(self.roles.archive, |leading| leading.archive).timeline;
+        let branch = (timeline > 0).then_some(Branch { system, timeline });
+        match primary.stopped_at.filter(|_| primary.steps_down) {
+            Some(position) => LastCommits::EndAt(End { position, branch, needs_own_wal: false }),
+            None if self.nodes().any(|node| self.is_getting_ready(node)) => LastCommits::Ending,
+            None => self.last_commits_after_crash(primary, restore.node, branch),
+        }
     }
 
-    /// How far the data reaches with which the database could continue instead. Zero if there is no such data, and `None`
-    /// while that is unknown.
-    fn last_position(&self, primary: &Primary) -> Option<u64> {
-        if self.primary().is_some() || !self.has_no_writer() {
-            return None;
-        }
-        if let Some(position) = primary.stopped_at.filter(|_| primary.steps_down) {
-            return Some(position);
-        }
-        if self.nodes().any(|node| self.is_getting_ready(node)) {
-            return None;
-        }
+    fn last_commits_after_crash(
+        &self,
+        primary: &Primary,
+        restoring: NodeId,
+        branch: Option<Branch>,
+    ) -> LastCommits {
         // The data of an earlier generation may have records that were rolled back since.
-        let is_current = |generation| generation == primary.generation || primary.leading.is_none();
-        let best = self.held().into_iter().find(|held| self.has_data(held));
-        Some(best.filter(|best| is_current(best.progress().0)).map_or(0, |best| best.position))
+        let is_current = |held: &Held<'_>| {
+            self.has_data(held) && (held.progress().0 == primary.generation || primary.leading.is_none())
+        };
+        let (current, outdated): (Vec<_>, Vec<_>) = self.held().into_iter().partition(is_current);
+        let position = current.first().map_or(0, |best| best.position);
+
+        let mut complete = self.nodes_with_every_commit();
+        complete.retain(|node| {
+            self.ledger.nodes.contains_key(node) && outdated.iter().all(|held| held.server.node != *node)
+        });
+        let is_known = current.iter().any(|held| complete.contains(&held.server.node));
+        // Without any complete copy, what the archive lacks is lost already.
+        if is_known || complete.is_empty() {
+            return LastCommits::EndAt(End { position, branch, needs_own_wal: false });
+        }
+        if !complete.contains(&restoring) {
+            return LastCommits::OutOfReach;
+        }
+        let reached = primary.leading.as_ref().map_or(0, |leading| leading.reached);
+        LastCommits::EndAt(End { position: position.max(reached), branch, needs_own_wal: true })
     }
 }

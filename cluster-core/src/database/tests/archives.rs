@@ -1,7 +1,7 @@
 //! The orders for the continuous backup, and what is said of it.
 
 use super::*;
-use crate::database::restore::LastCommits;
+use crate::database::restore::{End, LastCommits};
 use crate::ledger::{
     ArchiveContent, ArchiveOrder, ArchiveReport, ArchiveSpec, BaseBackup, RestorableSpan, RestorePoint,
     RestoreTest, ServerSoftware,
@@ -147,7 +147,7 @@ fn latest_stops_the_primary_for_its_last_commits_and_a_failure_lets_it_continue(
 
         story.says("n1", Some(generation), ServerState::SteppedDown { generation, stopped_at: Some(900) });
         NODES.into_iter().for_each(|node| story.holds(node, Some(generation), 1_000));
-        assert!(matches!(restore(&story).last_commits, LastCommits::EndAt { position: 900, .. }));
+        assert!(matches!(restore(&story).last_commits, LastCommits::EndAt(End { position: 900, .. })));
         assert_eq!(story.steps(), [], "a new primary would confirm commits that the restore lacks");
 
         story.amends("n3", |report| report.download = Some((order, outcome.clone())));
@@ -170,7 +170,31 @@ fn after_a_crash_latest_must_reach_the_furthest_server() {
         assert_eq!(restore(&story).last_commits, LastCommits::Ending);
         story.holds(node, Some(generation), position);
     }
-    assert!(matches!(restore(&story).last_commits, LastCommits::EndAt { position: 800, .. }));
+    assert!(matches!(restore(&story).last_commits, LastCommits::EndAt(End { position: 800, .. })));
+}
+
+#[test]
+fn latest_does_not_give_up_commits_that_a_lost_host_or_damaged_data_may_have() {
+    let last_commits = |damaged: &[&str], lost: &[&str]| {
+        let mut story = Story::archived();
+        lost.iter().for_each(|node| story.loses(node));
+        story.holds("n3", Some(story.database().generation()), 700);
+        damaged
+            .iter()
+            .for_each(|node| story.amends(node, |report| report.trouble = "it has exited".to_owned()));
+        story.0.ok(change(RoleChange::ArchiveOrdered(ArchiveOrder::Restore(RestorePoint::Latest))));
+        let restore = |story: &Story| {
+            NODES.into_iter().find_map(|node| Some((node, story.archive_orders(node).restore?))).unwrap()
+        };
+        let (node, order) = restore(&story);
+        story.archives(node, |report| report.caught_up = Some(order.order));
+        (node, restore(&story).1.last_commits)
+    };
+    assert_eq!(last_commits(&[], &["n1", "n2"]), ("n3", LastCommits::OutOfReach));
+    assert!(matches!(
+        last_commits(&["n2"], &["n1"]),
+        ("n2", LastCommits::EndAt(End { needs_own_wal: true, .. }))
+    ));
 }
 
 #[test]

@@ -129,7 +129,7 @@ async fn restore_archive(
         format!("its archive (last written at {})", absolute(&time))
     });
     let end = match args.accept_loss {
-        true => format!("the first gap in {archive}, or its end"),
+        true => format!("the last commit that {archive} reaches without a gap"),
         false => format!("the last commit in {archive} or on its servers"),
     };
     let which = at.as_ref().map_or(end, absolute);

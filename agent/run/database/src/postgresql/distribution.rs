@@ -88,7 +88,9 @@ impl Cluster {
     /// Only for Debian, where the directory above the settings is named after the version.
     fn update_listing(&self) -> Result<()> {
         let version = self.dir.parent().and_then(|dir| dir.file_name()?.to_str()?.parse().ok());
-        let is_debians = version.is_some_and(|version| has_version(&self.data, version));
+        // Debian's tools look for the server only at their own port.
+        let has_other_port = LockFile::read(&self.data).port().is_some_and(|port| Some(port) != self.port);
+        let is_debians = version.is_some_and(|version| has_version(&self.data, version)) && !has_other_port;
         let (listed, unlisted) = (self.dir.join(MAIN_FILE), self.dir.join(UNLISTED_FILE));
         let (from, to) = match (listed.exists(), is_debians) {
             (false, true) => (unlisted, listed),
@@ -181,7 +183,7 @@ fn main_file_in(dir: &Path) -> PathBuf {
     if !listed.exists() && unlisted.exists() { unlisted } else { listed }
 }
 
-/// Hides the clusters whose data Holdfast has upgraded from Debian's tools, and shows them again after a rollback.
+/// Hides the clusters that Holdfast has upgraded, or runs on another port, from Debian's tools for as long as that is so.
 ///
 /// Those tools would list such a cluster as an old one, and `pg_dropcluster` would remove its data. Before an upgrade it
 /// is listed as online, because `pg_dump` and `apt autoremove` take the version from that list. Returns what has failed.
@@ -264,6 +266,8 @@ mod tests {
         assert!(is_listed("18"), "Holdfast has never run this data");
         fs::write(data.join(GENERATION), "7").unwrap();
         assert_eq!(["15", "18", "18", "15"].map(is_listed), [true, false, false, true]);
+        fs::write(data.join(LockFile::NAME), "0\n/data\n0\n5433\n").unwrap();
+        assert!(!is_listed("15"), "it runs on another port");
     }
 
     #[test]

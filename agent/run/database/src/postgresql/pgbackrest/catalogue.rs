@@ -60,7 +60,15 @@ impl History {
             let mut words = line.split_whitespace();
             Some((words.next()?.parse().ok()?, Lsn::parse(words.next()?)?.0))
         };
-        Self { ancestors: text.lines().filter_map(entry).collect(), archived_at }
+        let mut ancestors: Vec<(u32, u64)> = text.lines().filter_map(entry).collect();
+        // A recovery that stops before its target timeline has begun still lists all forks on the way there. The new
+        // timeline has nothing of them.
+        let mut left_at = u64::MAX;
+        for (_, fork) in ancestors.iter_mut().rev() {
+            left_at = left_at.min(*fork);
+            *fork = left_at;
+        }
+        Self { ancestors, archived_at }
     }
 }
 
@@ -267,6 +275,13 @@ fn segment_of(name: &str, layout: Layout) -> Option<Segment> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_restore_to_a_time_before_a_failover_has_nothing_of_the_later_timelines() {
+        let history =
+            History::parse("1\t0/20\n2\t0/80\n3\t0/40\tbefore 2026-03-14\n\n4\t0/50\n", WallTime(0));
+        assert_eq!(history.ancestors, [(1, 0x20), (2, 0x40), (3, 0x40), (4, 0x50)]);
+    }
 
     const INFO: &str = r#"[{"archive":[{"database":{"id":1,"repo-key":1},"id":"15-1","max":null,"min":null}],
         "backup":[{"archive":{"start":"000000020000000000000005","stop":"000000020000000000000005"},"database":{"id":1},

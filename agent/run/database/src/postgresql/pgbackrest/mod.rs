@@ -119,8 +119,8 @@ pub enum Fault {
     )]
     NotArchived,
     #[error(
-        "the restored data would lack the database's last commits, because {0}. Try again, or restore without them with \
-         `--at latest --accept-loss`"
+        "the restored data would lack the database's last commits, because {0}. Try again once that has \
+         changed, or restore without them with `--at latest --accept-loss`"
     )]
     LacksLastCommits(&'static str),
     #[error("the recovery has ended at the position {0}, before its target; the WAL there may be damaged")]

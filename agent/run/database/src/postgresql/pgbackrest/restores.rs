@@ -124,7 +124,8 @@ impl Postgresql {
         let segment_bytes = self.dir.layout().ok().map(|layout| layout.segment_bytes);
         let orders = &self.message.orders.archive;
         let is_test = purpose == Purpose::Test;
-        if point == RestorePoint::Latest && orders.awaits_primary && !is_test {
+        let tail = self.restores.tail.clone().filter(|_| purpose == Purpose::Restore);
+        if point == RestorePoint::Latest && orders.awaits_primary && !is_test && tail.is_none() {
             return Err(Fault::NotArchived.into());
         }
         Ok(Recovery {
@@ -136,7 +137,7 @@ impl Postgresql {
             expects_backups: orders.had_backups || purpose == Purpose::FirstData,
             // A test is to find a damaged backup.
             substitutes: if is_test { 0 } else { OLDER_BACKUPS_TRIED },
-            tail: self.restores.tail.clone().filter(|_| purpose == Purpose::Restore),
+            tail,
         })
     }
 
@@ -186,7 +187,7 @@ impl Postgresql {
                 self.recovery(repository, Purpose::Restore, wanted.point)
             }
             // The database would be down for as long as a whole recovery takes.
-            LastCommits::Ending | LastCommits::EndAt { .. } => {
+            LastCommits::Ending | LastCommits::EndAt(_) | LastCommits::OutOfReach => {
                 Err(Fault::LacksLastCommits("the restoring server has restarted").into())
             }
         };

@@ -44,7 +44,7 @@ impl Tail {
     pub fn order(&self, ordered: LastCommits) {
         let mut shared = self.shared();
         // The end is final, also if a server restarts and looks for its position again.
-        if !matches!(shared.ordered, LastCommits::EndAt { .. }) {
+        if !matches!(shared.ordered, LastCommits::EndAt(_)) {
             shared.ordered = ordered;
         }
     }
@@ -58,15 +58,21 @@ impl Tail {
     pub fn await_end(&self, runner: &Runner) -> Result<()> {
         self.shared().is_awaited = true;
         let began = Instant::now();
-        while !matches!(self.shared().ordered, LastCommits::EndAt { .. } | LastCommits::Replayed) {
-            if began.elapsed() > ENDS_WITHIN {
-                return Err(
-                    Fault::LacksLastCommits("the servers haven't reported where their WAL ends").into()
-                );
-            }
-            runner.pause()?;
+        loop {
+            let ordered = self.shared().ordered;
+            let cause = match ordered {
+                LastCommits::EndAt(_) | LastCommits::Replayed => return Ok(()),
+                LastCommits::OutOfReach => {
+                    "they may be on a host that is away, or whose server doesn't start"
+                }
+                _ if began.elapsed() > ENDS_WITHIN => "the servers haven't reported where their WAL ends",
+                _ => {
+                    runner.pause()?;
+                    continue;
+                }
+            };
+            return Err(Fault::LacksLastCommits(cause).into());
         }
-        Ok(())
     }
 
     /// PostgreSQL checks that the segment belongs to this database, and continues the last record.
@@ -82,14 +88,30 @@ impl Tail {
 
     pub fn check_is_reached(&self, route: &Route<'_>, reached: Lsn) -> Result<(), Fault> {
         let replayed = Branch { system: route.archive.system, timeline: route.timeline };
-        let cause = match self.shared().ordered {
-            LastCommits::EndAt { position: 0, .. } | LastCommits::Replayed => return Ok(()),
-            LastCommits::EndAt { branch: Some(branch), .. } if branch != replayed => {
-                "a new primary has made them"
-            }
-            LastCommits::EndAt { position, .. } if reached.0 >= position => return Ok(()),
-            _ => "neither the archive nor the restoring server has their WAL",
+        let end = match self.shared().ordered {
+            LastCommits::EndAt(end) => end,
+            LastCommits::Replayed => return Ok(()),
+            _ => return Err(Fault::EndedEarly(reached.to_string())),
+        };
+        let cause = if end.branch.is_some_and(|branch| branch != replayed) {
+            "they are on a newer timeline than the one that was restored from the archive"
+        } else if reached.0 < end.position || (end.needs_own_wal && !self.ends_at(route, reached)) {
+            "neither the archive nor the restoring server has all of their WAL"
+        } else {
+            return Ok(());
         };
         Err(Fault::LacksLastCommits(cause))
+    }
+
+    /// Whether this server's WAL has the last record that was replayed, and no later segment.
+    fn ends_at(&self, route: &Route<'_>, reached: Lsn) -> bool {
+        let (layout, dir) = (route.archive.layout, wal::directory(&self.data));
+        let mut segments = layout.segments_in(&dir).unwrap_or_default().into_iter();
+        let last =
+            segments.rfind(|segment| segment.timeline >= route.timeline && !layout.is_spare(&dir, *segment));
+        last.is_some_and(|last| {
+            last.timeline == route.timeline
+                && (last.start..=last.start + layout.segment_bytes).contains(&reached.0)
+        })
     }
 }
